@@ -27,6 +27,7 @@ mod limits;
 mod live_settings;
 mod logging;
 mod metrics;
+mod move_progress;
 mod operations;
 mod page;
 mod quorums;

@@ -16,11 +16,16 @@ use rondo_protocol::verdict::{MemberReport, Verdict};
 use rondo_protocol::wire::ClockReport;
 use serde::{Deserialize, Serialize};
 
+use crate::move_progress::MoveReport;
+
 /// Maximum number of node names listed in the summary. A longer list is shortened to its first name and a count.
 const NAMES_MAX: usize = 4;
 
 const PARTITION_REMEDY: &str =
     "Check the network and the firewall between their peer ports, and do not restart any node meanwhile.";
+
+const MOVE_REMEDY: &str =
+    "Requests are served. Wait, and restart no node meanwhile; `rondo cluster abort` stops the move.";
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Summary {
@@ -31,6 +36,12 @@ pub(crate) struct Summary {
     /// The remedy for the worst problem; `None` if the cluster is healthy.
     #[serde(deserialize_with = "crate::admin_api::nullable")]
     pub(crate) remedy: Option<String>,
+    /// `None` unless keys move. Nodes up to 0.3.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) moving: Option<MoveReport>,
+    /// True if a move is all that is pending.
+    #[serde(default)]
+    pub(crate) is_only_moving: bool,
 }
 
 /// A member of the cluster with its status report. The report is `None` if the member does not answer.
@@ -50,6 +61,7 @@ pub(crate) struct RingFacts<'a> {
     pub(crate) keyless: Vec<&'a str>,
     /// The number of virtual nodes that may lack a quorum: at most half of their replicas are known to be reachable.
     pub(crate) vnodes_below_quorum: usize,
+    pub(crate) moving: Option<MoveReport>,
 }
 
 impl Summary {
@@ -72,6 +84,14 @@ impl Summary {
         let apart = troubles.get(&Trouble::ClockApart).cloned().unwrap_or_default();
         // A clock that is behind also finds its own timestamps in the future. That is one problem.
         troubles.entry(Trouble::ClockAhead).or_default().retain(|id| !apart.contains(id));
+        if ring.moving.is_some() {
+            // In a move, each receiver has pulls left. It is behind only if it has also lost data.
+            let is_wounded = |(_, report): &&(NodeId, Option<MemberReport>)| {
+                report.as_ref().is_some_and(|report| 0 < report.sync.wounded_vnodes)
+            };
+            let wounded: Vec<NodeId> = reports.iter().filter(is_wounded).map(|(id, _)| *id).collect();
+            troubles.entry(Trouble::Behind).or_default().retain(|id| wounded.contains(id));
+        }
         troubles.retain(|_, ids| !ids.is_empty());
         let mut refusing = troubles.remove(&Trouble::NoQuorum);
         // A member does not count replicas with a far clock, so a wrong clock is the cause to name.
@@ -111,10 +131,13 @@ impl Summary {
             2 => " There is 1 other problem.".to_owned(),
             all => format!(" There are {} other problems.", all - 1),
         };
-        match said.into_iter().next() {
-            Some((text, remedy)) => Summary { is_well: false, text: text + &others, remedy: Some(remedy) },
-            None => Summary { is_well: true, text: all_is_well(members.len(), ring.keyless), remedy: None },
-        }
+        let (is_fine, moving) = (said.is_empty(), ring.moving);
+        let (text, remedy) = match (said.into_iter().next(), moving) {
+            (Some((text, remedy)), _) => (text + &others, Some(remedy)),
+            (None, Some(moving)) => (format!("Keys are moving: {}.", moving.in_words()), Some(MOVE_REMEDY.to_owned())),
+            (None, None) => (all_is_well(members.len(), ring.keyless), None),
+        };
+        Summary { is_well: remedy.is_none(), text, remedy, moving, is_only_moving: is_fine && moving.is_some() }
     }
 }
 
@@ -328,8 +351,8 @@ mod tests {
         };
         let nodes: Vec<Member<'_>> = names.into_iter().zip(nodes).map(member).collect();
         let keyless = nodes.get(3).map(|node| node.name).into_iter().filter(|_| nodes.len() == 4).collect();
-        let ring = RingFacts { keyless, vnodes_below_quorum: below_quorum };
-        let Summary { is_well, text: found, remedy: to_do } = Summary::of(&nodes, ring);
+        let ring = RingFacts { keyless, vnodes_below_quorum: below_quorum, moving: None };
+        let Summary { is_well, text: found, remedy: to_do, .. } = Summary::of(&nodes, ring);
         assert_eq!((found.as_str(), is_well), (text, remedy.is_empty()));
         let to_do = to_do.unwrap_or_default();
         assert!(to_do.starts_with(remedy), "{to_do}");
@@ -346,6 +369,22 @@ mod tests {
         check([(WELL, IN_SYNC); 3], 0, "All is well: 3 nodes answer and are in sync.", "");
         let text = "All is well: 4 nodes answer and are in sync. No keys are stored on n4: run `rondo cluster add` to rebalance.";
         check([(WELL, IN_SYNC); 4], 0, text, "");
+    }
+
+    #[test]
+    fn a_move_is_no_fault_and_hides_none() {
+        let summary = |troubles: &[Trouble], wounded_vnodes| {
+            let sync = SyncState { comparisons_left: 9, wounded_vnodes, ..IN_SYNC };
+            let report = MemberReport { troubles: troubles.iter().copied().collect(), sync, unreachable: Vec::new() };
+            let member = Member { id: NodeId::of_name("n4"), name: "n4", report: Some(report), clock: None };
+            let moving = Some(MoveReport { done_percent: 34, seconds_left: Some(300) });
+            let summary = Summary::of(&[member], RingFacts { keyless: vec!["n4"], vnodes_below_quorum: 0, moving });
+            assert_eq!((summary.is_well, summary.moving), (false, moving));
+            (summary.text, summary.is_only_moving)
+        };
+        assert_eq!(summary(WELL, 0), ("Keys are moving: 34 % done, about 5 minutes left.".to_owned(), true));
+        assert_eq!(summary(WELL, 3), ("n4 is catching up with the other replicas.".to_owned(), false));
+        assert!(!summary(&[Trouble::DiskFull], 0).1);
     }
 
     #[test]

@@ -36,13 +36,16 @@ fn members(cluster: &TestCluster) -> Option<(u64, Vec<(String, u64)>)> {
 }
 
 /// Waits until no keys move, and returns the names of the nodes that own keys.
-fn settled(cluster: &TestCluster) -> Vec<String> {
-    let mut found = None;
-    let is_over = eventually(|| {
-        found = members(cluster);
-        matches!(found, Some((0, _)))
-    });
-    assert!(is_over, "keys move for ever: {found:?}; {}", cluster.nodes()[0].log());
+pub(crate) fn settled(cluster: &TestCluster) -> Vec<String> {
+    let mut found: Option<(u64, _)> = None;
+    while !matches!(found, Some((0, _))) {
+        let steps = found.as_ref().map_or(u64::MAX, |(steps, _)| *steps);
+        let has_advanced = eventually(|| {
+            found = members(cluster);
+            found.as_ref().is_some_and(|(left, _)| *left < steps)
+        });
+        assert!(has_advanced, "keys move for ever: {found:?}; {}", cluster.nodes()[0].log());
+    }
     let (_, members) = found.expect("it was there a moment ago");
     members.into_iter().filter(|(_, kept)| 0 < *kept).map(|(name, _)| name).collect()
 }
@@ -103,6 +106,64 @@ fn three_nodes_become_five_lose_one_for_good_and_go_back_to_three_under_load() {
     cluster.node(2).launch();
     cluster.node(2).wait();
     assert!(cluster.nodes()[2].log().contains("no longer a member of the cluster"), "{}", cluster.nodes()[2].log());
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn three_nodes_become_fifteen_through_a_split_and_go_back_under_load() {
+    let mut cluster = TestCluster::lay_out(15, 2);
+    // The low rate makes the move last until both kills are over.
+    cluster.configure("vnode-bits = 4\nfill-mib-per-second = 2\n");
+    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
+    for index in 0..15 {
+        cluster.node(index).set("--join", &founders);
+        cluster.node(index).set("--rack", &format!("r{}", index % 3));
+    }
+    (0..3).for_each(|index| cluster.node(index).launch());
+    cluster.init();
+    let (kept, busy) = (Account::open("kept", 4000, 4000), Account::open("busy", 200, 100));
+    kept.write_all(&connect(&cluster), &patient());
+    // A stop writes the memtables into runs, which fills copy.
+    for index in 0..3 {
+        cluster.node(index).stop();
+        cluster.node(index).restart();
+    }
+    (3..15).for_each(|index| cluster.node(index).restart());
+    cluster.wait_until_in_sync();
+    let load = Load::start(&busy, || connect(&cluster), &patient());
+
+    let bytes = |node| {
+        let plan = ask_at(&cluster, node, &["cluster", "add", "--json"]).expect("a plan");
+        serde_json::from_str::<Value>(&plan).expect("JSON")["bytes"].as_f64().expect("a number")
+    };
+    let expected = 3.0 * 4000.0 * 4000.0 * 12.0 / 15.0;
+    for (node, planned) in [0, 14].map(|node| (node, bytes(node))) {
+        assert!((0.9..1.3).contains(&(planned / expected)), "n{node} plans {planned} bytes");
+    }
+    let plan = order(&cluster, &["add", "--yes"]);
+    assert!(plan.contains("first split into 256 virtual nodes"), "{plan}");
+    let status = String::from_utf8(cluster.rondo(&["status"]).stdout).expect("text");
+    assert!(
+        status.starts_with("Keys are moving: ") && status.contains("--]") && !status.contains("cluster add"),
+        "{status}"
+    );
+    let received = |cluster: &TestCluster| cluster.nodes()[7].repair("objects_taken_over").unwrap_or(0);
+    assert!(eventually(|| 0 < received(&cluster)), "nothing moves");
+    for source_or_receiver in [1, 7] {
+        assert!(matches!(members(&cluster), Some((1.., _))), "the move has ended too early");
+        cluster.node(source_or_receiver).kill();
+        load.wait_for_more(20);
+        cluster.node(source_or_receiver).restart();
+    }
+    assert_eq!(settled(&cluster).len(), 15);
+    kept.check_all(&connect(&cluster), &patient());
+
+    let leaving: Vec<String> = (3..15).map(|index| format!("n{index}")).collect();
+    order(&cluster, &["leave", "--yes"].into_iter().chain(leaving.iter().map(String::as_str)).collect::<Vec<_>>());
+    assert_eq!(settled(&cluster), ["n0", "n1", "n2"]);
+    load.finish_well();
+    kept.check_all(&connect(&cluster), &patient());
+    busy.check_all(&connect(&cluster), &patient());
 }
 
 #[test]

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	protocolVersionMax = 4
+	protocolVersionMax = 5
 	clientName         = "rondo-go/0.3.0"
 )
 

@@ -10,6 +10,7 @@ import (
 // aim says where an attempt may go: the nodes, best first, and the shard of each.
 type aim struct {
 	route []*peer
+	// vnode is numbered as before all splits, so that it selects the shard.
 	vnode int
 	// isExact makes vnode the number of the shard.
 	isExact bool
@@ -33,7 +34,7 @@ func (c *Client) aimAt(token uint64, prefer preference) aim {
 	if prefer.prefersRack {
 		nearAmong = prefer.equals
 	}
-	return aim{route: c.order(t.route(vnode, nearAmong), prefer), vnode: vnode}
+	return aim{route: c.order(t.route(vnode, nearAmong), prefer), vnode: vnode >> t.split}
 }
 
 // order puts the nodes that answer first. It does not modify route.

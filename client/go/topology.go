@@ -7,8 +7,10 @@ import (
 
 // topology is the client's copy of the ring (sections 4 and 8 of docs/spec/wire.md). It is immutable once adopted.
 type topology struct {
-	epoch     uint64
-	bits      byte
+	epoch uint64
+	bits  byte
+	// split is the number of bits that splits have added. They do not select the shard.
+	split     byte
 	members   []member
 	keyspaces []keyspaceInfo
 	owners    []uint16
@@ -55,8 +57,9 @@ type keyspaceInfo struct {
 func (d *decoder) topology() *topology {
 	t := &topology{epoch: d.u64(), bits: byte(d.u16())}
 	members, keyspaces := d.u16(), d.u16()
-	d.take(18)
-	d.require(1 <= t.bits && t.bits <= 16 && members <= 4096 && keyspaces <= 1024)
+	t.split = d.u8()
+	d.take(17)
+	d.require(t.split < t.bits && t.bits <= 16 && members <= 4096 && keyspaces <= 1024)
 	for i := uint16(0); i < members && !d.invalid; i++ {
 		id, shards, _ := d.u32(), d.u16(), d.u16()
 		t.members = append(t.members, member{id, shards, d.text(), d.text(), d.text()})

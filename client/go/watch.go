@@ -133,7 +133,7 @@ func (w *watch) createStreams() {
 		vnode := w.routed.vnode(tokenOf(w.keyspace, key))
 		watched.replicas = nil
 		for _, member := range w.routed.preferenceList(vnode)[:w.copies] {
-			id := [2]int{member, vnode % int(w.shardsOf(member))}
+			id := [2]int{member, (vnode >> w.routed.split) % int(w.shardsOf(member))}
 			if streams[id] == nil {
 				streams[id] = w.addStream(member, uint16(id[1]))
 			}

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use rondo_protocol::node::{NodeId, ShardIndex};
-use rondo_protocol::ring::{Ring, RingError, VNode, shard_of};
+use rondo_protocol::ring::{Ring, RingError, VNode};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::{HelloExtras, SyncState, TopologyNode, TopologyReply};
@@ -128,7 +128,7 @@ impl Routing {
     /// Returns the request destination on node `id`: its `address`, and the shard that owns `vnode` there.
     pub(crate) fn target_at(&self, id: NodeId, address: Arc<str>, vnode: VNode) -> Target {
         let shards = self.node(id).and_then(|node| node.shards);
-        Target { address, shard: shards.map(|shards| shard_of(vnode, shards)) }
+        Target { address, shard: shards.map(|shards| self.ring.bits().shard_of(vnode, shards)) }
     }
 
     /// The known client addresses of all members: the fallbacks if no replica of a key is reachable.

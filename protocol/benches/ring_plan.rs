@@ -1,13 +1,15 @@
 //! What changes of a ring cost, and how well they end: `cargo bench -p rondo-protocol --bench ring_plan`.
 //!
-//! *moves* are copies moved over the least that must, *held* and *owned* the fullest node over what it is to have, *shard* the fullest of
-//! eight and of six shards over the mean of its node's.
+//! *moves* are copies moved over the least that must, *held* and *owned* the fullest node over what it is to have, *shard* the fullest
+//! shard over its share, with eight shards a node.
 
+use core::num::NonZeroU16;
 use std::time::Instant as Clock;
 
-use rondo_protocol::ring::{RingNode, RingPlan, VNodeBits, plan};
+use rondo_protocol::ring::{RingNode, RingPlan, VNodeBits};
 
 const COPIES: u8 = 3;
+const SHARDS: NonZeroU16 = NonZeroU16::new(8).expect("not 0");
 
 /// Name, b, nodes in each rack, and the nodes that are members before and after: all but the last so many of each rack.
 type Change = (&'static str, u8, &'static [usize], &'static [usize], &'static [usize]);
@@ -54,18 +56,18 @@ fn main() {
             };
             racks.iter().zip(absent).flat_map(rack_weights).collect()
         };
-        let before = plan(bits, &nodes, &weights(absent_before), &[], COPIES).steps.pop().expect("a new ring");
+        let before = plan(bits, &nodes, &weights(absent_before), &[]).steps.pop().expect("a new ring");
         report(name, bits, &nodes, &weights(absent_after), &before);
     }
     let nodes: Vec<RingNode> = (0..6).map(|node| RingNode::new(&format!("{node}"), "0")).collect();
-    let before = plan(VNodeBits::DEFAULT, &nodes, &[1; 6], &[], COPIES).steps.pop().expect("a new ring");
+    let before = plan(VNodeBits::DEFAULT, &nodes, &[1; 6], &[]).steps.pop().expect("a new ring");
     report("weights to 1:2", VNodeBits::DEFAULT, &nodes, &[1, 2, 1, 2, 1, 2], &before);
     report("weights to 1:2:4", VNodeBits::DEFAULT, &nodes, &[1, 2, 4, 1, 2, 4], &before);
 }
 
 fn report(name: &str, bits: VNodeBits, nodes: &[RingNode], weights: &[u16], before: &[u16]) {
     let began = Clock::now();
-    let plan = plan(bits, nodes, weights, before, COPIES);
+    let plan = plan(bits, nodes, weights, before);
     let millis = began.elapsed().as_secs_f64() * 1e3;
     let lacks = plan.shares.iter().map(|share| share.held_possible.saturating_sub(share.held_before)).sum::<usize>();
     let gives = plan.shares.iter().map(|share| share.held_before.saturating_sub(share.held_possible)).sum::<usize>();
@@ -75,7 +77,7 @@ fn report(name: &str, bits: VNodeBits, nodes: &[RingNode], weights: &[u16], befo
     let owned = plan.shares.iter().zip(weights).filter(|(_, weight)| **weight > 0).map(|(share, part)| {
         share.owned_after as f64 * weight as f64 / usize::from(*part) as f64 / bits.count() as f64
     });
-    let shard = [8, 6].into_iter().map(|shards| fullest_shard(&plan, before, nodes.len(), shards)).fold(0.0, f64::max);
+    let shard = plan.fullest_shard_permille as f64 / 1000.0;
     println!(
         "{name:20} {:6} {:6} {moves:6.3} {:6.3} {:6.3} {shard:6.2} {millis:7.0} ms",
         bits.count(),
@@ -85,13 +87,6 @@ fn report(name: &str, bits: VNodeBits, nodes: &[RingNode], weights: &[u16], befo
     );
 }
 
-fn fullest_shard(plan: &RingPlan, before: &[u16], nodes: usize, shards: usize) -> f64 {
-    let mut owned = vec![0; nodes * shards];
-    for (vnode, owner) in plan.steps.last().map_or(before, Vec::as_slice).iter().enumerate() {
-        owned[usize::from(*owner) * shards + vnode % shards] += 1;
-    }
-    let of_mean = |node: &[i32]| {
-        node.iter().max().copied().unwrap_or(0) as f64 * shards as f64 / node.iter().sum::<i32>().max(1) as f64
-    };
-    owned.chunks(shards).map(of_mean).fold(0.0, f64::max)
+fn plan(bits: VNodeBits, nodes: &[RingNode], weights: &[u16], before: &[u16]) -> RingPlan {
+    rondo_protocol::ring::plan(bits, nodes, weights, &vec![SHARDS; nodes.len()], before, COPIES)
 }

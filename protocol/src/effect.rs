@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::causality::hlc::Hlc;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::object::{EncodedObject, KeyedObject};
+use crate::object::EncodedObject;
 use crate::repair::RecordChunk;
 use crate::ring::{ObjectKey, TokenRange};
 use crate::ticket::{Lsn, Origin, Ticket};
@@ -66,37 +66,20 @@ pub enum Effect {
     /// Read one page of the objects in these token ranges that were written after log position `since`. Objects that
     /// repair has copied in bulk bypass the log, and are never included.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
-    /// Write these objects directly to the sorted store, bypassing the log. Objects already stored there are not
-    /// overwritten. Answered by [`crate::Event::Ingested`]. Only one ingestion runs at a time. It must not begin before
-    /// the records that precede it in the log are durable, because one of them bounds its timestamps.
-    Ingest {
-        /// The objects to ingest, in any order.
-        objects: Vec<KeyedObject>,
-    },
-    /// Like `Ingest`, but for records that are already in storage format: write them directly to the sorted store,
-    /// bypassing the log. Each record must pass a [`crate::repair::RecordCheck`].
-    Import {
-        /// The chunks of records to import, sorted and disjoint.
-        chunks: Vec<RecordChunk>,
-        /// The clock bound in the log. Later records are left out, because no restart may find an object above it.
-        time_max: Hlc,
-    },
+    /// Execute one step of a fill, bypassing the log. Answered by [`crate::Event::Ingested`]. Only one bulk change runs at
+    /// a time. A step that places a piece must not begin before the preceding log records are durable, because one of
+    /// them bounds its timestamps.
+    Import(Box<ImportStep>),
     /// Delete these token ranges from the sorted store. Nothing is deleted if the store already holds a write that is
-    /// newer than log position `upto`. Answered like [`Effect::Ingest`].
+    /// newer than log position `upto`. Answered like [`Effect::Import`].
     DropRanges {
         /// The token ranges to drop, sorted and disjoint.
         ranges: Vec<TokenRange>,
         upto: Lsn,
     },
-    /// Read one page of raw stored records from these keyspaces, starting at the beginning of the range `tokens`. Keys
-    /// that are in the memtable are skipped. Answered by [`crate::Event::Exported`].
-    Export {
-        ticket: Ticket,
-        tokens: Box<TokenRange>,
-        keyspaces: Vec<String>,
-        /// The page size in bytes. The page ends with the record that reaches this size.
-        bytes_max: usize,
-    },
+    /// Read one page of stored records. Keys that are in the memtable are skipped. Answered by
+    /// [`crate::Event::Exported`].
+    Export { ticket: Ticket, ask: Box<ExportAsk> },
     /// Delete the on-disk list of token ranges with lost data, because repair has restored everything that the other
     /// nodes have. If `votes` is false, also record on disk that this replica must still abstain from Paxos votes on
     /// some keys.
@@ -105,6 +88,31 @@ pub enum Effect {
     Append { lsn: Lsn, record: Record },
     /// Close the links to a node that sends invalid messages.
     Disconnect { peer: PeerShard },
+}
+
+/// Pages to append to the unfinished piece of a lane. Each record must pass a [`crate::repair::RecordCheck`].
+#[derive(Clone, Debug)]
+pub struct ImportStep {
+    pub lane: u8,
+    /// True if the step begins a new piece, and discards an unfinished one.
+    pub is_first: bool,
+    /// Sorted and disjoint, and behind the earlier ones of the piece.
+    pub chunks: Vec<RecordChunk>,
+    /// If set, the piece ends and becomes live in this range. Stored objects hide imported ones.
+    pub placed_at: Option<TokenRange>,
+    /// The clock bound in the log. Later records are left out, because no restart may find an object above it.
+    pub time_max: Hlc,
+}
+
+#[derive(Clone, Debug)]
+pub struct ExportAsk {
+    /// The page begins with the first token of this range.
+    pub tokens: TokenRange,
+    pub keyspaces: Vec<String>,
+    /// The page ends with the record that reaches this size.
+    pub bytes_max: usize,
+    /// False if all records must be plain.
+    pub keeps_compression: bool,
 }
 
 /// One replica's copy of a key, as reported to an operator who inspects that key.

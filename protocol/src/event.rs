@@ -6,6 +6,7 @@ use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::object::EncodedObject;
 use crate::repair::RepairCommand;
+use crate::repair::messages::StoredRecords;
 use crate::ring::{ObjectKey, Token, TokenRange};
 use crate::ticket::{Lsn, Origin, Ticket};
 use crate::view::ClusterView;
@@ -58,17 +59,14 @@ pub enum Event {
     /// A page of raw stored records, in answer to an [`crate::Effect::Export`].
     Exported {
         ticket: Ticket,
-        records: bytes::Bytes,
-        /// The token at which the next page of the export starts, or `None` if this page reaches the end of the range.
-        next: Option<Token>,
+        page: Box<ExportedRecords>,
     },
-    /// A bulk write or bulk delete has finished. Answers an [`crate::Effect::Ingest`], [`crate::Effect::Import`] or
+    /// A bulk write or bulk delete has finished. Answers an [`crate::Effect::Import`] or
     /// [`crate::Effect::DropRanges`].
     Ingested {
         /// True if all objects of the bulk write are durable. False means that the write may be incomplete.
         is_whole: bool,
-        /// The number of imported records, and the latest timestamp among them.
-        imported: (u64, Hlc),
+        imported: Box<Imported>,
     },
     /// The local store has lost its data in these token ranges.
     Wounded {
@@ -133,6 +131,36 @@ pub enum DiskState {
     Full,
     /// The disk accepts no writes. It returns errors, hangs, or has used up even the space reserved for deletes.
     Failing,
+}
+
+/// A page of stored records for another replica.
+#[derive(Clone, Debug, Default)]
+pub struct ExportedRecords {
+    pub records: StoredRecords,
+    /// The token at which the next page begins; `None` at the end of the range.
+    pub next: Option<Token>,
+    /// True if a record is missing because of damage.
+    pub has_omitted: bool,
+    /// The latest log record that the page contains.
+    pub lsn_max: Lsn,
+    /// The last record that was not in the memtable when the page was requested.
+    pub checkpoint: Lsn,
+}
+
+/// The outcome of one step of a fill.
+#[derive(Clone, Debug, Default)]
+pub struct Imported {
+    /// The number of accepted records.
+    pub records: u64,
+    /// A time that is not before any of them.
+    pub latest: Hlc,
+    pub has_rejected: bool,
+    /// True if the lane's piece should end soon.
+    pub is_full: bool,
+    /// The tokens of the placed piece whose imported records may be hidden by others in the runs or the memtable.
+    pub hidden: Vec<Token>,
+    /// True if `hidden` is incomplete.
+    pub hides_more: bool,
 }
 
 /// One page of a scan.

@@ -41,6 +41,14 @@ pub const REPLICAS_MAX: usize = 16;
 /// Maximum number of steps that are planned at once for a ring change. Further steps are planned when these are done.
 /// For scale, removing 50 of 100 nodes takes five steps.
 pub const RING_STEPS_MAX: usize = 64;
+/// The most bytes that the small steps of a move add to the topology. Each step lists all owners.
+pub const GOAL_BYTES_MAX: usize = 1024 * 1024;
+/// The most bits that splits add to a ring: from 1,024 to 65,536 virtual nodes. Old clients see 2^6 times the shards then.
+pub const SPLIT_BITS_MAX: u8 = 6;
+/// The number of virtual nodes that a split gives each shard at least. One more then loads a shard by 6 %.
+pub const SHARD_VNODES_MIN: usize = 16;
+/// The load of the fullest shard, in thousandths of its share, above which a plan considers a split.
+pub const SHARD_UNEVEN_PERMILLE: usize = 1100;
 /// Maximum number of operations in progress in one shard. Further requests get `Busy`.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 16 * 1024;
 /// The number of operations in progress above which writes are refused. This leaves capacity for reads if the disk
@@ -384,18 +392,39 @@ pub const WANTED_PARTS_MAX: usize = 256;
 /// A replica that answers a repair request stops adding objects once they exceed this many bytes. A single object may
 /// be larger.
 pub const OBJECTS_ANSWER_BYTES: usize = 1024 * 1024;
-/// Approximate number of objects per request when repair copies a range in bulk, without merging. Storing that many
-/// takes a few tenths of a millisecond.
-pub const FILL_OBJECTS: u32 = 256;
-/// Maximum number of objects in one answer to a repair request. It is twice the target size of a bulk request, because
-/// the requester can only estimate how many objects a token range holds.
-pub const OBJECTS_ANSWER_MAX: usize = 2 * FILL_OBJECTS as usize;
-/// The batch size, in bytes, when repair copies objects in bulk. Each batch is written directly to the sorted store,
-/// bypassing the log. The next batch can be collected during that write.
-pub const INGEST_BYTES: usize = 16 * 1024 * 1024;
-/// The number of objects up to which a bulk copy combines adjacent token ranges into one request. Larger ranges would
-/// be slow, because the sender lists all its memtable keys in the whole range for every page that it sends.
-pub const FILL_RANGE_OBJECTS: u32 = 8192;
+/// Maximum number of objects in one answer to a repair request.
+pub const OBJECTS_ANSWER_MAX: usize = 512;
+/// The number of fetched objects that a shard without load merges in one step. They share their reads and one log sync.
+pub const MERGED_OBJECTS_IDLE: usize = 256;
+/// The most objects that a replica fetches from a holder of hints without comparing them with its own. Looking up more
+/// keys would take longer than reading the key names of a large virtual node.
+pub const HINTS_FETCHED_MAX: usize = 65_536;
+/// The same for a wounded replica. With more it has probably kept its objects, which the requester has too.
+pub const WOUNDED_FETCHED_MAX: u32 = 128;
+/// The number of fills that a shard runs at once, each from its own source into its own file.
+pub const FILL_LANES: usize = 4;
+/// The bytes of received pages that wait for the store, from which on fills request no more.
+pub const FILL_QUEUED_BYTES: usize = 8 * 1024 * 1024;
+/// The most objects that a replica may have of a group that is filled without a comparison.
+pub const FILL_OWN_OBJECTS_MAX: usize = 65_536;
+/// The most hidden keys of a fill that are fetched one by one. With more, the group is compared.
+pub const FILL_HIDDEN_MAX: usize = 65_536;
+/// The number of dictionaries that the receiver of fills remembers, so that pages need not repeat them.
+pub const FILL_DICTIONARIES_MAX: usize = 64;
+/// The size of the largest dictionary of a run, in bytes.
+pub const FILL_DICTIONARY_BYTES_MAX: usize = 16 * 1024;
+/// The age from which on a piece takes no further virtual node. Its virtual nodes are not served until it is placed.
+pub const FILL_PIECE_AGE_MAX: Duration = Duration::from_secs(10);
+/// The rate below which requests do not slow down a shard that receives a fill, in bytes per second. It fills 170 GB in
+/// four hours.
+pub const FILL_BYTES_A_SECOND_MIN: NonZeroU64 = NonZeroU64::new(12_000_000).expect("it is more than 0");
+/// The pause of a fill whose source is in another epoch, and how often in a row the fill asks again.
+pub const FILL_EPOCH_PAUSE: Duration = Duration::from_millis(20);
+pub const FILL_EPOCH_RETRIES_MAX: u8 = 100;
+/// How long the removal of a dropped keyspace pauses while the store is overloaded.
+pub const REMOVAL_PAUSE: Duration = Duration::from_millis(20);
+/// The time after which a pull that waits for a lane checks whether it still needs one.
+pub const LANE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Maximum size of the stored records in one message when repair copies data in bulk, in bytes.
 pub const RECORDS_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 256;
 /// The default rate at which all shards of a node together copy data in bulk from other replicas, in bytes per second.
@@ -404,11 +433,6 @@ pub const NODE_FILL_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(800 * 1024 * 10
 /// The delay before a shard deletes the data of a virtual node that has moved to other nodes. The delay lets the shard
 /// delete several virtual nodes together.
 pub const DROP_VNODES_AFTER: Duration = Duration::from_millis(500);
-/// When repair copies data in bulk, it writes the buffered objects to the store after this time, even if the batch is
-/// not full.
-pub const INGEST_AFTER: Duration = Duration::from_secs(1);
-/// How long repair pauses a bulk copy when the store cannot keep up with it.
-pub const INGEST_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum number of objects that repair accepts from another replica for one token range. Repair splits large ranges
 /// before it fetches them, so only a misbehaving replica exceeds this limit.
 pub const PART_OBJECTS_MAX: usize = LIST_ITEMS_MAX / 2;

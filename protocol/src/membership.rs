@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::coordinator::reach::Reach;
 use crate::node::{NodeId, PeerShard, ShardIndex};
-use crate::ring::{KeyRef, ObjectKey, ReplicaGroup, VNode, shard_of};
+use crate::ring::{KeyRef, ObjectKey, ReplicaGroup, VNode};
 use crate::view::{ClusterView, Keyspace};
 
 #[derive(Debug)]
@@ -20,11 +20,14 @@ pub(crate) struct Membership {
 
 impl Membership {
     pub(crate) fn new(shard: ShardIndex, shards: NonZeroU16, view: Arc<ClusterView>) -> Membership {
-        Membership { shard, shards, view, reach: Reach::default() }
+        let mut reach = Reach::default();
+        reach.split = view.ring.bits().split();
+        Membership { shard, shards, view, reach }
     }
 
     /// Adopts `view`, and returns the previous one.
     pub(crate) fn adopt(&mut self, view: Arc<ClusterView>) -> Arc<ClusterView> {
+        self.reach.split = view.ring.bits().split();
         core::mem::replace(&mut self.view, view)
     }
 
@@ -58,7 +61,7 @@ impl Membership {
     /// Does this shard own the key's virtual node within this node?
     #[inline]
     pub(crate) fn owns(&self, key: KeyRef<'_>) -> bool {
-        shard_of(self.view.ring.vnode(key.token()), self.shards) == self.shard
+        self.view.ring.bits().shard_at(key.token(), self.shards) == self.shard
     }
 
     /// Returns the keyspace of `key` and its replica group: the keys with the same virtual node and replication factor.
@@ -87,6 +90,5 @@ pub(crate) fn own_vnodes(
     own: ShardIndex,
     shards: NonZeroU16,
 ) -> impl Iterator<Item = VNode> + use<> {
-    let all = usize::from(own.0)..view.ring.bits().count();
-    all.step_by(usize::from(shards.get())).map(|vnode| VNode(vnode as u16))
+    view.ring.bits().vnodes_of(own, shards)
 }

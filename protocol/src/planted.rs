@@ -80,6 +80,18 @@ pub enum Planted {
     CursorOutlivesFill,
     /// Planted bug: a repair cursor counts although its source has since returned to an earlier state of its log.
     CursorOutlivesRollback,
+    /// Planted bug: the cursor of a fill is the end of the source's log instead of its last checkpoint.
+    FillCursorAtLogEnd,
+    /// Planted bug: a fill counts as exact although the receiver has rejected records.
+    RejectedRecordsIgnored,
+    /// Planted bug: the imported objects of keys that are in the receiver's memtable are not merged.
+    MemtableHidesFill,
+    /// Planted bug: a pull inherits cursors that are some records later than the source's.
+    InheritedCursorsLate,
+    /// Planted bug: a replica starts from the base of a filled replica without having merged that replica's origin.
+    BaseTakenUnmerged,
+    /// Planted bug: after a split, only the first half of a wounded virtual node is wounded.
+    SplitForgetsHalf,
     /// Planted bug: a register's coordinator uses the same cached state twice to skip the Paxos prepare phase. The
     /// second time, its ballot is outdated.
     BallotTwice,

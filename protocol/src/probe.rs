@@ -30,8 +30,19 @@ probes! {
     PeerScanMeetsDamage,
     /// A replica removes an old object that its loss has resurrected.
     ResurrectedObjectRemoved,
-    /// A fill gets decoded objects instead of stored records.
-    FillByObjects,
+    /// A pull without a cursor starts from the source's base.
+    BaseUsed,
+    CursorInherited,
+    /// A comparison finds empty parts, and fills only those.
+    PartsFilled,
+    /// A piece takes the records of a further virtual node.
+    PieceContinued,
+    /// A piece is merged with the oldest runs of its range.
+    PieceMerged,
+    /// A piece is copied into a newest run, because its range has more other data.
+    PieceCopied,
+    CompressedRecordImported,
+    RunsJoined,
     FillPageContinued,
     RingChangesDuringBulkWrite,
     HealedFromWoundedSource,

@@ -23,19 +23,21 @@ use crate::coordinator::{answers, flow, forward, key_inspection, key_list, regis
 use crate::effect::{Effect, Effects};
 use crate::event::{ClientRequest, Event, LoadResult, OwnCopy};
 use crate::hot_keys::HotKeys;
+use crate::key_list::messages::KeyAnswer;
 use crate::key_list::replica as held_keys;
 use crate::key_list::scan::KeyAsker;
-use crate::limits::{COMPARE_PARTS_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX};
+use crate::limits::{COMPARE_PARTS_MAX, FILL_DICTIONARIES_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX};
 use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
 use crate::register::voting::{Ask, Asker};
 use crate::register::{Registers, acceptor};
 use crate::repair::state::RepairState;
+use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
 use crate::repair::{Wounded, order, read_repair, store_scan};
 use crate::replica::peer_request::PeerRequest;
-use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits, shard_of};
+use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use crate::stats::Stats;
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
@@ -46,6 +48,7 @@ use crate::watch::serve as watch;
 use crate::watch::watches::Watches;
 use crate::wire::ClockReport;
 use crate::wire::peer::{PeerMessage, Stamp};
+use crate::wire::reply::Refusal;
 use crate::{coordinator, repair, replica};
 
 pub use crate::boot::Boot;
@@ -118,10 +121,11 @@ impl ShardCore {
                 repair::proceed(operations, cx);
             }
             Event::Wounded { ranges } => losses::on_loss(&ranges, operations, cx),
-            Event::Exported { ticket, records, next } => store_scan::exported(ticket, (records, next), operations, cx),
+            Event::Exported { ticket, page } => store_scan::exported(ticket, *page, operations, cx),
             Event::Ingested { is_whole, imported } => {
-                repair::ingested(is_whole, imported, operations, cx);
-                watch::restart_all(operations, cx);
+                if repair::ingested(is_whole, *imported, operations, cx) {
+                    watch::restart_all(operations, cx);
+                }
             }
             Event::Ordered { order } => order::execute(&order, operations, cx),
             Event::Damaged { ranges, keys } => losses::on_damage(&ranges, keys, operations, cx),
@@ -150,14 +154,16 @@ impl ShardCore {
             Event::ViewChanged { view } => {
                 wake::epoch_ends(operations, cx);
                 cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
-                let before = cx.state.members.adopt(view);
-                cx.state.clock.follow_sweep(cx.state.members.view().sweeps.latest.time);
+                let before = cx.state.members.adopt(Arc::clone(&view));
+                let change = ViewChange::new(&before, &view);
+                cx.state.clock.follow_sweep(view.sweeps.latest.time);
+                // Requests that start again consult the wounds, which must have the virtual nodes of the new view.
+                repair::view_changed(&change, operations, cx);
                 wake::view_changed(operations, cx);
                 cx.state.flow.unpark();
-                repair::view_changed(&before, operations, cx);
                 cx.state.repair.await_before_sweep(operations.tickets());
                 watch::restart_all(operations, cx);
-                feed::view_changed(&before, operations, cx);
+                feed::view_changed(&change, operations, cx);
                 repair::proceed(operations, cx);
             }
         }
@@ -275,6 +281,11 @@ impl ShardCore {
     /// Returns the covered answers that have counted since the last call. The first call starts collecting them.
     pub fn take_counted_covers(&mut self) -> Vec<CountedCover> {
         self.state.counted_covers.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Like [`ShardCore::take_counted_covers`], for the groups whose fills have ended without a comparison.
+    pub fn take_ended_fills(&mut self) -> Vec<crate::ring::ReplicaGroup> {
+        self.state.repair.take_ended_fills()
     }
 
     /// Advances the repair cursors for the replica group of `key` soon. A simulation is too short for the periodic pulls.
@@ -474,11 +485,36 @@ fn on_message(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
+    if stamp.epoch != cx.state.members.view().epoch && refuse_by_epoch((from, stamp.epoch), &message, cx) {
+        return;
+    }
     if is_valid(from, &message, cx) {
         cx.state.late.on_received(from, &message, cx.now.instant);
         cx.state.flow.windows.on_received(from, &message, cx.now.instant);
         deliver(from, stamp.epoch, (message, known), operations, cx);
     }
+}
+
+/// Refuses a message of another epoch if it names virtual nodes by number, which a split changes. Returns true if so.
+#[cold]
+fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &mut Context<'_>) -> bool {
+    let refusal = Refusal::EpochTooOld;
+    let answer = match *message {
+        PeerMessage::Compare { ticket, .. }
+        | PeerMessage::Want { ticket, .. }
+        | PeerMessage::WantChanges { ticket, .. }
+        | PeerMessage::WantRecords { ticket, .. }
+        | PeerMessage::WantStart { ticket, .. }
+        | PeerMessage::WantPage { ticket, .. } => PeerMessage::PullRefused { ticket, refusal },
+        PeerMessage::ListKeys { ticket, .. } => PeerMessage::KeysListed { ticket, answer: KeyAnswer::Refused(refusal) },
+        // The holder offers its hints again.
+        PeerMessage::HintsHeld { .. } | PeerMessage::HintsTaken { .. } => return true,
+        _ => return false,
+    };
+    cx.state.stats.epoch_refused += u64::from(epoch < cx.state.members.view().epoch);
+    cx.state.late.on_received(from, message, cx.now.instant);
+    cx.send_back(from, answer);
+    true
 }
 
 /// Checks that a peer's message concerns this shard's virtual nodes and is within the protocol's limits. If not,
@@ -487,7 +523,7 @@ fn is_valid(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> boo
     let state = &*cx.state;
     let is_ours = message.vnode(&state.members.view().ring).is_none_or(|vnode| {
         let exists = usize::from(vnode.0) < state.members.view().ring.bits().count();
-        exists && shard_of(vnode, state.members.shards()) == state.members.shard()
+        exists && state.members.view().ring.bits().shard_of(vnode, state.members.shards()) == state.members.shard()
     });
     let is_valid = is_ours && is_within_limits(message, state.members.view().ring.bits());
     if !is_valid {
@@ -506,6 +542,9 @@ fn is_within_limits(message: &PeerMessage, bits: VNodeBits) -> bool {
             is_part_of(group.vnode, ask.tokens) && ask.known.len() <= NAMED_CHANGES
         }
         PeerMessage::WantRecords { group, tokens, .. } => is_part_of(group.vnode, *tokens),
+        PeerMessage::WantPage { group, ask, .. } => {
+            is_part_of(group.vnode, ask.tokens) && ask.dictionaries.len() <= FILL_DICTIONARIES_MAX
+        }
         PeerMessage::Compare { parts, .. } => parts.len() <= COMPARE_PARTS_MAX,
         PeerMessage::Want { wanted, .. } => {
             let known: usize = wanted.iter().map(|wanted| wanted.known.len()).sum();

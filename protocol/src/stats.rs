@@ -102,6 +102,8 @@ pub struct Stats {
     pub repair_compared_bytes: u64,
     /// Bytes of keys and objects received from other replicas for repair.
     pub repair_moved_bytes: u64,
+    /// The part of `repair_moved_bytes` that arrived in the pages of fills.
+    pub fill_received_bytes: u64,
     /// Objects received from other replicas for repair.
     pub repair_objects: u64,
     /// Operator-requested replica comparisons that were skipped because the other replica was unreachable.

@@ -289,8 +289,28 @@ impl ClusterView {
 
     /// True if this node is a replica of the group in the current ring.
     pub fn is_present(&self, group: ReplicaGroup) -> bool {
+        self.is_present_at(group, self.me)
+    }
+
+    /// True if `node` is a replica of the group in the current ring.
+    pub fn is_present_at(&self, group: ReplicaGroup, node: NodeId) -> bool {
         let placement = self.placement(group);
-        placement.place(self.me).is_some_and(|me| placement.ring.has(me))
+        placement.place(node).is_some_and(|place| placement.ring.has(place))
+    }
+
+    /// True if a step of a move is in progress. Between two steps the next ring equals the current one.
+    pub fn is_moving(&self) -> bool {
+        let is_same = |next: &NextRing| {
+            let factors = self.keyspaces.iter().map(|keyspace| &keyspace.replicas);
+            next.ring().fingerprint() == self.ring.fingerprint() && factors.eq(next.replicas())
+        };
+        !self.next.as_ref().is_none_or(is_same)
+    }
+
+    /// True if the current step of a move changes the replicas of `group`.
+    #[inline]
+    pub(crate) fn moves(&self, group: ReplicaGroup) -> bool {
+        self.next.is_some() && matches!(self.placement(group), Placement { ring, next, .. } if ring != next)
     }
 
     /// True if the ring change in progress alters the replicas of `group`, and this node is one of them afterwards.

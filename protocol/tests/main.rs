@@ -11,6 +11,7 @@ mod missed_changes;
 mod register_changes;
 mod register_votes;
 mod repair;
+mod ring_growth;
 mod scenarios;
 mod space_needs;
 mod support;

@@ -40,7 +40,9 @@ fn disk(usable: u64) -> MemberDisk {
 fn verdicts(topology: &Topology, change: impl FnOnce(&mut Goal), disks: &[MemberDisk]) -> Vec<SpaceVerdict> {
     let mut goal = topology.goal();
     change(&mut goal);
-    goal.steps = Some(topology.plan(&goal).steps).filter(|steps| !steps.is_empty()).unwrap_or(goal.steps);
+    goal.steps = Some(topology.plan(&goal, &vec![core::num::NonZeroU16::MIN; goal.weights.len()]).steps)
+        .filter(|steps| !steps.is_empty())
+        .unwrap_or(goal.steps);
     topology.space_needs(&goal, disks).expect("valid rings").iter().map(|need| need.verdict).collect()
 }
 

@@ -6,6 +6,7 @@
 mod advice;
 mod keyspaces;
 mod moves;
+mod pace;
 mod recovery;
 mod space;
 
@@ -38,8 +39,10 @@ use crate::config::keyspaces::policy_word;
 use crate::insight::{Insight, trend};
 use crate::jobs::calls::{CallKind, ask_from};
 use crate::keyspace_sizes::keyspace_sizes;
+use crate::move_progress::MoveReport;
 use keyspaces::{keyspace_of, keyspace_settings};
-use moves::{balanced, fault_tolerance, judge, move_plan};
+use moves::{balanced_with_split, fault_tolerance, judge, move_plan};
+use pace::{MovePace, member_shards};
 use space::{ClusterSpace, check_fits};
 
 /// How long an admin command waits for members to become reachable, or to report that they know the new topology epoch.
@@ -50,9 +53,15 @@ const ANSWER_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Handles `GET /admin/cluster`: returns the topology and the state of each member.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
-    let tell =
-        |node: &Node| node.topology().map(|topology| CLUSTER.respond(&cluster_report(&topology, &node.status())));
-    admin.ask_shards(move |node| tell(node).ok_or_else(silent)).await
+    let answer = |insight: &Insight, node: &Node| -> Result<Response, Refusal> {
+        let (topology, status) = (node.topology().ok_or_else(silent)?, node.status());
+        let mut report = cluster_report(&topology, &status);
+        if let Some(goal) = &topology.next {
+            report.bytes_left = Some(MovePace::of(&ClusterSpace::ask(insight, node, &topology), goal)?.bytes());
+        }
+        Ok(CLUSTER.respond(&report))
+    };
+    admin.ask_insight(answer).await
 }
 
 /// Handles `GET /cluster/space`.
@@ -83,18 +92,19 @@ pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<Clust
 fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
     let users_of = |keyspace: &str| topology.access.users_of(keyspace).into_iter().map(str::to_owned).collect();
+    let space = || ClusterSpace::ask(insight, node, &topology);
     Ok(match order {
         ClusterOrder::Rebalance(RebalanceOrder { weights, even_if_full, commit }) => {
             let mut goal = topology.goal();
             for (name, weight) in weights {
                 goal.weights[place_of(&topology, &name)?] = weight;
             }
-            REBALANCE.respond(&move_keys(insight, node, &topology, balanced(&topology, goal), commit, even_if_full)?)
+            REBALANCE.respond(&rebalance(&space(), node, goal, commit, even_if_full)?)
         }
         ClusterOrder::SetRack(RackOrder { name, rack, even_if_full, commit }) => {
             let mut goal = topology.goal();
             goal.racks[place_of(&topology, &name)?] = rack;
-            SET_RACK.respond(&move_keys(insight, node, &topology, balanced(&topology, goal), commit, even_if_full)?)
+            SET_RACK.respond(&rebalance(&space(), node, goal, commit, even_if_full)?)
         }
         ClusterOrder::Replace(ReplaceOrder { old, new, even_if_alive, even_if_full, commit }) => {
             if !even_if_alive && is_there(node, &old) {
@@ -104,7 +114,7 @@ fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response,
             place_of(&topology, &old)?;
             place_of(&topology, &new)?;
             let goal = topology.replaced(&old, &new).map_err(conflict)?;
-            REPLACE.respond(&move_keys(insight, node, &topology, goal, commit, even_if_full)?)
+            REPLACE.respond(&move_keys(&space(), node, goal, commit, even_if_full)?)
         }
         ClusterOrder::Recover(order) => {
             let (change, mut plan) = recovery::plan(&topology, &order, &node.status())?;
@@ -114,7 +124,7 @@ fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response,
             RECOVER.respond(&plan)
         }
         ClusterOrder::Advise => {
-            ADVISE.respond(&advice::advise(&topology, &node.status(), trend::of_all(insight, node))?)
+            ADVISE.respond(&advice::advise(&space(), &node.status(), trend::of_all(insight, node))?)
         }
         ClusterOrder::Abort => ABORT.respond(&commit_change(node, &topology, TopologyChange::Abort)?),
         ClusterOrder::Remove { name } if is_there(node, &name) => {
@@ -161,16 +171,14 @@ fn alter_keyspace(
     // Include the planned data moves in the response, because a new replication factor changes the ring. Other keyspace
     // settings do not.
     let goal = topology.amended(&change).map_err(conflict)?.goal();
-    let mut plan = move_plan(topology, &goal, &node.status())?;
+    let space = ClusterSpace::ask(insight, node, topology);
+    let mut plan = move_plan(&space, &goal, &node.status())?;
     let compression = CompressionChange::ordered(node, topology, (&order.name, order.compression.as_deref()))?;
     let expanded = (compression.is_some() && topology.is_compressed(&order.name)).then_some(order.name.as_str());
-    if adds_copies || expanded.is_some() {
-        let space = ClusterSpace::ask(insight, node, topology);
-        if adds_copies {
-            plan.space = space.for_move(&goal, expanded)?;
-        }
-        plan.space.extend(expanded.into_iter().flat_map(|keyspace| space.for_expansion(keyspace)));
+    if adds_copies {
+        plan.space = space.for_move(&goal, expanded)?;
     }
+    plan.space.extend(expanded.into_iter().flat_map(|keyspace| space.for_expansion(keyspace)));
     if !order.even_if_full {
         check_fits(&plan.space)?;
     }
@@ -180,23 +188,52 @@ fn alter_keyspace(
     Ok(MovePlan { epoch: Some(epoch), can_lose, ..plan })
 }
 
+/// Like [`move_keys`] for the weights and racks of `aim`. Splits the virtual nodes first if the shards need more.
+fn rebalance(
+    space: &ClusterSpace<'_>,
+    node: &Node,
+    aim: Goal,
+    commit: bool,
+    even_if_full: bool,
+) -> Result<MovePlan, Refusal> {
+    let topology = space.topology();
+    let shards = member_shards(topology, &node.status());
+    let (split, goal) = balanced_with_split(space, aim, &shards)?;
+    let Some(split) = split else { return move_keys(space, node, goal, commit, even_if_full) };
+    let finer = topology.amended(&split).map_err(conflict)?;
+    // A split cannot be undone, so it waits until the move has passed its checks.
+    let mut plan = move_keys(&space.in_topology(&finer), node, goal.clone(), false, even_if_full)?;
+    if commit && !even_if_full {
+        check_fits(&plan.space)?;
+    }
+    if commit {
+        decide(node, split)?;
+        plan = move_keys(&space.in_topology(&finer), node, goal, true, even_if_full)?;
+    }
+    Ok(MovePlan { planned_in_epoch: topology.epoch, split_to_vnodes: Some(finer.vnode_bits.count()), ..plan })
+}
+
 /// Plans the key moves that lead to the ring layout `goal`, and starts them if `commit` is set. Moves that do not
 /// fit on the disks start only with `even_if_full`.
 fn move_keys(
-    insight: &Insight,
+    space: &ClusterSpace<'_>,
     node: &Node,
-    topology: &Topology,
     goal: Goal,
     commit: bool,
     even_if_full: bool,
 ) -> Result<MovePlan, Refusal> {
-    let mut plan = move_plan(topology, &goal, &node.status())?;
+    let (topology, status) = (space.topology(), node.status());
+    let goal = match goal == topology.goal() {
+        true => goal,
+        false => MovePace::of(space, &goal)?.in_small_steps(topology, goal, &member_shards(topology, &status)),
+    };
+    let mut plan = move_plan(space, &goal, &status)?;
     if plan.steps == 0 {
         return Ok(plan);
     }
     let change = TopologyChange::Begin { epoch: topology.epoch, goal: goal.clone() };
     plan.can_lose = Some(tolerance_after(node, topology, &change)?);
-    plan.space = ClusterSpace::ask(insight, node, topology).for_move(&goal, None)?;
+    plan.space = space.for_move(&goal, None)?;
     if commit && !even_if_full {
         check_fits(&plan.space)?;
     }
@@ -326,7 +363,9 @@ fn cluster_report(topology: &Topology, status: &NodeStatus) -> ClusterReport {
         cluster_id: format!("{:016x}", topology.cluster_id),
         epoch: topology.epoch,
         vnodes: topology.vnode_bits.count(),
-        steps_left: topology.next.as_ref().map_or(0, |next| next.steps.len()),
+        steps_left: topology.steps_left(),
+        moving: status.moving.filter(|_| topology.next.is_some()).map(MoveReport::from),
+        bytes_left: None,
         members: members.collect(),
         sweeps: sweeps(status),
         keyspaces: keyspace_settings(topology),

@@ -17,6 +17,7 @@ use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
 use crate::limits::HISTORY_INTERVAL;
 use crate::logging::LogLevels;
+use crate::move_progress::MoveWatch;
 use crate::page::Memory;
 use crate::supervisor::{Lifecycle, LifecycleStage};
 
@@ -62,14 +63,19 @@ impl Admin {
         }
     }
 
-    /// Samples the node's status every [`HISTORY_INTERVAL`], for the history that `/overview` returns.
+    /// Samples the node's status every [`HISTORY_INTERVAL`], for the history of `/overview` and the progress of a move.
     pub(super) async fn remember(self) {
         let mut turns = tokio::time::interval(HISTORY_INTERVAL);
         turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut moves = MoveWatch::default();
         loop {
             turns.tick().await;
             let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
-            self.lifecycle.with_node(|node| memory.look(&node.status(), &self.jobs));
+            self.lifecycle.with_node(|node| {
+                let status = node.status();
+                memory.look(&status, &self.jobs);
+                moves.look(node, &status);
+            });
             self.insight.set_history(memory.load_history());
             self.entrance.log_suppressed_refusals();
         }

@@ -125,7 +125,11 @@ pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
         Member { id: peer.node, name: &peer.name, clock: said.map(|said| clock(said.clock_ahead_millis)), report }
     };
     let members: Vec<Member<'_>> = std::iter::once(own).chain(status.peers.iter().map(other)).collect();
-    let ring = RingFacts { keyless: keyless(&status.view.ring), vnodes_below_quorum: missing.vnodes_below_quorum };
+    let ring = RingFacts {
+        keyless: keyless(&status.view.ring),
+        vnodes_below_quorum: missing.vnodes_below_quorum,
+        moving: status.moving.map(Into::into),
+    };
     let mut summary = Summary::of(&members, ring);
     let holds_up = |report: &MemberReport| report.troubles.iter().any(holds_up_moves);
     let is_held_up = members.iter().any(|member| member.report.as_ref().is_none_or(holds_up))

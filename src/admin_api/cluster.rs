@@ -9,6 +9,7 @@ use super::insight::Unanswered;
 use super::keyspaces::{KeyspaceOrder, KeyspaceSettings, KeyspaceSize};
 use super::status::Sweeps;
 use super::{HttpRequest, Route, nullable};
+use crate::move_progress::MoveReport;
 
 pub(crate) const CLUSTER: Route<(), ClusterReport> = Route::get("/admin/cluster");
 pub(crate) const INIT: Route<(), FoundedCluster> = Route::post("/admin/cluster/init");
@@ -134,6 +135,12 @@ pub(crate) struct ClusterReport {
     pub(crate) epoch: u64,
     pub(crate) vnodes: usize,
     pub(crate) steps_left: usize,
+    /// `None` unless keys move. Nodes up to 0.3.0 omit it, and `bytes_left` too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) moving: Option<MoveReport>,
+    /// The estimated bytes of the steps that are left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) bytes_left: Option<u64>,
     pub(crate) members: Vec<ClusterMember>,
     pub(crate) sweeps: Sweeps,
     pub(crate) keyspaces: Vec<KeyspaceSettings>,
@@ -194,6 +201,11 @@ pub(crate) struct MovePlan {
     pub(crate) steps: usize,
     pub(crate) bytes: u64,
     pub(crate) seconds: u64,
+    /// False if `seconds` rests on the configured limit alone. Nodes up to 0.3.0 omit it.
+    #[serde(default)]
+    pub(crate) is_rate_measured: bool,
+    /// The number of virtual nodes after the split with which the change begins, if it does.
+    pub(crate) split_to_vnodes: Option<usize>,
     /// Since the second release.
     pub(crate) copies: Option<u8>,
     /// Since the second release.
@@ -246,6 +258,9 @@ pub(crate) struct MemberShares {
     pub(crate) kept_vnodes_wanted: Option<usize>,
     pub(crate) owned_vnodes: usize,
     pub(crate) owned_vnodes_then: usize,
+    /// `None` if the member has not reported it. Nodes up to 0.3.0 omit both.
+    pub(crate) stored_bytes: Option<u64>,
+    pub(crate) stored_bytes_then: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

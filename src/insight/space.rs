@@ -21,6 +21,10 @@ pub(crate) struct SpaceAnswer {
     pub(crate) stored_bytes: Option<BTreeMap<String, u64>>,
     /// The disk space that compression saves, for each keyspace with compressed values.
     pub(crate) saved_bytes: BTreeMap<String, u64>,
+    /// The bytes a second to which the settings and the current load limit fills.
+    pub(crate) fill_rate_max: u64,
+    /// The bytes a second at which the member's shards together have copied stored data, if they have.
+    pub(crate) copy_rate: Option<u64>,
 }
 
 impl SpaceAnswer {
@@ -45,7 +49,13 @@ pub(super) fn of_node(node: &Node) -> SpaceAnswer {
         let bytes = compressed_here(&status, keyspace);
         (bytes.stored < bytes.plain).then(|| (keyspace.name.clone(), bytes.plain - bytes.stored))
     };
+    let copy_rates: Vec<u64> =
+        status.shards.iter().filter_map(|shard| shard.report.files.sizes.store.copy_rate).collect();
+    let configured: u64 = status.shards.iter().map(|shard| shard.stats.fill_bytes_a_second).sum();
+    let spare = status.shards.iter().filter_map(|shard| shard.report.spare_rate).min();
     SpaceAnswer {
+        fill_rate_max: configured.min(spare.unwrap_or(u64::MAX)),
+        copy_rate: (copy_rates.iter().sum::<u64>() * status.shards.len() as u64).checked_div(copy_rates.len() as u64),
         free_bytes: space.map(|space| space.free_bytes),
         reserve_bytes: space.map(|space| space.reserve_bytes),
         stored_bytes: (status.sync.wounded_vnodes == 0).then(|| stored_bytes(&status)),

@@ -81,7 +81,7 @@ fn draft(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> R
         cluster: format!("{:032x}", status.view.cluster_id),
         node: status.name,
         incarnation: status.incarnation,
-        vnode_bits: status.view.ring.bits().get(),
+        vnode_bits: status.view.ring.bits().unsplit().get(),
         keyspace: order.keyspace.clone(),
         keyspaces: Vec::new(),
         shards: Vec::new(),

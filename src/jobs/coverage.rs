@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rondo_protocol::node::NodeId;
-use rondo_protocol::ring::{Ring, RingNode, VNode, VNodeBits};
+use rondo_protocol::ring::{Ring, RingNode, Token, TokenRange, VNodeBits};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
 use rondo_storage::backup::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember};
@@ -95,7 +95,8 @@ impl<'a> Source<'a> {
             Some(other) => Rc::clone(&other.ring),
             None => {
                 let nodes = cover.members.iter().map(|member| RingNode::new(&member.name, &member.rack)).collect();
-                Rc::new(Ring::from_owners(VNodeBits::new(manifest.vnode_bits)?, nodes, &cover.owners).ok()?)
+                let bits = VNodeBits::new(u8::try_from(cover.owners.len().checked_ilog2()?).ok()?)?;
+                Rc::new(Ring::from_owners(bits, nodes, &cover.owners).ok()?)
             }
         };
         let gone = cover.members.iter().filter(|member| member.is_written_off);
@@ -103,28 +104,23 @@ impl<'a> Source<'a> {
         Some(Source { manifest, cover, ring, written_off })
     }
 
-    /// The replicas of `vnode` for a replication factor of `copies`, excluding nodes that an operator has declared
-    /// permanently lost.
-    fn replicas(&self, vnode: VNode, copies: u8) -> BTreeSet<NodeId> {
-        let list = self.ring.preference_list(vnode).iter().take(copies.max(1).into());
+    /// The replicas of `tokens` for a replication factor of `copies`, excluding nodes that an operator has declared
+    /// permanently lost. The tokens must be within one virtual node.
+    fn replicas(&self, tokens: TokenRange, copies: u8) -> BTreeSet<NodeId> {
+        let list = self.ring.preference_list(self.ring.vnode(tokens.first)).iter().take(copies.max(1).into());
         list.filter(|node| !self.written_off.contains(node)).copied().collect()
     }
 
-    /// True if the backup's manifest records lost data in a token range that overlaps `vnode`.
-    fn is_wounded(&self, vnode: VNode) -> bool {
-        let shift = 128 - u32::from(self.manifest.vnode_bits);
-        let vnode = u128::from(vnode.0);
-        let wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
-        wounds
-            .filter(|wound| wound.from < wound.to)
-            .any(|wound| (wound.from >> shift..=wound.to >> shift).contains(&vnode))
+    /// True if the backup's manifest records lost data in a token range that overlaps `tokens`.
+    fn is_wounded(&self, tokens: TokenRange) -> bool {
+        let mut wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
+        wounds.any(|wound| wound.from < wound.to && wound.from <= tokens.last.0 && tokens.first.0 <= wound.to)
     }
 
-    /// The tokens of the single objects in `vnode` that were unreadable when the backup was made.
-    fn lost_objects(&self, vnode: VNode) -> BTreeSet<u128> {
-        let shift = 128 - u32::from(self.manifest.vnode_bits);
+    /// The tokens of the single objects in `tokens` that were unreadable when the backup was made.
+    fn lost_objects(&self, tokens: TokenRange) -> BTreeSet<u128> {
         let wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
-        let objects = wounds.filter(|wound| wound.from == wound.to && wound.from >> shift == u128::from(vnode.0));
+        let objects = wounds.filter(|wound| wound.from == wound.to && tokens.contains(Token(wound.from)));
         objects.map(|wound| wound.from).collect()
     }
 }
@@ -157,6 +153,9 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
     // Cache the number of uncovered virtual nodes. It is the same for all keyspaces with the same replication
     // parameters.
     let mut known: BTreeMap<(u8, u8, Vec<Option<u8>>), usize> = BTreeMap::new();
+    // Backups from before and after a split are compared by the finest virtual nodes.
+    let bits =
+        sources.iter().map(|source| source.ring.bits()).max_by_key(|bits| bits.get()).unwrap_or(latest.ring.bits());
     for keyspace in &latest.cover.keyspaces {
         let is_in = |source: &Source<'_>| source.manifest.keyspace.as_ref().is_none_or(|only| *only == keyspace.name);
         if !sources.iter().any(is_in) {
@@ -168,8 +167,8 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
         };
         let copies: Vec<Option<u8>> = sources.iter().map(copies_in).collect();
         let vnodes = *known.entry((keyspace.replicas, keyspace.write, copies)).or_insert_with(|| {
-            let vnodes = (0..latest.ring.bits().count()).map(|vnode| VNode(vnode as u16));
-            let is_missing = |vnode: &VNode| {
+            let vnodes = bits.vnodes().map(|vnode| bits.tokens(vnode));
+            let is_missing = |vnode: &TokenRange| {
                 let replicas = latest.replicas(*vnode, keyspace.replicas);
                 let holds = |source: &&Source<'_>| {
                     copies_in(source).is_some_and(|copies| source.replicas(*vnode, copies) == replicas)
@@ -197,7 +196,7 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
             vnodes.filter(is_missing).count()
         });
         if 0 < vnodes {
-            coverage.gaps.push(Gap { keyspace: keyspace.name.clone(), vnodes, of: latest.ring.bits().count() });
+            coverage.gaps.push(Gap { keyspace: keyspace.name.clone(), vnodes, of: bits.count() });
         }
     }
     coverage.absent = absent.iter().filter_map(|node| latest.ring.node(*node)).map(|node| node.name.clone()).collect();

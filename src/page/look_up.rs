@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
 use rondo_protocol::object::{EncodedObject, Sibling};
-use rondo_protocol::ring::{ObjectKey, shard_of};
+use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::FetchAnswer;
 use rondo_shards::Node;
@@ -41,7 +41,10 @@ pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<KeyLoc
 
 fn key_location(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[Holding]) -> KeyLocation {
     let vnode = view.ring.vnode(key.token());
-    let shard = u16::try_from(shards).ok().and_then(core::num::NonZeroU16::new).map(|shards| shard_of(vnode, shards).0);
+    let shard = u16::try_from(shards)
+        .ok()
+        .and_then(core::num::NonZeroU16::new)
+        .map(|shards| view.ring.bits().shard_of(vnode, shards).0);
     // Collect the replicas' digests to see whether they agree. A replica that does not have the key takes part with
     // `None`.
     let told = holdings.iter().filter_map(|holding| match holding.answer.as_ref()? {

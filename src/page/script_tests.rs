@@ -9,7 +9,8 @@ use crate::admin_api::tests::documented_answer;
 const READ: &[(&str, &str, &str)] = &[
     ("/overview", "", "name rack epoch uptime_seconds version commit summary backup members history"),
     ("/overview", "", "keyspaces cores healing events"),
-    ("/overview", "/summary", "is_well text remedy"),
+    ("/overview", "/summary", "is_well text remedy moving is_only_moving"),
+    ("/overview", "/summary/moving", "done_percent"),
     ("/overview", "/backup", "text"),
     ("/overview", "/members/0", "name rack state is_out_of_reach requests_per_second in_flight clock_ahead_millis"),
     ("/overview", "/history", "interval_seconds ended_unix_ms reads writes failed read_micros write_micros"),

@@ -1,9 +1,12 @@
 // The sentences at the top: the cluster's status, an imbalance, and the cause of slow requests.
 
-function drawSummary({ is_well, text, remedy }, nodeName, imbalance, cause) {
+function drawSummary({ is_well, text, remedy, moving, is_only_moving }, nodeName, imbalance, cause) {
   const blamed = cause?.kind === "none" ? null : cause;
-  const isCalm = is_well && !imbalance && !blamed;
-  mark(part("summary"), "class", isCalm ? "well" : is_well ? "strained" : "unwell");
+  const isFine = is_well || is_only_moving;
+  const isCalm = isFine && !imbalance && !blamed;
+  mark(part("summary"), "class", is_only_moving ? "moving" : isCalm ? "well" : isFine ? "strained" : "unwell");
+  mark(part("moved"), "hidden", moving ? null : "");
+  if (moving) fillBar(part("moved"), moving.done_percent / 100);
   say(part("sentence"), text);
   say(part("remedy"), remedy ?? "");
   say(part("imbalance"), imbalance ?? "");

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Options, Refusal};
-use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits, shard_of};
+use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
 use rustix::process::Signal;
 pub(crate) use volume::Volume;
 use volume::{run, why_not};
@@ -285,7 +285,7 @@ impl Patient {
 fn shard_of_key(key: &str) -> u16 {
     let ring = Ring::lay_out(VNodeBits::DEFAULT, vec![RingNode::new("n0", "r0")]).expect("a ring");
     let key = ObjectKey::new(b"default", key.as_bytes()).expect("a good key");
-    shard_of(ring.vnode(key.token()), 2.try_into().expect("two")).0
+    ring.bits().shard_at(key.token(), 2.try_into().expect("two")).0
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 mod admin_api;
 mod backups;
+mod growth;
 mod joining;
 mod lock;
 mod opens;

@@ -8,7 +8,7 @@ use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use crate::node::{NodeId, PeerShard, ShardIndex};
-use crate::ring::{Copies, ReplicaGroup, VNode, shard_of};
+use crate::ring::{Copies, ReplicaGroup};
 use crate::view::ClusterView;
 
 /// Returns the shards of other nodes that are responsible for some of the same virtual nodes as the local shard `own`.
@@ -31,12 +31,13 @@ pub(super) fn counterparts(
     let most =
         |copies: Copies, more: Copies| Copies { ring: copies.ring.max(more.ring), next: copies.next.max(more.next) };
     let copies = view.copies().fold(Copies::default(), most);
-    for vnode in (usize::from(own.0)..view.ring.bits().count()).step_by(usize::from(shards.get())) {
-        let vnode = VNode(vnode as u16);
+    for vnode in view.ring.bits().vnodes_of(own, shards) {
         let replicas = view.replicas(ReplicaGroup { vnode, copies });
         if replicas.clone().any(|node| node == view.me) {
             let others = replicas.filter(|node| *node != view.me);
-            all.extend(others.map(|node| (PeerShard { node, shard: shard_of(vnode, shards_of(node)) }, true)));
+            all.extend(
+                others.map(|node| (PeerShard { node, shard: view.ring.bits().shard_of(vnode, shards_of(node)) }, true)),
+            );
         }
     }
     all

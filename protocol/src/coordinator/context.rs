@@ -32,7 +32,7 @@ use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
 use crate::repair::state::RepairState;
-use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, shard_of};
+use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
 use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::{Trouble, Troubles};
@@ -336,7 +336,8 @@ impl CoreState {
             true => !self.repair.is_wounded(vnode),
             false => self.members.is_reachable(node, vnode) && !far.contains(&node),
         };
-        view.vnodes_without_quorum(answers).any(|vnode| shard_of(vnode, self.members.shards()) == self.members.shard())
+        view.vnodes_without_quorum(answers)
+            .any(|vnode| view.ring.bits().shard_of(vnode, self.members.shards()) == self.members.shard())
     }
 
     /// Returns the health problems that currently make this shard refuse or delay requests.

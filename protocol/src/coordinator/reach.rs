@@ -3,12 +3,14 @@
 use core::num::NonZeroU16;
 
 use crate::node::{NodeId, PeerShard, ShardIndex};
-use crate::ring::{VNode, shard_of};
+use crate::ring::VNode;
 
 /// The reachability of the shards of all known nodes, sorted by node id.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
     nodes: Vec<Node>,
+    /// See [`crate::ring::VNodeBits::split`].
+    pub(crate) split: u8,
 }
 
 #[derive(Debug)]
@@ -68,7 +70,7 @@ impl Reach {
     pub(crate) fn owner(&self, id: NodeId, vnode: VNode) -> Option<PeerShard> {
         let place = self.nodes.binary_search_by_key(&id, |node| node.id).ok()?;
         let node = &self.nodes[place];
-        let shard = shard_of(vnode, node.shards);
+        let shard = ShardIndex(vnode.whole(self.split).0 % node.shards);
         node.is_up[usize::from(shard.0)].then_some(PeerShard { node: id, shard })
     }
 }

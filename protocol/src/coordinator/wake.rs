@@ -17,7 +17,6 @@ use crate::event::DiskState;
 use crate::key_queue;
 use crate::node::PeerShard;
 use crate::repair::{pull, store_scan};
-use crate::ring::shard_of;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
@@ -87,7 +86,10 @@ pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut
 
 /// Notifies the operations that wait for `peer` that its link is down. `shards` is the shard count of the peer's node.
 pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let is_elsewhere = |plan: &Plan| shard_of(plan.group.vnode, shards) != peer.shard;
+    let (epoch, bits) = (cx.state.members.view().epoch, cx.state.members.view().ring.bits());
+    // The virtual node of an older plan may have been renumbered by a split.
+    let is_known = |plan: &Plan| plan.epoch == epoch || bits.split() == 0;
+    let is_elsewhere = |plan: &Plan| is_known(plan) && bits.shard_of(plan.group.vnode, shards) != peer.shard;
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         let progress = match operations.get_mut(ticket) {

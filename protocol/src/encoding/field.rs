@@ -32,7 +32,7 @@ pub(crate) fn read_body<T: Field>(body: Bytes, what: &'static str) -> Result<T, 
 /// Implements `Field` for a struct by encoding the listed fields in order. In the list, `field + n` pads that field
 /// with `n` zero bytes. A field listed after a semicolon is not encoded, and gets its default value when decoded.
 macro_rules! fields {
-    ($name:ident: $($field:ident $(+ $zeros:literal)?),* $(; $absent:ident)?) => {
+    ($name:ident: $($field:ident $(+ $zeros:literal)?),* $(; $($absent:ident),+)?) => {
         impl $crate::encoding::Field for $name {
             #[inline]
             fn append(&self, out: &mut Vec<u8>) {
@@ -51,7 +51,7 @@ macro_rules! fields {
                     let $field = reader.read(stringify!($field))?;
                     $(reader.zeros($zeros, "reserved bytes")?;)?
                 )*
-                Ok($name { $($field,)* $($absent: Default::default())? })
+                Ok($name { $($field,)* $($($absent: Default::default(),)+)? })
             }
         }
     };

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::KeyCursor;
 use super::cursor::are_apart;
 use crate::limits::{KEY_BYTES_MAX, KEY_PAGE_KEYS_MAX, KEYSPACE_NAME_BYTES_MAX};
-use crate::ring::{ObjectKey, VNode, VNodeBits, shard_of};
+use crate::ring::{ObjectKey, VNodeBits};
 use crate::wire::reply::{DataReply, Receipt};
 use crate::wire::request::{DataRequest, RequestOptions};
 
@@ -49,12 +49,10 @@ impl KeyQuery {
     /// Builds the requests for this page, at most one for each shard of the node. The result is empty if the keyspace
     /// name is invalid.
     pub fn requests(&self, bits: VNodeBits, shards: NonZeroU16) -> Vec<DataRequest> {
-        let (position, count) = (self.cursor.token(), bits.count() as u32);
-        let begun = bits.vnode(position);
-        let first = (u32::from(begun.0)..count).take(usize::from(shards.get())).map(|vnode| VNode(vnode as u16));
-        debug_assert!(first.clone().map(|vnode| shard_of(vnode, shards).0).is_sorted_by(|a, b| a != b));
+        let (position, unsplit) = (self.cursor.token(), bits.unsplit());
+        let first = unsplit.vnodes().skip(unsplit.vnode(position).0.into()).take(shards.get().into());
         let request = |vnode| {
-            let from = ObjectKey::place(&self.keyspace, position.max(bits.tokens(vnode).first))?;
+            let from = ObjectKey::place(&self.keyspace, position.max(unsplit.tokens(vnode).first))?;
             let (options, prefix, keys_max) = (self.options, self.prefix.clone(), self.keys_max);
             Some(DataRequest::ListKeys { from, options, prefix, keys_max })
         };
@@ -113,8 +111,8 @@ mod tests {
     /// The answer of a shard that holds `keys` and stops after `keys_max` of them.
     fn answer(request: &DataRequest, keys: &[ObjectKey], bits: VNodeBits, shards: NonZeroU16) -> DataReply {
         let DataRequest::ListKeys { from, keys_max, .. } = request else { panic!("{request:?}") };
-        let shard = shard_of(bits.vnode(from.token()), shards);
-        let is_own = |key: &&ObjectKey| shard_of(bits.vnode(key.token()), shards) == shard;
+        let shard = bits.shard_of(bits.vnode(from.token()), shards);
+        let is_own = |key: &&ObjectKey| bits.shard_of(bits.vnode(key.token()), shards) == shard;
         let mut keys: Vec<ObjectKey> =
             keys.iter().filter(is_own).filter(|key| from.token() <= key.token()).cloned().collect();
         keys.sort_by_key(ObjectKey::token);

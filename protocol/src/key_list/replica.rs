@@ -13,13 +13,13 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::event::ScannedPage;
 use crate::limits::{KEY_LIST_VNODES_MAX, PEER_WAIT_MAX};
-use crate::ring::{ReplicaGroup, TokenRange, VNode, shard_of};
+use crate::ring::{ReplicaGroup, TokenRange, VNode};
 use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 
 pub(crate) fn begin(asker: KeyAsker, ask: KeyAsk, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let rest = match admit(asker, &ask, operations, cx) {
+    let rest = match admit(&ask, operations, cx) {
         Ok(rest) => rest,
         Err(refusal) => return asker.reply(KeyAnswer::Refused(refusal), cx),
     };
@@ -30,17 +30,12 @@ pub(crate) fn begin(asker: KeyAsker, ask: KeyAsk, operations: &mut InFlight, cx:
 }
 
 /// Validates a key listing request, and returns the token range to scan.
-fn admit(asker: KeyAsker, ask: &KeyAsk, operations: &InFlight, cx: &mut Context<'_>) -> Result<TokenRange, Refusal> {
-    if let KeyAsker::Peer(question) = asker
-        && question.is_outdated(cx)
-    {
-        return Err(Refusal::EpochTooOld);
-    }
+fn admit(ask: &KeyAsk, operations: &InFlight, cx: &Context<'_>) -> Result<TokenRange, Refusal> {
     let (state, view) = (&*cx.state, cx.state.members.view());
     let (keyspace, copies) = view.place(&ask.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     let bits = view.ring.bits();
     let is_own = |vnode: &VNode| {
-        usize::from(vnode.0) < bits.count() && shard_of(*vnode, state.members.shards()) == state.members.shard()
+        usize::from(vnode.0) < bits.count() && bits.shard_of(*vnode, state.members.shards()) == state.members.shard()
     };
     let (Some(first), Some(last)) = (ask.vnodes.first(), ask.vnodes.last()) else { return Err(Refusal::BadRequest) };
     let is_in_order = ask.vnodes.is_sorted_by(|one, next| one < next);

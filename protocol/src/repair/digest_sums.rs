@@ -180,7 +180,7 @@ mod tests {
             let (mut sums, mut steps, mut read) = (DigestSums::new(group, vec![TreeNode::WHOLE]), 0, 0);
             while !sums.is_covered() {
                 if steps == dropped_at {
-                    fingerprints.forget_all();
+                    fingerprints.forget_all(bits);
                 }
                 for range in fingerprints.sum(&mut sums, &view, Instant(0)) {
                     for (token, mark) in objects.iter().filter(|(token, _)| range.contains(*token)) {

@@ -14,7 +14,7 @@ use super::store_scan;
 use super::store_scan::operation::{ScanRequester, Task};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
-use crate::limits::INGEST_PAUSE;
+use crate::limits::REMOVAL_PAUSE;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::ticket::Ticket;
 
@@ -35,7 +35,7 @@ pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
 /// needs disk space, which only these removals can free.
 pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.is_overloaded && cx.state.durability.check_append(false).is_ok() {
-        return operations.wake_at(ticket, cx.now.instant + INGEST_PAUSE);
+        return operations.wake_at(ticket, cx.now.instant + REMOVAL_PAUSE);
     }
     let keyspace = cx.state.repair.dropped_keyspaces.begun.clone().unwrap_or_default();
     cx.scan_keyspace(ticket, ranges, keyspace);

@@ -15,7 +15,7 @@ use crate::causality::Hlc;
 use crate::limits::{FINGERPRINT_BYTES_MAX, LEAF_LEVEL_MAX, LEAF_OBJECTS, LEAVES_UNUSED_AFTER};
 use crate::node::ShardIndex;
 use crate::now::Instant;
-use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits, shard_of};
+use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
 use crate::view::ClusterView;
 
 /// The minimum depth of a tree. A digest holds the fingerprints of a node's eight children, so a tree needs at least
@@ -92,7 +92,7 @@ impl Fingerprints {
     pub(crate) fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
         for (_, trees) in &self.trees {
             for token in tokens.clone() {
-                let tree = trees.get(usize::from(self.bits.vnode(token).0 / self.shards));
+                let tree = trees.get(self.bits.place_in_shard(self.bits.vnode(token), self.shards));
                 let leaf = tree.and_then(|tree| tree.leaves.get(place_of(token, self.bits, tree.level) as usize));
                 leaf.into_iter().for_each(rondo_prefetch::for_write);
             }
@@ -102,10 +102,10 @@ impl Fingerprints {
     /// Invalidates the cached Merkle tree leaves for `range` in `vnode`. Called when the store has changed there
     /// without a log record.
     pub(super) fn forget(&mut self, vnode: VNode, range: TokenRange) {
-        if shard_of(vnode, self.shards) != self.own {
+        if self.bits.shard_of(vnode, self.shards) != self.own {
             return;
         }
-        let (bits, place) = (self.bits, usize::from(vnode.0 / self.shards));
+        let (bits, place) = (self.bits, self.bits.place_in_shard(vnode, self.shards));
         for tree in self.trees.iter_mut().filter_map(|(_, trees)| trees.get_mut(place)) {
             if range == bits.tokens(vnode) {
                 // Drop the whole tree, so that the next comparison sizes its leaves for the new number of objects.
@@ -117,8 +117,9 @@ impl Fingerprints {
         }
     }
 
-    /// Drops all cached Merkle tree leaves. Called when keys move to other replica groups.
-    pub(super) fn forget_all(&mut self) {
+    /// Drops all cached Merkle tree leaves. Called when keys move to other replica groups. The ring has `bits` afterwards.
+    pub(super) fn forget_all(&mut self, bits: VNodeBits) {
+        self.bits = bits;
         self.clear_where(|_| true);
     }
 
@@ -186,13 +187,13 @@ impl Fingerprints {
     }
 
     fn tree(&mut self, group: ReplicaGroup) -> Option<&mut Tree> {
-        let place = usize::from(group.vnode.0 / self.shards);
+        let place = self.bits.place_in_shard(group.vnode, self.shards);
         let (_, trees) = self.trees.iter_mut().find(|(copies, _)| *copies == group.copies)?;
         trees.get_mut(place)
     }
 
     fn tree_or_new(&mut self, group: ReplicaGroup) -> &mut Tree {
-        let place = usize::from(group.vnode.0 / self.shards);
+        let place = self.bits.place_in_shard(group.vnode, self.shards);
         let of_copies = match self.trees.iter().position(|(copies, _)| *copies == group.copies) {
             Some(found) => found,
             None => {

@@ -94,6 +94,7 @@ pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
 
 /// Handles the end of a bulk drop of `vnodes`, successful or not. Any remaining hints are removed key by key.
 pub(super) fn dropped(vnodes: &BTreeSet<VNode>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    vnodes.iter().for_each(|vnode| cx.state.repair.history.forget_bases(*vnode));
     let held = cx.state.repair.hints.held.iter_mut().filter(|(group, _)| vnodes.contains(&group.vnode));
     let mut groups = Vec::new();
     for (group, held) in held {
@@ -156,6 +157,8 @@ pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'
         Task::Compare(_)
         | Task::Changes(_)
         | Task::RefuseCursor
+        | Task::Start
+        | Task::Survey(_)
         | Task::Export(_)
         | Task::List { .. }
         | Task::Give { .. }

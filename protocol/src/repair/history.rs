@@ -8,23 +8,28 @@
 //!    an earlier run of the process has used. So each run has a unique name, and the next run remembers up to which
 //!    record the two logs certainly agree. A cursor from an earlier run is valid up to that record, and a cursor from
 //!    an unknown run is invalid.
-//! 2. **Each object that arrives gets a new record number.** There are two exceptions. Bulk imports assign no number,
-//!    and a change of a keyspace's replication factor moves old records into another replica group. So each cursor
-//!    includes the virtual node's lineage ID, a generation number whose change invalidates the cursor. The ID changes
-//!    before either exception can occur: when data are lost, and when the ring changes. No cursor is issued until the
-//!    import has ended.
+//! 2. **Each object that arrives gets a new record number.** There are two exceptions. Fills assign no number, and a
+//!    change of a keyspace's replication factor moves old records into another replica group. So each cursor includes
+//!    the virtual node's *lineage*, a number whose change invalidates the cursor. It changes before either exception can
+//!    occur: when data are lost, and when the ring changes. No cursor is issued until the fill has ended.
+//!
+//! A replica without a cursor can start from the *base* of a group ([`CursorBase`]), if the shard knows one.
 //!
 //! The history is saved with the cursors ([`super::saved`]). If it is lost, all cursors become invalid, which only
 //! costs a full comparison.
 
 use core::num::NonZeroU16;
+use std::collections::BTreeMap;
 
-use super::messages::RepairCursor;
+use super::messages::{CursorBase, RepairCursor};
+use super::view_change::ViewChange;
 use crate::boot::Boot;
 use crate::encoding::fields;
 use crate::limits::FORMER_RUNS_MAX;
+use crate::membership::own_vnodes;
+use crate::node::ShardIndex;
 use crate::planted::{Planted, is_planted};
-use crate::ring::VNode;
+use crate::ring::{ReplicaGroup, VNode, VNodeBits};
 use crate::ticket::Lsn;
 
 /// An earlier process lifetime of this shard, from one start to the next. Stores how much of the log written in that
@@ -51,20 +56,70 @@ pub(crate) struct History {
     run: u64,
     /// The earlier process runs of the shard, oldest first.
     former: Vec<FormerRun>,
+    bits: VNodeBits,
     shards: NonZeroU16,
     /// The history of each vnode of the shard, in vnode order.
     vnodes: Vec<VNodeHistory>,
     /// The number of vnode generation IDs created since startup. Giving a vnode a new generation ID invalidates its
     /// repair cursors.
     drawn: u64,
+    /// The groups that were created or filled since the start.
+    bases: BTreeMap<ReplicaGroup, CursorBase>,
 }
 
 impl History {
     /// Creates an empty log history. It treats all repair cursors that were issued earlier as invalid.
     pub(super) fn new(boot: &Boot) -> History {
-        let vnodes = boot.view.ring.bits().count().div_ceil(boot.shards.get().into());
+        let vnodes = own_vnodes(&boot.view, boot.shard, boot.shards).count();
         let vnodes = vec![VNodeHistory { lineage: boot.salt, written: boot.recovered }; vnodes];
-        History { run: boot.salt, former: Vec::new(), shards: boot.shards, vnodes, drawn: 0 }
+        let (bits, bases) = (boot.view.ring.bits(), BTreeMap::new());
+        History { run: boot.salt, former: Vec::new(), bits, shards: boot.shards, vnodes, drawn: 0, bases }
+    }
+
+    /// Adapts lineages and bases to a new view. `appended` is the end of the log.
+    pub(super) fn adopt(&mut self, change: &ViewChange<'_>, own: ShardIndex, appended: Lsn) {
+        let view = change.view;
+        let carried =
+            |history: &VNodeHistory| VNodeHistory { lineage: change.carried_lineage(history.lineage), ..*history };
+        self.vnodes = self.vnodes.iter().flat_map(|history| vec![carried(history); 1 << change.split]).collect();
+        self.bits = view.ring.bits();
+        let former = core::mem::take(&mut self.bases);
+        let factors: Vec<_> = view.copies().collect();
+        for vnode in own_vnodes(view, own, self.shards) {
+            for group in factors.iter().map(|copies| ReplicaGroup { vnode, copies: *copies }) {
+                let mut origins = change.origins(group);
+                let base = match (origins.next(), origins.next()) {
+                    (None, _) => view.is_replica(group).then_some(CursorBase { upto: appended, imported: None }),
+                    (Some(was), None) => former.get(&was).map(|base| CursorBase {
+                        imported: base.imported.map(|(origin, cursor)| (origin, change.carried(cursor))),
+                        ..*base
+                    }),
+                    (Some(_), Some(_)) => None,
+                };
+                self.bases.extend(base.map(|base| (group, base)));
+                // A fill may follow, or may have ended since the last cursor was issued.
+                let is_new = !view.is_present(group) || change.origins(group).any(|was| !change.before.is_present(was));
+                if view.is_replica(group) && is_new {
+                    self.draw_lineage(vnode);
+                }
+            }
+        }
+    }
+
+    pub(super) fn base(&self, group: ReplicaGroup) -> Option<CursorBase> {
+        self.bases.get(&group).copied()
+    }
+
+    pub(super) fn set_base(&mut self, group: ReplicaGroup, base: CursorBase) {
+        self.bases.insert(group, base);
+    }
+
+    pub(super) fn forget_base(&mut self, group: ReplicaGroup) {
+        self.bases.remove(&group);
+    }
+
+    pub(super) fn forget_bases(&mut self, vnode: VNode) {
+        self.bases.retain(|group, _| group.vnode != vnode);
     }
 
     /// Restores the history saved before the restart, so that repair cursors issued earlier stay valid. `runs` are the
@@ -124,7 +179,7 @@ impl History {
     }
 
     fn place(&self, vnode: VNode) -> usize {
-        usize::from(vnode.0 / self.shards)
+        self.bits.place_in_shard(vnode, self.shards)
     }
 
     #[inline]

@@ -1,102 +1,136 @@
-//! Bulk changes to the on-disk store that bypass the log and the memtable. They import data into empty token ranges,
-//! and drop virtual nodes that have moved away.
-//!
-//! Where a new or recovering replica has no data, objects need no merge. They are written directly as sorted files, a
-//! few megabytes at a time, like ingestion in RocksDB. The source replica sends them in their on-disk format. It sends
-//! decoded objects instead if it runs an older version or lacks data itself.
+//! Bulk changes to the on-disk store that bypass the log and the memtable: fills of empty token ranges, and drops of
+//! virtual nodes that have moved away. The store makes one bulk change at a time.
 //!
 //! ```text
-//! pull: records of empty parts ──► batch ──some megabytes, or a second──► ingested ──► the same pull again, which merges
+//! pull: pages of stored records ──► the lane's piece ──full, or no neighbour follows──► placed ──► the same pull again
 //! ```
-//! A repair session (pull) collects the data for its empty ranges in a batch. The batch is written once it holds a few
-//! megabytes or is a second old. The session then runs a second time, as a normal merge.
+//! A *fill* copies the records that a source has in its runs, without merging them. A *lane* writes the fills of
+//! neighbouring virtual nodes into one file, a *piece*. When all pieces of a fill are placed, its pull runs again, and
+//! fetches the rest by cursor. That is complete because of these invariants:
 //!
-//! No client reads the range until the second session has ended. That session fetches objects that were lost in
-//! transit, or skipped because their key already had an object. The store makes one bulk change at a time.
+//! 1. The fill's cursor is the source's last checkpoint at the first page. All that a page leaves out for being in the
+//!    source's memtable is later, and so is all that replaces a record behind the pages.
+//! 2. A record of this replica hides the imported one of its key. The store lists such keys when it places the piece, and
+//!    the second pull merges the source's objects for them.
+//! 3. A fill is *exact* if it covers the whole group, and neither side has omitted a record. After any other fill the
+//!    second pull compares the group.
+//! 4. The cursor counts, and is saved, only when the second pull has succeeded. After a crash the replica compares the
+//!    group, keeps the placed pieces, and fills the parts that are still empty.
+//!
+//! No client relies on the range until the second pull has ended.
 
+pub(crate) mod fill;
+pub(crate) mod lanes;
 pub(crate) mod state;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
-use super::hints;
-use super::record_check::RecordChunk;
-use crate::causality::Hlc;
+use super::messages::CursorBase;
+use super::scheduler::PullPosition;
+use super::{hints, pull};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
-use crate::limits::INGEST_BYTES;
+use crate::event::Imported;
+use crate::limits::FILL_LANES;
 use crate::ring::VNode;
+use crate::ticket::Lsn;
 use crate::watch::feed;
-use state::{Batch, BulkWrite};
+use fill::{Fill, Resumption};
+use state::BulkWrite;
 
-/// Writes the collected bulk import batch to the store if it is large or old enough.
-pub(super) fn proceed(cx: &mut Context<'_>) {
-    let ingest = &mut cx.state.repair.ingest;
-    let is_due = INGEST_BYTES <= ingest.gathered.bytes || ingest.leaves_at.is_some_and(|at| at <= cx.now.instant);
-    if !is_due || ingest.under_way.is_some() {
+/// Starts the fills that wait for a lane, and passes the next step of an import to the store.
+pub(super) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
+    if cx.state.repair.ingest.is_idle() {
         return;
     }
-    let Batch { objects, chunks, vnodes, large, tasks, .. } = core::mem::take(&mut ingest.gathered);
+    for lane in 0..FILL_LANES {
+        start_fill(lane, operations, cx);
+    }
+    end_fills(cx);
+    write_next(cx);
+}
+
+/// Gives `lane` its next fill, if it is free. Ends its piece unless that fill continues it.
+fn start_fill(lane: usize, operations: &mut InFlight, cx: &mut Context<'_>) {
+    while cx.state.repair.ingest.lanes.is_free(lane) {
+        let repair = &mut cx.state.repair;
+        let may_start = !cx.state.is_stopping && !repair.ingest.delays_pulls();
+        let next_kept = |vnode| repair.scheduler.vnode_after(vnode);
+        let neighbour = repair.ingest.lanes.take_neighbour(lane, next_kept, cx.now.instant).filter(|_| may_start);
+        if neighbour.is_none() {
+            repair.ingest.end_piece(lane);
+        }
+        let Some(group) = neighbour.or_else(|| may_start.then(|| repair.ingest.lanes.take_distant())?) else { return };
+        if let Some(task) = repair.scheduler.start_waiting(group, cx.now.instant) {
+            pull::begin(task, Some(lane), operations, cx);
+        }
+    }
+}
+
+/// Passes the next queued step of an import to the store, unless that is busy with a bulk change.
+pub(super) fn write_next(cx: &mut Context<'_>) {
+    let Some(step) = cx.state.repair.ingest.take_step() else { return };
     if cx.state.durability.check_append(false).is_ok() {
         cx.raise_bound();
     }
-    let time_max = cx.state.clock.bound_appended();
-    let is_of_large = |chunk: &RecordChunk| large == Some(cx.state.members.view().ring.vnode(chunk.tokens.first));
-    let lists =
-        <[Vec<_>; 2]>::from(chunks.into_iter().partition::<Vec<_>, _>(is_of_large)).into_iter().flat_map(disjoint);
-    let mut later: VecDeque<Effect> = lists.map(|chunks| Effect::Import { chunks, time_max }).collect();
-    if !objects.is_empty() || later.is_empty() {
-        later.push_back(Effect::Ingest { objects });
-    }
-    cx.effects.extend(later.pop_front());
-    let ingest = &mut cx.state.repair.ingest;
-    (ingest.leaves_at, ingest.under_way) = (None, Some(BulkWrite { later, vnodes, tasks, ..BulkWrite::default() }));
+    let (import, write) = step.begin(cx.state.clock.bound_appended());
+    cx.effects.push(Effect::Import(Box::new(import)));
+    cx.state.repair.ingest.under_way = Some(write);
 }
 
-/// Partitions the chunks of imported records into a few lists. Within each list, the chunks are sorted by token and do
-/// not overlap. The input can overlap if a virtual node has several replica groups, or if a range was fetched twice.
-fn disjoint(mut chunks: Vec<RecordChunk>) -> Vec<Vec<RecordChunk>> {
-    chunks.sort_by_key(|chunk| chunk.tokens.first);
-    let mut lists: Vec<Vec<RecordChunk>> = Vec::new();
-    for chunk in chunks {
-        match lists.iter_mut().find(|list| list.last().is_some_and(|last| last.tokens.last < chunk.tokens.first)) {
-            Some(list) => list.push(chunk),
-            None => lists.push(vec![chunk]),
+/// Lets the pulls run again whose pieces are all placed, or have failed.
+fn end_fills(cx: &mut Context<'_>) {
+    let repair = &mut cx.state.repair;
+    while let Some(Fill { task, has_failed, whole, hidden, is_exact, .. }) = repair.ingest.take_ended_fill() {
+        repair.scheduler.filled(task, !has_failed, cx.now.instant);
+        let Some((whole, cursor)) = whole.filter(|_| !has_failed).and_then(|whole| Some((whole, whole.cursor?))) else {
+            continue;
+        };
+        let imported = Some((task.source, cursor.at(whole.lsn_max)));
+        repair.history.set_base(task.group, CursorBase { upto: Lsn(0), imported });
+        if is_exact {
+            let position = PullPosition { cursor, own: whole.own };
+            repair.ingest.resumptions.insert(task.group, Resumption { source: task.source, position, hidden });
         }
     }
-    lists
 }
 
 /// Asks the store to drop all its data in `vnodes`. No other bulk write may be in progress.
 pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     let ranges = vnodes.iter().map(|vnode| cx.state.members.view().ring.bits().tokens(*vnode)).collect();
     cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });
-    let before = cx.state.repair.ingest.under_way.replace(BulkWrite { vnodes, is_drop: true, ..BulkWrite::default() });
+    let write = BulkWrite { changed: vnodes, import: None, is_outdated: false };
+    let before = cx.state.repair.ingest.under_way.replace(write);
     debug_assert!(before.is_none(), "one bulk change at a time");
 }
 
-/// Handles the store's completion of a bulk write. `is_whole` is false if part of the write failed. `records` is the
-/// number of imported records, and `latest` is their latest timestamp.
-pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations: &mut InFlight, cx: &mut Context<'_>) {
-    cx.state.stats.repair_objects += records;
-    cx.state.clock.pass(latest);
+/// Handles the end of a bulk write. `is_whole` is false if it has failed. Returns true if the stored keys may have changed.
+pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
+    cx.state.stats.repair_objects += imported.records;
+    cx.state.clock.pass(imported.latest);
     let repair = &mut cx.state.repair;
-    let Some(mut write) = repair.ingest.under_way.take() else { return };
-    for vnode in &write.vnodes {
-        repair.fingerprints.forget(*vnode, cx.state.members.view().ring.bits().tokens(*vnode));
+    let Some(BulkWrite { changed, import, .. }) = repair.ingest.under_way.take() else { return false };
+    let bits = cx.state.members.view().ring.bits();
+    for vnode in &changed {
+        repair.fingerprints.forget(*vnode, bits.tokens(*vnode));
     }
-    if !write.is_drop {
-        feed::serve::filled(&write.vnodes.iter().copied().collect::<Vec<_>>(), operations, cx);
-    }
-    let repair = &mut cx.state.repair;
-    if let Some(effect) = write.later.pop_front().filter(|_| is_whole) {
-        repair.ingest.under_way = Some(write);
-        return cx.effects.push(effect);
-    }
-    write.tasks.into_iter().for_each(|task| repair.scheduler.filled(task, is_whole, cx.now.instant));
-    if write.is_drop {
-        cx.state.stats.vnodes_dropped += if is_whole { write.vnodes.len() as u64 } else { 0 };
-        hints::dropped(&write.vnodes, operations, cx);
+    match import {
+        Some(step) => {
+            repair.ingest.end_step(&step, is_whole, &imported, bits);
+            if !changed.is_empty() {
+                feed::serve::filled(&changed.iter().copied().collect::<Vec<_>>(), operations, cx);
+            }
+            write_next(cx);
+            for ticket in cx.state.repair.ingest.lanes.pulls() {
+                pull::on_store_progress(ticket, operations, cx);
+            }
+        }
+        None => {
+            cx.state.stats.vnodes_dropped += if is_whole { changed.len() as u64 } else { 0 };
+            hints::dropped(&changed, operations, cx);
+        }
     }
     super::proceed(operations, cx);
+    !changed.is_empty()
 }

@@ -80,7 +80,7 @@ impl RepairState {
     /// `shards` is the shard count of the peer's node.
     pub(crate) fn on_link_up(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         self.scheduler.returned(peer, shards, now);
-        self.hints.returned(peer, shards);
+        self.hints.returned(peer, shards, self.scheduler.bits());
     }
 }
 
@@ -145,6 +145,10 @@ impl RepairState {
 impl RepairState {
     pub(crate) fn behind_cause(&self) -> BehindCause {
         self.scheduler.cause()
+    }
+
+    pub(crate) fn take_ended_fills(&mut self) -> Vec<crate::ring::ReplicaGroup> {
+        self.ingest.ended_fills.replace(Vec::new()).unwrap_or_default()
     }
 
     pub(crate) fn keyspaces_removed(&self) -> u64 {

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 
 use super::TreeNode;
-use crate::causality::Incarnation;
+use crate::causality::{Hlc, Incarnation};
 use crate::encoding::{fields, optional};
+use crate::limits::FILL_DICTIONARY_BYTES_MAX;
+use crate::node::NodeId;
 use crate::object::KeyedObject;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Lsn;
@@ -21,8 +23,8 @@ pub struct SourceState {
     /// The position in the answering replica's log from which the next incremental repair can resume. The requester may
     /// use it only after merging all data that this replica had when it began reading.
     ///
-    /// `None` unless the answering replica is in the current ring and has lost no data. Only connections with protocol
-    /// version 4 carry this field, at the end of the message.
+    /// `None` if the answering replica has lost data, or is only in the next ring. Only connections from protocol
+    /// version 4 on carry this field, at the end of the message.
     pub cursor: Option<RepairCursor>,
 }
 
@@ -41,6 +43,45 @@ pub struct RepairCursor {
 }
 
 fields!(RepairCursor: run, lineage, upto);
+
+impl RepairCursor {
+    /// The cursor for another record of the same log.
+    #[must_use]
+    pub fn at(self, upto: Lsn) -> RepairCursor {
+        RepairCursor { upto, ..self }
+    }
+
+    /// True if the record numbers of both cursors have the same meaning.
+    pub fn is_of_history(self, other: RepairCursor) -> bool {
+        (self.run, self.lineage) == (other.run, other.lineage)
+    }
+
+    /// True if a holder of this cursor has all that a holder of `other` has.
+    pub fn covers(self, other: RepairCursor) -> bool {
+        self.is_of_history(other) && other.upto <= self.upto
+    }
+}
+
+/// Says where a shard's objects of a replica group came from. Each has a record after `upto`, or is `imported`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CursorBase {
+    pub upto: Lsn,
+    /// The replica that has filled the group, and a position in its log that is not before any imported record.
+    pub imported: Option<(NodeId, RepairCursor)>,
+}
+
+fields!(CursorBase: upto, imported);
+optional!(CursorBase, (NodeId, RepairCursor));
+
+/// The source's answer to a pull that has no cursor.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct StartOffer {
+    pub base: Option<CursorBase>,
+    /// See [`ChangeAnswer::cursors`].
+    pub cursors: Vec<(NodeId, RepairCursor)>,
+}
+
+fields!(StartOffer: base, cursors);
 
 /// A request for incremental repair. It asks for the objects in a token range that the receiver has written after
 /// position `cursor` of its log. Objects that the requester already has are left out.
@@ -66,12 +107,15 @@ pub struct ChangeAnswer {
     /// True if the answering replica may have missed writes, and has yet to fetch them from the requester.
     pub is_behind: bool,
     pub objects: Vec<KeyedObject>,
+    /// The answering replica's cursors for the other replicas, from before it began to read. A requester that has merged
+    /// all its objects inherits them. Links before version 6 omit them.
+    pub cursors: Vec<(NodeId, RepairCursor)>,
 }
 
-fields!(ChangeAnswer: first, next, is_behind, objects);
+fields!(ChangeAnswer: first, next, is_behind, objects; cursors);
 optional!(RepairCursor, ChangeAnswer);
 
-/// A page of records in on-disk format, sent to a replica that imports them in bulk into an empty range.
+/// A page of plain records, for fills between nodes of which one has a peer version below 6.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordPage {
     /// The first token of the requested range, which identifies the request.
@@ -83,6 +127,91 @@ pub struct RecordPage {
 }
 
 fields!(RecordPage: first, next, records);
+
+/// A request for the first page of a token range, within one virtual node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PageAsk {
+    pub tokens: TokenRange,
+    /// The hashes of the dictionaries that the requester has, at most [`crate::limits::FILL_DICTIONARIES_MAX`].
+    pub dictionaries: Vec<u64>,
+}
+
+fields!(PageAsk: tokens, dictionaries);
+
+/// A page of a fill. The cursor that comes with it is the source's last checkpoint.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FillPage {
+    /// The first token of the requested range, which identifies the request.
+    pub first: Token,
+    /// The first token that the page does not cover; `None` if it covers the whole range.
+    pub next: Option<Token>,
+    /// True if the page lacks a record for another reason than a later one in the source's memtable.
+    pub has_omitted: bool,
+    /// The latest record of the source's log that the page contains.
+    pub lsn_max: Lsn,
+    /// A time that is not before any object of the page.
+    pub latest: Hlc,
+    pub records: StoredRecords,
+}
+
+fields!(FillPage: first, next, has_omitted, lsn_max, latest, records);
+
+impl From<RecordPage> for FillPage {
+    /// An old source does not say whether it has omitted records.
+    fn from(RecordPage { first, next, records }: RecordPage) -> FillPage {
+        FillPage {
+            first,
+            next,
+            has_omitted: true,
+            lsn_max: Lsn(0),
+            latest: Hlc(0),
+            records: StoredRecords::plain(records),
+        }
+    }
+}
+
+/// Records in the format of the store's runs, in ring order. See `docs/spec/wire.md`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct StoredRecords {
+    pub records: Bytes,
+    /// The index entries of the compressed records.
+    pub entries: Bytes,
+    pub dictionaries: Vec<PageDictionary>,
+}
+
+fields!(StoredRecords: records, entries, dictionaries);
+
+impl StoredRecords {
+    pub fn plain(records: Bytes) -> StoredRecords {
+        StoredRecords { records, ..StoredRecords::default() }
+    }
+
+    /// An upper bound for the encoded size.
+    pub fn bytes(&self) -> usize {
+        let dictionaries = self.dictionaries.iter().map(|dictionary| size_of_val(dictionary) + dictionary.bytes.len());
+        self.records.len() + self.entries.len() + dictionaries.sum::<usize>()
+    }
+}
+
+/// A dictionary that compressed records of a page need.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PageDictionary {
+    /// XXH3-64 of the dictionary.
+    pub hash: u64,
+    /// The epoch in which the compression of its keyspace was turned on.
+    pub since: u64,
+    pub generation: u32,
+    /// Empty if the request has named the hash.
+    pub bytes: Bytes,
+}
+
+fields!(PageDictionary: hash, since, generation, bytes);
+
+impl PageDictionary {
+    pub fn is_intact(&self) -> bool {
+        self.bytes.len() <= FILL_DICTIONARY_BYTES_MAX && xxhash_rust::xxh3::xxh3_64(&self.bytes) == self.hash
+    }
+}
 
 /// Requests all objects under a Merkle tree node, except those that the requester has.
 #[derive(Clone, PartialEq, Eq, Debug)]

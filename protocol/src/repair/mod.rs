@@ -41,19 +41,23 @@ pub mod scheduler;
 pub(crate) mod state;
 pub(crate) mod store_scan;
 pub mod tree_node;
+pub(crate) mod view_change;
 pub(crate) mod wounds;
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
+use crate::membership::own_vnodes;
 use crate::now::Instant;
 use crate::ring::ReplicaGroup;
-use crate::view::ClusterView;
 pub use behind_cause::BehindCause;
 pub use command::RepairCommand;
 use state::RepairState;
+use std::sync::Arc;
+use view_change::ViewChange;
 
 pub(crate) use ingest::ingested;
-pub use record_check::{RecordCheck, RecordChunk};
+pub use messages::CursorBase;
+pub use record_check::{RecordCheck, RecordChunk, RecordVerdict};
 pub use repair_limits::RepairLimits;
 pub(crate) use saved::saved_timeline;
 pub use tree_node::{NodeDigest, TreeNode};
@@ -70,10 +74,10 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
     while cx.state.repair.may_pull() && !cx.state.is_stopping {
         let Some(task) = cx.state.repair.scheduler.next(cx.now.instant) else { break };
-        pull::begin(task, operations, cx);
+        pull::begin(task, None, operations, cx);
     }
     hints::drop_former_copies(cx);
-    ingest::proceed(cx);
+    ingest::proceed(operations, cx);
     hints::offer(operations, cx);
 }
 
@@ -94,51 +98,78 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
 pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
     let pulls = if repair.may_pull() { repair.scheduler.next_at() } else { None };
     let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
-    let later = [repair.ingest.next_at(), repair.hints.next_offer(), drop];
+    let later = [repair.hints.next_offer(), drop];
     pulls.into_iter().chain(later.into_iter().flatten()).min()
 }
 
-/// Adapts the repair state to a new cluster view. Replica groups whose replicas have changed are compared again.
-pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if cx.state.members.view().sweeps.latest.epoch != before.sweeps.latest.epoch {
+/// Adapts the repair state to a new cluster view. Replica groups whose replicas have changed are pulled again.
+pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let (before, view, now) = (change.before, change.view, cx.now.instant);
+    let is_swept = view.sweeps.latest.epoch != before.sweeps.latest.epoch;
+    // Fills share their pieces, so they all end if one must.
+    let has_stale_fill = cx.state.repair.ingest.tasks().any(|task| !change.keeps_replicas(task.group));
+    let ends_fills = is_swept || has_stale_fill || change.split != 0;
+    let fills: Vec<_> = cx.state.repair.ingest.tasks().filter(|_| !ends_fills).collect();
+    let is_fill = |group| fills.iter().any(|fill| fill.group == group);
+    end_all(operations, cx, |group| ends_fills || !change.keeps(group) && !is_fill(group));
+    if change.split != 0 {
+        store_scan::end_for_others(operations, cx);
+    }
+    let repair = &mut cx.state.repair;
+    if ends_fills {
+        repair.ingest.forget().into_iter().for_each(|task| repair.scheduler.filled(task, false, now));
+    }
+    repair.ingest.resumptions.retain(|group, _| change.keeps_replicas(*group));
+    repair.dropped_keyspaces.adopt(before, view);
+    if view.has_regrouped(before) || !view.keeps_as(before) {
+        adopt_ring(change, &fills, cx);
+    }
+    let repair = &mut cx.state.repair;
+    if is_swept {
         cx.state.stats.sweeps += 1;
-        end_all(operations, cx, |_| true);
-        cx.state.repair.scheduler.compare_anew(cx.now.instant);
+        repair.scheduler.compare_anew(now);
     }
-    let state = &mut *cx.state;
-    state.repair.dropped_keyspaces.adopt(before, state.members.view());
-    let was_told_early = state.repair.read_repairs.take_early(state.members.view().epoch);
-    if state.members.view().has_regrouped(before) {
-        state.repair.fingerprints.forget_all();
-    } else if state.members.view().keeps_as(before) {
-        if was_told_early {
-            state.repair.scheduler.missed_something(cx.now.instant);
-        }
-        return;
+    if repair.read_repairs.take_early(view.epoch) {
+        repair.scheduler.missed_something(now);
     }
-    // This node may become a replica of keys for which it has delivered and deleted hints. In that case take a new
-    // writer ID, or new writes would wrongly appear to supersede those hints.
-    cx.state.clock.stand_in(cx.now);
-    end_all(operations, cx, |_| true);
-    cx.state.repair.ingest.forget();
-    let state = &mut *cx.state;
-    state.repair.hints.adopt(before, state.members.view(), state.members.shard(), state.members.shards());
-    state.repair.scheduler.adopt(state.members.view(), state.members.shard(), state.members.shards(), cx.now.instant);
-    let repair = &mut state.repair;
-    repair.draw_lineages(before, state.members.view());
-    repair.wounds.keep(|vnode| repair.scheduler.owe(vnode, cx.now.instant));
-    repair.begin_to_complete(state.members.view());
+}
+
+/// Adapts the repair state to a view in which keys have other replicas, or belong to other groups.
+fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut Context<'_>) {
+    let (view, now) = (Arc::clone(cx.state.members.view()), cx.now.instant);
+    let (shard, shards, appended) =
+        (cx.state.members.shard(), cx.state.members.shards(), cx.state.durability.appended());
+    let repair = &mut cx.state.repair;
+    if view.has_regrouped(change.before) || change.split != 0 {
+        repair.fingerprints.forget_all(view.ring.bits());
+    }
+    repair.ingest.note_ring_change(change.split);
+    repair.hints.adopt(change, own_vnodes(&view, shard, shards));
+    repair.history.adopt(change, shard, appended);
+    repair.scheduler.adopt(change, own_vnodes(&view, shard, shards), fills, appended, now);
+    repair.wounds.split(change.split, view.ring.bits());
+    // A wounded virtual node whose groups stay keeps the pulls that it has had.
+    let has_changed = |vnode| view.copies().any(|copies| !change.keeps(ReplicaGroup { vnode, copies }));
+    repair.wounds.keep(|vnode| !has_changed(vnode) || repair.scheduler.owe(vnode, now));
+    repair.begin_to_complete(&view);
+    // This node may have delivered and deleted hints of keys of which it becomes a replica. It then takes a new writer
+    // ID, or new writes would wrongly appear to supersede those hints.
+    let is_gained = |vnode| view.copies().any(|copies| change.gains(ReplicaGroup { vnode, copies }));
+    if own_vnodes(&view, shard, shards).any(is_gained) {
+        cx.state.clock.stand_in(cx.now);
+    }
     wounds::conclude(cx);
 }
 
-/// Aborts the repair pulls of all replica groups for which `concerns` returns true. They are retried later.
+/// Aborts the pulls of all replica groups for which `concerns` returns true, and moves the others to the current epoch.
 fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns: impl Fn(ReplicaGroup) -> bool) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
-        if let Some(Operation::Pull(pull)) = operations.get_mut(ticket)
-            && concerns(pull.group())
-        {
+        let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { continue };
+        if concerns(pull.group()) {
             pull::fail(ticket, operations, cx);
+        } else {
+            pull.enter_epoch(cx.state.members.view().epoch);
         }
     }
 }

@@ -40,9 +40,21 @@ pub(crate) fn deliver(
             store_scan::asked(question(ticket), group, PeerAsk::Records(tokens), operations, cx);
         }
         PeerMessage::Records { ticket, source_state, page } => {
-            pull::on_records(ticket, from, source_state, *page, operations, cx);
+            pull::on_page(ticket, from, source_state, (*page).into(), operations, cx);
         }
-        PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
+        PeerMessage::WantStart { ticket, group } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Start, operations, cx)
+        }
+        PeerMessage::Start { ticket, source_state, offer } => {
+            pull::on_start(ticket, from, source_state, *offer, operations, cx);
+        }
+        PeerMessage::WantPage { ticket, group, ask } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Page(*ask), operations, cx);
+        }
+        PeerMessage::Page { ticket, source_state, page } => {
+            pull::on_page(ticket, from, source_state, *page, operations, cx)
+        }
+        PeerMessage::PullRefused { ticket, refusal } => pull::refused(ticket, peer, refusal, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {
             let view = cx.state.members.view();
             // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
@@ -55,9 +67,7 @@ pub(crate) fn deliver(
             let shards = cx.state.members.reach().shards(peer.node);
             shards.into_iter().for_each(|shards| cx.state.repair.scheduler.missed_from(peer, shards, cx.now.instant));
         }
-        // Accept a replica's acknowledgement of hints only from the current topology epoch. In another epoch, the group
-        // may have different replicas.
-        PeerMessage::HintsTaken { group, mark } if epoch == cx.state.members.view().epoch => {
+        PeerMessage::HintsTaken { group, mark } => {
             hints::handed_over(peer.node, group, mark, operations, cx);
         }
         _ => {}

@@ -6,14 +6,17 @@
 //!   returns the pause that they cause.
 //! - **The core.** While requests keep the core busy, each step adds [`REPAIR_BUSY_STEP_TIME`].
 //! - **The operator's ceilings**, one for fills and one for all other repair.
+//!
+//! The receiver of a fill delays few requests while it serves few keys, so only the ceiling limits it then. Afterwards
+//! device and core slow it down to no less than [`FILL_BYTES_A_SECOND_MIN`].
 
 use core::num::NonZeroU64;
 use core::time::Duration;
 
 use super::RepairLimits;
 use crate::limits::{
-    BUSY_PERCENT, FILL_PAGE_BYTES_LIMITED, OBJECTS_ANSWER_BYTES, PACE_AHEAD, PULL_ANSWER_MIN, REMOVAL_TIME,
-    REPAIR_BUSY_STEP_TIME, REPAIR_DEVICE_PAUSE_MAX,
+    BUSY_PERCENT, FILL_BYTES_A_SECOND_MIN, FILL_PAGE_BYTES_LIMITED, MERGED_OBJECTS_IDLE, MERGED_OBJECTS_MAX,
+    OBJECTS_ANSWER_BYTES, PACE_AHEAD, PULL_ANSWER_MIN, REMOVAL_TIME, REPAIR_BUSY_STEP_TIME, REPAIR_DEVICE_PAUSE_MAX,
 };
 use crate::now::Instant;
 
@@ -32,6 +35,13 @@ struct Ceiling {
     paid_until: Instant,
 }
 
+impl Ceiling {
+    fn spend(&mut self, bytes: u64, now: Instant) {
+        let nanos = bytes.saturating_mul(1_000_000_000) / self.bytes_a_second;
+        self.paid_until = self.paid_until.max(now) + Duration::from_nanos(nanos);
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RepairRateLimiter {
     /// Indexed by [`RepairTraffic`].
@@ -42,13 +52,22 @@ pub(crate) struct RepairRateLimiter {
     device_until: Option<Instant>,
     is_core_busy: bool,
     core_until: Instant,
+    /// When the received pages would have taken their time at the lowest rate.
+    floor_until: Instant,
 }
 
 impl RepairRateLimiter {
     pub(super) fn new(limits: &RepairLimits) -> RepairRateLimiter {
         let rates = [limits.repair_bytes_a_second, limits.fill_bytes_a_second];
         let ceilings = rates.map(|bytes_a_second| Ceiling { bytes_a_second, paid_until: Instant(0) });
-        RepairRateLimiter { ceilings, device_bytes: 0, device_until: None, is_core_busy: false, core_until: Instant(0) }
+        RepairRateLimiter {
+            ceilings,
+            device_bytes: 0,
+            device_until: None,
+            is_core_busy: false,
+            core_until: Instant(0),
+            floor_until: Instant(0),
+        }
     }
 
     /// Replaces the ceilings, and ends the pauses that the former ones demanded.
@@ -63,13 +82,37 @@ impl RepairRateLimiter {
 
     /// Charges one step of repair that has read or received `bytes` bytes.
     pub(super) fn spend(&mut self, traffic: RepairTraffic, bytes: u64, now: Instant) {
-        let ceiling = &mut self.ceilings[traffic as usize];
-        let nanos = bytes.saturating_mul(1_000_000_000) / ceiling.bytes_a_second;
-        ceiling.paid_until = ceiling.paid_until.max(now) + Duration::from_nanos(nanos);
+        self.ceilings[traffic as usize].spend(bytes, now);
         self.device_bytes = self.device_bytes.saturating_add(bytes);
         if self.is_core_busy {
             self.core_until = self.core_until.max(now) + REPAIR_BUSY_STEP_TIME;
         }
+    }
+
+    /// Charges a received page of a fill, and returns the time until which that fill must pause. `is_serving` is false
+    /// while the shard serves few of its keys.
+    pub(super) fn spend_import(&mut self, bytes: u64, is_serving: bool, now: Instant) -> Option<Instant> {
+        let mut paced = now;
+        if is_serving {
+            self.spend(RepairTraffic::Records, bytes, now);
+            let mut floor = Ceiling { bytes_a_second: FILL_BYTES_A_SECOND_MIN, paid_until: self.floor_until };
+            floor.spend(bytes, now);
+            self.floor_until = floor.paid_until.min(now + PULL_ANSWER_MIN);
+            paced = self.core_until.max(self.device_until.unwrap_or_default()).min(self.floor_until);
+        } else {
+            self.ceilings[RepairTraffic::Records as usize].spend(bytes, now);
+        }
+        Some(self.ceilings[RepairTraffic::Records as usize].paid_until.max(paced))
+            .filter(|until| now + PACE_AHEAD < *until)
+    }
+
+    /// The number of fetched objects to merge in one step. Requests wait for a step.
+    pub(super) fn merged_at_once(&self, now: Instant) -> usize {
+        if self.is_limited(now) { MERGED_OBJECTS_MAX.into() } else { MERGED_OBJECTS_IDLE }
+    }
+
+    fn is_limited(&self, now: Instant) -> bool {
+        self.is_core_busy || self.device_until.is_some_and(|until| now < until + PULL_ANSWER_MIN)
     }
 
     /// Charges the removal of `keys` keys. A scan does not wait for its removals to become durable, so it could
@@ -104,8 +147,7 @@ impl RepairRateLimiter {
     /// Returns the page size for fills, in bytes. A lower rate gives smaller pages, and so shorter pauses after each
     /// page. The pauses for many pages must fit within the timeout of a pull.
     pub(super) fn page_bytes(&self, now: Instant) -> usize {
-        let is_limited = self.is_core_busy || self.device_until.is_some_and(|until| now < until + PULL_ANSWER_MIN);
-        let most = if is_limited { FILL_PAGE_BYTES_LIMITED } else { OBJECTS_ANSWER_BYTES };
+        let most = if self.is_limited(now) { FILL_PAGE_BYTES_LIMITED } else { OBJECTS_ANSWER_BYTES };
         (self.fill_rate() / 32).clamp(4096, most as u64) as usize
     }
 }

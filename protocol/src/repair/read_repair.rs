@@ -12,7 +12,7 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{PEER_WAIT_MAX, READ_REPAIRS_MAX};
 use crate::node::{NodeId, PeerShard};
 use crate::replica;
-use crate::ring::{ObjectKey, shard_of};
+use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use operation::{ReadRepair, compare, compare_with_all};
@@ -32,7 +32,7 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
             // Send the stale-key notice even if the node is unreachable. The connection then records that the node has
             // missed a message.
             let shards = state.members.reach().shards(behind).unwrap_or(state.members.shards());
-            let to = PeerShard { node: behind, shard: shard_of(vnode, shards) };
+            let to = PeerShard { node: behind, shard: cx.state.members.view().ring.bits().shard_of(vnode, shards) };
             cx.send_back(to, PeerMessage::Stale { key, holder });
         }
     }

@@ -2,20 +2,18 @@
 //!
 //! A *pair* is a replica group that this shard stores, plus one other replica of that group. Pairs are pulled in the
 //! order of [`Urgency`]. In addition, each pair is pulled once per [`REPAIR_INTERVAL`] regardless of urgent work, and
-//! once per [`CURSOR_INTERVAL`] if it has a repair cursor and its source may have written something.
+//! once per [`crate::limits::CURSOR_INTERVAL`] if it has a repair cursor and its source may have written something.
 
 use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::BehindCause;
-use crate::limits::{
-    CURSOR_INTERVAL, HEAR_WHOLE_AFTER, HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL,
-};
-use crate::node::{NodeId, PeerShard, ShardIndex};
+use crate::limits::{HEAR_WHOLE_AFTER, HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL};
+use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ReplicaGroup, VNode, shard_of};
-use crate::view::ClusterView;
+use crate::ring::{ReplicaGroup, VNode, VNodeBits};
+use crate::ticket::Lsn;
 
 pub(crate) use cursors::PullPosition;
 use pair::Pair;
@@ -24,6 +22,7 @@ use places::VNodeEnds;
 use quiet::LogEnd;
 use unreachable::Checks;
 
+mod adopt;
 mod cursors;
 mod missed;
 mod pair;
@@ -35,8 +34,7 @@ mod unreachable;
 
 /// The earliest possible due time, which puts a repair session at the front of the queue.
 ///
-/// It is used for the comparison that follows a bulk import. The imported range can then serve requests without waiting
-/// for other imports. Those imports can still run whenever the rate limiter pauses the comparison.
+/// It is used for the pull that follows a fill. The filled range can then serve requests without waiting for other fills.
 const FRONT_OF_QUEUE: Instant = Instant(0);
 
 /// The reason for an anti-entropy repair session, which is also its priority. Variants are ordered from most to least
@@ -73,6 +71,10 @@ pub(crate) struct PullTask {
     pub(crate) position: Option<PullPosition>,
     /// True if an operator has requested a full Merkle tree comparison. It runs even if incremental repair is possible.
     pub(crate) is_asked: bool,
+    /// See [`Pair::since`].
+    pub(crate) since: Lsn,
+    /// True if the source's base must not replace the comparison.
+    pub(crate) must_compare: bool,
 }
 
 /// An item in the repair queue. `Pair` repairs a replica group from one other replica, and holds an index into the
@@ -90,13 +92,18 @@ pub(crate) struct RepairScheduler {
     /// The (replica group, source) pairs, sorted by group.
     pairs: Vec<Pair>,
     vnode_ends: VNodeEnds,
+    bits: VNodeBits,
     queue: BTreeSet<(Urgency, Instant, Duty)>,
-    /// The nodes from which this replica has fetched hints in this epoch, by replica group. These nodes may still keep
+    /// The nodes from which this replica has fetched hints since the last sweep, by replica group. These nodes may still keep
     /// the hints for other replicas, so this replica asks them again if it loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
     /// The nodes whose hints this replica must fetch again, because it has lost data. They consider the hints delivered
     /// and do not offer them again. So this replica must retry a failed fetch itself.
     hints_owed: BTreeSet<(ReplicaGroup, NodeId)>,
+    /// The positions in the logs of nodes that hold hints or a former copy of a group.
+    holder_positions: BTreeMap<(ReplicaGroup, NodeId), PullPosition>,
+    /// The number of virtual nodes with pairs that this shard keeps in the current ring, and in either ring.
+    vnodes: (usize, usize),
     /// The peer shards that have coordinated a Paxos write to a key of this shard without being replicas of that key.
     outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
@@ -110,64 +117,6 @@ pub(crate) struct RepairScheduler {
 }
 
 impl RepairScheduler {
-    /// Rebuilds the list of (replica group, source replica) pairs, and queues a repair pull for each pair. Called at
-    /// startup and for a new cluster view.
-    ///
-    /// A pair gets the lowest urgency if it is already up to date and the group's replicas stay the same. All other
-    /// pairs must be pulled before a ring change can complete.
-    pub(super) fn adopt(&mut self, view: &ClusterView, own: ShardIndex, shards: NonZeroU16, now: Instant) {
-        let mute = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?)));
-        let mute: Vec<(VNode, Instant)> = mute.collect();
-        let mut was_pulled = BTreeMap::new();
-        for pair in &self.pairs {
-            *was_pulled.entry((pair.group.vnode, pair.source)).or_insert(true) &= pair.is_pulled;
-        }
-        let mut outside_coordinators = core::mem::take(&mut self.outside_coordinators);
-        outside_coordinators.retain(|peer| view.ring.node(peer.node).is_some());
-        let positions: Vec<_> = self.positions().collect();
-        let (round_at, cursor_round_at) = (now + REPAIR_INTERVAL, now + CURSOR_INTERVAL);
-        if !self.pairs.is_empty() {
-            self.note_cause(BehindCause::ReplicasChanged);
-        }
-        let (cause, mut checks) = (self.cause, core::mem::take(&mut self.checks));
-        checks.unreachable.retain(|peer, _| view.ring.node(peer.node).is_some());
-        *self = RepairScheduler {
-            cause,
-            checks,
-            outside_coordinators,
-            round_at,
-            cursor_round_at,
-            ..RepairScheduler::default()
-        };
-        for vnode in (usize::from(own.0)..view.ring.bits().count()).step_by(usize::from(shards.get())) {
-            for copies in view.copies() {
-                let group = ReplicaGroup { vnode: VNode(vnode as u16), copies };
-                let replicas = view.replicas(group);
-                if replicas.clone().any(|node| node == view.me) {
-                    let first = self.pairs.len();
-                    let others = replicas.filter(|node| *node != view.me);
-                    self.pairs.extend(others.map(|source| Pair::new(group, source)));
-                    // Rotate the order of the source replicas for each virtual node. This spreads the repair load after
-                    // a disk is lost.
-                    let others = &mut self.pairs[first..];
-                    others.rotate_left(vnode / usize::from(shards.get()) % others.len().max(1));
-                }
-            }
-        }
-        self.vnode_ends = VNodeEnds::of(&self.pairs);
-        self.tally = Tally { pairs: self.pairs.len(), behind: self.pairs.len(), ..Tally::default() };
-        for place in 0..self.pairs.len() {
-            let Pair { group, source, .. } = self.pairs[place];
-            let can_wait = was_pulled.get(&(group.vnode, source)) == Some(&true) && !view.is_to_change(group);
-            self.want(place, if can_wait { Urgency::Round } else { Urgency::Returned }, now);
-        }
-        mute.into_iter().for_each(|(vnode, until)| self.mute(vnode, until));
-        // Keep the incremental repair cursors. This node has remained a replica of these groups, so it still has
-        // everything that it merged.
-        positions.into_iter().for_each(|(group, source, position)| self.set_position(group, source, Some(position)));
-        self.plan_checks(now);
-    }
-
     /// Starts the next pull that is due. Periodic pulls come first, because they are rare; then the most urgent queued
     /// pull.
     pub(super) fn next(&mut self, now: Instant) -> Option<PullTask> {
@@ -178,10 +127,17 @@ impl RepairScheduler {
         while let Some((urgency, duty)) = self.take_due(now) {
             match duty {
                 Duty::Hints(group, source) => {
-                    if self.hint_holders.len() < HINT_OFFERS_MAX {
-                        self.hint_holders.insert((group, source));
+                    if HINT_OFFERS_MAX <= self.hint_holders.len() {
+                        self.hint_holders.pop_first();
                     }
-                    return Some(PullTask { may_fill: false, ..Pair::new(group, source).start(urgency, now) });
+                    self.hint_holders.insert((group, source));
+                    let since = self.pairs_of(group).map(|pair| pair.since).max().unwrap_or_default();
+                    let position = self.position(group, source);
+                    return Some(PullTask {
+                        may_fill: false,
+                        position,
+                        ..Pair::new(group, source, since).start(urgency, now)
+                    });
                 }
                 Duty::Pair(place) if self.must_wait(place as usize) => {
                     self.pairs[place as usize].queued = None;
@@ -262,6 +218,8 @@ impl RepairScheduler {
                 let is_behind_again = matches!(pair.queued, Some((Urgency::Wounded | Urgency::Returned, _)));
                 (pair.is_pulled, pair.is_owed, pair.is_filled) = (!is_behind_again, false, false);
                 pair.awaits_check = false;
+                pair.must_compare = false;
+                pair.has_deferred = false;
                 pair.mute_until = pair.mute_until.filter(|until| task.begun < *until);
                 // If an operator requested a comparison during this repair session, keep the request for the next one.
                 pair.is_asked &= pair.queued.is_some();
@@ -308,6 +266,8 @@ impl RepairScheduler {
     /// Queues a repair pull of every replica group from every other replica, at the lowest urgency. Called after each
     /// round of tombstone expiry (sweep).
     pub(super) fn compare_anew(&mut self, now: Instant) {
+        // A sweep proves that no node holds hints.
+        self.hint_holders.clear();
         for place in 0..self.pairs.len() {
             self.pairs[place].is_heard_whole = false;
             self.want(place, Urgency::Round, now);
@@ -341,11 +301,12 @@ impl RepairScheduler {
         self.pairs.chunk_by(|one, other| one.group == other.group).map(|pairs| pairs[0].group)
     }
 
-    /// Handles the end of a repair session's bulk import. If part of the import failed (`is_whole` is false), the
-    /// session fails. Otherwise it is queued again, because an import copies data without comparing the replicas.
+    /// Handles the end of a pull's fill. If that has failed (`is_whole` is false), the pull fails. Otherwise it is queued
+    /// again, to fetch what the fill has left out.
     pub(super) fn filled(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         if !is_whole {
-            return self.ended(task, false, now);
+            self.ended(task, false, now);
+            return self.came(task, false, now);
         }
         if let Some(place) = self.place(task.group, task.source) {
             self.change(place, |pair| (pair.is_running, pair.is_filled) = (false, true));
@@ -374,6 +335,39 @@ impl RepairScheduler {
         }
     }
 
+    /// Postpones `task` until [`RepairScheduler::start_waiting`] starts its group, until another pull of the group has
+    /// ended, or until `until`.
+    pub(super) fn wait_for_group(&mut self, task: PullTask, until: Instant) {
+        self.postpone(task, until);
+        if let Some(place) = self.place(task.group, task.source).filter(|_| task.urgency != Urgency::Hints) {
+            self.pairs[place].is_waiting = true;
+        }
+    }
+
+    /// Starts the waiting pull of `group` whose source has failed least.
+    pub(super) fn start_waiting(&mut self, group: ReplicaGroup, now: Instant) -> Option<PullTask> {
+        let may_start = |place: &usize| {
+            let pair = &self.pairs[*place];
+            pair.group == group && pair.is_waiting && !pair.is_running && !self.must_wait(*place)
+        };
+        let place = self.places_of(group.vnode).filter(may_start).min_by_key(|place| self.pairs[*place].patience)?;
+        let (urgency, at) = self.pairs[place].queued?;
+        self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));
+        Some(self.pairs[place].start(urgency, now))
+    }
+
+    /// The next virtual node after `vnode` that has pairs.
+    pub(super) fn vnode_after(&self, vnode: VNode) -> Option<VNode> {
+        let later = self.pairs.partition_point(|pair| pair.group.vnode <= vnode);
+        self.pairs.get(later).map(|pair| pair.group.vnode)
+    }
+
+    /// True if the shard serves at least a tenth of its virtual nodes, given that `wounded` of them lack data.
+    pub(super) fn serves_requests(&self, wounded: usize) -> bool {
+        let (present, all) = self.vnodes;
+        all <= 10 * present.saturating_sub(wounded)
+    }
+
     /// Delays the queued repair pulls from the node `source` until the time `until`, because that node does not answer.
     pub(super) fn spare(&mut self, source: NodeId, until: Instant) {
         for (place, pair) in (0..).zip(&mut self.pairs) {
@@ -397,7 +391,7 @@ impl RepairScheduler {
         self.plan_checks(now);
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
-            if pair.source == peer.node && shard_of(pair.group.vnode, shards) == peer.shard {
+            if pair.source == peer.node && self.bits.shard_of(pair.group.vnode, shards) == peer.shard {
                 self.fall_behind(place, now);
             }
         }
@@ -472,6 +466,7 @@ impl RepairScheduler {
             });
             self.want(place, Urgency::Wounded, now);
         }
+        self.holder_positions.retain(|(group, _), _| group.vnode != vnode || is_planted(Planted::CursorOutlivesWound));
         let holders = self.hint_holders.extract_if(.., |(group, _)| group.vnode == vnode);
         for (group, holder) in holders.collect::<Vec<_>>() {
             if self.hints_owed.len() < HINT_OFFERS_MAX {
@@ -516,6 +511,10 @@ impl RepairScheduler {
     /// Returns the replicas from which a wounded vnode must still be pulled.
     pub(super) fn owing(&self, vnode: VNode) -> impl Iterator<Item = NodeId> {
         self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed).map(|pair| pair.source)
+    }
+
+    pub(super) fn bits(&self) -> VNodeBits {
+        self.bits
     }
 
     pub(crate) fn tally(&self) -> Tally {

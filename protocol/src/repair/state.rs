@@ -10,11 +10,12 @@ use super::ingest::state::Ingest;
 use super::messages::RepairCursor;
 use super::rate_limiter::RepairRateLimiter;
 use super::read_repair::state::{Finding, ReadRepairs};
-use super::scheduler::RepairScheduler;
+use super::scheduler::{PullTask, RepairScheduler};
 use super::store_scan::peer_scan::PeerScan;
 use super::wounds::state::{Wounded, Wounds};
 use crate::boot::Boot;
 use crate::limits::{PULLS_MAX, REGISTER_TRY_MAX};
+use crate::membership::own_vnodes;
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -61,7 +62,7 @@ impl RepairState {
         let mut repair = RepairState {
             fingerprints: Fingerprints::new(view.ring.bits(), *shard, *shards),
             history: History::new(boot),
-            scheduler: RepairScheduler::default(),
+            scheduler: RepairScheduler::new(view, own_vnodes(view, *shard, *shards)),
             wounds: Wounds::default(),
             hints: Hints::new(*salt, limits.hint_bytes_max),
             read_repairs: ReadRepairs::default(),
@@ -77,7 +78,6 @@ impl RepairState {
             is_below_reserve: false,
             is_relieved: false,
         };
-        repair.scheduler.adopt(view, *shard, *shards, Instant(0));
         repair.resume(boot);
         repair.wound(view, wounded, Instant(0));
         for range in non_voting {
@@ -89,9 +89,10 @@ impl RepairState {
         repair
     }
 
-    /// True if other replicas may rely on cursors for `group`: this replica is intact, and no fill is in progress.
+    /// True if other replicas may rely on cursors for `group`: this node is intact, and no fill may follow.
     pub(super) fn has_valid_history(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
-        self.is_intact_source(view, group) && view.is_present(group) && !self.ingest.has(group.vnode)
+        let is_coming = !view.is_present(group) && view.is_replica(group);
+        self.is_intact_source(view, group) && !is_coming && !self.ingest.is_filling(group)
     }
 
     /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.
@@ -117,6 +118,8 @@ impl RepairState {
                 let whole = bits.tokens(vnode);
                 let part = TokenRange { first: whole.first.max(range.first), last: whole.last.min(range.last) };
                 self.fingerprints.forget(vnode, part);
+                self.history.forget_bases(vnode);
+                self.ingest.distrust(vnode);
                 if self.scheduler.owe(vnode, now) {
                     self.history.draw_lineage(vnode);
                     self.wounds.add(vnode, part);
@@ -131,20 +134,15 @@ impl RepairState {
 }
 
 impl RepairState {
-    /// After a topology change, invalidates other replicas' repair cursors for each vnode that may gain objects outside
-    /// the log. A cursor is a position in this shard's log, so incremental repair would miss those objects. They come
-    /// from bulk imports, and from changes of a keyspace's replication factor.
-    pub(super) fn draw_lineages(&mut self, before: &ClusterView, view: &ClusterView) {
-        let regrouped = view.regrouped(before);
-        let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);
-        let is_new = |group| !view.is_present(group) || !before.is_present(group);
-        for group in self.scheduler.groups().filter(|group| is_joined(*group) || is_new(*group)) {
-            self.history.draw_lineage(group.vnode);
-        }
+    /// Registers the fill of `task`. `own` is set if it covers the whole group.
+    pub(super) fn begin_fill(&mut self, task: PullTask, own: Option<Lsn>) {
+        self.history.forget_base(task.group);
+        self.ingest.begin_fill(task, own);
     }
 
+    /// True if another pull may start. Those in a lane do not count.
     pub(super) fn may_pull(&self) -> bool {
-        self.pulls < PULLS_MAX && !self.ingest.delays_pulls()
+        self.pulls < PULLS_MAX + self.ingest.lanes.pulls().count() && !self.ingest.delays_pulls()
     }
 }
 

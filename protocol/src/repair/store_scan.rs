@@ -15,7 +15,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use super::change_scan::ChangeScan;
-use super::messages::{ChangeAnswer, ChangeAsk, SourceState, Wanted};
+use super::messages::{ChangeAnswer, ChangeAsk, FillPage, PageAsk, RecordPage, SourceState, StartOffer, Wanted};
 use super::rate_limiter::RepairTraffic;
 use super::tree_node::{TreeNode, mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull};
@@ -62,7 +62,9 @@ pub(crate) fn asked(
     let task = match ask {
         PeerAsk::Compare(parts) => Task::compare(group, in_order(parts, |part| *part)),
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
-        PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens)),
+        PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens, None)),
+        PeerAsk::Page(PageAsk { tokens, dictionaries }) => Task::Export(RecordExport::new(tokens, Some(dictionaries))),
+        PeerAsk::Start => Task::Start,
         PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
             match cx.state.repair.merged_upto(cx.state.members.view(), group, cursor) {
                 Some(since) => Task::Changes(ChangeScan::answering(since, tokens, known, cx.now.instant)),
@@ -79,9 +81,6 @@ fn admit(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) -> Result<(), Refusal> {
-    if question.is_outdated(cx) {
-        return Err(Refusal::EpochTooOld);
-    }
     if !cx.state.members.view().has(group) {
         return Err(Refusal::UnknownKeyspace);
     }
@@ -112,6 +111,8 @@ pub(crate) enum PeerAsk {
     Changes(ChangeAsk),
     /// A request for raw stored records to import in bulk, from [`PeerMessage::WantRecords`].
     Records(TokenRange),
+    Page(PageAsk),
+    Start,
 }
 
 /// Sorts the requested Merkle tree nodes by token, and drops any that overlap an earlier one. So a request with
@@ -137,7 +138,13 @@ pub(crate) fn begin(
     cx: &mut Context<'_>,
 ) {
     let (source_state, epoch) = (SourceState::of(group, cx), cx.state.members.view().epoch);
-    let mut store_scan = StoreScan { requester, group, task, source_state, epoch, rest: VecDeque::new() };
+    let cursors = match (requester, &task) {
+        (ScanRequester::Peer(_), Task::Start | Task::Changes(_)) if source_state.cursor.is_some() => {
+            cx.state.repair.scheduler.cursors_for(group)
+        }
+        _ => Vec::new(),
+    };
+    let mut store_scan = StoreScan { requester, group, task, source_state, cursors, epoch, rest: VecDeque::new() };
     store_scan.plan(cx);
     let ticket = operations.insert(Operation::StoreScan(Box::new(store_scan)), None);
     if let ScanRequester::Peer(question) = requester {
@@ -195,12 +202,31 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         }
         return cx.scan(ticket, ranges, whole);
     }
-    let speaks_of_disk =
-        matches!(store_scan.requester, ScanRequester::Peer(_)) || matches!(store_scan.task, Task::RemoveDropped);
+    // The pages of a fill come from runs, which are durable.
+    let is_for_peer =
+        matches!(store_scan.requester, ScanRequester::Peer(_)) && !matches!(store_scan.task, Task::Export(_));
+    let speaks_of_disk = is_for_peer || matches!(store_scan.task, Task::RemoveDropped);
     // A scan for this shard's own repair session need not wait for durability here. The session waits once, at its end.
     if !speaks_of_disk || cx.await_all_durable(ticket) {
         answer(ticket, operations, cx);
     }
+}
+
+/// Ends the scans for pulls and peers, whose virtual nodes a split has renumbered. The peers repeat their requests.
+pub(super) fn end_for_others(operations: &mut InFlight, cx: &mut Context<'_>) {
+    for index in 0..operations.places() {
+        let Some(ticket) = operations.ticket_at(index) else { continue };
+        let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { continue };
+        match scan.requester {
+            ScanRequester::Own => continue,
+            ScanRequester::Pull(_) => {}
+            ScanRequester::Peer(PeerRequest { peer, ticket, .. }) => {
+                cx.send_back(peer, PeerMessage::PullRefused { ticket, refusal: Refusal::EpochTooOld });
+            }
+        }
+        operations.remove(ticket);
+    }
+    cx.state.repair.peer_scans.clear();
 }
 
 /// True if this scan is useless, because the repair session that requested it has failed. The Merkle tree hashes
@@ -220,7 +246,7 @@ fn is_abandoned(ticket: Ticket, operations: &mut InFlight) -> bool {
 pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.remove(ticket) else { return };
     let refusal = store_scan.why_outdated(cx);
-    let StoreScan { requester, group, task, source_state, .. } = *store_scan;
+    let StoreScan { requester, group, task, source_state, cursors, .. } = *store_scan;
     match requester {
         ScanRequester::Pull(pull) => pull::on_scan_ended(pull, task, operations, cx),
         ScanRequester::Own => hints::on_scan_ended(group, &task, cx),
@@ -237,12 +263,19 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
                 Task::Changes(scan) => {
                     let (first, is_behind) = (scan.tokens.first, cx.state.repair.scheduler.is_behind(group, peer.node));
                     let (objects, next) = scan.into_objects();
-                    let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects }));
+                    let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects, cursors }));
                     PeerMessage::Changes { ticket, source_state, answer }
                 }
-                Task::Export(export) => {
-                    let Some(page) = export.page else { return };
-                    PeerMessage::Records { ticket, source_state, page: Box::new(page) }
+                Task::Export(RecordExport { page: Some(page), known_dictionaries: Some(_), .. }) => {
+                    PeerMessage::Page { ticket, source_state, page: Box::new(page) }
+                }
+                Task::Export(RecordExport { page: Some(FillPage { first, next, records, .. }), .. }) => {
+                    let page = Box::new(RecordPage { first, next, records: records.records });
+                    PeerMessage::Records { ticket, source_state, page }
+                }
+                Task::Start => {
+                    let base = cx.state.repair.history.base(group).filter(|_| source_state.cursor.is_some());
+                    PeerMessage::Start { ticket, source_state, offer: Box::new(StartOffer { base, cursors }) }
                 }
                 Task::RefuseCursor => PeerMessage::Changes { ticket, source_state, answer: Box::new(None) },
                 Task::Give { wanted, objects, lsns, left, .. } => {
@@ -250,7 +283,13 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
                     let unknown = wanted.into_iter().take(done).flat_map(|(_, marks)| marks).collect();
                     PeerMessage::Objects { ticket, source_state: Box::new(source_state), left, objects, unknown, lsns }
                 }
-                Task::List { .. } | Task::Doubt { .. } | Task::Forget | Task::Count | Task::RemoveDropped => {
+                Task::Export(_)
+                | Task::Survey(_)
+                | Task::List { .. }
+                | Task::Doubt { .. }
+                | Task::Forget
+                | Task::Count
+                | Task::RemoveDropped => {
                     return;
                 }
             };
@@ -293,8 +332,8 @@ impl StoreScan {
             }
             Task::Give { wanted, .. } => wanted.iter().map(|(part, _)| part.tokens(vnode, bits)).collect(),
             Task::Changes(scan) if cx.state.repair.history.has_changed(vnode, scan.since) => [scan.tokens].into(),
-            Task::Changes(_) | Task::Export(_) | Task::RefuseCursor => VecDeque::new(),
-            Task::Forget => [bits.tokens(vnode)].into(),
+            Task::Changes(_) | Task::Export(_) | Task::RefuseCursor | Task::Start => VecDeque::new(),
+            Task::Forget | Task::Survey(_) => [bits.tokens(vnode)].into(),
             Task::Count => hints::places(cx.state.members.view(), cx.state.members.shard(), cx.state.members.shards()),
             Task::RemoveDropped => {
                 let own = own_vnodes(cx.state.members.view(), cx.state.members.shard(), cx.state.members.shards());
@@ -397,7 +436,8 @@ impl StoreScan {
                 }
             }
             Task::Forget => return hints::forget(self.group, &found.key, cx),
-            Task::Export(_) | Task::RefuseCursor | Task::Count | Task::RemoveDropped => {}
+            Task::Survey(survey) => return survey.add(found),
+            Task::Export(_) | Task::RefuseCursor | Task::Start | Task::Count | Task::RemoveDropped => {}
         }
         true
     }

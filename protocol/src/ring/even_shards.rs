@@ -6,7 +6,7 @@
 
 use core::num::NonZeroU16;
 
-use super::{Ring, RingNode, VNode, VNodeBits, shard_of};
+use super::{Ring, RingNode, VNode, VNodeBits};
 
 /// The limit on shard imbalance within a node: the load of its fullest shard, in thousandths of its mean shard load.
 /// Imbalance between nodes can add another 4 % at most.
@@ -41,7 +41,7 @@ fn held_by_shards(ring: &Ring, shards: NonZeroU16, copies: u8) -> Vec<usize> {
     let mut held = vec![0; ring.nodes().len() * count];
     for vnode in (0..ring.bits().count()).map(|vnode| VNode(vnode as u16)) {
         for node in ring.preference_list(vnode).iter().take(copies.into()).filter_map(|id| ring.place(*id)) {
-            held[node * count + usize::from(shard_of(vnode, shards).0)] += 1;
+            held[node * count + usize::from(ring.bits().shard_of(vnode, shards).0)] += 1;
         }
     }
     held

@@ -7,10 +7,16 @@
 mod deal;
 mod draft;
 mod quota;
+mod shard_loads;
+mod steps;
+
+use core::num::NonZeroU16;
 
 use deal::deal;
 use draft::{Draft, Excess, Price};
 use quota::{UNIT, quotas};
+use shard_loads::ShardLoads;
+pub use steps::small_steps;
 
 use super::topology::stops;
 use super::{RingNode, VNode, VNodeBits};
@@ -28,6 +34,10 @@ pub struct RingPlan {
     /// The racks whose achievable share of the data differs by more than 5 % from their share by weight. Sorted by
     /// name.
     pub uneven_racks: Vec<UnevenRack>,
+    /// The vnodes that the fullest shard keeps afterwards, in thousandths of its share.
+    pub fullest_shard_permille: usize,
+    /// The smallest share of any shard, in vnodes.
+    pub smallest_shard_share: usize,
 }
 
 /// One planned data transfer: a node receives a copy of a vnode.
@@ -69,20 +79,25 @@ pub struct UnevenRack {
 /// The ring planner's imbalance penalties, one entry per optimization round. The first round moves a copy only from an
 /// overloaded node to an underloaded one. Even the last round tolerates a small imbalance if fixing it would be
 /// expensive.
-const PRICES: [Price; 4] = [
-    Price { held: 600, owned: 300, slack: 15 },
-    Price { held: 1200, owned: 400, slack: 20 },
-    Price { held: 2500, owned: 400, slack: 30 },
-    Price { held: 8000, owned: 400, slack: 40 },
+const PRICES: [Price; 5] = [
+    Price { held: 600, owned: 300, slack: 15, shard_over: 300, shard_under: 300, shard_slack: 0 },
+    Price { held: 1200, owned: 400, slack: 20, shard_over: 600, shard_under: 300, shard_slack: 30 },
+    Price { held: 2500, owned: 400, slack: 30, shard_over: 1500, shard_under: 0, shard_slack: 60 },
+    Price { held: 8000, owned: 400, slack: 40, shard_over: 4000, shard_under: 0, shard_slack: 90 },
+    Price { held: 8000, owned: 400, slack: 40, shard_over: 12_000, shard_under: 0, shard_slack: 99 },
 ];
 /// The cost of imbalance in each round of planning a new ring, where moves cost nothing.
-const PRICES_NEW: [Price; 2] =
-    [Price { held: 1000, owned: 1000, slack: 15 }, Price { held: 4000, owned: 1000, slack: 15 }];
-/// The balance target for a planned ring. `slack` is the tolerated deviation from a node's quota of copies: 5 %.
-const PROMISE: Price = Price { held: UNIT, owned: UNIT, slack: 50 };
+const PRICES_NEW: [Price; 2] = [
+    Price { held: 1000, owned: 1000, slack: 15, ..PRICES[0] },
+    Price { held: 4000, owned: 1000, slack: 15, ..PRICES[2] },
+];
+/// The balance target for a planned ring: a node may deviate from its quota by 5 %, and a shard from its share by 10 %.
+const PROMISE: Price = Price { held: UNIT, owned: UNIT, slack: 50, ..PRICES[4] };
 /// The number of least loaded nodes to try as a vnode's new owner. The planner takes this many from the whole ring,
 /// plus this many from the current owner's rack.
 const OFFERS: usize = 3;
+/// The same for an owner with an overloaded shard. The heir must have space on the right shards.
+const OFFERS_FOR_SHARDS: usize = 12;
 /// The number of candidate vnodes that the planner compares when it chooses a joining node's first vnode.
 const PLACES: usize = 16;
 
@@ -90,28 +105,24 @@ const PLACES: usize = 16;
 /// `copies`. `before` lists the current owners, and is empty for a new ring. Nodes with weight 0 own nothing after the
 /// last step: they either leave or stay as members without data.
 ///
-/// The plan first balances the vnodes that nodes *replicate*, then the vnodes that they own. No step changes more than
+/// The plan first balances the vnodes that nodes and their `shards` *replicate*, then the vnodes that they own. No step changes more than
 /// one copy of a vnode. Adding or removing one node nearly always takes one step; doing so for half of a hundred nodes
 /// takes five.
 ///
-/// The table was measured with three copies (`cargo bench --bench ring_plan`, and thousands of nodes that joined and
-/// left one after the other). *The least* is the minimum possible movement: the sum of the nodes' surpluses or
-/// deficits.
-///
-/// | | copies moved | fullest node |
-/// |---|---|---|
-/// | one rack, or three; at least 20 vnodes a node | the least, at worst 6 % more | up to 5 % over its share |
-/// | the same with 10 vnodes a node | the least, at worst 8 % more | up to 7 % over: it keeps three more, or none |
-/// | two racks | 4 % more, at worst 30 % | up to 5 % over |
-/// | four racks, which is more than copies | 10 % more, at worst 60 % | up to 5 % over |
-/// | from one node to five at once | 16 % more: the second and third get all keys first | 2 % over |
-/// | from equal weights to 1:2:4 | 5 % more | 3 % over |
-///
-/// Planning to add or remove one node out of 1,000, with 65,536 vnodes, takes about a second.
+/// `cargo bench --bench ring_plan` measures the copies that move, the balance and the time; `docs/capacity.md` has the
+/// figures of a growing cluster.
 ///
 /// # Panics
-/// If there is not a weight for each node, or if `before` is neither empty nor a valid owner for each vnode.
-pub fn plan(bits: VNodeBits, nodes: &[RingNode], weights: &[u16], before: &[u16], copies: u8) -> RingPlan {
+/// If there is not a weight and a shard count for each node, or if `before` is neither empty nor a valid owner for each vnode.
+pub fn plan(
+    bits: VNodeBits,
+    nodes: &[RingNode],
+    weights: &[u16],
+    shards: &[NonZeroU16],
+    before: &[u16],
+    copies: u8,
+) -> RingPlan {
+    assert_eq!(shards.len(), nodes.len(), "a shard count for each node");
     assert_eq!(weights.len(), nodes.len(), "a weight for each node");
     assert!(before.is_empty() || before.len() == bits.count(), "{} owners for {} vnodes", before.len(), bits.count());
     if weights.iter().all(|weight| *weight == 0) {
@@ -120,7 +131,8 @@ pub fn plan(bits: VNodeBits, nodes: &[RingNode], weights: &[u16], before: &[u16]
     let copies = usize::from(copies).clamp(1, REPLICAS_MAX);
     let racks: Vec<u16> = stops(nodes).iter().map(|stop| stop.rack as u16).collect();
     let quotas = quotas(bits.count(), weights, &racks, copies);
-    let draft_of = |owners: &[u16]| Draft::new(owners.to_vec(), racks.clone(), quotas.clone(), copies);
+    let loads = ShardLoads::new(bits, shards, &quotas);
+    let draft_of = |owners: &[u16]| Draft::new(owners.to_vec(), racks.clone(), quotas.clone(), loads.clone(), copies);
 
     let mut plan = RingPlan::default();
     if before.is_empty() {
@@ -128,7 +140,10 @@ pub fn plan(bits: VNodeBits, nodes: &[RingNode], weights: &[u16], before: &[u16]
         balance(&mut draft, &PRICES_NEW);
         plan.steps.push(draft.owners().to_vec());
     } else {
-        plan.add_steps(draft_of(before));
+        let draft = draft_of(before);
+        let interleaved = Some(&draft).filter(|_| 0 < bits.split()).and_then(Draft::interleaved);
+        plan.add_steps(interleaved.as_deref().map_or(draft, draft_of));
+        plan.steps.splice(..0, interleaved.filter(|_| !plan.steps.is_empty()));
     }
 
     let (old, new) = (draft_of(before), draft_of(plan.steps.last().map_or(before, Vec::as_slice)));
@@ -142,6 +157,8 @@ pub fn plan(bits: VNodeBits, nodes: &[RingNode], weights: &[u16], before: &[u16]
         held_possible: vnodes(quota.held),
     };
     plan.shares = (0..).zip(&quotas).map(share).collect();
+    plan.fullest_shard_permille = new.loads().fullest_permille();
+    plan.smallest_shard_share = new.loads().smallest_share();
     plan.uneven_racks = uneven_racks(nodes, &plan.shares);
     plan
 }
@@ -179,13 +196,15 @@ fn excess(draft: &Draft) -> Excess {
     draft.nodes().map(|node| draft.excess(node, PROMISE)).fold(Excess::default(), |sum, excess| Excess {
         held: sum.held + excess.held.abs(),
         owned: sum.owned + excess.owned.abs(),
+        shards: sum.shards + excess.shards,
     })
 }
 
 /// True if reducing the imbalance from `old` to `new` is worth another step in the ring change. Each step causes work
 /// in the whole cluster.
 fn is_much_better(old: Excess, new: Excess) -> bool {
-    if old.held > 0 { new.held * 4 <= old.held * 3 } else { new.held == 0 && new.owned * 2 <= old.owned }
+    let [kept_before, kept] = [old, new].map(|excess| excess.held + excess.shards);
+    if kept_before > 0 { kept * 4 <= kept_before * 3 } else { kept == 0 && new.owned * 2 <= old.owned }
 }
 
 /// Gives each joining node its first vnode, as far as the current step of the plan allows.
@@ -246,8 +265,11 @@ fn go_around(draft: &mut Draft, price: Price) -> bool {
             continue;
         }
         let mut best = None;
-        for heir in heirs(draft, vnode, owner, &emptiest) {
-            let cost = if may_pay(draft, owner, heir, price) { draft.weigh(vnode, heir, price) } else { None };
+        let is_uneven = 0 < draft.excess(owner, price).shards;
+        let offers = if is_uneven { OFFERS_FOR_SHARDS } else { OFFERS };
+        for heir in heirs(draft, vnode, owner, &emptiest, offers) {
+            let cost =
+                if is_uneven || may_pay(draft, owner, heir, price) { draft.weigh(vnode, heir, price) } else { None };
             best = cost.filter(|cost| *cost < 0).map(|cost| (cost, heir)).into_iter().chain(best).min();
         }
         if let Some((_, heir)) = best {
@@ -261,10 +283,16 @@ fn go_around(draft: &mut Draft, price: Price) -> bool {
 
 /// Returns the candidates for a vnode's new owner: the least loaded nodes (`emptiest`), and the owner of the next
 /// vnode. Choosing that neighbour changes the fewest replicas.
-fn heirs(draft: &Draft, vnode: usize, owner: u16, emptiest: &[u16]) -> impl Iterator<Item = u16> + use<> {
+fn heirs(
+    draft: &Draft,
+    vnode: usize,
+    owner: u16,
+    emptiest: &[u16],
+    offers: usize,
+) -> impl Iterator<Item = u16> + use<> {
     let next = (1..draft.owners().len()).map(|ahead| draft.owners()[(vnode + ahead) % draft.owners().len()]);
     let of_rack = emptiest.iter().filter(|node| draft.rack(**node) == draft.rack(owner));
-    let mut heirs: Vec<u16> = emptiest.iter().take(OFFERS).chain(of_rack.take(OFFERS)).copied().collect();
+    let mut heirs: Vec<u16> = emptiest.iter().take(offers).chain(of_rack.take(offers)).copied().collect();
     heirs.extend(next.into_iter().find(|node| !draft.leaves(*node)));
     heirs.sort_unstable();
     heirs.dedup();
@@ -282,6 +310,7 @@ fn has_reason(draft: &Draft, owner: u16, emptiest: &[u16], price: Price) -> bool
     draft.leaves(owner)
         || excess.held > 0
         || excess.owned > 0
+        || excess.shards > 0
         || price.held > UNIT && emptiest.iter().take(OFFERS).any(lacks)
 }
 
@@ -299,8 +328,7 @@ fn can_spare(draft: &Draft, owner: u16) -> bool {
     draft.leaves(owner) || draft.owned(owner) > 1
 }
 
-/// Yields every vnode once, in a pseudo-random order. This spreads the vnodes that a node gains over the ring. It also
-/// spreads them over the node's shards, because a vnode's shard is its number modulo the shard count.
+/// Yields every vnode once, in a pseudo-random order. This spreads the vnodes that a node gains over the ring.
 fn around(vnodes: usize) -> impl Iterator<Item = usize> {
     // A linear congruential generator with a full period when `vnodes` is a power of two, so it yields each vnode once.
     core::iter::successors(Some(0), move |vnode| Some((vnode * 12_829 + 4_001) % vnodes)).take(vnodes)

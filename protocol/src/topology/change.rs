@@ -37,6 +37,16 @@ pub enum TopologyChange {
         /// The topology epoch in which the check passed that all keys have reached their new replicas.
         epoch: u64,
     },
+    /// Like `Finish`, but the move rests before its next step ([`Topology::is_resting`]). Another `Finish` ends the rest.
+    FinishAndRest {
+        epoch: u64,
+    },
+    /// Divides each vnode into 2^`bits` parts. Requires that no member runs version 0.3.0 or an earlier one.
+    Split {
+        /// The topology epoch in which the split was planned.
+        epoch: u64,
+        bits: u8,
+    },
     /// Aborts the ring change: keys stop moving, and the current ring stays.
     Abort,
     /// Removes a member that owns nothing.
@@ -257,7 +267,7 @@ impl Topology {
                 topology.set_out(goal.clone())?;
                 self.next.as_ref().or(topology.next.as_ref()).ok_or(ChangeError::NothingMoves)?;
             }
-            TopologyChange::Finish { epoch } => {
+            TopologyChange::Finish { epoch } | TopologyChange::FinishAndRest { epoch } => {
                 check_plan(*epoch, self.epoch)?;
                 let mut goal = topology.next.take().ok_or(ChangeError::NothingMoves)?;
                 topology.owners = goal.steps.remove(0);
@@ -266,8 +276,15 @@ impl Topology {
                 if goal.steps.is_empty() {
                     topology.members.iter_mut().zip(goal.weights).for_each(|(member, weight)| member.weight = weight);
                 } else {
+                    if matches!(change, TopologyChange::FinishAndRest { .. }) {
+                        goal.steps.insert(0, topology.owners.clone());
+                    }
                     topology.next = Some(goal);
                 }
+            }
+            TopologyChange::Split { epoch, bits } => {
+                check_plan(*epoch, self.epoch)?;
+                topology.split(*bits)?;
             }
             TopologyChange::Abort => drop(topology.next.take().ok_or(ChangeError::NothingMoves)?),
             TopologyChange::Remove { name } => topology.remove(name)?,
@@ -289,7 +306,7 @@ impl Topology {
             }
             TopologyChange::Sweep { epoch, time } => {
                 check_plan(*epoch, self.epoch)?;
-                if self.next.is_some() {
+                if self.steps_left() != 0 && !self.is_resting() {
                     return Err(ChangeError::KeysMove);
                 }
                 topology.sweeps = self.sweeps.with(topology.epoch, *time);
@@ -308,8 +325,9 @@ impl Topology {
         debug_assert!(
             topology.sweeps == self.sweeps
                 || matches!(change, TopologyChange::RetractSweep { .. })
-                || self.next.is_none() && matches!(change, TopologyChange::Sweep { epoch, .. } if *epoch == self.epoch),
-            "invariant 1 of sweeps: only a sweep of the current epoch advances the times, and not during a ring change"
+                || (self.next.is_none() || self.is_resting())
+                    && matches!(change, TopologyChange::Sweep { epoch, .. } if *epoch == self.epoch),
+            "invariant 1 of sweeps: only a sweep of the current epoch advances the times, and not during a step of a move"
         );
         // The members must not agree on a topology without a valid ring.
         topology.view(topology.members[0].id())?;

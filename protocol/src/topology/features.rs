@@ -24,13 +24,14 @@ pub struct UsedFeatures {
     has_backups: bool,
     has_compression: bool,
     has_quotas: bool,
+    is_split: bool,
 }
 
 impl UsedFeatures {
     /// The features that a view shows, which excludes the backup schedule.
     pub fn of_view(view: &ClusterView) -> UsedFeatures {
         let (has_compression, has_quotas) = (!view.compressed.is_empty(), !view.quotas.is_empty());
-        UsedFeatures { has_backups: false, has_compression, has_quotas }
+        UsedFeatures { has_backups: false, has_compression, has_quotas, is_split: 0 < view.ring.bits().split() }
     }
 
     /// The peer version of the oldest release that knows all these features.
@@ -61,6 +62,7 @@ impl UsedFeatures {
             self.has_backups.then_some((PeerVersion::Four, "0.2.0", "a backup schedule")),
             self.has_compression.then_some((PeerVersion::Five, "0.3.0", "compression")),
             self.has_quotas.then_some((PeerVersion::Five, "0.3.0", "quotas or suspensions")),
+            self.is_split.then_some((PeerVersion::Six, "0.4.0", "split virtual nodes")),
         ];
         features.into_iter().flatten()
     }
@@ -69,7 +71,12 @@ impl UsedFeatures {
 impl Topology {
     pub fn features(&self) -> UsedFeatures {
         let (has_compression, has_quotas) = (!self.compressed.is_empty(), !self.quotas.is_empty());
-        UsedFeatures { has_backups: self.backups.is_some(), has_compression, has_quotas }
+        UsedFeatures {
+            has_backups: self.backups.is_some(),
+            has_compression,
+            has_quotas,
+            is_split: 0 < self.vnode_bits.split(),
+        }
     }
 
     /// True if some version of rondo can read `earlier`, but not this topology.
@@ -77,7 +84,7 @@ impl Topology {
         earlier.features().version_needed() < self.features().version_needed()
     }
 
-    /// A topology without secrets for each value of [`UsedFeatures::version_needed`], highest first. Releases up to 0.3.0
+    /// A topology without secrets for each value of [`UsedFeatures::version_needed`] up to 5, highest first. Releases up to 0.3.0
     /// do not state their version when they ask to join, so a member finds out which of these they can read.
     pub fn version_samples() -> [Topology; 3] {
         let name = || "sample".to_owned();

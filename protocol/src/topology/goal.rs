@@ -4,6 +4,7 @@ use super::{ChangeError, Topology, ring_nodes};
 use crate::encoding::{fields, optional};
 use crate::node::NodeId;
 use crate::ring::{CopyMove, NextRing, Ring, RingError, RingNode, RingPlan, VNode};
+use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The target of a ring change.
@@ -40,9 +41,10 @@ impl Topology {
     }
 
     /// Plans the ring change to the weights, racks and replication factors of `goal`. The steps of `goal` are ignored.
-    pub fn plan(&self, goal: &Goal) -> RingPlan {
+    /// `shards` has the shard count of each member.
+    pub fn plan(&self, goal: &Goal, shards: &[NonZeroU16]) -> RingPlan {
         let copies = goal.replicas.iter().copied().max().unwrap_or(1);
-        crate::ring::plan(self.vnode_bits, &self.nodes_at(goal), &goal.weights, &self.owners, copies)
+        crate::ring::plan(self.vnode_bits, &self.nodes_at(goal), &goal.weights, shards, &self.owners, copies)
     }
 
     /// Returns the ring change in which the member `new` takes over the vnodes and weight of `old`. If both are in the
@@ -120,7 +122,7 @@ impl Topology {
         Ok(NextRing::new(ring, next, replicas.collect()))
     }
 
-    fn nodes_at(&self, goal: &Goal) -> Vec<RingNode> {
+    pub(super) fn nodes_at(&self, goal: &Goal) -> Vec<RingNode> {
         let mut nodes = ring_nodes(&self.members);
         nodes.iter_mut().zip(&goal.racks).for_each(|(node, rack)| node.rack.clone_from(rack));
         nodes

@@ -10,6 +10,8 @@ pub mod change;
 mod compression;
 mod features;
 mod goal;
+mod growth;
+mod move_progress;
 mod quotas;
 mod readmission;
 mod space;
@@ -26,8 +28,9 @@ pub use change::{ChangeError, TopologyChange, Voters};
 pub use compression::CompressedKeyspace;
 pub use features::UsedFeatures;
 pub use goal::Goal;
+pub use move_progress::MoveProgress;
 pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
-pub use space::{MemberDisk, MemberSpace, SpaceNeed, SpaceVerdict};
+pub use space::{MemberDisk, MemberSpace, MemberTraffic, SpaceNeed, SpaceVerdict};
 pub use sweeps::{Sweep, Sweeps};
 
 use crate::access::{Access, NodeKey};
@@ -117,9 +120,11 @@ const HAS_MORE: u8 = 0x20;
 const MORE_COMPRESSION: u8 = 0x01;
 /// A further flag: the quotas follow.
 const MORE_QUOTAS: u8 = 0x02;
+/// A further flag: the number of vnode bits that splits have added follows. Versions up to 0.3.0 do not know this flag.
+const MORE_SPLIT: u8 = 0x04;
 
 /// The encoding starts with the regular fields, in order. In a cluster with TLS, the members' TLS keys follow in member
-/// order, and then the access settings. The backup schedule, the compressed keyspaces and the quotas come last.
+/// order, and then the access settings. The backup schedule, the compressed keyspaces, the quotas and the split come last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
         let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
@@ -148,6 +153,9 @@ impl Field for Topology {
         }
         if !self.quotas.is_empty() {
             self.quotas.append(out);
+        }
+        if 0 < self.vnode_bits.split() {
+            self.vnode_bits.split().append(out);
         }
     }
 
@@ -189,6 +197,11 @@ impl Field for Topology {
             }
             if more & MORE_QUOTAS != 0 {
                 topology.quotas = reader.read("quotas")?;
+            }
+            if more & MORE_SPLIT != 0 {
+                let split: u8 = reader.read("split")?;
+                let bits = topology.vnode_bits.with_split(split);
+                topology.vnode_bits = bits.ok_or(DecodeError::BadValue { what: "split", found: split.into() })?;
             }
             if more == 0 || more != topology.further_flags() {
                 return Err(DecodeError::BadValue { what: "further flags", found: more.into() });
@@ -296,7 +309,8 @@ impl Topology {
 
     fn further_flags(&self) -> u8 {
         let compression = if self.compressed.is_empty() { 0 } else { MORE_COMPRESSION };
-        compression | if self.quotas.is_empty() { 0 } else { MORE_QUOTAS }
+        let split = if self.vnode_bits.split() == 0 { 0 } else { MORE_SPLIT };
+        compression | split | if self.quotas.is_empty() { 0 } else { MORE_QUOTAS }
     }
 
     /// Returns the member's entry in the list of lost data directories, if its current directory was declared lost.

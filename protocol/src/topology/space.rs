@@ -67,12 +67,13 @@ impl SpaceNeed {
 
 /// The copies that one member receives and gives up.
 #[derive(Clone, Copy, Debug, Default)]
-struct MemberTraffic {
-    is_receiver: bool,
+pub struct MemberTraffic {
+    /// The number of copies that it receives, of the keyspace with the most.
+    pub copies: u64,
     /// True if no member has reported the size of some of the copies that it receives.
-    is_unknown: bool,
-    received_bytes: u64,
-    released_bytes: u64,
+    pub is_unknown: bool,
+    pub received_bytes: u64,
+    pub released_bytes: u64,
 }
 
 impl Topology {
@@ -90,7 +91,7 @@ impl Topology {
         let only_adds = roles().any(|role| role == (false, true))
             && roles().all(|role| role != (true, false))
             && self.keyspaces.iter().zip(&goal.replicas).all(|(keyspace, then)| *then <= keyspace.replicas);
-        let receivers = traffic.iter().zip(disks).enumerate().filter(|(_, (traffic, _))| traffic.is_receiver);
+        let receivers = traffic.iter().zip(disks).enumerate().filter(|(_, (traffic, _))| 0 < traffic.copies);
         let needs = receivers.map(|(member, (traffic, disk))| {
             let needed = traffic.received_bytes.saturating_add(traffic.received_bytes / MARGIN_PART);
             let is_relieved =
@@ -100,7 +101,11 @@ impl Topology {
         Ok(needs.collect())
     }
 
-    fn traffic(&self, goal: &Goal, disks: &[MemberDisk]) -> Result<Vec<MemberTraffic>, RingError> {
+    /// Returns the traffic of each member on the way to `goal`.
+    ///
+    /// # Errors
+    /// A step of `goal` does not form a valid ring.
+    pub fn traffic(&self, goal: &Goal, disks: &[MemberDisk]) -> Result<Vec<MemberTraffic>, RingError> {
         let ring = Ring::from_owners(self.vnode_bits, ring_nodes(&self.members), &self.owners)?;
         // Keyspaces with the same replication factors, before and after, move together.
         let mut groups = BTreeMap::<(u8, u8), Vec<_>>::new();
@@ -119,9 +124,11 @@ impl Topology {
             let copy_bytes = bytes.checked_div(copies);
             let goal = Goal { replicas: vec![then; keyspaces.len()], ..goal.clone() };
             let group = Topology { keyspaces, ..self.clone() };
+            let mut received = vec![0; self.members.len()];
             for moved in group.moves(&goal)? {
                 let to = &mut traffic[usize::from(moved.to)];
-                to.is_receiver = true;
+                received[usize::from(moved.to)] += 1;
+                to.copies = to.copies.max(received[usize::from(moved.to)]);
                 to.is_unknown |= copy_bytes.is_none();
                 to.received_bytes = to.received_bytes.saturating_add(copy_bytes.unwrap_or(0));
                 if let Some(from) = moved.from {

@@ -5,8 +5,8 @@
 //! in progress can deliver the old value afterwards.
 //!
 //! A *sweep* is a topology change that only advances three timestamps: `latest`, `swept` and `horizon`. A keeper
-//! (voting member) proposes it when the sweep interval has passed and objects wait to be purged. No ring change may be
-//! in progress, and every member must be *settled*. A settled member has compared all its objects with all other
+//! (voting member) proposes it when the sweep interval has passed and objects wait to be purged. No step of a move may
+//! be in progress, and every member must be *settled*. A settled member has compared all its objects with all other
 //! replicas since the last sweep. None of these replicas was *wounded* at the time, that is, awaiting repair after a
 //! data loss. The member also holds no hints and no keys of dropped keyspaces. Its operations from earlier epochs have
 //! ended.

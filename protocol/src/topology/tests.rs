@@ -279,7 +279,7 @@ fn a_member_comes_takes_over_and_goes_again() {
     let start = founded(3);
     let goal = |topology: &Topology, weights: &[u16]| {
         let goal = Goal { weights: weights.to_vec(), ..topology.goal() };
-        let steps = topology.plan(&goal).steps;
+        let steps = topology.plan(&goal, &vec![core::num::NonZeroU16::MIN; goal.weights.len()]).steps;
         Goal { steps: vec![steps.last().expect("something moves").clone()], ..goal }
     };
     let joined = start.amended(&TopologyChange::Join(member(0))).expect("a member more");
@@ -419,7 +419,7 @@ fn another_n_is_a_change_of_the_ring_and_others_amend_it() {
     // A member leaves meanwhile: both changes are made.
     let mut goal = growing.goal();
     goal.weights[0] = 0;
-    let steps = growing.plan(&goal).steps;
+    let steps = growing.plan(&goal, &vec![core::num::NonZeroU16::MIN; goal.weights.len()]).steps;
     let begin = TopologyChange::Begin { epoch: growing.epoch, goal: Goal { steps, ..goal } };
     let mut both = growing.amended(&begin).expect("it begins");
     while both.next.is_some() {

@@ -23,7 +23,7 @@ use crate::limits::WATCH_READS_PER_SHARD_MAX;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ObjectKey, Ring, shard_of};
+use crate::ring::{ObjectKey, Ring};
 use crate::wire::DataAnswer;
 use key::WatchedKey;
 
@@ -119,7 +119,8 @@ impl Follower {
         for (key, watched) in &mut self.keys {
             let vnode = ring.vnode(key.token());
             let nodes = ring.preference_list(vnode).iter().take(copies.into());
-            let replicas = nodes.map(|node| PeerShard { node: *node, shard: shard_of(vnode, shards(*node)) });
+            let replicas =
+                nodes.map(|node| PeerShard { node: *node, shard: ring.bits().shard_of(vnode, shards(*node)) });
             watched.set_replicas(replicas);
             watched.replicas().for_each(|replica| streams.entry(replica).or_default().keys.push(key.clone()));
         }

@@ -17,10 +17,10 @@ pub use crate::limits::HELLO_BODY_BYTES_MAX;
 use crate::limits::{self, CLIENT_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use crate::node::{NodeId, ShardIndex};
 use crate::now::Instant;
-use crate::topology::{BackupAge, Sweeps};
+use crate::topology::{BackupAge, MoveProgress, Sweeps};
 use crate::trouble::Troubles;
 
-pub const PROTOCOL_VERSION: u8 = 4;
+pub const PROTOCOL_VERSION: u8 = 5;
 /// The first version of the client protocol in which a write can name its time of expiry.
 pub const EXPIRY_TIME_SINCE_VERSION: u8 = 4;
 /// The oldest supported version of the client protocol. Clients and nodes of different versions work together during an
@@ -175,6 +175,8 @@ pub struct HelloExtras {
     pub backup: BackupAge,
     /// `None` if the node runs version 0.3.0 or an earlier one.
     pub clock: Option<ClockReport>,
+    /// `None` unless keys move. It follows `clock`.
+    pub moving: Option<MoveProgress>,
 }
 
 /// The facts that explain a node's clock troubles to an operator.
@@ -190,7 +192,7 @@ pub struct ClockReport {
     pub swept_ahead_seconds: u64,
 }
 
-fields!(HelloExtras: program, troubles_of_others, backup; clock);
+fields!(HelloExtras: program, troubles_of_others, backup; clock, moving);
 fields!(ClockReport: ahead_millis, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds);
 
 impl ClockReport {
@@ -266,6 +268,7 @@ impl ServerHello {
             self.troubles.append(out);
             self.extras.iter().for_each(|extras| extras.append(out));
             self.extras.iter().flat_map(|extras| extras.clock).for_each(|clock| clock.append(out));
+            self.extras.iter().flat_map(|extras| extras.clock.and(extras.moving)).for_each(|moving| moving.append(out));
         }
         frame.finish(out);
     }
@@ -297,7 +300,8 @@ impl ServerHello {
             hello.admin = address.map(|address| AdminPort { address, client_port });
             hello.troubles = reader.read("troubles")?;
             let extras: Option<HelloExtras> = reader.read("extras").ok();
-            hello.extras = extras.map(|extras| HelloExtras { clock: reader.read("clock report").ok(), ..extras });
+            let (clock, moving) = (reader.read("clock report").ok(), reader.read("move progress").ok());
+            hello.extras = extras.map(|extras| HelloExtras { clock, moving: clock.and(moving), ..extras });
         }
         Ok(hello)
     }

@@ -24,7 +24,8 @@ pub mod quota;
 pub mod refusal_cause;
 pub mod reply;
 pub mod request;
-pub mod topology_reply;
+pub mod shard_aliases;
+mod topology_reply;
 mod watch;
 
 pub use crate::encoding::{DecodeError, EncodeError};
@@ -46,5 +47,6 @@ pub use peer_hello::{
     PeerAdmitted, PeerGreeting, PeerHello, PeerJoin, PeerProof, PeerReject, PeerWelcome, RejectReason,
 };
 pub use peer_version::PeerVersion;
+pub use shard_aliases::{SPLIT_SINCE_VERSION, ShardAliases};
 pub use topology_reply::{SyncState, TopologyNode, TopologyReply};
 pub use watch::WATCH_SINCE_VERSION;

@@ -115,5 +115,10 @@ numbered! {
         /// Since peer version 4: the opcode of [`crate::wire::peer::PeerMessage::WantRecords`].
         WantRecords = 0xaa,
         Records = 0xab,
+        /// Since peer version 6: the opcode of [`crate::wire::peer::PeerMessage::WantStart`].
+        WantStart = 0xac,
+        Start = 0xad,
+        WantPage = 0xae,
+        Page = 0xaf,
     }
 }

@@ -9,7 +9,9 @@ use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::object::{EncodedObject, KeyedObject};
 use crate::register::vote::Vote;
-use crate::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, RecordPage, RepairCursor, SourceState, Wanted};
+use crate::repair::messages::{
+    ChangeAnswer, ChangeAsk, FillPage, HintMark, PageAsk, RecordPage, RepairCursor, SourceState, StartOffer, Wanted,
+};
 use crate::repair::{NodeDigest, TreeNode};
 use crate::ring::{ObjectKey, ReplicaGroup, Ring, TokenRange, VNode};
 use crate::ticket::{Lsn, Ticket};
@@ -77,7 +79,10 @@ pub enum PeerMessage {
     },
     /// Tells the receiver that a read has found the receiver's copy of `key` to be stale. The receiver should fetch the
     /// key from the node `holder`.
-    Stale { key: ObjectKey, holder: NodeId },
+    Stale {
+        key: ObjectKey,
+        holder: NodeId,
+    },
     /// Asks a replica for its stored Paxos record of a register (a linearizable key).
     RegRead {
         /// Identifies the request at the sender; the answer repeats it.
@@ -187,6 +192,27 @@ pub enum PeerMessage {
         source_state: SourceState,
         page: Box<RecordPage>,
     },
+    /// Asks a replica where a pull without a cursor can start.
+    WantStart {
+        ticket: Ticket,
+        group: ReplicaGroup,
+    },
+    Start {
+        ticket: Ticket,
+        source_state: SourceState,
+        offer: Box<StartOffer>,
+    },
+    /// Like `WantRecords`, for records that stay compressed, and with a cursor for the rest.
+    WantPage {
+        ticket: Ticket,
+        group: ReplicaGroup,
+        ask: Box<PageAsk>,
+    },
+    Page {
+        ticket: Ticket,
+        source_state: SourceState,
+        page: Box<FillPage>,
+    },
     /// The answer of a replica that refuses another replica's repair request.
     PullRefused {
         /// The ID from the repair request that is refused.
@@ -195,7 +221,10 @@ pub enum PeerMessage {
     },
     /// Tells the receiver that the sender holds hints (writes kept for an unreachable replica) for the keys in `group`.
     /// The receiver is a replica of these keys, and should fetch the hints.
-    HintsHeld { group: ReplicaGroup, bytes: u64 },
+    HintsHeld {
+        group: ReplicaGroup,
+        bytes: u64,
+    },
     /// Confirms that the sender has fetched the hints that the receiver held for it, and has stored them durably.
     HintsTaken {
         group: ReplicaGroup,
@@ -213,9 +242,13 @@ pub enum PeerMessage {
     /// A heartbeat. Each side of a link sends one twice a second.
     Alive,
     /// Gossip about the members' states, exchanged between the first shards of two nodes.
-    Gossip { gossip: GossipMessage },
+    Gossip {
+        gossip: GossipMessage,
+    },
     /// A Paxos message for deciding the next topology, exchanged between the first shards of two nodes.
-    Agree { word: Box<AgreementMessage> },
+    Agree {
+        word: Box<AgreementMessage>,
+    },
     /// Asks a replica for the keys that it holds in some virtual nodes.
     ListKeys {
         /// Identifies the request at the sender; the answer repeats it.
@@ -244,7 +277,9 @@ pub enum PeerMessage {
         body: Bytes,
     },
     /// The sender's measurements for quotas, exchanged between the first shards of two nodes.
-    Quotas { report: Box<QuotaReport> },
+    Quotas {
+        report: Box<QuotaReport>,
+    },
 }
 
 impl PeerMessage {
@@ -261,7 +296,12 @@ impl PeerMessage {
             | PeerMessage::Records { .. } => PeerVersion::Four,
             PeerMessage::Fetched { answer: FetchAnswer::Covered | FetchAnswer::Checked(_), .. }
             | PeerMessage::Quotas { .. } => PeerVersion::Five,
-            PeerMessage::Stopping | PeerMessage::StoppingNoted => PeerVersion::Six,
+            PeerMessage::Stopping
+            | PeerMessage::StoppingNoted
+            | PeerMessage::WantStart { .. }
+            | PeerMessage::Start { .. }
+            | PeerMessage::WantPage { .. }
+            | PeerMessage::Page { .. } => PeerVersion::Six,
             _ => PeerVersion::One,
         }
     }
@@ -281,6 +321,8 @@ impl PeerMessage {
             | PeerMessage::Want { group, .. }
             | PeerMessage::WantChanges { group, .. }
             | PeerMessage::WantRecords { group, .. }
+            | PeerMessage::WantStart { group, .. }
+            | PeerMessage::WantPage { group, .. }
             | PeerMessage::HintsHeld { group, .. }
             | PeerMessage::HintsTaken { group, .. } => Some(group.vnode),
             PeerMessage::ListKeys { ask, .. } => ask.vnodes.first().copied(),
@@ -293,6 +335,8 @@ impl PeerMessage {
             | PeerMessage::Objects { .. }
             | PeerMessage::Changes { .. }
             | PeerMessage::Records { .. }
+            | PeerMessage::Start { .. }
+            | PeerMessage::Page { .. }
             | PeerMessage::PullRefused { .. }
             | PeerMessage::Missed
             | PeerMessage::Stopping

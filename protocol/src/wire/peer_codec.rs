@@ -20,7 +20,11 @@ use crate::limits;
 use crate::object::EncodedObject;
 
 const _: () = assert!(
-    limits::OBJECT_BYTES_MAX + limits::KEY_BYTES_MAX + limits::KEYSPACE_NAME_BYTES_MAX + 128
+    limits::OBJECT_BYTES_MAX
+        + limits::KEY_BYTES_MAX
+        + limits::KEYSPACE_NAME_BYTES_MAX
+        + 128
+        + 28 * limits::REPLICAS_MAX
         <= limits::PEER_BODY_BYTES_MAX
 );
 
@@ -106,8 +110,14 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => cover.append(out),
         _ if version < PeerVersion::Four => {}
-        PeerMessage::Compared { source_state, .. } | PeerMessage::Changes { source_state, .. } => {
+        PeerMessage::Compared { source_state, .. }
+        | PeerMessage::Start { source_state, .. }
+        | PeerMessage::Page { source_state, .. } => {
             source_state.cursor.append(out);
+        }
+        PeerMessage::Changes { source_state, answer, .. } => {
+            source_state.cursor.append(out);
+            answer.iter().filter(|_| PeerVersion::Six <= version).for_each(|answer| answer.cursors.append(out));
         }
         PeerMessage::Objects { source_state, lsns, .. } => {
             source_state.cursor.append(out);
@@ -123,8 +133,16 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
         PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => *cover = reader.read("cursor")?,
         _ if version < PeerVersion::Four => {}
-        PeerMessage::Compared { source_state, .. } | PeerMessage::Changes { source_state, .. } => {
+        PeerMessage::Compared { source_state, .. }
+        | PeerMessage::Start { source_state, .. }
+        | PeerMessage::Page { source_state, .. } => {
             source_state.cursor = reader.read("cursor")?;
+        }
+        PeerMessage::Changes { source_state, answer, .. } => {
+            source_state.cursor = reader.read("cursor")?;
+            if let Some(answer) = answer.as_mut().as_mut().filter(|_| PeerVersion::Six <= version) {
+                answer.cursors = reader.read("cursors")?;
+            }
         }
         PeerMessage::Objects { source_state, lsns, .. } => {
             source_state.cursor = reader.read("cursor")?;
@@ -192,6 +210,10 @@ messages! {
     Changes { ticket, source_state, answer }
     WantRecords { ticket, group, tokens }
     Records { ticket, source_state, page }
+    WantStart { ticket, group }
+    Start { ticket, source_state, offer }
+    WantPage { ticket, group, ask }
+    Page { ticket, source_state, page }
     PullRefused { ticket, refusal }
     HintsHeld { group, bytes }
     HintsTaken { group, mark }

@@ -17,7 +17,7 @@ numbered! {
         Four = 4,
         /// Adds the coordinator's repair cursor to a fetch, the answers to it, and the reports for quotas.
         Five = 5,
-        /// Adds the notice of a stop, and its confirmation.
+        /// Adds the notice of a stop, fills that end with cursors, and topologies with split virtual nodes.
         Six = 6,
     }
 }

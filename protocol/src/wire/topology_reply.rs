@@ -117,7 +117,7 @@ impl TopologyReply {
 fields!(TopologyNode: id, shards, up + 1, name, rack, client_addr);
 fields!(Keyspace: replicas, read, write, quorum, policy, name, ttl, ttl_max);
 
-/// Encoded as `u64 epoch | u8 b | u8 zero | u16 nodes | u16 keyspaces | u16 zero | sync state`, then nodes, keyspaces
+/// Encoded as `u64 epoch | u8 b | u8 zero | u16 nodes | u16 keyspaces | u8 split | u8 zero | sync state`, then nodes, keyspaces
 /// and owners.
 impl Field for TopologyReply {
     fn append(&self, out: &mut Vec<u8>) {
@@ -126,7 +126,7 @@ impl Field for TopologyReply {
         out.extend_from_slice(&[self.vnode_bits.get(), 0]);
         (self.nodes.len() as u16).append(out);
         (self.keyspaces.len() as u16).append(out);
-        0_u16.append(out);
+        out.extend_from_slice(&[self.vnode_bits.split(), 0]);
         self.sync.append(out);
         self.nodes.iter().for_each(|node| node.append(out));
         self.keyspaces.iter().for_each(|keyspace| keyspace.append(out));
@@ -137,7 +137,10 @@ impl Field for TopologyReply {
         let (epoch, vnode_bits): (_, VNodeBits) = (reader.read("epoch")?, reader.read("vnode bits")?);
         reader.zeros(1, "reserved byte of the topology")?;
         let (nodes, keyspaces): (u16, u16) = (reader.read("node count")?, reader.read("keyspace count")?);
-        reader.zeros(2, "reserved bytes of the topology")?;
+        let split: u8 = reader.read("split")?;
+        let vnode_bits =
+            vnode_bits.with_split(split).ok_or(DecodeError::BadValue { what: "split", found: split.into() })?;
+        reader.zeros(1, "reserved byte of the topology")?;
         let sync = reader.read("sync state")?;
         let nodes = reader.list(nodes.into(), NODES_MAX, "nodes", |reader| reader.read("node"))?;
         let keyspaces = reader.list(keyspaces.into(), KEYSPACES_MAX, "keyspaces", |reader| reader.read("keyspace"))?;

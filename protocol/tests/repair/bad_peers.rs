@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use rondo_protocol::event::Event;
 use rondo_protocol::limits::{
-    COMPARE_PARTS_MAX, INGEST_BYTES, LIST_ITEMS_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX,
+    COMPARE_PARTS_MAX, FILL_QUEUED_BYTES, LIST_ITEMS_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX,
     PULL_ANSWER_MIN, PULL_PATIENCE_MAX, PULL_TIME_MAX, PULLS_MAX, READ_REPAIRS_MAX, WANTED_PARTS_MAX,
 };
 use rondo_protocol::node::NodeId;
@@ -19,7 +19,6 @@ use rondo_protocol::repair::messages::{ChangeAsk, HintMark, RepairCursor, Source
 use rondo_protocol::repair::{NodeDigest, RepairCommand, TreeNode};
 use rondo_protocol::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
 use rondo_protocol::ticket::{Lsn, Ticket};
-use rondo_protocol::view::Keyspace;
 use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 
@@ -127,9 +126,8 @@ fn questions_of_other_epochs_and_unknown_keyspaces_are_answered() {
     assert_eq!(told(&mut world, 0, compare(GROUP, vec![TreeNode::WHOLE])), refused(Refusal::EpochTooOld));
     assert_eq!(told(&mut world, 1, PeerMessage::HintsHeld { group: unknown, bytes: 1 }), []);
     assert_eq!(world.stats(0).fingerprint_bytes, memory);
-    // The epoch in the answer shows a node in a later epoch that the answer does not count.
-    let answers = told(&mut world, 2, compare(GROUP, vec![TreeNode::WHOLE]));
-    assert!(matches!(answers[..], [PeerMessage::Compared { .. }]), "{answers:?}");
+    // A later epoch may number its virtual nodes in another way.
+    assert_eq!(told(&mut world, 2, compare(GROUP, vec![TreeNode::WHOLE])), refused(Refusal::EpochTooOld));
     check_served(&mut world);
 }
 
@@ -294,12 +292,16 @@ fn unsolicited_answers_end_no_operation() {
 fn an_answer_of_another_epoch_does_not_count() {
     let mut world = world(&shape());
     let asked = world.told.iter().find_map(|message| match message {
-        PeerMessage::Compare { ticket, .. } => Some(*ticket),
+        PeerMessage::WantStart { ticket, .. } => Some(*ticket),
         _ => None,
     });
     let (failed, ticket) = (world.stats(0).pulls_failed, asked.expect("the peer has copies"));
-    let summaries = vec![NodeDigest::default()];
-    world.say_in(7, "guest", 0, PeerMessage::Compared { ticket, source_state: SourceState::default(), summaries });
+    world.say_in(
+        7,
+        "guest",
+        0,
+        PeerMessage::Start { ticket, source_state: SourceState::default(), offer: Box::default() },
+    );
     world.pass(Duration::from_millis(1));
     assert_eq!(world.stats(0).pulls_failed, failed + 1);
     check_served(&mut world);
@@ -479,18 +481,26 @@ fn a_replica_that_reconnects_must_pull_its_hints_again() {
 }
 
 #[test]
-fn when_others_keep_something_hints_are_handed_over_anew() {
+fn after_their_replicas_have_changed_hints_are_handed_over_anew() {
     let (mut world, shape, key, mark) = world_with_a_hint();
     let mut view = shape.view(2, "n1");
-    let more_copies = Keyspace { name: "more".into(), replicas: 3, ..view.keyspaces[0].clone() };
-    Arc::make_mut(&mut view).keyspaces.push(more_copies);
+    Arc::make_mut(&mut view).keyspaces.iter_mut().for_each(|keyspace| keyspace.replicas = 3);
     let group = ReplicaGroup { vnode: view.ring.vnode(key.token()), copies: Copies::steady(2) };
     world.say("g1", 0, PeerMessage::HintsTaken { group, mark });
     world.pass(Duration::from_millis(10));
     world.deliver(0, Event::ViewChanged { view });
+    world.deliver(0, Event::ViewChanged { view: shape.view(3, "n1") });
+    world.told.clear();
+    world.say_in(3, "g1", 0, PeerMessage::WantStart { ticket: TICKET, group });
+    world.pass(Duration::from_millis(10));
+    let offered = world.told.iter().find_map(|message| match message {
+        PeerMessage::Start { source_state, .. } => Some(source_state.hints),
+        _ => None,
+    });
+    let mark = offered.expect("an answer");
     for (guest, is_left) in [("g2", true), ("g1", false)] {
-        world.say_in(2, guest, 0, PeerMessage::HintsTaken { group, mark });
-        world.pass(Duration::from_millis(10));
+        world.say_in(3, guest, 0, PeerMessage::HintsTaken { group, mark });
+        world.pass(Duration::from_secs(2));
         assert_eq!(world.nodes[0].holds(&key).is_some(), is_left, "after {guest}");
     }
 }
@@ -523,8 +533,8 @@ fn a_store_that_hangs_while_it_is_filled_is_not_given_more_and_more() {
     world.open_links(&[]);
     world.pass(Duration::from_secs(60));
     let moved = world.stats(1).repair_moved_bytes as usize;
-    let bound = 2 * INGEST_BYTES + PULLS_MAX * 2 * OBJECTS_ANSWER_BYTES;
-    assert!((INGEST_BYTES..=bound).contains(&moved), "{moved} of {} bytes", 3 * OBJECTS * object.bytes().len());
+    let bound = 2 * FILL_QUEUED_BYTES + PULLS_MAX * 2 * OBJECTS_ANSWER_BYTES;
+    assert!((FILL_QUEUED_BYTES..=bound).contains(&moved), "{moved} of {} bytes", 3 * OBJECTS * object.bytes().len());
     assert!(world.nodes[1].store.is_empty() && 0 < world.stats(1).vnodes_wounded);
 }
 

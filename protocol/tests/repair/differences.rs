@@ -38,15 +38,15 @@ fn assert_equal(world: &World) {
 }
 
 #[test]
-fn replicas_that_are_equal_need_one_question_and_one_answer_for_each_virtual_node() {
+fn replicas_that_are_equal_need_one_comparison_for_each_virtual_node() {
     let mut world = equal_world();
     world.open_links(&[]);
     world.repair();
     // Each of the two nodes compares each of the two virtual nodes.
     let message_counts: Vec<(&str, usize)> =
         world.message_counts.iter().map(|(name, count)| (&name[..], *count)).collect();
-    assert_eq!(message_counts, [("Compare", 4), ("Compared", 4)]);
-    assert!(world.bytes < 1000, "{} bytes", world.bytes);
+    assert_eq!(message_counts, [("Compare", 4), ("Compared", 4), ("Start", 4), ("WantStart", 4)]);
+    assert!(world.bytes < 1700, "{} bytes", world.bytes);
 }
 
 #[test]

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::Event;
 use rondo_protocol::limits::OBJECTS_ANSWER_BYTES;
+use rondo_protocol::repair::RecordVerdict::{Accepted, Rejected};
 use rondo_protocol::repair::{RecordCheck, RecordChunk};
-use rondo_protocol::ring::{Copies, ObjectKey, Token, TokenRange};
+use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, Token, TokenRange, VNode};
 use rondo_protocol::wire::PeerVersion;
 
 use super::world::{Shape, World, key, key_where, largest, version};
@@ -36,8 +37,12 @@ fn an_empty_replica_gets_large_pages_of_records_and_merges_none() {
     let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
     assert_filled(&mut world);
     let counts = &world.message_counts;
-    assert!(counts["Records"] <= OBJECTS * OBJECT_BYTES / OBJECTS_ANSWER_BYTES + 4, "{counts:?}");
+    assert!(counts["Page"] <= OBJECTS * OBJECT_BYTES / OBJECTS_ANSWER_BYTES + 4, "{counts:?}");
     assert!(!counts.contains_key("Objects"), "{counts:?}");
+    assert!(
+        world.nodes[0].read + world.nodes[1].read < (OBJECTS * OBJECT_BYTES / 4) as u64,
+        "a comparison has read the keys"
+    );
     assert_eq!(world.stats(1).repair_objects, OBJECTS as u64);
 }
 
@@ -53,10 +58,40 @@ fn a_fill_takes_the_time_that_the_rate_allows_for_its_bytes() {
 }
 
 #[test]
-fn a_source_of_an_older_version_fills_with_objects() {
-    let mut world = lost_disk(1 << 30, PeerVersion::Three);
+fn sources_of_older_versions_fill_too() {
+    for version in [PeerVersion::Three, PeerVersion::Four, PeerVersion::Five] {
+        let mut world = lost_disk(1 << 30, version);
+        assert_filled(&mut world);
+        assert_eq!(
+            world.nodes[1].appended.0 < 10,
+            PeerVersion::Four <= version,
+            "records bypass the log in {version:?}"
+        );
+    }
+}
+
+#[test]
+fn writes_since_the_loss_of_a_disk_cause_no_comparison() {
+    let mut world = lost_disk(8 << 20, PeerVersion::HIGHEST);
+    for number in OBJECTS..OBJECTS + 10 {
+        (0..2).for_each(|node| world.write(node, key("lww", number), version(2, -500, 10)));
+    }
     assert_filled(&mut world);
-    assert!(world.nodes[1].appended.0 < 10, "objects went through the log");
+    world.pass(Duration::from_secs(120));
+    let listed = world.stats(0).repair_scanned_keys + world.stats(1).repair_scanned_keys;
+    assert!(listed < 200, "{listed} keys were listed: {:?}", world.message_counts);
+    assert_eq!(world.stats(0).pairs_with_cursor, world.stats(0).pairs);
+}
+
+#[test]
+fn a_fill_merges_the_keys_that_the_receiver_has_too() {
+    let mut world = Shape { is_second_lost: true, ..Shape::default() }.build();
+    for number in 0..1000 {
+        world.nodes[0].keep(&key("sib", number), &version(1, -2000, 10));
+    }
+    world.nodes[1].keep(&key("sib", 7), &version(2, -1000, 10));
+    assert_filled(&mut world);
+    assert_eq!(world.nodes[1].holds(&key("sib", 7)).map(|object| object.siblings().count()), Some(2));
 }
 
 #[test]
@@ -72,21 +107,30 @@ fn only_valid_records_that_were_requested_are_accepted() {
     let shape = Shape::default();
     let tokens = TokenRange { first: Token(0), last: Token(u128::MAX / 2) };
     let check = |copies| {
-        let chunks = [RecordChunk { copies: Copies::steady(copies), tokens, records: Bytes::new() }];
+        let chunks = [RecordChunk {
+            group: ReplicaGroup { vnode: VNode(0), copies: Copies::steady(copies) },
+            tokens,
+            records: Default::default(),
+            latest: None,
+        }];
         RecordCheck::new(&chunks, shape.view(1, "n1"), shape.build().now, Hlc(u64::MAX))
     };
     let (inside, outside) =
         (key_where(|key| tokens.contains(key.token())), key_where(|key| !tokens.contains(key.token())));
     let stranger = (0..).map(|number| key("unknown", number)).find(|key| tokens.contains(key.token())).expect("many");
     let object = version(1, -1000, 10);
-    let accepts = |copies, key: &ObjectKey, object: &Bytes| check(copies).check(key.token(), key.routed(), object);
-    assert_eq!(accepts(2, &inside, object.bytes()), Some(object.latest()));
-    assert_eq!(accepts(3, &inside, object.bytes()), None, "another replica group");
-    assert_eq!(accepts(2, &outside, object.bytes()), None);
-    assert_eq!(accepts(2, &stranger, object.bytes()), None);
-    assert_eq!(accepts(2, &inside, &object.bytes().slice(1..)), None, "no object");
-    assert_eq!(accepts(2, &inside, version(1, 3_600_000, 10).bytes()), None, "from the future");
-    assert_eq!(check(2).check(Token(1), inside.routed(), object.bytes()), None, "the token of another key");
+    let judge = |copies, token, key: &ObjectKey, object| check(copies).check(0, token, key.routed(), object, Hlc(0));
+    let accepts = |copies, key: &ObjectKey, object: &Bytes| {
+        check(copies).check(0, key.token(), key.routed(), Some(object), Hlc(0))
+    };
+    assert_eq!(accepts(2, &inside, object.bytes()), Accepted(object.latest()));
+    assert_eq!(accepts(3, &inside, object.bytes()), Rejected, "another replica group");
+    assert_eq!(accepts(2, &outside, object.bytes()), Rejected);
+    assert_eq!(accepts(2, &stranger, object.bytes()), Rejected);
+    assert_eq!(accepts(2, &inside, &object.bytes().slice(1..)), Rejected, "no object");
+    assert_eq!(accepts(2, &inside, version(1, 3_600_000, 10).bytes()), Rejected, "from the future");
+    assert_eq!(judge(2, Token(1), &inside, Some(object.bytes())), Rejected, "the token of another key");
+    assert_eq!(judge(2, inside.token(), &inside, None), Rejected, "compressed, in a page without a time");
 }
 
 #[test]

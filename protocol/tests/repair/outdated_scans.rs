@@ -45,14 +45,14 @@ fn ask(epoch: u64, before: impl FnOnce(&mut World), meanwhile: impl FnOnce(&mut 
     }
 }
 
-/// The node takes a write of epoch 1 behind the scan, and then adopts the epoch of the guest.
+/// The node takes a write of epoch 1 behind the scan, and then adopts the next epoch.
 fn ask_across_epochs() -> Result<usize, Refusal> {
     let write_and_adopt = |world: &mut World| {
         world.write(0, kept(1), version(1, -500, 10));
         assert_eq!(world.nodes[0].store.len(), 2);
         world.deliver(0, Event::ViewChanged { view: shape().view(2, "n1") });
     };
-    ask(2, |_| {}, write_and_adopt)
+    ask(1, |_| {}, write_and_adopt)
 }
 
 fn ask_for_damaged_object() -> Result<usize, Refusal> {

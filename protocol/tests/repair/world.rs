@@ -10,13 +10,14 @@ use bytes::{Buf, Bytes, BytesMut};
 use core::time::Duration;
 use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
 use rondo_protocol::deadline::RemoteClock;
-use rondo_protocol::effect::{Effect, Effects, Record};
-use rondo_protocol::event::{DiskState, Event, LoadResult, ScannedObject, ScannedPage};
+use rondo_protocol::effect::{Effect, Effects, ExportAsk, ImportStep, Record};
+use rondo_protocol::event::{DiskState, Event, ExportedRecords, Imported, LoadResult, ScannedObject, ScannedPage};
 use rondo_protocol::limits::{PEER_BODY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, KeyedObject, SiblingKind};
-use rondo_protocol::repair::RecordCheck;
+use rondo_protocol::repair::messages::{SourceState, StoredRecords};
+use rondo_protocol::repair::{RecordCheck, RecordVerdict};
 use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBits};
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::stats::Stats;
@@ -47,12 +48,14 @@ pub(crate) struct TestNode {
     pub(crate) absence: LoadResult,
     /// The records of the objects that the core has appended.
     lsns: BTreeMap<Token, Lsn>,
+    /// The unfinished piece of each lane.
+    pieces: BTreeMap<u8, Vec<KeyedObject>>,
     boot: Boot,
     /// Tokens of objects that are unreadable.
     pub(crate) damaged: BTreeSet<Token>,
     /// Bytes that fit into the store.
     pub(crate) room: usize,
-    /// It never answers an `Ingest`.
+    /// It never answers an `Import`.
     pub(crate) hangs: bool,
     /// While this is `Some`, it collects the answers to loads, which the core does not get.
     pub(crate) held_loads: Option<Vec<Event>>,
@@ -151,6 +154,7 @@ impl Shape {
                 store: BTreeMap::new(),
                 absence: LoadResult::Nothing,
                 lsns: BTreeMap::new(),
+                pieces: BTreeMap::new(),
                 boot,
                 damaged: BTreeSet::new(),
                 room: usize::MAX,
@@ -203,9 +207,15 @@ impl World {
         }
     }
 
-    /// Sets the answers of all guests.
-    pub(crate) fn set_guests(&mut self, guest_answers: impl FnMut(PeerMessage) -> Vec<PeerMessage> + 'static) {
-        self.guest_answers = Box::new(guest_answers);
+    /// Sets the answers of all guests. They offer no base, so each pull from them is a comparison.
+    pub(crate) fn set_guests(&mut self, mut guest_answers: impl FnMut(PeerMessage) -> Vec<PeerMessage> + 'static) {
+        self.guest_answers = Box::new(move |message| match message {
+            PeerMessage::WantStart { ticket, .. } => {
+                let source_state = SourceState { is_whole: true, ..SourceState::default() };
+                vec![PeerMessage::Start { ticket, source_state, offer: Box::default() }]
+            }
+            message => guest_answers(message),
+        });
     }
 
     /// A guest sends a message to a node.
@@ -307,9 +317,15 @@ impl World {
         loop {
             for effect in core::mem::take(&mut effects) {
                 match effect {
-                    Effect::Send { to, message: ref message @ PeerMessage::WantChanges { ticket, .. }, .. }
-                        if self.version < message.since() =>
-                    {
+                    Effect::Send {
+                        to,
+                        message:
+                            ref message @ (PeerMessage::WantChanges { ticket, .. }
+                            | PeerMessage::WantStart { ticket, .. }
+                            | PeerMessage::WantPage { ticket, .. }
+                            | PeerMessage::WantRecords { ticket, .. }),
+                        ..
+                    } if self.version < message.since() => {
                         events.push_back(Event::PeerTooOld { ticket, peer: to });
                     }
                     Effect::Send { to, epoch, message } => {
@@ -322,7 +338,6 @@ impl World {
                     Effect::Load { .. }
                     | Effect::Scan { .. }
                     | Effect::ScanSince { .. }
-                    | Effect::Ingest { .. }
                     | Effect::Import { .. }
                     | Effect::DropRanges { .. }
                     | Effect::Export { .. }
@@ -400,34 +415,10 @@ impl TestNode {
             Effect::ScanSince { ticket, ranges, whole, since } => {
                 events.push_back(Event::Scanned { ticket, page: self.page(&ranges, whole, Some(since)) });
             }
-            Effect::Ingest { .. } | Effect::Import { .. } if self.hangs => {}
-            Effect::Ingest { objects } => self.ingest(objects, Default::default(), events),
-            Effect::Import { chunks, time_max } => {
-                assert!(chunks.is_sorted_by(|one, next| one.tokens.last < next.tokens.first));
-                let check = RecordCheck::new(&chunks, Arc::clone(self.core.view()), now, time_max);
-                let (mut objects, mut latest) = (Vec::new(), Hlc::default());
-                for keyed in chunks.into_iter().flat_map(|chunk| decode_records(chunk.records)) {
-                    if let Some(time) = check.check(keyed.key.token(), keyed.key.routed(), keyed.object.bytes()) {
-                        latest = latest.max(time);
-                        objects.push(keyed);
-                    }
-                }
-                let imported = (objects.len() as u64, latest);
-                self.ingest(objects, imported, events);
-            }
-            Effect::Export { ticket, tokens, keyspaces, bytes_max } => {
-                let (mut records, mut next) = (Vec::new(), None);
-                let stored = self.store.range((tokens.first, Bytes::new())..).map(|(_, kept)| kept);
-                for (key, object, _) in stored.take_while(|(key, ..)| key.token() <= tokens.last) {
-                    if bytes_max <= records.len() {
-                        next = Some(key.token());
-                        break;
-                    }
-                    if keyspaces.iter().any(|name| name.as_bytes() == key.keyspace()) {
-                        append_record(key, object, &mut records);
-                    }
-                }
-                events.push_back(Event::Exported { ticket, records: records.into(), next });
+            Effect::Import(_) if self.hangs => {}
+            Effect::Import(step) => self.import(*step, now, events),
+            Effect::Export { ticket, ask } => {
+                events.push_back(Event::Exported { ticket, page: self.export(&ask).into() })
             }
             Effect::DropRanges { ranges, .. } => {
                 self.store.retain(|(token, _), _| !ranges.iter().any(|range| range.contains(*token)));
@@ -450,15 +441,61 @@ impl TestNode {
         }
     }
 
-    fn ingest(&mut self, objects: Vec<KeyedObject>, imported: (u64, Hlc), events: &mut VecDeque<Event>) {
-        let mut is_whole = true;
-        for KeyedObject { key, object } in objects {
-            is_whole &= self.fill() == DiskState::Writable;
-            if is_whole && self.holds(&key).is_none() {
-                self.keep(&key, &object);
+    /// The store has no memtable, so a page omits only damaged objects.
+    fn export(&self, ExportAsk { tokens, keyspaces, bytes_max, .. }: &ExportAsk) -> ExportedRecords {
+        let (mut records, mut page) = (Vec::new(), ExportedRecords { checkpoint: self.appended, ..Default::default() });
+        let stored = self.store.range((tokens.first, Bytes::new())..).map(|(_, kept)| kept);
+        for (key, object, _) in stored.take_while(|(key, ..)| key.token() <= tokens.last) {
+            if *bytes_max <= records.len() {
+                page.next = Some(key.token());
+                break;
+            }
+            if self.damaged.contains(&key.token()) {
+                page.has_omitted = true;
+            } else if keyspaces.iter().any(|name| name.as_bytes() == key.keyspace()) {
+                page.lsn_max = page.lsn_max.max(self.lsns.get(&key.token()).copied().unwrap_or_default());
+                append_record(key, object, &mut records);
             }
         }
-        events.push_back(Event::Ingested { is_whole, imported });
+        ExportedRecords { records: StoredRecords::plain(records.into()), ..page }
+    }
+
+    fn import(&mut self, step: ImportStep, now: Now, events: &mut VecDeque<Event>) {
+        assert!(step.chunks.is_sorted_by(|one, next| one.tokens.last < next.tokens.first));
+        let check = RecordCheck::new(&step.chunks, Arc::clone(self.core.view()), now, step.time_max);
+        let mut piece = self.pieces.remove(&step.lane).filter(|_| !step.is_first).unwrap_or_default();
+        let (mut imported, mut is_whole) = (Imported::default(), true);
+        for (page, chunk) in step.chunks.into_iter().enumerate() {
+            for keyed in decode_records(chunk.records.records) {
+                let KeyedObject { key, object } = &keyed;
+                match check.check(
+                    page,
+                    key.token(),
+                    key.routed(),
+                    Some(object.bytes()),
+                    object.purge_at().unwrap_or_default(),
+                ) {
+                    RecordVerdict::Accepted(time) => {
+                        (imported.records, imported.latest) = (imported.records + 1, imported.latest.max(time));
+                        piece.push(keyed);
+                    }
+                    RecordVerdict::Purged => {}
+                    RecordVerdict::Rejected => imported.has_rejected = true,
+                }
+            }
+        }
+        if step.placed_at.is_none() {
+            self.pieces.insert(step.lane, core::mem::take(&mut piece));
+        }
+        for KeyedObject { key, object } in piece {
+            is_whole &= self.fill() == DiskState::Writable;
+            match self.holds(&key) {
+                Some(_) => imported.hidden.push(key.token()),
+                None if is_whole => self.keep(&key, &object),
+                None => {}
+            }
+        }
+        events.push_back(Event::Ingested { is_whole, imported: imported.into() });
         self.look_at_the_disk(events);
     }
 

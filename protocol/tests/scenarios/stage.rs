@@ -41,7 +41,7 @@ use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, SiblingKind};
 use rondo_protocol::repair::RepairCommand;
-use rondo_protocol::ring::{ObjectKey, Ring, TokenRange, VNodeBits, shard_of};
+use rondo_protocol::ring::{ObjectKey, Ring, TokenRange, VNodeBits};
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::ticket::{Lsn, Origin, Ticket};
 use rondo_protocol::view::{ClusterView, ConflictPolicy};
@@ -353,7 +353,6 @@ impl Stage {
                 | Effect::KeyInspected { .. }
                 | Effect::Changes { .. }
                 | Effect::Disconnect { .. }
-                | Effect::Ingest { .. }
                 | Effect::Import { .. }
                 | Effect::DropRanges { .. }
                 | Effect::Export { .. }
@@ -451,7 +450,7 @@ impl Stage {
             let key = ObjectKey::new(keyspace.as_bytes(), format!("{name}-{suffix}").as_bytes()).ok_or("a bad key")?;
             let vnode = ring.vnode(key.token());
             let is_there = ring.preference_list(vnode).starts_with(&wanted);
-            if is_there && shard_of(vnode, self.shards) == ShardIndex(shard) {
+            if is_there && ring.bits().shard_of(vnode, self.shards) == ShardIndex(shard) {
                 self.keys.insert(name.to_owned(), key);
                 return Ok(());
             }
@@ -600,7 +599,10 @@ fn is_healing(effect: &Effect) -> bool {
         Effect::Send { message, .. } => {
             matches!(
                 message,
-                PeerMessage::Compare { .. } | PeerMessage::Compared { .. } | PeerMessage::HintsHeld { .. }
+                PeerMessage::WantStart { .. }
+                    | PeerMessage::Compare { .. }
+                    | PeerMessage::Compared { .. }
+                    | PeerMessage::HintsHeld { .. }
             )
         }
         _ => false,

@@ -45,8 +45,7 @@ impl Names<'_> {
                 format!("append {} {} removed", lsn.0 - self.lsn_offset, (self.key)(key.key()))
             }
             Effect::Scan { .. } | Effect::ScanSince { .. } => "scan".to_owned(),
-            Effect::Ingest { objects } => format!("ingest {}", objects.len()),
-            Effect::Import { chunks, .. } => format!("import {}", chunks.len()),
+            Effect::Import(step) => format!("import {}", step.chunks.len()),
             Effect::DropRanges { ranges, .. } => format!("drop {}", ranges.len()),
             Effect::Export { .. } => "export".to_owned(),
             Effect::Healed { .. } => "healed".to_owned(),

@@ -143,7 +143,7 @@ impl SmallShard {
                     Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => {
                         Some(Event::Scanned { ticket, page: ScannedPage::default() })
                     }
-                    Effect::Ingest { .. } => Some(Event::Ingested { is_whole: true, imported: Default::default() }),
+                    Effect::Import(_) => Some(Event::Ingested { is_whole: true, imported: Default::default() }),
                     effect => outside(effect),
                 };
                 self.events.extend(event);

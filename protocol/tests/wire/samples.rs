@@ -601,11 +601,7 @@ pub fn peer_samples() -> Vec<Sample> {
     let later = peer_messages_2().into_iter().map(|message| (PeerVersion::Two, message));
     let latest = peer_messages_4().into_iter().map(|message| (PeerVersion::Four, message));
     let latest = latest.chain(peer_messages_5().into_iter().map(|message| (PeerVersion::Five, message)));
-    let stopping = [
-        ("stopping", "STOPPING", PeerMessage::Stopping),
-        ("stopping_noted", "STOPPING_NOTED", PeerMessage::StoppingNoted),
-    ];
-    let latest = latest.chain(stopping.map(|message| (PeerVersion::Six, message)));
+    let latest = latest.chain(peer_messages_6().into_iter().map(|message| (PeerVersion::Six, message)));
     for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));
@@ -658,8 +654,13 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
             PeerMessage::WantChanges { ticket, group: GROUP, ask }
         }),
         ("changes", "CHANGES: one object, and the range is not complete", {
-            let answer =
-                ChangeAnswer { first: tokens.first, next: Some(tokens.last), is_behind: false, objects: objects() };
+            let answer = ChangeAnswer {
+                first: tokens.first,
+                next: Some(tokens.last),
+                is_behind: false,
+                objects: objects(),
+                cursors: Vec::new(),
+            };
             PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
         }),
     ]
@@ -681,6 +682,44 @@ fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
             use rondo_protocol::wire::quota::{QuotaReport, UserDemand};
             let users = vec![UserDemand { user: 7, own: [1000, 64_000], seen: [3000, 192_000] }];
             PeerMessage::Quotas { report: Box::new(QuotaReport { users, keyspaces: vec![(9, 4096)] }) }
+        }),
+    ]
+}
+
+/// The messages that only version 6 has, or encodes in another way.
+fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
+    use rondo_protocol::repair::messages::{FillPage, PageAsk, PageDictionary, StartOffer, StoredRecords};
+    let ticket = Ticket { index: 3, generation: 9 };
+    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let source_state = SourceState { cursor: Some(cursor), ..SOURCE_STATE };
+    let (tokens, cursors) = (VNodeBits::DEFAULT.tokens(GROUP.vnode), vec![(NodeId(10), cursor.at(Lsn(7)))]);
+    vec![
+        ("stopping", "STOPPING", PeerMessage::Stopping),
+        ("stopping_noted", "STOPPING_NOTED", PeerMessage::StoppingNoted),
+        ("want_start", "WANT_START of virtual node 5", PeerMessage::WantStart { ticket, group: GROUP }),
+        ("start", "START without a base, and with one cursor to inherit", {
+            let offer = Box::new(StartOffer { base: None, cursors: cursors.clone() });
+            PeerMessage::Start { ticket, source_state, offer }
+        }),
+        ("want_page", "WANT_PAGE of virtual node 5, with one known dictionary", {
+            PeerMessage::WantPage {
+                ticket,
+                group: GROUP,
+                ask: Box::new(PageAsk { tokens, dictionaries: vec![0x7777] }),
+            }
+        }),
+        ("page", "PAGE: the whole range, with a few bytes in place of records and entries", {
+            let dictionaries = vec![PageDictionary { hash: 0x7777, since: 4, generation: 1, bytes: Bytes::new() }];
+            let (records, entries) = (Bytes::from_static(b"abcd"), Bytes::from_static(b"ef"));
+            let records = StoredRecords { records, entries, dictionaries };
+            let (first, lsn_max, latest) = (tokens.first, Lsn(900), STAMP.wall);
+            let page = Box::new(FillPage { first, next: None, has_omitted: false, lsn_max, latest, records });
+            PeerMessage::Page { ticket, source_state, page }
+        }),
+        ("changes_6", "CHANGES in version 6: no object, and one cursor to inherit", {
+            let answer =
+                ChangeAnswer { first: tokens.first, next: None, is_behind: false, objects: Vec::new(), cursors };
+            PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
         }),
     ]
 }

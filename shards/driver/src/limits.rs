@@ -62,6 +62,10 @@ pub const CALL_WITHIN_MAX: Duration = Duration::from_secs(30);
 /// Staggers the proposals to complete a topology change, so that they do not collide. Each voting member waits for this
 /// duration times its rank among the voters before it proposes.
 pub const CONCLUDE_AFTER: Duration = Duration::from_millis(1000);
+/// How long a move rests between two steps while there are tombstones or feeds. The cursors of feeds advance meanwhile.
+pub const MOVE_REST_MIN: Duration = Duration::from_secs(2);
+/// How long it rests if a sweep is due, which waits until the former replicas have dropped their copies.
+pub const MOVE_REST_MAX: Duration = Duration::from_secs(30);
 /// Delay before proposing to restore the voting rights of members that run on copies of their data directories. The set
 /// of these members must stay unchanged for this long. That is enough to detect a second node with the same name.
 pub const READMIT_AFTER: Duration = Duration::from_secs(5);

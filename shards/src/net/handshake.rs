@@ -133,7 +133,9 @@ impl Reactor {
             encoded(|out| error.encode(request_id, out))
         })?;
         greeting.from = Some(from);
-        let shard = self.arrivals.shard_for(greeting.wanted_shard, self.local.shards.get());
+        let shard = self
+            .arrivals
+            .shard_for(greeting.shard(self.driver.view().ring.bits(), self.local.shards), self.local.shards.get());
         let is_anonymous = greeting.principal == Principal::Anonymous;
         let connected = is_anonymous.then(|| self.local.anonymous_clients.connect(from.ip(), &greeting.client_name));
         Ok((shard, FirstMessage::Client(greeting, connected.flatten())))

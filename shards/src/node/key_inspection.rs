@@ -2,7 +2,7 @@
 
 use rondo_protocol::Event;
 use rondo_protocol::limits::KEY_INSPECTION_WITHIN;
-use rondo_protocol::ring::{ObjectKey, shard_of};
+use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Origin;
 
 use crate::limits::TELL_LIMIT;
@@ -14,7 +14,7 @@ impl Node {
     /// Returns what each replica currently stores for `key`. Returns `None` if the local shard that owns the key does
     /// not answer.
     pub fn key_inspection(&self, key: ObjectKey) -> Option<KeyInspected> {
-        let owner = shard_of(self.view().ring.vnode(key.token()), self.local.shards);
+        let owner = self.view().ring.bits().shard_at(key.token(), self.local.shards);
         let (sender, outcome) = flume::bounded(1);
         self.mesh.run(owner, WaitForRoom::Briefly, move |reactor| {
             let origin = Origin(reactor.inspections.add(sender), 0);

@@ -10,7 +10,7 @@ use rondo_driver::{RedisReach, host_and_port};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::node::NodeId;
-use rondo_protocol::topology::BackupAge;
+use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::AdminPort;
@@ -68,6 +68,8 @@ pub(crate) struct LocalNode {
     /// Two timestamps from [`BackupAge`]: when the last complete backup started (`good_at`), and when the next one
     /// becomes overdue (`overdue_at`). The admin service, which makes the backups, sets them.
     pub(crate) backup_age: [AtomicU64; 2],
+    /// The fields of [`MoveProgress`], which the admin service sets.
+    pub(crate) move_progress: [AtomicU64; 2],
 }
 
 /// Rejects a contradictory configuration.
@@ -147,7 +149,13 @@ impl LocalNode {
             proof: ClusterProof::new(config.cluster_keys.as_ref()),
             is_key_apart: AtomicBool::new(false),
             backup_age: Default::default(),
+            move_progress: Default::default(),
         }
+    }
+
+    pub(crate) fn move_progress(&self) -> MoveProgress {
+        let [done, seconds] = self.move_progress.each_ref().map(|field| field.load(Ordering::Relaxed));
+        MoveProgress { done_permille: done as u16, seconds_left: seconds as u32 }
     }
 
     pub(crate) fn backup_age(&self) -> BackupAge {

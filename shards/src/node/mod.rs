@@ -117,6 +117,14 @@ impl Node {
         }
     }
 
+    /// Records how far the current move has come, which the node reports in its status and to clients.
+    pub fn set_move_progress(&self, progress: rondo_protocol::topology::MoveProgress) {
+        let fields = [progress.done_permille.into(), progress.seconds_left.into()];
+        for (stored, field) in self.local.move_progress.iter().zip(fields) {
+            stored.store(field, std::sync::atomic::Ordering::Relaxed);
+        }
+    }
+
     /// Time since the last tick of each executor, in shard order. More than a second means that the executor is
     /// stalled.
     pub fn tick_ages(&self) -> Vec<Duration> {

@@ -107,7 +107,7 @@ pub(crate) fn find(
             "start this node with --insecure-no-auth, then run `rondo user create`: the first user turns TLS on";
         return Err(contradiction(format!("the nodes of this cluster do not use TLS between them yet: {remedy}")));
     }
-    config.vnode_bits = topology.vnode_bits;
+    config.vnode_bits = topology.vnode_bits.unsplit();
     config.keyspaces.clone_from(&topology.keyspaces);
     let is_founder = topology.named(&config.name).is_some_and(|own| own.since == 0 && own.disk == durable_state.disk);
     let tls = NodeTls::open(&config.data, &config.keyring())?;

@@ -138,6 +138,7 @@ impl Reactor {
         self.clients.await_keyspaces(&view.keyspaces, &self.driver.view().keyspaces);
         self.clients.set_users(view, self.now.instant);
         self.drive(|driver, now, out| driver.adopt(now, view, out));
+        self.clients.set_layout(self.driver.view().ring.bits(), self.local.shards);
         self.note_racks();
     }
 }

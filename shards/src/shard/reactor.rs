@@ -24,7 +24,7 @@ use rondo_protocol::Event;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Now;
-use rondo_protocol::ring::{ObjectKey, shard_of};
+use rondo_protocol::ring::ObjectKey;
 use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
 
 use crate::config::Tuning;
@@ -290,7 +290,7 @@ impl Reactor {
 
     /// The shard of this node that owns a key.
     pub(crate) fn owner_of(&self, key: &ObjectKey) -> ShardIndex {
-        shard_of(self.driver.view().ring.vnode(key.token()), self.local.shards)
+        self.driver.view().ring.bits().shard_at(key.token(), self.local.shards)
     }
 
     /// Runs `call` on the driver (the shard's I/O-free logic), and then performs the actions that the driver has

@@ -208,6 +208,7 @@ impl Reactor {
         let troubles = troubles.fold(Troubles::default(), Troubles::and);
         self.driver.set_node_state(sync, troubles);
         self.driver.set_backup_age(self.local.backup_age());
+        self.driver.set_move_progress(self.local.move_progress());
         if let Some(report) = self.watches[0].try_report() {
             self.driver.set_troubles_of_others(&report.members);
         }

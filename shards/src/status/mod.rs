@@ -14,7 +14,7 @@ use std::sync::Arc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::ring::VNode;
 use rondo_protocol::stats::Stats;
-use rondo_protocol::topology::BackupAge;
+use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SyncState;
@@ -63,6 +63,8 @@ pub struct NodeStatus {
     /// node issues its own certificate.
     pub certificate_expires_at: Option<u64>,
     pub backup_age: BackupAge,
+    /// `None` unless keys move.
+    pub moving: Option<MoveProgress>,
     /// The clients that have connected to this node without a login in the last hour.
     pub anonymous_clients: Vec<AnonymousClient>,
     /// The other members, in the ring's order.

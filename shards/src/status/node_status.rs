@@ -44,6 +44,7 @@ impl Node {
             memory_bound: self.memory_bound,
             certificate_expires_at: self.local.certificate.expires_at(),
             backup_age: self.local.backup_age(),
+            moving: self.view().next.as_ref().map(|_| self.local.move_progress()),
             anonymous_clients: self.local.anonymous_clients.list(),
             sync: self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and),
             troubles: self.watches.iter().map(|watch| watch.troubles(now)).fold(Troubles::default(), Troubles::and),

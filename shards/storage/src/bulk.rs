@@ -3,72 +3,143 @@
 //!
 //! ```text
 //! source: RangeExport ──► store thread: one page of records ──► ExportedPage ──► peer
-//! receiver: BulkChange::Import ──► flush thread: checks each record, writes runs ──► StoreAnswer::Ingested
+//! receiver: Import ──► flush thread: checks each record, appends it to the lane's piece ──► StoreAnswer::Ingested
 //! ```
 //! The records pass through the executors without being decoded.
 
-use crate::memory::frozen::FrozenMemtable;
+use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::sorted_store::{Accept, FlushTask, SortedStore, SortedStoreError};
+use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use bytes::Bytes;
 use core::fmt;
+use rondo_protocol::repair::messages::StoredRecords;
 use rondo_protocol::ring::TokenRange;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-/// A request to read stored records for a bulk transfer to another replica. It returns one page of records, from the
-/// start of a token range.
+/// A request for one page of stored records, from the start of a token range.
 #[derive(Clone, Debug)]
 pub struct RangeExport {
     /// Identifies the request for the caller; returned unchanged with the page.
     pub tag: u64,
-    /// The tokens to export.
     pub range: TokenRange,
-    /// The page size limit: the export stops after reading this many bytes.
+    /// The export stops after reading this many bytes.
     pub bytes_max: usize,
-    /// The key prefixes to export. They are matched against routed keys, that is, keys prefixed with their keyspace.
+    /// The prefixes of the routed keys to export, that is, their keyspaces.
     pub prefixes: Vec<Vec<u8>>,
-    /// The sorted tokens of the keys to leave out of the export, because the memtable has newer entries for them. See
+    /// The sorted tokens to leave out, because the memtable has newer entries for them. See
     /// [`crate::ShardStore::tokens_in_memory`].
     pub replaced: Vec<u128>,
+    /// The last record before those of `replaced`; returned unchanged with the page.
+    pub checkpoint: Lsn,
+    /// False for a receiver of version 0.3.0 or earlier, which takes only plain records.
+    pub keeps_compression: bool,
 }
 
 /// The answer to a [`RangeExport`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ExportedPage {
     pub tag: u64,
-    pub records: Bytes,
+    pub records: StoredRecords,
     /// The token at which the next page begins; `None` at the end of the range.
     pub next: Option<u128>,
+    /// True if the page lacks a requested record because of damage.
+    pub has_omitted: bool,
+    /// The highest LSN of the page's records.
+    pub lsn_max: Lsn,
+    pub checkpoint: Lsn,
+}
+
+/// One step of a fill: appends pages to the piece of a lane, and may make that piece live. A *piece* is a run that
+/// covers one token range. Each *lane* writes one piece at a time.
+pub struct Import {
+    pub lane: u8,
+    /// True if the step begins a new piece. An unfinished piece of the lane is then discarded.
+    pub is_first: bool,
+    /// The pages in ascending order, behind all earlier pages of the piece.
+    pub pages: Vec<ImportedPage>,
+    /// If set, the piece ends after these pages and becomes live. The range contains all its records.
+    pub placed_at: Option<TokenRange>,
+    pub accept: Accept,
+    pub outcome: ImportReport,
+}
+
+#[derive(Clone, Debug)]
+pub struct ImportedPage {
+    pub records: StoredRecords,
+    /// True if [`Accept`] must see the objects of compressed records too.
+    pub is_examined: bool,
+}
+
+/// Decides whether a record is imported.
+pub type Accept = Box<dyn FnMut(Offered<'_>) -> bool + Send>;
+
+/// A record of an import whose checksum was verified.
+#[derive(Clone, Copy, Debug)]
+pub struct Offered<'a> {
+    /// An index into [`Import::pages`].
+    pub page: usize,
+    pub token: u128,
+    pub routed: &'a [u8],
+    /// `None` if the record stays compressed.
+    pub object: Option<&'a Bytes>,
+    /// The time at which the object can be purged. 0 means never.
+    pub purge_at: u64,
+}
+
+/// The result of an [`Import`] that has succeeded.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ImportOutcome {
+    /// True if the lane's piece should end soon.
+    pub is_full: bool,
+    /// The tokens of the placed piece for which the store has another record. That record hides the imported one, so the
+    /// caller must merge the two.
+    pub hidden: Vec<u128>,
+    /// True if `hidden` is incomplete, because of its limit or of damage.
+    pub hides_more: bool,
+}
+
+/// Passes an [`ImportOutcome`] from the flush thread to the shard.
+#[derive(Clone, Debug, Default)]
+pub struct ImportReport(Arc<Mutex<ImportOutcome>>);
+
+impl ImportReport {
+    pub(crate) fn set(&self, outcome: ImportOutcome) {
+        *lock(&self.0) = outcome;
+    }
+
+    pub fn take(&self) -> ImportOutcome {
+        core::mem::take(&mut lock(&self.0))
+    }
 }
 
 /// A change of the sorted store that bypasses the log.
 pub enum BulkChange {
-    /// Adds the objects of a frozen memtable. Existing objects are not overwritten.
-    Ingest(Arc<FrozenMemtable>),
-    /// Imports the records that another replica has exported. The pages in `chunks` must be in ascending order and must
-    /// not overlap. Existing objects are not overwritten.
-    Import { chunks: Vec<Bytes>, accept: Accept },
+    Import(Import),
     /// Removes all keys in `ranges`. Fails if the store has a record with a log sequence number above `upto`, because
     /// that record may be the only copy of a write.
-    Drop { ranges: Vec<TokenRange>, upto: Lsn },
+    Drop {
+        ranges: Vec<TokenRange>,
+        upto: Lsn,
+    },
 }
 
 impl RangeExport {
-    /// Reads the requested page of records. A read error ends the export with an empty last page. This does not hide
-    /// the damage: the replicas compare their data after every bulk transfer, and that comparison reports the range as
-    /// lost.
+    /// True if the request asks for this key.
+    pub(crate) fn wants(&self, token: u128, routed: &[u8]) -> bool {
+        let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(StorageBug::ReplacedIsExported);
+        !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
+    }
+
+    /// Reads the requested page. A read error ends the export with an empty page that reports the omission. The
+    /// replicas then compare their data, which finds the damage.
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
-        let keep = |token: u128, routed: &[u8]| {
-            let is_replaced =
-                self.replaced.binary_search(&token).is_ok() && !is_planted(StorageBug::ReplacedIsExported);
-            !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
-        };
-        let page = store.export(self.range, self.bytes_max, &keep);
-        let page =
-            page.inspect_err(|error| tracing::warn!(%error, "cannot read the records to be sent to another replica"));
-        let (records, next) = page.unwrap_or_default();
-        ExportedPage { tag: self.tag, records, next }
+        let page = store.export(&self).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the records to be sent to another replica");
+            ExportedPage { has_omitted: true, ..ExportedPage::default() }
+        });
+        let has_omitted = page.has_omitted && !is_planted(StorageBug::OmissionUnreported);
+        ExportedPage { tag: self.tag, checkpoint: self.checkpoint, has_omitted, ..page }
     }
 }
 
@@ -77,8 +148,7 @@ impl BulkChange {
     /// all log records up to the sequence number `durable`.
     pub(crate) fn begin(self, store: &mut dyn SortedStore, durable: Lsn) -> FlushTask {
         match self {
-            BulkChange::Ingest(table) => store.ingest(&table),
-            BulkChange::Import { chunks, accept } => store.import(chunks, accept),
+            BulkChange::Import(import) => store.import(import),
             BulkChange::Drop { upto, .. } if upto < durable => Box::new(|| {
                 Err(SortedStoreError::Failed(
                     "cannot delete a key range: newer writes have been flushed to disk and might be lost".to_owned(),
@@ -92,8 +162,7 @@ impl BulkChange {
 impl fmt::Debug for BulkChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BulkChange::Ingest(table) => f.debug_tuple("Ingest").field(table).finish(),
-            BulkChange::Import { chunks, .. } => write!(f, "Import of {} chunks", chunks.len()),
+            BulkChange::Import(Import { lane, pages, .. }) => write!(f, "Import of {} pages in {lane}", pages.len()),
             BulkChange::Drop { ranges, upto } => write!(f, "Drop of {} ranges up to {upto}", ranges.len()),
         }
     }

@@ -78,12 +78,12 @@ pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use runs::{
     Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
-    DeviceWork, RunDisk, RunStore, SharedDevice, token_span,
+    DeviceWork, RunDisk, RunStore, SharedDevice,
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_store::{FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 pub use sorted_store::{
-    Accept, Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,
+    Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,
     open_store,
 };
 pub use stats::StoreStats;

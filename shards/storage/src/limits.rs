@@ -64,6 +64,10 @@ pub const COLD_RESTARTS_MAX: u8 = 2;
 /// The maximum size, in bytes, of the summary (key index) of a run file that a merge or a backup writes. It is limited
 /// because the summary is held in memory.
 pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
+/// The memory for the summaries of all unfinished pieces of a shard's fills, in bytes. The largest piece ends there.
+pub const FILL_SUMMARY_BYTES_MAX: usize = 2 * RUN_SUMMARY_BYTES_MAX;
+/// The most keys of one piece that are listed as hidden by other records. Fetching more costs as much as a comparison.
+pub const HIDDEN_KEYS_MAX: usize = 16_384;
 /// The maximum size of one run in a backup, in bytes.
 pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
 /// The read-ahead size for each input file of a merge, a backup or a scrub, in bytes.

@@ -38,6 +38,10 @@ pub enum StorageBug {
     /// Planted bug: a bulk export to another replica sends outdated records from disk, although the memtable has newer
     /// ones.
     ReplacedIsExported,
+    /// Planted bug: a page of a fill does not report that it omits a damaged record.
+    OmissionUnreported,
+    /// Planted bug: a fill does not report the keys whose stored records hide the imported ones.
+    HiddenKeysUnreported,
     /// Planted bug: after a change of the shard count, a shard treats all keys in the inherited files as its own, even
     /// those of other shards.
     ForeignVnodesCount,

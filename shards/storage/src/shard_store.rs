@@ -18,12 +18,11 @@ mod prefetch;
 mod reads;
 
 use crate::catalogue::RecentKeys;
-use crate::filter::{FilterBuilder, KeyFilter};
+use crate::filter::KeyFilter;
 use crate::limits::{
     BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
 };
 use crate::memory::cache::ObjectCache;
-use crate::memory::frozen::FrozenMemtable;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::Memtable;
 use crate::record::{LogRecord, Lsn};
@@ -58,11 +57,10 @@ pub struct ShardStore {
     committed: Lsn,
     /// The last LSN in the most recently frozen memtable. After a restart, it starts as the LSN of the last checkpoint.
     frozen_upto: Lsn,
+    /// The last record of the last checkpoint that has ended.
+    checkpointed: Lsn,
     hlc_bound: u64,
     sorted_is_empty: bool,
-    /// The objects that are being written directly to the sorted store, bypassing the log, together with a Bloom filter
-    /// of their keys.
-    ingest_table: Option<(Arc<FrozenMemtable>, KeyFilter)>,
     /// The token ranges into which a bulk import is writing records. Only the store thread can tell which keys exist in
     /// these ranges.
     importing: Vec<TokenRange>,
@@ -100,9 +98,9 @@ impl ShardStore {
             last_lsn,
             committed: last_lsn,
             frozen_upto: last_lsn,
+            checkpointed: last_lsn,
             hlc_bound,
             sorted_is_empty,
-            ingest_table: None,
             importing: Vec::new(),
             wounds: Wounds::default(),
             check: |_| true,
@@ -118,7 +116,7 @@ impl ShardStore {
 
     /// Installs a new key filter, which tells which keys the sorted store may have. After a write to the sorted store,
     /// a filter that includes the written keys must be installed before [`ShardStore::checkpointed`] or
-    /// [`ShardStore::ingested`] is called. The store thread therefore sends the filter before it reports the write.
+    /// [`ShardStore::imported`] is called. The store thread therefore sends the filter before it reports the write.
     pub fn take_filter(&mut self, filter: KeyFilter) {
         self.filter = filter;
     }
@@ -225,32 +223,6 @@ impl ShardStore {
     pub fn clear_wounds(&mut self, has_single_copies: bool, votes: bool) -> bool {
         let left = self.wounds.healed(has_single_copies, votes);
         core::mem::replace(&mut self.wounds, left) != self.wounds
-    }
-
-    /// Builds a memtable of objects from other replicas, to be written directly to the sorted store without logging.
-    /// Each item of `objects` is a token, a key with its keyspace prefix, and the object's canonical encoding.
-    pub fn ingest<'a>(&mut self, objects: impl Iterator<Item = (u128, &'a [u8], Bytes)>) -> Arc<FrozenMemtable> {
-        self.sorted_is_empty = false;
-        let mut table = Memtable::default();
-        for (token, routed, object) in objects {
-            table.put(&HashedKey::new(&self.seeds, token, routed), Some(&object), Lsn(0));
-        }
-        let table = Arc::new(FrozenMemtable::new(table, Lsn(0), 0, None));
-        // Add the keys to a temporary Bloom filter. The sorted store may receive them at any moment, so lookups must
-        // not treat them as absent.
-        let mut filter = FilterBuilder::default();
-        table.table.entries_in(&[TokenRange::ALL]).for_each(|entry| filter.add(entry.token));
-        self.ingest_table = Some((Arc::clone(&table), KeyFilter::of_filters(vec![filter.finish(0)])));
-        table
-    }
-
-    /// Ends a write of objects that bypassed the log, even if only some of them were written. Invalidates the cache
-    /// entries of their keys, because the cache may list those keys as absent.
-    pub fn ingested(&mut self) {
-        let ingest_table = self.ingest_table.take();
-        let entries =
-            ingest_table.iter().flat_map(|(ingest_table, _)| ingest_table.table.entries_in(&[TokenRange::ALL]));
-        entries.for_each(|entry| self.cache.remove(&entry.key()));
     }
 
     /// Takes the next batch of pending records; `None` if there are none.

@@ -9,7 +9,8 @@ use rondo_storage::backup::{
     BackupCoverage, BackupError, BackupManifest, Bucket, Chain, CoverKeyspace, CoverMember, ListedFile, Losses, Medium,
     MultipartUpload, Repository, ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
 };
-use rondo_storage::testing::{MemoryBucket, table_of};
+use rondo_storage::bulk::Import;
+use rondo_storage::testing::{MemoryBucket, import_of, table_of};
 use rondo_storage::{
     Engine, JobProgress, Lsn, NodeDir, NodeDirOptions, PageLimits, RecoverOptions, RelayoutOptions, RunStore,
     STORE_DIR, SortedEntry, SortedStore, StdDisk, StoreConfig, StoreLimits, WalLimits, Wound, WoundCause, open_shard,
@@ -110,7 +111,7 @@ impl Node {
             let disk = StdDisk::open(self.shard((token >> 126) as u16 % SHARDS).join(STORE_DIR), &crate::keyring())
                 .expect("a disk");
             let entry = SortedEntry { token, routed: &routed, object: Some(&object), lsn: Lsn(0) };
-            RunStore::on(disk).expect("a store").ingest(&table_of([entry], Lsn(0)))().expect("written");
+            RunStore::on(disk).expect("a store").import(import_of(&table_of([entry], Lsn(0))))().expect("written");
             self.contents.insert((token, routed), (0, object.to_vec()));
         }
     }
@@ -721,7 +722,9 @@ fn a_filled_run_that_vanished_or_was_replaced_is_a_loss_of_the_backup() {
         let config =
             StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
         let entry = SortedEntry { token, routed: &routed, object: Some(&object), lsn: Lsn(0) };
-        RunStore::open(&path, &config).expect("a store").ingest(&table_of([entry], Lsn(0)))().expect("written");
+        let piece =
+            Import { placed_at: Some(TokenRange::new(token, token + 1)), ..import_of(&table_of([entry], Lsn(0))) };
+        RunStore::open(&path, &config).expect("a store").import(piece)().expect("written");
         assert_eq!(node.back_up(&[]).losses(), [""; 0]);
         let files = fs::read_dir(&path).expect("a store").map(|file| file.expect("a file").path());
         let mut runs: Vec<PathBuf> = files.filter(|path| path.to_string_lossy().contains("/run-")).collect();

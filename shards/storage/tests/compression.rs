@@ -1,8 +1,10 @@
 //! Compressed runs: they are smaller, follow their setting, and survive power cuts and damage like plain ones.
 
 use bytes::Bytes;
+use rondo_protocol::repair::messages::StoredRecords;
 use rondo_protocol::ring::TokenRange;
-use rondo_storage::testing::table_of;
+use rondo_storage::bulk::RangeExport;
+use rondo_storage::testing::{export_of, import_at, table_of};
 use rondo_storage::{
     DictionaryLimits, Lsn, PageLimits, RunLimits, RunStore, SortedEntry, SortedStore, write_checkpoint,
 };
@@ -459,4 +461,31 @@ fn compression_frees_space_on_a_disk_that_is_full_or_almost_full() {
         store.compact().expect("rewritten");
         assert!(store.sizes().disk_bytes < plain_bytes / 4, "full: {is_full}, {:?}", store.sizes());
     }
+}
+
+#[test]
+fn a_fill_moves_compressed_records_with_their_dictionary_and_refuses_damaged_ones() {
+    let (mut source, mut model) = (open(&TracedDisk::default(), Some(5)), Model::new());
+    write(&mut source, &mut model, 1, 0..200);
+    source.compact().expect("rewritten");
+    let export = |keeps_compression| {
+        let page = source.export(&RangeExport { keeps_compression, ..export_of(TokenRange::ALL, usize::MAX) });
+        page.expect("readable").records
+    };
+    let (stored, plain) = (export(true), export(false));
+    assert!(stored.bytes() < plain.bytes() / 2 && !stored.dictionaries.is_empty() && plain.entries.is_empty());
+    for (records, since) in [(&stored, Some(5)), (&plain, Some(5)), (&stored, None)] {
+        let disk = TracedDisk::default();
+        open(&disk, since).import(import_at(records.clone(), TokenRange::ALL))().expect("imported");
+        let filled = open(&disk, since);
+        assert_eq!(damaged(&filled, &model), 0);
+        filled.compact().expect("rewritten");
+        assert_eq!((damaged(&filled, &model), ratio(&filled).is_some()), (0, since.is_some()));
+    }
+    let mut flipped = stored.records.to_vec();
+    flipped[1000] ^= 1;
+    let disk = TracedDisk::default();
+    let import = import_at(StoredRecords { records: flipped.into(), ..stored }, TokenRange::ALL);
+    assert!(open(&disk, Some(5)).import(import)().is_err());
+    assert_eq!(damaged(&open(&disk, Some(5)), &Model::new()), 0, "the store is empty");
 }

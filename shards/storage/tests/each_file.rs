@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use rondo_storage::scrub::{check_shard_files, check_shard_log, check_shard_store};
+use rondo_storage::testing::import_of;
 use rondo_storage::{
     Engine, JobProgress, NodeDir, NodeDirOptions, OpenShard, RecoverOptions, StdDisk, StoreConfig, StoreLimits,
     WalLimits, Wounds, damaged_parts, open_shard,
@@ -80,10 +81,16 @@ impl Node {
 
     fn fill(&mut self, model: &mut Model, keys: core::ops::Range<u64>) {
         let objects: Vec<_> = keys.map(|key| (key, format!("key-{key}"), self.object(key, 0))).collect();
-        let entries =
-            objects.iter().map(|(key, name, object)| (token(*key), name.as_bytes(), Bytes::from(object.clone())));
-        let table = self.shard.recovered.store.ingest(entries);
-        self.sorted.ingest(&table)().expect("written");
+        let stored: Vec<Bytes> = objects.iter().map(|(.., object)| Bytes::from(object.clone())).collect();
+        let entries = objects.iter().zip(&stored).map(|((key, name, _), object)| rondo_storage::SortedEntry {
+            token: token(*key),
+            routed: name.as_bytes(),
+            object: Some(object),
+            lsn: rondo_storage::Lsn(0),
+        });
+        let table = rondo_storage::testing::table_of(entries, rondo_storage::Lsn(0));
+        self.shard.recovered.store.begin_import(Vec::new());
+        self.sorted.import(import_of(&table))().expect("written");
         model.extend(objects.into_iter().map(|(key, _, object)| (key, object)));
     }
 
@@ -211,9 +218,9 @@ fn no_fault_of_the_log_goes_unnoticed_before_the_first_checkpoint() {
 fn a_store_that_ignores_its_inventory_is_caught() {
     use rondo_storage::planted::{StorageBug, plant};
     plant(Some(StorageBug::InventoryIgnored));
-    let outcome = try_each(Past::Filled, |entry| entry.to_string_lossy().contains("run-00000002"));
+    let outcome = try_each(Past::Filled, |entry| entry.to_string_lossy().contains("-00000003."));
     plant(None);
-    assert!(outcome.as_ref().is_err_and(|error| error.ends_with("is Absent")), "{outcome:?}");
+    assert!(outcome.as_ref().is_err_and(|error| error.contains("Swapped: key 4 is Object")), "{outcome:?}");
 }
 
 #[test]
@@ -256,7 +263,7 @@ fn a_store_that_returns_after_its_loss_was_recorded_is_set_aside_and_not_deleted
     fs::remove_dir_all(&runs).and_then(|()| fs::rename(&away, &runs)).expect("mounted");
     drop(Node::start(&data, "a", 6).expect("it starts"));
     let is_kept = |entry: &&PathBuf| rondo_storage::is_set_aside(&entry.to_string_lossy());
-    assert_eq!(entries(&runs).iter().filter(is_kept).count(), 2);
+    assert_eq!(entries(&runs).iter().filter(is_kept).count(), 3, "two pieces, and the empty run below them");
 }
 
 #[test]

@@ -5,8 +5,10 @@ use crate::support::life::power_cuts;
 use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, stride};
 use bytes::Bytes;
+use rondo_protocol::repair::messages::StoredRecords;
 use rondo_protocol::ring::TokenRange;
-use rondo_storage::testing::{BackupChain, table_of};
+use rondo_storage::bulk::{ExportedPage, Import, Offered, RangeExport};
+use rondo_storage::testing::{BackupChain, export_of, import_at, table_of};
 use rondo_storage::{
     Compacted, DictionaryLimits, Lsn, MemorySortedStore, PageLimits, RunLimits, RunStore, SortedEntry, SortedStore,
     write_checkpoint,
@@ -76,14 +78,19 @@ impl World {
         self.model.retain(|key, _| !deletes.contains_key(key));
     }
 
-    /// Imports keys that have no object, not even one that may be purged.
+    /// Imports keys as one piece. Those that the store reports as hidden keep what it had.
     fn import(&mut self, keys: Range<u64>) {
         let (mut source, objects) = (MemorySortedStore::new(), self.objects(keys.clone()));
         write(&mut source, &objects);
-        let absent: Vec<u64> = keys.filter(|key| self.store.get(token(*key), ROUTED) == Ok(None)).collect();
-        let (records, _) = source.export(TokenRange::ALL, usize::MAX, &|_, _| true).expect("readable");
-        self.store.import(vec![records], Box::new(|_, _, _| true))().expect("imported");
-        self.model.extend(absent.into_iter().filter_map(|key| Some((key, objects[&key].clone()?))));
+        let absent: Vec<u64> = keys.clone().filter(|key| self.store.get(token(*key), ROUTED) == Ok(None)).collect();
+        let page = source.export(&export_of(TokenRange::ALL, usize::MAX)).expect("readable");
+        let import = import_at(page.records, tokens(&keys));
+        let outcome = import.outcome.clone();
+        self.store.import(import)().expect("imported");
+        let hidden = outcome.take().hidden;
+        assert!(keys.filter(|key| !absent.contains(key)).all(|key| hidden.contains(&token(key))), "{hidden:x?}");
+        let shown = absent.into_iter().filter(|key| !hidden.contains(&token(*key)));
+        self.model.extend(shown.filter_map(|key| Some((key, objects[&key].clone()?))));
     }
 
     fn drop_ranges(&mut self, ranges: &[Range<u64>]) {
@@ -253,12 +260,15 @@ fn an_import_is_written_once_and_one_with_a_damaged_record_not_at_all() {
     (0..8).for_each(|part| world.import(part * 32..(part + 1) * 32));
     assert_eq!((world.store.compact_step().expect("merged"), world.store.sizes().runs_per_key), (Compacted::Idle, 1));
     assert!(content(&world.store) == world.model && world.model.len() == KEYS as usize);
-    let (records, next) = world.store.export(TokenRange::ALL, 10_000, &|token, _| token >> 120 != 1).expect("readable");
+    let export = RangeExport { replaced: vec![token(1)], ..export_of(TokenRange::ALL, 10_000) };
+    let ExportedPage { records, next, .. } = world.store.export(&export).expect("readable");
     let mut other = World::new();
-    let mut damaged = records.to_vec();
-    damaged[records.len() - 1] ^= 1;
-    assert!(other.store.import(vec![damaged.into()], Box::new(|_, _, _| true))().is_err() && other.runs().is_empty());
-    other.store.import(vec![records], Box::new(|token, _, _| token >> 120 != 2))().expect("imported");
+    let mut damaged = records.records.to_vec();
+    *damaged.last_mut().expect("it has records") ^= 1;
+    assert!(other.store.import(import_at(StoredRecords::plain(damaged.into()), TokenRange::ALL))().is_err());
+    assert!(content(&other.store).is_empty());
+    let accept = Box::new(|offered: Offered<'_>| offered.token != token(2));
+    other.store.import(Import { accept, ..import_at(records, TokenRange::ALL) })().expect("imported");
     world.model.retain(|key, _| Some(token(*key)) < next && ![1, 2].contains(key));
     assert!(content(&other.store) == world.model && 5 < world.model.len());
 }
@@ -281,7 +291,8 @@ fn an_export_reads_its_range_in_few_reads_and_little_beyond_it() {
     let mut world = World::new();
     world.put(0..KEYS);
     world.disk.take_reads();
-    let (records, next) = world.store.export(tokens(&(100..130)), usize::MAX, &|_, _| true).expect("readable");
+    let page = world.store.export(&export_of(tokens(&(100..130)), usize::MAX)).expect("readable");
+    let (records, next) = (page.records.records, page.next);
     let (reads, bytes) = world.disk.take_reads();
     assert_eq!(next, None);
     // The summary is a tenth of the records, and an encrypted file is read in whole pages.
@@ -334,4 +345,15 @@ fn a_stretch_that_cannot_be_read_holds_up_compaction_only_until_its_loss_is_reco
     world.store.compact().expect("merged");
     assert_eq!((world.store.sizes().runs_per_key, world.store.losses().len()), (1, 0));
     assert!(content(&world.store) == world.model && KEYS as usize - 10 < world.model.len());
+}
+
+#[test]
+fn compaction_joins_the_small_runs_of_many_fills() {
+    let mut world = World::new();
+    (0..KEYS / 2).for_each(|pair| world.import(2 * pair..2 * pair + 2));
+    let before = world.runs().len();
+    world.store.compact().expect("joined");
+    let pieces = world.store.sizes().disk_bytes.div_ceil(LIMITS.piece_bytes) as usize;
+    assert!(100 < before && world.runs().len() <= 4 * pieces, "{before} runs became {:?}", world.runs());
+    assert_eq!((content(&world.store), world.model.len() as u64), (world.model.clone(), KEYS));
 }

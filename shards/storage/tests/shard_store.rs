@@ -243,8 +243,7 @@ fn only_the_sorted_store_can_tell_of_keys_on_their_way_past_the_log() {
     store.take_filter(nothing.clone());
     let find = |store: &mut ShardStore| store.lookup(spread(7), b"given");
     assert_eq!(find(&mut store), Some(ReadResult::Absent { is_doubtful: false }));
-    let given = (spread(7), &b"given"[..], Bytes::from_static(b"object"));
-    drop(store.ingest([given].into_iter()));
+    store.begin_import(vec![rondo_protocol::ring::TokenRange::new(spread(7), spread(7))]);
     assert_eq!(find(&mut store), None);
     store.take_filter(nothing);
     assert_eq!(find(&mut store), None, "a merge has ended, and they are still on their way");

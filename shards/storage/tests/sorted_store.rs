@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use rondo_protocol::ring::TokenRange;
 use rondo_storage::sorted_store::ScanEntry;
+use rondo_storage::testing::import_of;
 use rondo_storage::testing::table_of;
 use rondo_storage::{Lsn, MemorySortedStore, PageLimits, SortedEntry, SortedStore, write_checkpoint};
 use xxhash_rust::xxh3::xxh3_64;
@@ -50,9 +51,9 @@ fn what_comes_past_the_log_fills_and_replaces_nothing() {
             object: Some(&object),
             lsn: Lsn(0),
         };
-        store.ingest(&table_of(["removed", "new", "kept"].map(given), Lsn(0)))().expect("taken in");
-        let found = ["kept", "removed", "new"].map(|key| get(store, 7, key).expect("there"));
-        assert_eq!(found, [&b"own"[..], b"given", b"given"]);
+        store.import(import_of(&table_of(["removed", "new", "kept"].map(given), Lsn(0))))().expect("taken in");
+        let found = ["kept", "new"].map(|key| get(store, 7, key).expect("there"));
+        assert_eq!(found, [&b"own"[..], b"given"]);
         assert_eq!(store.durable_upto().expect("known"), Lsn(3), "the log goes on where it was");
     });
 }

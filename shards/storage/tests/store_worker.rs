@@ -7,6 +7,7 @@ use rondo_protocol::ring::TokenRange;
 use rondo_storage::bulk::{BulkChange, RangeExport};
 use rondo_storage::limits::{CHECKPOINT_AGAIN_MAX, COLD_BYTES_WANTED};
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
+use rondo_storage::testing::import_of;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     ColdFound, ColdRead, FrozenMemtable, LogRecord, Lsn, MemorySortedStore, PageLimits, Scan, ShardStore, SortedEntry,
@@ -51,9 +52,6 @@ impl SortedStore for Moody {
         }
         self.inner.checkpoint(table)
     }
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        self.inner.ingest(table)
-    }
     fn scan_since(
         &self,
         tokens: TokenRange,
@@ -65,14 +63,12 @@ impl SortedStore for Moody {
     }
     fn export(
         &self,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.inner.export(tokens, bytes_max, keep)
+        export: &rondo_storage::bulk::RangeExport,
+    ) -> Result<rondo_storage::bulk::ExportedPage, SortedStoreError> {
+        self.inner.export(export)
     }
-    fn import(&mut self, chunks: Vec<Bytes>, accept: rondo_storage::Accept) -> FlushTask {
-        self.inner.import(chunks, accept)
+    fn import(&mut self, import: rondo_storage::bulk::Import) -> FlushTask {
+        self.inner.import(import)
     }
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.inner.drop_ranges(ranges)
@@ -185,10 +181,12 @@ fn an_export_leaves_out_replaced_keys_and_other_keyspaces() {
             bytes_max: 1000,
             prefixes: vec![prefix.into()],
             replaced: vec![2],
+            checkpoint: Lsn(0),
+            keeps_compression: true,
         };
         source.worker.ask(StoreRequest::Export(export));
         let StoreAnswer::Exported(page) = source.next() else { panic!("no page") };
-        let import = BulkChange::Import { chunks: vec![page.records], accept: Box::new(|_, _, _| true) };
+        let import = BulkChange::Import(rondo_storage::testing::import_at(page.records, TokenRange::new(0, 9)));
         receiver.worker.ask(StoreRequest::Ingest(import));
         assert!(matches!(receiver.next(), StoreAnswer::Ingested { is_whole: true }));
         assert_eq!([1, 2, 3].map(|token| matches!(receiver.read(token), Ok(Some(_)))), expected);
@@ -217,7 +215,7 @@ fn large_objects_are_answered_before_all_of_them_are_in_memory() {
     let mut play = Play::new();
     let object = Bytes::from(vec![7; COLD_BYTES_WANTED / 2]);
     let entries = (1..=9).map(|token| SortedEntry { token, routed: b"k", object: Some(&object), lsn: Lsn(9) });
-    play.worker.ask(StoreRequest::Ingest(BulkChange::Ingest(table_of(entries, Lsn(9)))));
+    play.worker.ask(StoreRequest::Ingest(BulkChange::Import(import_of(&table_of(entries, Lsn(9))))));
     assert!(matches!(play.next(), StoreAnswer::Ingested { is_whole: true }));
     play.worker.ask(StoreRequest::Get((1..=9).map(read).collect()));
     let mut tokens = Vec::new();

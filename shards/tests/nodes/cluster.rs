@@ -196,7 +196,7 @@ fn change_ring(node: &Node, goal: impl Fn(&Topology) -> Goal) {
 fn deal(cluster: &Cluster, weights: [u16; 4]) {
     change_ring(cluster.nodes[1].as_ref().expect("it runs"), |topology| {
         let goal = Goal { weights: weights.to_vec(), ..topology.standing() };
-        Goal { steps: topology.plan(&goal).steps, ..goal }
+        Goal { steps: topology.plan(&goal, &vec![core::num::NonZeroU16::MIN; goal.weights.len()]).steps, ..goal }
     });
 }
 

@@ -8,6 +8,8 @@ use rondo_protocol::topology::{Goal, Member, Topology, TopologyChange};
 use rondo_shards::NodeStatus;
 
 use super::moves::{balanced, move_plan};
+use super::pace::member_shards;
+use super::space::ClusterSpace;
 use crate::admin::refusals::{Refusal, conflict, silent};
 use crate::admin_api::cluster::{Advice, AdviceReport, MemberTrend, NewNodeEstimate};
 use crate::admin_api::insight::Unanswered;
@@ -52,10 +54,11 @@ fn judge_all(trends: &[MemberTrend], is_complete: bool, nodes: usize, copies: us
 
 /// Judges the members, and plans the ring with one more node.
 pub(super) fn advise(
-    topology: &Topology,
+    space: &ClusterSpace<'_>,
     status: &NodeStatus,
     (mut trends, unanswered): (Vec<MemberTrend>, Vec<Unanswered>),
 ) -> Result<AdviceReport, Refusal> {
+    let topology = space.topology();
     // A member that has only joined is idle and empty, and says nothing about the others.
     let is_owner = |name: &str| {
         topology.members.iter().enumerate().any(|(index, member)| {
@@ -78,18 +81,18 @@ pub(super) fn advise(
         let key = topology.has_keys().then_some(NodeKey([0; 32]));
         let member = Member { name, disk: 1, rack: rack.to_owned(), peer_addr, weight: 1, since: 0, key };
         let joined = topology.amended(&TopologyChange::Join(member)).map_err(conflict)?;
-        let goal = balanced(&joined, joined.goal());
+        let goal = balanced(&joined, joined.goal(), &member_shards(&joined, status));
         Ok((rack.to_owned(), joined, goal))
     };
     // Try the new node in each rack. Choose the rack that minimises the largest number of virtual nodes on any one
     // node.
     let fullest = |(_, joined, goal): &(String, Topology, Goal)| {
-        joined.plan(goal).shares.iter().map(|share| share.held_after).max()
+        joined.plan(goal, &member_shards(joined, status)).shares.iter().map(|share| share.held_after).max()
     };
     let joined = racks.map(join).collect::<Result<Vec<_>, Refusal>>()?;
     let best = joined.into_iter().min_by_key(fullest);
     let (rack, joined, goal) = best.ok_or_else(|| conflict("the cluster has no members"))?;
-    let moves = move_plan(&joined, &goal, status)?;
+    let moves = move_plan(&space.in_topology(&joined), &goal, status)?;
     let own = moves.members.iter().find(|member| member.name == node && member.kept_vnodes != 0);
     let left = own.map_or(1.0, |own| own.kept_vnodes_then as f64 / own.kept_vnodes as f64);
     let newcomer = NewNodeEstimate {

@@ -1,12 +1,15 @@
 //! Computes which data a change of the ring moves, and whether all keys keep their quorum meanwhile.
 
+use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use rondo_protocol::ring::{Ring, RingShare};
-use rondo_protocol::topology::{Availability, Goal, RefusedDefault, Topology};
+use rondo_protocol::topology::{Availability, Goal, RefusedDefault, Topology, TopologyChange};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 
+use super::pace::{MovePace, member_shards};
+use super::space::ClusterSpace;
 use crate::admin::refusals::{Refusal, conflict};
 use crate::admin::replicas::Answering;
 use crate::admin_api::cluster::{FaultTolerance, MemberShares, MovePlan, PlannedMove};
@@ -14,31 +17,56 @@ use crate::quorums::{can_lose, refused_default};
 
 /// Plans a rebalancing towards `aim`, the desired weights, racks and replica counts. Returns `aim` with its `steps`
 /// filled in. The steps move as little data as possible while still distributing it evenly.
-pub(super) fn balanced(topology: &Topology, aim: Goal) -> Goal {
-    let steps = topology.plan(&aim).steps;
+pub(super) fn balanced(topology: &Topology, aim: Goal, shards: &[NonZeroU16]) -> Goal {
+    with_steps(topology, topology.plan(&aim, shards).steps, aim)
+}
+
+fn with_steps(topology: &Topology, steps: Vec<Vec<u16>>, aim: Goal) -> Goal {
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
+}
+
+/// Like [`balanced`], but also returns the split that must precede the goal, if one is due and all members can take it.
+/// The split is restricted to these members.
+pub(super) fn balanced_with_split(
+    space: &ClusterSpace<'_>,
+    aim: Goal,
+    shards: &[NonZeroU16],
+) -> Result<(Option<TopologyChange>, Goal), Refusal> {
+    let topology = space.topology();
+    let plan = topology.plan(&aim, shards);
+    let Some((bits, finer)) = space.is_complete().then(|| topology.due_split(&aim, &plan, shards)).flatten() else {
+        return Ok((None, with_steps(topology, plan.steps, aim)));
+    };
+    let disks = topology.members.iter().map(|member| member.disk).collect();
+    let split =
+        TopologyChange::Checked { disks, change: Box::new(TopologyChange::Split { epoch: topology.epoch, bits }) };
+    let goal = with_steps(&topology.amended(&split).map_err(conflict)?, finer.steps, aim);
+    Ok((Some(split), goal))
 }
 
 /// Describes a rebalancing plan: the moves between members, their estimated bytes, and each member's share of the ring
 /// afterwards.
-pub(super) fn move_plan(topology: &Topology, goal: &Goal, status: &NodeStatus) -> Result<MovePlan, Refusal> {
+pub(super) fn move_plan(space: &ClusterSpace<'_>, goal: &Goal, status: &NodeStatus) -> Result<MovePlan, Refusal> {
+    let topology = space.topology();
     let moves = topology.moves(goal).map_err(conflict)?;
-    let plan = topology.plan(goal);
+    // Only the wanted shares are needed, and planning from the last ring is quick.
+    let last = Topology { owners: goal.steps.last().unwrap_or(&topology.owners).clone(), ..topology.clone() };
+    let plan = last.plan(goal, &member_shards(topology, status));
     let name = |place: u16| topology.members[usize::from(place)].name.clone();
     let (now, then) = (shares(topology, &topology.standing())?, shares(topology, goal)?);
 
-    // Estimate the bytes to move from this node's own data: assume that every replica of a virtual node has the average
-    // size of those stored here.
-    let bytes: u64 = status.shards.iter().map(|shard| shard.store.live_bytes + shard.store.memtable_bytes).sum();
-    let own = topology.members.iter().position(|member| member.name == status.name);
-    let own_copies = own.map_or(1, |own| now[own].held.max(1)) as u64;
-    let bytes_of = |copies: u64| copies * bytes / own_copies;
+    let pace = MovePace::of(space, goal)?;
     let mut flows: BTreeMap<(Option<u16>, u16), u64> = BTreeMap::new();
     moves.iter().for_each(|moved| *flows.entry((moved.from, moved.to)).or_default() += 1);
-    let received = |to: u16| flows.iter().filter(|((_, other), _)| *other == to).map(|(_, copies)| copies).sum();
-    let most: u64 = (0..topology.members.len() as u16).map(received).max().unwrap_or(0);
-    // Estimate the transfer rate by assuming that the receiving node has the same settings as this node.
-    let fill_rate: u64 = status.shards.iter().map(|shard| shard.stats.fill_bytes_a_second).sum();
+    let bytes_of = |to: u16, copies: u64| {
+        let traffic = pace.traffic[usize::from(to)];
+        (u128::from(traffic.received_bytes) * u128::from(copies) / u128::from(traffic.copies.max(1))) as u64
+    };
+    let stored_then = |place: usize, stored: u64| match (then[place].held, pace.traffic[place]) {
+        (0, _) => Some(0),
+        (_, traffic) if traffic.is_unknown => None,
+        (_, traffic) => Some(stored.saturating_add(traffic.received_bytes).saturating_sub(traffic.released_bytes)),
+    };
 
     let members = topology.members.iter().enumerate().map(|(place, member)| MemberShares {
         name: member.name.clone(),
@@ -47,23 +75,27 @@ pub(super) fn move_plan(topology: &Topology, goal: &Goal, status: &NodeStatus) -
         kept_vnodes_wanted: plan.shares.get(place).map(|share| share.held_wanted),
         owned_vnodes: now[place].owned,
         owned_vnodes_then: then[place].owned,
+        stored_bytes: space.stored_bytes(&member.name),
+        stored_bytes_then: space.stored_bytes(&member.name).and_then(|stored| stored_then(place, stored)),
     });
     let planned_move = |(&(from, to), &vnodes): (&(Option<u16>, u16), &u64)| PlannedMove {
         from: from.map(name),
         to: name(to),
         vnodes,
-        bytes: bytes_of(vnodes),
+        bytes: bytes_of(to, vnodes),
     };
-    let is_change = *goal != topology.goal();
+    let steps = if *goal == topology.goal() { 0 } else { goal.steps.len() };
     let copies = |goal: &Goal| -> Result<u8, Refusal> {
         Ok(goal.replicas.iter().copied().max().unwrap_or(1).min(last_ring(topology, goal)?.0.copies_max()))
     };
     Ok(MovePlan {
         planned_in_epoch: topology.epoch,
         epoch: None,
-        steps: if is_change { goal.steps.len() } else { 0 },
-        bytes: bytes_of(moves.len() as u64),
-        seconds: bytes_of(most) / fill_rate.max(1),
+        steps,
+        bytes: pace.bytes(),
+        seconds: pace.time(steps).as_secs(),
+        is_rate_measured: pace.is_measured,
+        split_to_vnodes: None,
         copies: Some(copies(&topology.standing())?),
         copies_then: Some(copies(goal)?),
         moves: flows.iter().map(planned_move).collect(),

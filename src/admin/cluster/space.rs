@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use indicatif::HumanBytes;
-use rondo_protocol::topology::{Goal, Member, MemberDisk, SpaceNeed, SpaceVerdict, Topology};
+use rondo_protocol::limits::NODE_FILL_BYTES_A_SECOND;
+use rondo_protocol::topology::{Goal, Member, MemberDisk, MemberTraffic, SpaceNeed, SpaceVerdict, Topology};
 use rondo_shards::Node;
 
 use super::moves::last_ring;
@@ -62,9 +63,49 @@ impl<'a> ClusterSpace<'a> {
         Ok(SpaceReport { members: self.topology.members.iter().map(disk).collect() })
     }
 
-    /// Describes the need of each member that receives keys on the way to `goal`. `expanded` is a keyspace whose
-    /// compression the same command turns off.
-    pub(super) fn for_move(&self, goal: &Goal, expanded: Option<&str>) -> Result<Vec<PlannedSpace>, Refusal> {
+    /// True if every member runs a version after 0.3.0, and so can read a topology with a split.
+    pub(super) fn is_complete(&self) -> bool {
+        self.topology.members.iter().all(|member| self.answers.contains_key(&member.name))
+    }
+
+    /// The bytes that the member `name` stores, if it has said so.
+    pub(super) fn stored_bytes(&self, name: &str) -> Option<u64> {
+        Some(self.answers.get(name)?.stored_bytes.as_ref()?.values().sum())
+    }
+
+    /// Returns the bytes a second at which each member can send or receive, and whether any rate was measured. A member
+    /// without a figure is assumed to be as fast as the median of the others.
+    pub(super) fn copy_rates(&self) -> (Vec<u64>, bool) {
+        let median = |of: fn(&SpaceAnswer) -> Option<u64>| {
+            let mut rates: Vec<u64> = self.answers.values().filter_map(of).collect();
+            rates.sort_unstable();
+            rates.get(rates.len() / 2).copied()
+        };
+        let (usual, usual_max) = (median(|answer| answer.copy_rate), median(|answer| Some(answer.fill_rate_max)));
+        let rate = |member: &Member| {
+            let answer = self.answers.get(&member.name);
+            let copied = answer.and_then(|answer| answer.copy_rate).or(usual);
+            let limit = answer.map(|answer| answer.fill_rate_max).or(usual_max);
+            copied.into_iter().chain(limit).min().unwrap_or(NODE_FILL_BYTES_A_SECOND.get()).max(1)
+        };
+        (self.topology.members.iter().map(rate).collect(), usual.is_some())
+    }
+
+    /// The same figures for `topology`, which may be split or have further members.
+    pub(super) fn in_topology<'b>(&self, topology: &'b Topology) -> ClusterSpace<'b> {
+        ClusterSpace { topology, answers: self.answers.clone(), unanswered: self.unanswered.clone() }
+    }
+
+    pub(super) fn topology(&self) -> &'a Topology {
+        self.topology
+    }
+
+    /// Returns what each member receives and gives up on the way to `goal`.
+    pub(super) fn traffic(&self, goal: &Goal) -> Result<Vec<MemberTraffic>, Refusal> {
+        self.topology.traffic(goal, &self.disks(None)).map_err(conflict)
+    }
+
+    fn disks(&self, expanded: Option<&str>) -> Vec<MemberDisk> {
         let disk = |member: &Member| {
             let Some(answer) = self.answers.get(&member.name) else { return MemberDisk::default() };
             let mut keyspace_bytes = answer.stored_bytes.clone();
@@ -76,8 +117,13 @@ impl<'a> ClusterSpace<'a> {
             }
             MemberDisk { space: answer.space(), keyspace_bytes }
         };
-        let disks: Vec<MemberDisk> = self.topology.members.iter().map(disk).collect();
-        let needs = self.topology.space_needs(goal, &disks).map_err(conflict)?;
+        self.topology.members.iter().map(disk).collect()
+    }
+
+    /// Describes the need of each member that receives keys on the way to `goal`. `expanded` is a keyspace whose
+    /// compression the same command turns off.
+    pub(super) fn for_move(&self, goal: &Goal, expanded: Option<&str>) -> Result<Vec<PlannedSpace>, Refusal> {
+        let needs = self.topology.space_needs(goal, &self.disks(expanded)).map_err(conflict)?;
         let if_tight = "it may refuse puts until it has handed over other keys";
         Ok(needs.into_iter().map(|need| self.describe(need, "the keys that it receives", if_tight)).collect())
     }

@@ -7,9 +7,9 @@ use indicatif::{HumanBytes, HumanDuration};
 
 use super::{advice, authorities, recovery};
 use crate::admin_api::cluster::{
-    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT, LACKS_SPACE, MovePlan,
-    REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, RecoveryOrder, ReplaceOrder, SET_RACK,
-    SPACE_REMEDY,
+    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT, LACKS_SPACE,
+    MemberShares, MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, RecoveryOrder,
+    ReplaceOrder, SET_RACK, SPACE_REMEDY,
 };
 use crate::cli::connection::admin_port::{AdminTarget, NodeOrder};
 use crate::cli::output::report::completeness;
@@ -211,7 +211,14 @@ fn print_status(out: &mut dyn Write, cluster: &ClusterReport) -> io::Result<()> 
     match cluster.steps_left {
         0 => writeln!(out, "No keys are moving (epoch {}).", cluster.epoch)?,
         1 if waiting.is_empty() => writeln!(out, "Keys have moved; the ring is about to change.")?,
+        steps if waiting.is_empty() => {
+            writeln!(out, "Keys are moving; steps left: {steps}. The next one begins soon.")?
+        }
         steps => writeln!(out, "Keys are moving; steps left: {steps}. Still receiving data: {}.", waiting.join(", "))?,
+    }
+    if let Some(moving) = cluster.moving {
+        let bytes = cluster.bytes_left.map(|bytes| format!("; the steps left move about {}", HumanBytes(bytes)));
+        writeln!(out, "{} {}{}", moving.bar(), moving.in_words(), bytes.unwrap_or_default())?;
     }
     let paused = names_where(|member| member.waits_for_space);
     if !paused.is_empty() {
@@ -250,13 +257,31 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
     let moves = Table::of(["from", "to", "vnodes", "bytes"], &plan.moves, |one| {
         cells![or_unknown(one.from.as_ref()), one.to, one.vnodes, one.bytes]
     });
-    let heading =
-        ["name", "kept vnodes", "kept vnodes then", "kept vnodes wanted", "owned vnodes", "owned vnodes then"];
+    let heading = [
+        "name",
+        "kept vnodes",
+        "kept vnodes then",
+        "kept vnodes wanted",
+        "owned vnodes",
+        "owned vnodes then",
+        "stored",
+        "stored then",
+    ];
     let shares = Table::of(heading, &plan.members, |one| {
+        let MemberShares { name, kept_vnodes, kept_vnodes_then, owned_vnodes, owned_vnodes_then, .. } = one;
+        let [now, then] = [one.stored_bytes, one.stored_bytes_then].map(|bytes| or_unknown(bytes.map(HumanBytes)));
         let wanted = or_unknown(one.kept_vnodes_wanted);
-        cells![one.name, one.kept_vnodes, one.kept_vnodes_then, wanted, one.owned_vnodes, one.owned_vnodes_then]
+        cells![name, kept_vnodes, kept_vnodes_then, wanted, owned_vnodes, owned_vnodes_then, now, then]
     });
     writeln!(out, "{moves}\n{shares}")?;
+    if let Some(vnodes) = plan.split_to_vnodes {
+        writeln!(
+            out,
+            "The ring is first split into {vnodes} virtual nodes, to load the shards evenly. That moves no key, but no \
+             member can run version 0.3.0 or an earlier one afterwards."
+        )?;
+    }
+    let rate = if plan.is_rate_measured { "at the measured rate" } else { "at the usual rate" };
     let time = HumanDuration(Duration::from_secs(plan.seconds.max(1)));
     let bytes = match plan.bytes {
         0 => "Almost no data moves".to_owned(),
@@ -270,7 +295,7 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
         (Some(now), Some(then)) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
         _ => "All keys stay fully replicated during the move.".to_owned(),
     };
-    writeln!(out, "{bytes} in {steps}, which takes about {time} at the usual rate. {copies}")?;
+    writeln!(out, "{bytes} in {steps}, which takes about {time} {rate}. {copies}")?;
     print_space(out, plan)?;
     print_can_lose(out, plan.can_lose.as_ref())?;
     for rack in &plan.uneven_racks {

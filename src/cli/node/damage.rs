@@ -14,7 +14,6 @@ use std::fmt::Display;
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use rondo_protocol::ring::{VNode, shard_of};
 use rondo_storage::scrub::missing_files;
 use rondo_storage::{Identity, Keyring, NodeDir, SetAside, StdDisk, Wound, Wounds, run_ready};
 use serde::Serialize;
@@ -227,7 +226,6 @@ fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<ShardDa
 
 fn listed_wound(wound: &Wound, shard: u16, identity: &Identity) -> ListedWound {
     let vnode = |token: u128| (token >> (128 - u32::from(identity.vnode_bits))) as u16;
-    let shards = identity.shards.try_into().expect("no directory has 0 shards");
     let touched = vnode(wound.from)..=vnode(wound.to);
     ListedWound {
         from: format!("{:032x}", wound.from),
@@ -237,7 +235,7 @@ fn listed_wound(wound: &Wound, shard: u16, identity: &Identity) -> ListedWound {
         cause: wound.cause.name(),
         what: wound.what.clone(),
         found_at_unix: wound.found_at_unix,
-        vnodes: touched.filter(|&vnode| shard_of(VNode(vnode), shards).0 == shard).collect(),
+        vnodes: touched.filter(|&vnode| vnode % identity.shards == shard).collect(),
     }
 }
 

@@ -167,6 +167,7 @@ fn starting(target: &Target) -> Option<Failure> {
 /// Prints the sentence that summarises the cluster's health, followed by the remedy if there is one.
 fn print(out: &mut dyn Write, summary: &Summary) -> std::io::Result<()> {
     writeln!(out, "{}", summary.text)?;
+    summary.moving.iter().try_for_each(|moving| writeln!(out, "{} {} %", moving.bar(), moving.done_percent))?;
     summary.remedy.iter().try_for_each(|remedy| writeln!(out, "{remedy}"))
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Login, Routing};
 use rondo_protocol::node::NodeId;
-use rondo_protocol::topology::Availability;
+use rondo_protocol::topology::{Availability, MoveProgress};
 use rondo_protocol::verdict::{MemberReport, Verdict};
 use rondo_protocol::wire::{ClockReport, TopologyNode};
 
@@ -28,6 +28,7 @@ pub(super) enum Answer {
         time: Duration,
         version: String,
         clock: Option<ClockReport>,
+        moving: Option<MoveProgress>,
         report: MemberReport,
     },
     /// The member's status is known only from another member's gossip. A direct query failed, because the member's TLS
@@ -78,7 +79,13 @@ impl Survey {
                 clock: answer.clock(),
             })
             .collect();
-        let facts = RingFacts { keyless: keyless(ring), vnodes_below_quorum: availability.vnodes_below_quorum };
+        // A member that has restarted has seen only the rest of the move.
+        let moving = self.answers.iter().filter_map(Answer::moving).max_by_key(|moving| moving.done_permille);
+        let facts = RingFacts {
+            keyless: keyless(ring),
+            vnodes_below_quorum: availability.vnodes_below_quorum,
+            moving: moving.map(Into::into),
+        };
         (Summary::of(&members, facts), availability)
     }
 
@@ -94,6 +101,13 @@ impl Answer {
         match self {
             Answer::Direct { report, .. } | Answer::ByGossip { report, .. } => Some(report),
             Answer::None { .. } => None,
+        }
+    }
+
+    fn moving(&self) -> Option<MoveProgress> {
+        match self {
+            Answer::Direct { moving, .. } => *moving,
+            Answer::ByGossip { .. } | Answer::None { .. } => None,
         }
     }
 
@@ -118,6 +132,7 @@ fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
             time,
             version: own.extras().map_or(FIRST_VERSION, |extras| &extras.program).to_owned(),
             clock: own.extras().and_then(|extras| extras.clock),
+            moving: own.extras().and_then(|extras| extras.moving),
             report: MemberReport::new(own.troubles(), own.sync(), own.nodes()),
         },
         Err(error) if node.up && is_for_another_name(&error) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rondo_protocol::access::{Access, Entrance, NodeKey, PeerCredentials};
 use rondo_protocol::node::{NodeId, ShardIndex};
-use rondo_protocol::ring::{ObjectKey, VNodeBits, shard_of};
+use rondo_protocol::ring::{ObjectKey, VNodeBits};
 use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
@@ -139,7 +139,7 @@ impl Cluster {
 
     /// The shard of a node that owns a key.
     pub fn owning_shard(&self, seat: Seat, key: &ObjectKey) -> ShardIndex {
-        shard_of(self.view.ring.vnode(key.token()), self.shards(seat))
+        self.view.ring.bits().shard_at(key.token(), self.shards(seat))
     }
 
     /// The number of replicas that a consistency level requires.

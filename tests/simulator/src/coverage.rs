@@ -35,6 +35,8 @@ pub struct Coverage {
     pub pieces_merged: u64,
     /// Covered answers that counted towards a quorum, and overwrites without a look-up. All were checked.
     pub covered_reads: u64,
+    /// Fills that have ended by cursor, and were compared with their source.
+    pub checked_fills: u64,
     pub blind_overwrites: u64,
     /// Recoveries that replayed at least one record.
     pub recoveries: u64,
@@ -119,6 +121,7 @@ impl Coverage {
         self.device_reads += other.device_reads;
         self.pieces_merged += other.pieces_merged;
         self.covered_reads += other.covered_reads;
+        self.checked_fills += other.checked_fills;
         self.blind_overwrites += other.blind_overwrites;
         self.recoveries += other.recoveries;
         self.forwards += other.forwards;
@@ -186,6 +189,9 @@ impl Coverage {
         if self.covered_reads == 0 || self.blind_overwrites == 0 {
             return empty(format!("no answer was covered, or no overwrite skipped its look-up, in {} runs", self.runs));
         }
+        if self.checked_fills == 0 {
+            return empty(format!("no fill ended by cursor in {} runs", self.runs));
+        }
         if self.expired == 0 {
             return empty(format!("no read came after the time of a value in {} runs", self.runs));
         }
@@ -242,6 +248,7 @@ impl fmt::Display for Coverage {
         )?;
         writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
         writeln!(f, "{} covered answers, {} overwrites without a look-up", self.covered_reads, self.blind_overwrites)?;
+        writeln!(f, "{} fills ended by cursor", self.checked_fills)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         writeln!(f, "{} losses of stored data that excused nothing", self.survivable_losses)?;
         write!(f, "runs that reached rare branches:")?;
@@ -270,6 +277,7 @@ mod tests {
             device_reads: 1,
             pieces_merged: 1,
             covered_reads: 1,
+            checked_fills: 1,
             blind_overwrites: 1,
             expired: 1,
             watch_events: 1,

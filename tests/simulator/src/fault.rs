@@ -72,6 +72,8 @@ pub enum Fault {
     Join { node: Seat },
     /// Redistributes the keys over all members.
     Rebalance,
+    /// An operator halves each virtual node.
+    Split,
     /// A member hands its keys to the others and leaves.
     Leave { node: Seat },
     /// Changes the rack of a member.
@@ -196,6 +198,10 @@ pub enum FaultKind {
     NewView,
     /// The ring was replaced by another one.
     NewRing,
+    /// The virtual nodes were split.
+    Split,
+    /// Tombstones were swept between two steps of a move.
+    SweptInMove,
     /// A member's rack changed.
     NewRack,
     /// A new member replaced one that was down.
@@ -259,6 +265,7 @@ impl fmt::Display for Fault {
             Fault::NewView => write!(f, "new-view"),
             Fault::Join { node } => write!(f, "join {node}"),
             Fault::Rebalance => write!(f, "rebalance"),
+            Fault::Split => write!(f, "split"),
             Fault::Leave { node } => write!(f, "leave {node}"),
             Fault::SetRack { node, rack } => write!(f, "set-rack {node} {rack}"),
             Fault::Replace { old, new } => write!(f, "replace {old} {new}"),
@@ -317,6 +324,7 @@ impl Fault {
             ("new-view", []) => Ok(Fault::NewView),
             ("join", [node]) => Ok(Fault::Join { node: seat(node)? }),
             ("rebalance", []) => Ok(Fault::Rebalance),
+            ("split", []) => Ok(Fault::Split),
             ("leave", [node]) => Ok(Fault::Leave { node: seat(node)? }),
             ("set-rack", [node, rack]) => Ok(Fault::SetRack { node: seat(node)?, rack: (*rack).to_owned() }),
             ("replace", [old, new]) => Ok(Fault::Replace { old: seat(old)?, new: seat(new)? }),

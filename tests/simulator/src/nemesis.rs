@@ -124,6 +124,9 @@ fn draw_step(profile: &Profile, random: &mut Random, at: Instant, script: &mut V
             let joining = (nodes - profile.joining..nodes).map(Seat);
             joining.for_each(|node| add(at, Fault::Join { node }));
             let then = at + random.time(MILLI * 20, MILLI * 900);
+            if random.happens(Permille(400)) {
+                add(at + random.time(MILLI, MILLI * 1500), Fault::Split);
+            }
             add(then, if random.happens(Permille(400)) { Fault::Leave { node } } else { Fault::Rebalance });
             if random.happens(Permille(150)) {
                 add(then + random.time(MILLI, MILLI * 600), Fault::Abort);

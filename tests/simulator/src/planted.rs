@@ -37,7 +37,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 127] = [
+    pub const ALL: [Bug; 135] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -165,6 +165,14 @@ impl Bug {
         Bug::Storage(StorageBug::MergedRunLooksOld),
         Bug::Storage(StorageBug::MergeDropsDictionary),
         Bug::Storage(StorageBug::DigestOfCompressedBytes),
+        Bug::Protocol(ProtocolBug::FillCursorAtLogEnd),
+        Bug::Protocol(ProtocolBug::RejectedRecordsIgnored),
+        Bug::Protocol(ProtocolBug::MemtableHidesFill),
+        Bug::Protocol(ProtocolBug::InheritedCursorsLate),
+        Bug::Protocol(ProtocolBug::BaseTakenUnmerged),
+        Bug::Protocol(ProtocolBug::SplitForgetsHalf),
+        Bug::Storage(StorageBug::OmissionUnreported),
+        Bug::Storage(StorageBug::HiddenKeysUnreported),
     ];
 
     pub fn name(self) -> String {

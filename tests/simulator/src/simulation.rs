@@ -242,6 +242,13 @@ fn end_ring_change(world: &mut World) -> Result<(), Violation> {
         let is_settled = latest.next.is_none() && latest.members.iter().all(|member| 0 < member.weight);
         is_settled && world.are_copies_recorded() && world.shards().all(is_told)
     };
+    // Each step of a move has this time.
+    for later in (1..world.cluster.latest().steps_left()).rev() {
+        world.run(HEAL_TIME_MAX, |world| world.cluster.latest().steps_left() <= later)?;
+        if later < world.cluster.latest().steps_left() {
+            break;
+        }
+    }
     world.run(HEAL_TIME_MAX, is_over)?;
     if is_over(world) {
         return Ok(());

@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use rondo_protocol::probe;
 use rondo_protocol::ring::TokenRange;
+use rondo_storage::bulk::{ExportedPage, Import, RangeExport};
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::{BackupChain, locate};
 use rondo_storage::{
-    Accept, Compacted, CompressedBytes, CompressionSettings, DictionaryLimits, FrozenMemtable, KeyFilter, Lsn,
-    PageLimits, RunLimits, RunStore, SortedStore, SortedStoreError, Stored, Wound,
+    Compacted, CompressedBytes, CompressionSettings, DictionaryLimits, FrozenMemtable, KeyFilter, Lsn, PageLimits,
+    RunLimits, RunStore, SortedStore, SortedStoreError, Stored, Wound,
 };
 
 use crate::checkers::runs::{self, Content};
@@ -197,22 +198,14 @@ impl SortedStore for SharedStore {
     ) -> Result<ScanPage, SortedStoreError> {
         self.state().runs.scan_since(tokens, limits, whole, since)
     }
-    fn export(
-        &self,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.state().runs.export(tokens, probe::small(bytes_max), keep)
+    fn export(&self, export: &RangeExport) -> Result<ExportedPage, SortedStoreError> {
+        self.state().runs.export(&RangeExport { bytes_max: probe::small(export.bytes_max), ..export.clone() })
     }
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.task(1, |runs| runs.checkpoint(table))
     }
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        self.task(BACKUP_EVERY, |runs| runs.ingest(table))
-    }
-    fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask {
-        self.task(BACKUP_EVERY, |runs| runs.import(chunks, accept))
+    fn import(&mut self, import: Import) -> FlushTask {
+        self.task(if import.placed_at.is_some() { BACKUP_EVERY } else { 0 }, |runs| runs.import(import))
     }
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.task(BACKUP_EVERY, |runs| runs.drop_ranges(ranges))

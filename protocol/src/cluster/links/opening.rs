@@ -12,7 +12,6 @@ use crate::deadline::RemoteClock;
 use crate::limits::{LINK_PAUSE_MAX, LINK_PAUSE_MIN};
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
-use crate::ring::shard_of;
 use crate::ticket::Ticket;
 use crate::wire::PeerGreeting;
 use crate::wire::peer::{PeerMessage, Stamp};
@@ -195,7 +194,7 @@ impl Links {
         actions: &mut Vec<LinkAction>,
     ) {
         for (epoch, message) in waiting {
-            match message.vnode(&self.view.ring).map(|vnode| shard_of(vnode, shards)) {
+            match message.vnode(&self.view.ring).map(|vnode| self.view.ring.bits().shard_of(vnode, shards)) {
                 Some(shard) => self.send(PeerShard { node, shard }, epoch, message, now, actions),
                 // The message is a reply for a shard that does not exist, so drop it.
                 None => self.dropped += 1,

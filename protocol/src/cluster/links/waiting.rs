@@ -63,6 +63,9 @@ fn payload_bytes(message: &PeerMessage) -> usize {
             answer.iter().flat_map(|answer| &answer.objects).map(|keyed| size_of_val(keyed) + keyed.bytes()).sum()
         }
         PeerMessage::Records { page, .. } => page.records.len(),
+        PeerMessage::Start { offer, .. } => size_of_val(offer.cursors.as_slice()),
+        PeerMessage::WantPage { ask, .. } => size_of_val(ask.dictionaries.as_slice()),
+        PeerMessage::Page { page, .. } => page.records.bytes(),
         PeerMessage::Gossip { gossip } => {
             size_of_val(&gossip.versions[..]) + size_of_val(&gossip.news[..]) + size_of_val(&gossip.wanted[..])
         }
@@ -74,6 +77,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::RegVote { .. }
         | PeerMessage::KeysListed { .. }
         | PeerMessage::WantRecords { .. }
+        | PeerMessage::WantStart { .. }
         | PeerMessage::PullRefused { .. }
         | PeerMessage::HintsHeld { .. }
         | PeerMessage::HintsTaken { .. }

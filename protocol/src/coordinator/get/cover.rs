@@ -11,7 +11,7 @@
 //!    missed. So only the fetches that are sent together with that load have a cursor.
 //! 2. `Covered` counts only together with the local copy. If that is late or fails, the replica is asked again.
 //! 3. Gets that need equal copies send no cursor: those of registers and watches, and those that ask for all replicas.
-//!    Neither do fallbacks, nor gets during a ring change.
+//!    Neither do fallbacks, nor gets of a group that moves.
 //!
 //! One get in [`COVERS_PER_CHECK`] asks for the object behind a covered answer, and compares it with the local copy.
 
@@ -47,7 +47,7 @@ impl Get {
         let has_own = plan.me.map(usize::from).is_some_and(|me| self.asked.has(me) && plan.is_replica(me));
         let needs_equal_copies =
             plan.policy == ConflictPolicy::Register || self.requester.is_watcher() || plan.options.level == Level::All;
-        if !is_in_time || !has_own || needs_equal_copies || state.members.view().next.is_some() {
+        if !is_in_time || !has_own || needs_equal_copies || state.members.view().moves(plan.group) {
             return None;
         }
         let cursor = state.repair.cursor(plan.group, plan.nodes(state.members.view())[place])?;

@@ -12,7 +12,7 @@ use crate::limits::KEY_LIST_DOUBTS_MAX;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ObjectKey, VNode, shard_of};
+use crate::ring::{ObjectKey, VNode};
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 use crate::wire::request::RequestOptions;
 
@@ -82,7 +82,7 @@ impl KeyList {
         let bits = view.ring.bits();
         let begun = u32::from(bits.vnode(self.position.token()).0);
         let own = (begun..bits.count() as u32).map(|vnode| VNode(vnode as u16));
-        let mut own = own.filter(|vnode| shard_of(*vnode, state.members.shards()) == state.members.shard());
+        let mut own = own.filter(|vnode| bits.shard_of(*vnode, state.members.shards()) == state.members.shard());
         self.round = Round { epoch: view.epoch, ..Round::default() };
         for vnode in own.clone().take(self.span) {
             let place = ObjectKey::place(&self.keyspace, bits.tokens(vnode).first).ok_or(Refusal::UnknownKeyspace)?;

@@ -4,13 +4,13 @@ use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use crate::limits::HINT_VNODE_PART;
-use crate::membership::own_vnodes;
-use crate::node::{NodeId, PeerShard, ShardIndex};
+use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::messages::HintMark;
-use crate::ring::{ReplicaGroup, shard_of};
+use crate::repair::view_change::ViewChange;
+use crate::ring::{ReplicaGroup, VNode, VNodeBits};
 use crate::view::ClusterView;
 use crate::wire::reply::Refusal;
 
@@ -121,25 +121,27 @@ impl Hints {
     }
 
     /// Adapts the hints to a new cluster view. If this node leaves a replica group, its objects in that group become
-    /// hints. If it joins a group, its hints for that group become ordinary copies. Handoff progress is reset for all
-    /// replicas.
-    pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: ShardIndex, shards: NonZeroU16) {
-        let held = core::mem::take(&mut self.held);
+    /// hints. If it joins a group, its hints for that group become ordinary copies. The handoff starts again where the
+    /// replicas have changed. `own` are the shard's virtual nodes.
+    pub(crate) fn adopt(&mut self, change: &ViewChange<'_>, own: impl Iterator<Item = VNode>) {
+        let mut former = core::mem::take(&mut self.held);
         self.bytes = 0;
-        let regrouped = view.regrouped(before);
-        for vnode in own_vnodes(view, own, shards) {
-            for (was, is) in regrouped
-                .iter()
-                .map(|(was, is)| (ReplicaGroup { vnode, copies: *was }, ReplicaGroup { vnode, copies: *is }))
-            {
-                if view.is_replica(is) {
-                    continue;
-                }
-                if before.is_replica(was) {
-                    self.take(is, 1); // The number of bytes is unknown.
-                    self.held.entry(is).or_default().is_former_copy = true;
-                } else if let Some(Held { bytes, last, is_former_copy, .. }) = held.get(&was) {
-                    let held = self.held.entry(is).or_default();
+        let factors: Vec<_> = change.view.copies().collect();
+        let groups = own.flat_map(|vnode| factors.iter().map(move |copies| ReplicaGroup { vnode, copies: *copies }));
+        for group in groups.filter(|group| !change.view.is_replica(*group)) {
+            if let Some(held) = former.get_mut(&group).filter(|_| change.keeps_replicas(group)) {
+                self.bytes += held.bytes;
+                self.held.insert(group, core::mem::take(held));
+                continue;
+            }
+            for was in change.origins(group) {
+                if change.before.is_replica(was) {
+                    self.take(group, 1); // The number of bytes is unknown.
+                    self.held.entry(group).or_default().is_former_copy = true;
+                    self.offer_at = Instant(0);
+                } else if let Some(Held { bytes, last, is_former_copy, .. }) = former.get(&was) {
+                    let bytes = bytes.div_ceil(1 << change.split);
+                    let held = self.held.entry(group).or_default();
                     held.is_former_copy |= is_former_copy;
                     held.last = held.last.max(*last);
                     held.bytes += bytes;
@@ -151,8 +153,8 @@ impl Hints {
 
     /// Offers all remaining hints immediately to a peer that is reachable again. That includes hints that the peer has
     /// pulled before, because it may have restarted with an empty disk. `shards` is the shard count of the peer's node.
-    pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16) {
-        for (_, held) in self.held.iter_mut().filter(|(group, _)| shard_of(group.vnode, shards) == peer.shard) {
+    pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16, bits: VNodeBits) {
+        for (_, held) in self.held.iter_mut().filter(|(group, _)| bits.shard_of(group.vnode, shards) == peer.shard) {
             held.handed.remove(&peer.node);
         }
         self.offer_at = Instant(0);

@@ -1,127 +1,308 @@
-//! The state of a shard's bulk writes: the batch being collected, and the write in progress.
+//! The state of a shard's bulk writes: its fills, the steps that wait for the store, and the write in progress.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use crate::effect::Effect;
-use crate::limits::{INGEST_AFTER, INGEST_BYTES};
+use super::fill::{Fill, Resumption};
+use super::lanes::{Lanes, Piece};
+use crate::causality::Hlc;
+use crate::effect::ImportStep;
+use crate::event::Imported;
+use crate::limits::{FILL_DICTIONARIES_MAX, FILL_HIDDEN_MAX, FILL_LANES, FILL_QUEUED_BYTES};
+use crate::node::NodeId;
 use crate::now::Instant;
-use crate::object::KeyedObject;
+use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::messages::{RepairCursor, StoredRecords};
 use crate::repair::record_check::RecordChunk;
 use crate::repair::scheduler::PullTask;
-use crate::ring::{ReplicaGroup, TokenRange, VNode};
+use crate::ring::{ReplicaGroup, TokenRange, VNode, VNodeBits};
+use crate::ticket::Lsn;
 
-/// The bulk writes to the sorted store: the batch being collected, and the write in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Ingest {
-    pub(super) gathered: Batch,
-    /// The time at which the batch of objects for bulk import is written to the store, even if it is not full.
-    pub(super) leaves_at: Option<Instant>,
+    pub(crate) lanes: Lanes,
+    fills: BTreeMap<ReplicaGroup, Fill>,
+    /// The exact fills whose second pull has not succeeded yet.
+    pub(crate) resumptions: BTreeMap<ReplicaGroup, Resumption>,
+    /// The groups whose second pull has succeeded. `None` unless a checker asks for them.
+    pub(crate) ended_fills: Option<Vec<ReplicaGroup>>,
+    queue: VecDeque<QueuedStep>,
+    queued_bytes: usize,
+    pieces_begun: u64,
     pub(super) under_way: Option<BulkWrite>,
+    /// The dictionaries of recent pages by their hash, oldest first. Sources do not send these again.
+    dictionaries: VecDeque<(u64, Bytes)>,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Batch {
-    pub(super) objects: Vec<KeyedObject>,
-    pub(super) chunks: Vec<RecordChunk>,
-    pub(super) bytes: usize,
-    pub(super) vnodes: BTreeSet<VNode>,
-    /// The vnode whose large bulk import has claimed this batch. A batch admits only one large import; the others wait
-    /// for a later batch.
-    pub(super) large: Option<VNode>,
-    /// The repair pulls that added to this bulk import batch. Each runs again once the batch is in the store.
-    pub(super) tasks: Vec<PullTask>,
+/// A step of an import that waits for the store.
+#[derive(Debug)]
+pub(super) struct QueuedStep {
+    lane: usize,
+    piece: u64,
+    is_first: bool,
+    chunks: Vec<RecordChunk>,
+    /// Set if the step ends the piece.
+    ended: Option<Piece>,
 }
 
-/// A bulk write that the store is executing: either an import of objects into empty ranges, or the removal of whole
-/// vnodes.
-#[derive(Debug, Default)]
+/// A bulk write that the store is executing.
+#[derive(Debug)]
 pub(super) struct BulkWrite {
-    /// The remaining store commands of this bulk write, issued one at a time.
-    pub(super) later: VecDeque<Effect>,
-    pub(super) vnodes: BTreeSet<VNode>,
-    pub(super) tasks: Vec<PullTask>,
-    /// True if this bulk write drops the vnodes' data, false if it imports data into them.
-    pub(super) is_drop: bool,
-    /// True if the ring has changed since this bulk write began.
+    /// The virtual nodes whose stored keys the write changes.
+    pub(super) changed: BTreeSet<VNode>,
+    /// `None` if the write drops these virtual nodes.
+    pub(super) import: Option<RunningStep>,
+    /// True if the ring has changed since the write began.
     pub(super) is_outdated: bool,
 }
 
+#[derive(Debug)]
+pub(super) struct RunningStep {
+    lane: usize,
+    piece: u64,
+    /// The groups of the step's pages.
+    sent: Vec<ReplicaGroup>,
+    /// The groups of the piece, if the step places it.
+    placed: Vec<ReplicaGroup>,
+}
+
+impl QueuedStep {
+    pub(super) fn begin(self, time_max: Hlc) -> (ImportStep, BulkWrite) {
+        let QueuedStep { lane, piece, is_first, chunks, ended } = self;
+        let sent = chunks.iter().map(|chunk| chunk.group).collect();
+        let (placed_at, placed) = ended.map_or((None, Vec::new()), |piece| (Some(piece.tokens), piece.groups));
+        let changed = placed.iter().map(|group| group.vnode).collect();
+        let write = BulkWrite { changed, import: Some(RunningStep { lane, piece, sent, placed }), is_outdated: false };
+        (ImportStep { lane: lane as u8, is_first, chunks, placed_at, time_max }, write)
+    }
+}
+
+/// The pages of fills.
 impl Ingest {
-    /// Adds the objects that a repair pull has fetched to the next bulk import batch.
-    pub(crate) fn gather(&mut self, task: PullTask, objects: Vec<KeyedObject>, now: Instant) {
-        let batch = &mut self.gathered;
-        batch.bytes += objects.iter().map(KeyedObject::bytes).sum::<usize>();
-        batch.objects.extend(objects);
-        batch.vnodes.insert(task.group.vnode);
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
+    /// Registers the fill of `task`, unless it has begun. `own` is set if it covers the whole group.
+    pub(crate) fn begin_fill(&mut self, task: PullTask, own: Option<Lsn>) {
+        self.resumptions.remove(&task.group);
+        self.fills.entry(task.group).or_insert_with(|| Fill::new(task, own));
     }
 
-    /// Adds a page of raw stored records, which covers the range `tokens`, to the next bulk import batch.
-    pub(crate) fn gather_records(&mut self, group: ReplicaGroup, tokens: TokenRange, records: Bytes, now: Instant) {
-        if records.is_empty() {
+    /// Notes the facts that the source has stated about a page of `group`.
+    pub(crate) fn note_page(
+        &mut self,
+        group: ReplicaGroup,
+        cursor: Option<RepairCursor>,
+        lsn_max: Lsn,
+        is_exact: bool,
+    ) {
+        if let Some(fill) = self.fills.get_mut(&group) {
+            fill.note_page(cursor, lsn_max);
+            fill.is_exact &= is_exact;
+        }
+    }
+
+    /// Adds a page to the piece of `lane`, or to a new piece if it does not follow that one.
+    pub(crate) fn add_page(&mut self, lane: usize, chunk: RecordChunk, now: Instant) {
+        if chunk.records.records.is_empty() {
             return;
         }
-        let batch = &mut self.gathered;
-        batch.bytes += records.len() + size_of::<RecordChunk>();
-        batch.chunks.push(RecordChunk { copies: group.copies, tokens, records });
-        batch.vnodes.insert(group.vnode);
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
-    }
-
-    /// Records that the repair session `task` has added all its objects to the bulk import batch. The session runs
-    /// again once the store has written that batch.
-    pub(crate) fn finish(&mut self, task: PullTask, now: Instant) {
-        self.gathered.tasks.push(task);
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
-    }
-
-    /// Applies backpressure to bulk imports. Returns true if the import of `vnode` may request more data, and false
-    /// while the store cannot keep up. `received` is the number of bytes that the import has received so far.
-    ///
-    /// Each batch admits only one large import. The batch then covers a single token range, which the store can write
-    /// directly as a sorted file.
-    pub(crate) fn admit(&mut self, vnode: VNode, received: usize, now: Instant) -> bool {
-        if INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some() {
-            return false;
+        if self.lanes.piece(lane).as_ref().is_some_and(|piece| chunk.tokens.first <= piece.tokens.last) {
+            self.end_piece(lane);
         }
-        if received < INGEST_BYTES / 2 {
-            return true;
+        let is_first = self.lanes.piece(lane).is_none();
+        self.pieces_begun += u64::from(is_first);
+        let new = || Piece { number: self.pieces_begun, tokens: chunk.tokens, begun: now, groups: Vec::new() };
+        let piece = self.lanes.piece(lane).get_or_insert_with(new);
+        piece.tokens = TokenRange { last: chunk.tokens.last, ..piece.tokens };
+        if piece.groups.last() != Some(&chunk.group) {
+            if !piece.groups.is_empty() {
+                probe::reach(Probe::PieceContinued);
+            }
+            piece.groups.push(chunk.group);
+            self.fills.entry(chunk.group).and_modify(|fill| fill.open_pieces += 1);
         }
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
-        *self.gathered.large.get_or_insert(vnode) == vnode
+        let piece = piece.number;
+        self.queued_bytes += chunk.bytes();
+        match self.queue.iter_mut().rfind(|step| step.piece == piece) {
+            Some(step) => step.chunks.push(chunk),
+            None => self.queue.push_back(QueuedStep { lane, piece, is_first, chunks: vec![chunk], ended: None }),
+        }
     }
 
-    /// True if a bulk write to `vnode` is being collected or executed.
-    pub(crate) fn has(&self, vnode: VNode) -> bool {
-        self.gathered.vnodes.contains(&vnode) || self.under_way.iter().any(|write| write.vnodes.contains(&vnode))
+    /// Has the open piece of `lane` placed, if there is one.
+    pub(super) fn end_piece(&mut self, lane: usize) {
+        let Some(ended) = self.lanes.piece(lane).take() else { return };
+        let piece = ended.number;
+        match self.queue.iter_mut().rfind(|step| step.piece == piece) {
+            Some(step) => step.ended = Some(ended),
+            None => self.queue.push_back(QueuedStep {
+                lane,
+                piece,
+                is_first: false,
+                chunks: Vec::new(),
+                ended: Some(ended),
+            }),
+        }
+    }
+
+    /// Records that the pull of `group` has ended. Returns false if it has begun no fill.
+    pub(crate) fn end_pages(&mut self, group: ReplicaGroup, has_failed: bool) -> bool {
+        let fill = self.fills.get_mut(&group).filter(|fill| !fill.has_all_pages);
+        let Some(fill) = fill else { return false };
+        fill.has_all_pages = true;
+        fill.has_failed |= has_failed;
+        true
+    }
+
+    pub(super) fn take_ended_fill(&mut self) -> Option<Fill> {
+        self.fills.extract_if(.., |_, fill| fill.has_ended()).next().map(|(_, fill)| fill)
+    }
+
+    /// The hashes of the dictionaries that a source need not send.
+    pub(crate) fn known_dictionaries(&self) -> Vec<u64> {
+        self.dictionaries.iter().map(|(hash, _)| *hash).collect()
+    }
+
+    /// Adds the dictionaries that the source has left out of `records`, and remembers the others. Returns false if one is
+    /// unknown.
+    pub(crate) fn complete_dictionaries(&mut self, records: &mut StoredRecords) -> bool {
+        for sent in records.dictionaries.iter_mut().filter(|sent| sent.bytes.is_empty()) {
+            let Some((_, known)) = self.dictionaries.iter().find(|(hash, _)| *hash == sent.hash) else { return false };
+            sent.bytes = known.clone();
+        }
+        for sent in records.dictionaries.iter().filter(|sent| sent.is_intact()) {
+            if self.dictionaries.iter().all(|(hash, _)| *hash != sent.hash) {
+                self.dictionaries.push_back((sent.hash, Bytes::copy_from_slice(&sent.bytes)));
+            }
+        }
+        self.dictionaries.drain(..self.dictionaries.len().saturating_sub(FILL_DICTIONARIES_MAX));
+        true
+    }
+}
+
+/// The steps at the store.
+impl Ingest {
+    pub(super) fn take_step(&mut self) -> Option<QueuedStep> {
+        let step = if self.under_way.is_none() { self.queue.pop_front()? } else { return None };
+        self.queued_bytes -= step.chunks.iter().map(RecordChunk::bytes).sum::<usize>();
+        Some(step)
+    }
+
+    /// Applies the outcome of a step to its piece and its fills.
+    pub(super) fn end_step(&mut self, step: &RunningStep, is_whole: bool, imported: &Imported, bits: VNodeBits) {
+        let is_open = self.lanes.piece(step.lane).as_ref().is_some_and(|piece| piece.number == step.piece);
+        let mut ended = step.placed.clone();
+        if !is_whole {
+            ended.extend(self.discard_piece(step.lane, step.piece));
+        } else if imported.is_full && is_open {
+            self.end_piece(step.lane);
+        }
+        for group in step.sent.iter().filter(|_| imported.has_rejected && !is_planted(Planted::RejectedRecordsIgnored))
+        {
+            self.fills.entry(*group).and_modify(|fill| fill.is_exact = false);
+        }
+        for group in ended {
+            let Some(fill) = self.fills.get_mut(&group) else { continue };
+            fill.open_pieces = fill.open_pieces.saturating_sub(1);
+            fill.has_failed |= !is_whole;
+            fill.is_exact &= !imported.hides_more;
+            fill.hidden.extend(imported.hidden.iter().filter(|token| bits.vnode(**token) == group.vnode));
+            if probe::small(FILL_HIDDEN_MAX) < fill.hidden.len() {
+                fill.is_exact = false;
+                fill.hidden.clear();
+            }
+        }
+    }
+
+    /// Removes the rest of a piece whose write has failed. Returns its groups, unless its last step has begun.
+    fn discard_piece(&mut self, lane: usize, number: u64) -> Vec<ReplicaGroup> {
+        let mut piece = self.lanes.piece(lane).take_if(|piece| piece.number == number);
+        if let Some(index) = self.queue.iter().position(|step| step.piece == number)
+            && let Some(step) = self.queue.remove(index)
+        {
+            self.queued_bytes -= step.chunks.iter().map(RecordChunk::bytes).sum::<usize>();
+            piece = piece.or(step.ended);
+        }
+        piece.map(|piece| piece.groups).unwrap_or_default()
+    }
+
+    /// Discards all fills, and the pieces that are not being placed. No pull may use a lane. Returns the fills' tasks.
+    pub(crate) fn forget(&mut self) -> Vec<PullTask> {
+        let has_file = |ingest: &mut Ingest, lane| {
+            ingest.lanes.piece(lane).take().is_some() || ingest.queue.iter().any(|step| step.lane == lane)
+        };
+        let used: Vec<usize> = (0..FILL_LANES).filter(|lane| has_file(self, *lane)).collect();
+        self.queue.clear();
+        self.queued_bytes = 0;
+        // A first step without pages removes the lane's unfinished file.
+        let removal = |lane| QueuedStep { lane, piece: 0, is_first: true, chunks: Vec::new(), ended: None };
+        self.queue.extend(used.into_iter().map(removal));
+        self.resumptions.clear();
+        self.lanes.forget_order();
+        core::mem::take(&mut self.fills).into_values().map(|fill| fill.task).collect()
+    }
+
+    /// Records that the ring has changed. `split` is the number of bits that its virtual nodes have gained.
+    pub(crate) fn note_ring_change(&mut self, split: u8) {
+        self.lanes.forget_order();
+        if let Some(write) = &mut self.under_way {
+            probe::reach(Probe::RingChangesDuringBulkWrite);
+            write.is_outdated = true;
+            write.changed = write.changed.iter().flat_map(|vnode| vnode.parts(split)).collect();
+        }
+    }
+
+    /// Makes the fills of `vnode` end without a cursor, because this replica has lost data there.
+    pub(crate) fn distrust(&mut self, vnode: VNode) {
+        self.resumptions.retain(|group, _| group.vnode != vnode);
+        for fill in self.fills.values_mut().filter(|fill| fill.task.group.vnode == vnode) {
+            fill.whole = None;
+        }
+    }
+}
+
+/// Questions.
+impl Ingest {
+    /// True if [`super::proceed`] has nothing to do.
+    pub(super) fn is_idle(&self) -> bool {
+        self.fills.is_empty() && self.queue.is_empty() && self.lanes.is_idle()
+    }
+
+    /// True if fills must wait for the store before they request more pages.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        probe::small(FILL_QUEUED_BYTES) <= self.queued_bytes
+    }
+
+    /// True if records of `group` are on their way into the store.
+    pub(crate) fn is_filling(&self, group: ReplicaGroup) -> bool {
+        self.fills.contains_key(&group) || self.is_changing(group.vnode)
+    }
+
+    /// The source of the fill of `group`, if one is in progress.
+    pub(crate) fn source_of(&self, group: ReplicaGroup) -> Option<NodeId> {
+        self.fills.get(&group).map(|fill| fill.task.source)
+    }
+
+    pub(crate) fn has_failed(&self, group: ReplicaGroup) -> bool {
+        self.fills.get(&group).is_some_and(|fill| fill.has_failed)
+    }
+
+    /// The tasks of the fills in progress.
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = PullTask> {
+        self.fills.values().map(|fill| fill.task)
+    }
+
+    fn is_changing(&self, vnode: VNode) -> bool {
+        self.under_way.as_ref().is_some_and(|write| write.changed.contains(&vnode))
     }
 
     pub(crate) fn is_under_way(&self) -> bool {
         self.under_way.is_some()
     }
 
-    /// True if repair must wait for a bulk drop of vnodes to finish, because the ring has changed during the drop. This
-    /// node may be a replica of those vnodes again. Repair would then skip objects that are still present but about to
-    /// be dropped.
+    /// True if repair must wait for a drop of virtual nodes, because the ring has changed meanwhile. This node may be a
+    /// replica of them again. Repair would then skip objects that are still present but about to be dropped.
     pub(crate) fn delays_pulls(&self) -> bool {
-        self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
-    }
-
-    /// The time at which the collected bulk import batch is due to be written to the store.
-    pub(crate) fn next_at(&self) -> Option<Instant> {
-        if self.under_way.is_some() { None } else { self.leaves_at }
-    }
-
-    /// Discards the collected bulk import batch after a change of the cluster view. The affected replica groups are
-    /// compared again later.
-    pub(crate) fn forget(&mut self) {
-        (self.gathered, self.leaves_at) = (Batch::default(), None);
-        if let Some(write) = &mut self.under_way {
-            probe::reach(Probe::RingChangesDuringBulkWrite);
-            (write.tasks, write.later, write.is_outdated) = (Vec::new(), VecDeque::new(), true);
-        }
+        self.under_way.as_ref().is_some_and(|write| write.import.is_none() && write.is_outdated)
     }
 }

@@ -4,7 +4,7 @@
 //! Most of these objects have already arrived through ordinary replication. So each request lists the hashes of the
 //! recent local objects in its range. The list need not be complete: an omitted object is only sent needlessly.
 
-use super::operation::{Pull, PullStage};
+use super::operation::{Opening, Pull, PullStage};
 use super::{fail, go_on, merging, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
@@ -13,12 +13,11 @@ use crate::node::PeerShard;
 use crate::probe::{self, Probe};
 use crate::repair::messages::{ChangeAnswer, SourceState};
 use crate::repair::scheduler::PullPosition;
-use crate::repair::tree_node::TreeNode;
 use crate::ticket::Ticket;
 
 /// Handles the answer to an incremental repair request, which holds the objects that the other replica has written
-/// recently. If `answer` is `None`, that replica has rejected the request's cursor. The repair then falls back to a
-/// Merkle tree comparison.
+/// recently. If `answer` is `None`, that replica has rejected the request's cursor. The pull then continues
+/// without one.
 pub(crate) fn on_changes(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -36,7 +35,7 @@ pub(crate) fn on_changes(
     if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    let Some(ChangeAnswer { is_behind, next, objects, .. }) = answer else {
+    let Some(ChangeAnswer { is_behind, next, mut objects, cursors, .. }) = answer else {
         probe::reach(Probe::CursorRefused);
         pull.give_up_cursor(cx);
         return go_on(ticket, operations, cx);
@@ -45,28 +44,41 @@ pub(crate) fn on_changes(
         cx.effects.push(Effect::Disconnect { peer: from });
         return fail(ticket, operations, cx);
     }
+    pull.drop_untrusted(&mut objects, cx);
+    if first == cx.state.members.view().ring.bits().tokens(pull.task.group.vnode).first {
+        pull.relayed = cursors;
+    }
     let Some(changes) = &mut pull.changes else { return };
     if is_behind {
         // The source replica is behind, and is about to fetch our recent objects. They will then look new in its log.
-        // Keep the old local log position, so that the next repair again tells it to skip them.
-        pull.own = changes.position.own;
+        // The next pull must name them again, but none that the source has fetched already.
+        let view = cx.state.members.view();
+        let for_us = pull.relayed.iter().find(|(node, _)| *node == view.me);
+        let fetched = for_us.and_then(|(_, cursor)| cx.state.repair.merged_upto(view, pull.task.group, *cursor));
+        pull.own = pull.own.min(changes.position.own.max(fetched.unwrap_or_default()));
     }
     match changes.advance(next) {
         Some(true) => {}
         Some(false) => (pull.changes, pull.is_caught_up) = (None, true),
         None => return fail(ticket, operations, cx),
     }
-    merging::take_in(ticket, objects, false, operations, cx);
+    merging::take_in(ticket, objects, operations, cx);
 }
 
 impl Pull {
-    /// Abandons incremental repair: discards the saved position in the other replica's log, and falls back to a full
-    /// Merkle tree comparison.
+    /// Discards the position in the source's log. The pull continues as one without a cursor.
     pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
-        if self.changes.take().is_some() {
-            self.parts = vec![TreeNode::WHOLE];
-            cx.state.repair.scheduler.set_position(self.task.group, self.task.source, None);
+        if self.changes.take().is_none() {
+            return;
         }
+        match self.opening {
+            Opening::Unneeded => self.opening = Opening::Start,
+            Opening::Start | Opening::Survey | Opening::Done => self.compare_all(),
+        }
+        self.hidden.clear();
+        let repair = &mut cx.state.repair;
+        repair.ingest.resumptions.retain(|group, known| (*group, known.source) != (self.task.group, self.task.source));
+        repair.scheduler.set_position(self.task.group, self.task.source, None);
     }
 
     /// Returns the log positions from which the next incremental repair resumes, or `None` if the source replica

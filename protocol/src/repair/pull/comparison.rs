@@ -3,12 +3,13 @@
 
 use super::operation::{Pull, PullStage};
 use super::requests::WantedNode;
-use super::{fail, go_on, merging, pull_from};
+use super::{fail, go_on, merging, opening, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{FEW_OBJECTS, MERGED_OBJECTS_MAX, PART_LEVEL_MAX, WANTED_OBJECTS};
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::repair::messages::SourceState;
 use crate::repair::store_scan::operation::Task;
 use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
@@ -29,19 +30,20 @@ pub(in crate::repair) fn on_scan_ended(ticket: Ticket, task: Task, operations: &
             changes.set_names(scan);
             return go_on(ticket, operations, cx);
         }
+        (PullStage::Surveying, Task::Survey(survey)) => return opening::on_survey(ticket, survey, operations, cx),
         (PullStage::Comparing { own, .. }, Task::Compare(sums)) => *own = Some(sums.into_digests()),
         (PullStage::Listing { wanted_nodes }, Task::List { parts, marks }) => {
             let wanted_nodes = core::mem::take(wanted_nodes);
             let rest = wanted_nodes.iter().filter(|wanted| !wanted.names_own).map(|wanted| (wanted.part, Vec::new()));
             let wanted = parts.into_iter().zip(marks).chain(rest).map(|(part, own)| pull.want(part, own)).collect();
             let (source, group) = (pull.source, pull.task.group);
-            pull.stage = PullStage::Fetching { wanted_nodes, fills: false };
+            pull.stage = PullStage::Fetching { wanted_nodes };
             let objects_max = MERGED_OBJECTS_MAX;
             return cx.send_back(source, PeerMessage::Want { ticket, group, wanted, objects_max });
         }
         (PullStage::Doubting { objects }, Task::Doubt { .. }) => {
             let objects = core::mem::take(objects);
-            return merging::take_in(ticket, objects, false, operations, cx);
+            return merging::take_in(ticket, objects, operations, cx);
         }
         _ => return,
     }
@@ -75,20 +77,26 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     let PullStage::Comparing { parts, own: Some(own), theirs: Some(theirs) } = &mut pull.stage else { return };
     let (parts, own, theirs) = (core::mem::take(parts), core::mem::take(own), core::mem::take(theirs));
+    let is_too_large = |most: &mut u32| theirs.iter().any(|digest| *most < digest.objects);
+    if pull.blind_max.take_if(is_too_large).is_some() {
+        pull.parts.extend(parts);
+        return go_on(ticket, operations, cx);
+    }
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
     let (bits, vnode) = (cx.state.members.view().ring.bits(), pull.task.group.vnode);
-    // A bulk import is safe in two cases. First, in a range with lost data, only repair writes and no request reads.
-    // Second, on a joining replica, a concurrent write can hide an older imported object, but the follow-up repair
-    // finds it.
-    let is_coming = !cx.state.members.view().is_present(pull.task.group);
     let is_recovering = cx.state.repair.wounds.cover(bits, &bits.tokens(vnode));
     if is_recovering && is_planted(Planted::RefillOmitsKeys) {
         return go_on(ticket, operations, cx);
     }
-    let may_fill = pull.task.may_fill && (is_recovering || is_coming);
+    // A cursor proves that the source can send stored records, and that none of its old objects must be filtered out.
+    let may_fill = pull.lane.is_some() && pull.source_state.is_some_and(|state| state.cursor.is_some());
     let has_doubts = pull.has_doubts(cx);
     for (part, (own, theirs)) in parts.into_iter().zip(own.iter().zip(&theirs)) {
         pull.compare_digests(part, own, theirs, may_fill, has_doubts);
+    }
+    if !pull.fills.is_empty() {
+        probe::reach(Probe::PartsFilled);
+        cx.state.repair.begin_fill(pull.task, None);
     }
     go_on(ticket, operations, cx);
 }
@@ -132,7 +140,7 @@ impl Pull {
             }
             let child = part.child(index);
             if may_fill && (*own_mark == 0 || has_little) {
-                self.fills.push(WantedNode { part: child, objects, names_own: false });
+                self.fills.push(child);
                 continue;
             }
             let is_small = objects <= FEW_OBJECTS || (*own_mark == 0 && objects <= WANTED_OBJECTS);

@@ -1,5 +1,4 @@
-//! Handles the objects that repair fetches from another replica (the source). They are merged, or batched for bulk
-//! import into an empty range.
+//! Handles the objects that repair fetches from another replica (the source). They are merged one by one.
 //!
 //! A data loss may have resurrected deleted objects on the source. Old objects from such a source are therefore
 //! accepted only if no more reliable source is known.
@@ -9,17 +8,16 @@ use super::{fail, go_on, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
-use crate::limits::MERGED_OBJECTS_MAX;
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_any_planted, is_planted};
-use crate::probe::{self, Probe};
+use crate::probe;
 use crate::repair::messages::SourceState;
 use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::state::RepairState;
+use crate::repair::store_scan;
 use crate::repair::store_scan::operation::{ScanRequester, Task};
 use crate::repair::tree_node::TreeNode;
-use crate::repair::{ingest, store_scan};
 use crate::replica;
 use crate::replica::merge::PulledBy;
 use crate::ticket::{Lsn, Ticket};
@@ -43,10 +41,10 @@ pub(crate) fn on_objects(
     if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    let PullStage::Fetching { wanted_nodes, fills } = &mut pull.stage else { return };
-    let (wanted_nodes, fills) = (core::mem::take(wanted_nodes), *fills);
+    let PullStage::Fetching { wanted_nodes } = &mut pull.stage else { return };
+    let wanted_nodes = core::mem::take(wanted_nodes);
     let parts: Vec<TreeNode> = wanted_nodes.iter().map(|wanted| wanted.part).collect();
-    let is_news = pull.put_back(wanted_nodes, fills, left.into(), &objects, cx.state.members.view().ring.bits());
+    let is_news = pull.put_back(wanted_nodes, left.into(), &objects, cx.state.members.view().ring.bits());
     if objects.iter().any(|keyed| cx.state.members.group(&keyed.key) != Some(group)) {
         cx.effects.push(Effect::Disconnect { peer: from });
         return fail(ticket, operations, cx);
@@ -55,9 +53,7 @@ pub(crate) fn on_objects(
         return fail(ticket, operations, cx);
     }
     let until = cx.state.members.view().sweeps.swept.time;
-    if !pull.takes_old(cx) {
-        objects.retain(|keyed| until < keyed.object.touched());
-    }
+    pull.drop_untrusted(&mut objects, cx);
     debug_assert!(
         pull.source_state.is_some_and(|first| first.is_whole)
             || cx.state.repair.wounds.touch(group.vnode)
@@ -73,38 +69,28 @@ pub(crate) fn on_objects(
         let task = Task::Doubt { parts, marks: unknown.into_iter().collect(), until };
         return store_scan::begin(ScanRequester::Pull(ticket), group, task, operations, cx);
     }
-    take_in(ticket, objects, fills, operations, cx);
+    take_in(ticket, objects, operations, cx);
 }
 
-/// Merges the objects received from another replica or, if `fills` is set, adds them to the batch for a bulk import.
-pub(super) fn take_in(
-    ticket: Ticket,
-    objects: Vec<KeyedObject>,
-    fills: bool,
-    operations: &mut InFlight,
-    cx: &mut Context<'_>,
-) {
+/// Merges the objects received from another replica.
+pub(super) fn take_in(ticket: Ticket, objects: Vec<KeyedObject>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     let covered = core::mem::take(&mut pull.covered).into_iter().chain(core::iter::repeat(false));
     if objects.is_empty() {
         return go_on(ticket, operations, cx);
     }
-    let bytes = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
+    let bytes: u64 = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
     cx.state.stats.repair_objects += objects.len() as u64;
     cx.state.stats.repair_moved_bytes += bytes;
-    if fills {
-        cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
-        return fill(ticket, objects, operations, cx);
-    }
     pull.unmerged = objects.into_iter().zip(covered).collect();
     merge_some(ticket, operations, cx);
 }
 
-/// Merges the next [`MERGED_OBJECTS_MAX`] objects of an answer. Requests run between two such steps.
+/// Merges the next objects of an answer. Requests run between two such steps.
 pub(super) fn merge_some(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
-    let objects: Vec<_> =
-        pull.unmerged.drain(..pull.unmerged.len().min(probe::small(MERGED_OBJECTS_MAX.into()))).collect();
+    let count = probe::small(cx.state.repair.rate_limiter.merged_at_once(cx.now.instant));
+    let objects: Vec<_> = pull.unmerged.drain(..pull.unmerged.len().min(count)).collect();
     pull.stage = PullStage::Merging { left: objects.len() };
     let deadline = cx.now.instant + pull.patience();
     operations.wake_at(ticket, deadline);
@@ -113,32 +99,6 @@ pub(super) fn merge_some(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     for (KeyedObject { key, object }, is_covered) in objects {
         replica::absorb(Some(PulledBy { ticket, is_covered }), key, object, operations, cx);
     }
-}
-
-/// Adds received objects to the bulk import batch. Skips any object that a normal merge would refuse; the repair that
-/// follows the import deals with it.
-fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
-    probe::reach(Probe::FillByObjects);
-    pull.has_filled = true;
-    pull.refusal = cx.state.durability.check_append(false).err();
-    if pull.refusal.is_some() {
-        return fail(ticket, operations, cx);
-    }
-    objects.retain(|keyed| {
-        keyed.object.check_limits().is_ok() && cx.state.clock.observe(cx.now, keyed.object.latest()).is_ok()
-    });
-    cx.raise_bound();
-    let (now, repair) = (cx.now.instant, &mut cx.state.repair);
-    repair.ingest.gather(pull.task, objects, now);
-    match repair.rate_limiter.rests_until(RepairTraffic::Objects, now) {
-        Some(rested) => {
-            pull.stage = PullStage::Resting;
-            operations.wake_at(ticket, rested);
-        }
-        None => go_on(ticket, operations, cx),
-    }
-    ingest::proceed(cx);
 }
 
 /// Delivers the queued merge results to their repair sessions. A session resumes once all its merges are done.
@@ -177,8 +137,15 @@ impl Pull {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
         // If a local write was refused, this session will fail and save no cursor. It then cannot claim to have covered
         // any of the source's log.
-        let claims = self.is_caught_up && self.refusal.is_none();
-        (claims && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
+        let claims = self.is_caught_up && self.refusal.is_none() && !self.is_fetching_hidden;
+        (claims && first.is_of_history(current)).then_some(first.upto)
+    }
+
+    /// Removes the old objects from an answer, unless this pull accepts them.
+    pub(super) fn drop_untrusted(&self, objects: &mut Vec<KeyedObject>, cx: &Context<'_>) {
+        if !objects.is_empty() && !self.takes_old(cx) {
+            objects.retain(|keyed| cx.state.members.view().sweeps.swept.time < keyed.object.touched());
+        }
     }
 
     /// True if this repair session accepts old objects from its source replica. "Old" means unchanged since the

@@ -6,10 +6,10 @@ use std::collections::{BTreeSet, VecDeque};
 use super::change_pull::ChangePull;
 use super::requests::WantedNode;
 use crate::limits::PULL_ANSWER_MIN;
-use crate::node::PeerShard;
+use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::object::KeyedObject;
-use crate::repair::messages::SourceState;
+use crate::repair::messages::{RepairCursor, SourceState};
 use crate::repair::scheduler::PullTask;
 use crate::repair::tree_node::{NodeDigest, TreeNode};
 use crate::ring::{ReplicaGroup, Token, TokenRange};
@@ -27,6 +27,9 @@ pub(crate) struct Pull {
     pub(super) end: Instant,
     /// The state that the source replica reported in its first answer to this repair pull.
     pub(super) source_state: Option<SourceState>,
+    /// The source's cursors for the other replicas, from before the objects of this pull were read.
+    pub(super) relayed: Vec<(NodeId, RepairCursor)>,
+    pub(super) opening: Opening,
     /// The progress of the pull's incremental phase, which fetches the objects that the source replica has written
     /// since the previous pull. `None` outside that phase.
     pub(super) changes: Option<ChangePull>,
@@ -42,20 +45,32 @@ pub(crate) struct Pull {
     /// repair session sends the hashes of all local objects written after this position, so that the source replica can
     /// skip them.
     pub(super) own: Lsn,
+    /// The same position before this pull, which applies to inherited cursors.
+    pub(super) own_before: Lsn,
     /// The Merkle tree nodes that are still to be compared.
     pub(super) parts: Vec<TreeNode>,
+    /// If set, the pull reads no local digests unless the source has more objects than this.
+    pub(super) blind_max: Option<u32>,
     /// The stack of Merkle tree nodes whose objects are still to be fetched.
     pub(super) wanted_nodes: Vec<WantedNode>,
     /// The Merkle tree nodes that contain corrupt local objects. They are fetched last. Comparing digests cannot find
     /// them, because a digest is stored separately and stays correct when its object is corrupted.
     pub(super) damaged: Vec<WantedNode>,
-    /// The stack of Merkle tree nodes whose objects are still to be imported in bulk, without merging.
-    pub(super) fills: Vec<WantedNode>,
-    /// The token range that the current bulk import has yet to fetch.
+    /// The finest Merkle tree nodes with keys whose imported records are hidden. They are fetched after the changes.
+    pub(super) hidden: Vec<WantedNode>,
+    /// True while `wanted_nodes` are those of `hidden`.
+    pub(super) is_fetching_hidden: bool,
+    /// The lane of a pull that may fill.
+    pub(super) lane: Option<usize>,
+    /// The stack of Merkle tree nodes that are still to be filled.
+    pub(super) fills: Vec<TreeNode>,
+    /// The token range that the current fill has yet to fetch.
     pub(super) filling: Option<TokenRange>,
-    /// The total size in bytes of the raw records that this pull has received for bulk import.
-    pub(super) record_bytes: usize,
-    pub(super) has_filled: bool,
+    /// True if the source knows [`crate::wire::peer::PeerMessage::WantPage`].
+    pub(super) has_pages: bool,
+    pub(super) is_whole_fill: bool,
+    /// How often in a row the source has refused a page because of its epoch.
+    pub(super) epoch_retries: u8,
     /// The Merkle tree node whose transfer is incomplete, and the hashes of its objects received so far.
     pub(super) begun: Option<(TreeNode, BTreeSet<u64>)>,
     pub(super) stage: PullStage,
@@ -65,8 +80,20 @@ pub(crate) struct Pull {
     pub(super) refusal: Option<Refusal>,
 }
 
+/// The next step of a pull without a cursor: see [`super::opening`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Opening {
+    /// The pull has a cursor.
+    Unneeded,
+    Start,
+    Survey,
+    Done,
+}
+
 #[derive(Debug)]
 pub(super) enum PullStage {
+    Starting,
+    Surveying,
     Naming,
     FetchingChanges {
         first: Token,
@@ -81,9 +108,9 @@ pub(super) enum PullStage {
     },
     Fetching {
         wanted_nodes: Vec<WantedNode>,
-        fills: bool,
     },
     FetchingRecords,
+    AwaitingStore,
     /// The repair session is deleting resurrected objects: a data loss brought them back locally after the other
     /// replicas had purged them. `objects` holds the fetched objects, which are merged afterwards.
     Doubting {
@@ -103,6 +130,11 @@ impl Pull {
 
     pub(crate) fn source(&self) -> PeerShard {
         self.source
+    }
+
+    /// Lets the pull continue in a view that has not changed its group.
+    pub(crate) fn enter_epoch(&mut self, epoch: u64) {
+        self.epoch = epoch;
     }
 
     /// How long this repair pull waits for an answer from the other replica. The timeout doubles with each consecutive

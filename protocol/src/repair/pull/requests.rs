@@ -3,17 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use super::operation::{Pull, PullStage};
+use super::operation::{Opening, Pull, PullStage};
 use crate::coordinator::context::Context;
 use crate::limits::{
-    COMPARE_PARTS_MAX, FILL_OBJECTS, MERGED_OBJECTS_MAX, OBJECTS_ANSWER_MAX, PART_LEVEL_MAX, PART_OBJECTS_MAX,
-    WANTED_OBJECTS, WANTED_PARTS_MAX,
+    COMPARE_PARTS_MAX, MERGED_OBJECTS_MAX, PART_LEVEL_MAX, PART_OBJECTS_MAX, WANTED_OBJECTS, WANTED_PARTS_MAX,
 };
 use crate::object::KeyedObject;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAsk, Wanted};
-use crate::repair::tree_node::{CHILDREN, TreeNode, mark_of, place_of};
-use crate::ring::{TokenRange, VNode, VNodeBits};
+use crate::repair::tree_node::{NodeDigest, TreeNode, mark_of, place_of};
+use crate::ring::{Token, TokenRange, VNodeBits};
 
 /// A Merkle tree node whose objects are to be fetched.
 #[derive(Clone, Copy, Debug)]
@@ -27,13 +26,19 @@ pub(super) struct WantedNode {
 }
 
 pub(super) enum Step {
+    Start,
+    Survey,
     /// Lists the hashes of the recently written local objects, so that the source replica can skip them.
     Name(ChangeScan),
     FetchChanges(ChangeAsk),
     Compare(Vec<TreeNode>),
+    /// Asks only the source for its digests.
+    Describe(Vec<TreeNode>),
     List(Vec<TreeNode>),
     /// Fetches the objects under these Merkle tree nodes. The `u16` is the maximum number of objects in the answer.
     Fetch(Vec<Wanted>, u16),
+    FetchPage(TokenRange),
+    /// Fetches a page from a source of a version before 6.
     FetchRecords(TokenRange),
     Settle,
     /// Ends the repair session, which has fetched all data for a bulk import. It runs again once the store has written
@@ -41,16 +46,28 @@ pub(super) enum Step {
     Leave,
 }
 
-/// The finest-level Merkle tree nodes that contain the damaged objects of `vnode`.
-pub(super) fn damaged_parts(vnode: VNode, cx: &Context<'_>) -> Vec<WantedNode> {
-    let place = |token| place_of(token, cx.state.members.view().ring.bits(), PART_LEVEL_MAX);
-    let places: BTreeSet<u64> = cx.state.repair.wounds.single_tokens(vnode).map(place).collect();
+/// The finest Merkle tree nodes that contain `tokens`, which are those of one virtual node.
+pub(super) fn parts_at(tokens: impl Iterator<Item = Token>, bits: VNodeBits) -> Vec<WantedNode> {
+    let places: BTreeSet<u64> = tokens.map(|token| place_of(token, bits, PART_LEVEL_MAX)).collect();
     let wanted = |place| WantedNode { part: TreeNode::at(PART_LEVEL_MAX, place), objects: 1, names_own: false };
     places.into_iter().rev().map(wanted).collect()
 }
 
 impl Pull {
-    pub(super) fn next(&mut self, cx: &Context<'_>) -> Step {
+    /// `has_filled` is true if the pull has begun a fill.
+    pub(super) fn next(&mut self, has_filled: bool, cx: &Context<'_>) -> Step {
+        match self.opening {
+            Opening::Start => {
+                self.stage = PullStage::Starting;
+                return Step::Start;
+            }
+            Opening::Survey => {
+                self.opening = Opening::Done;
+                self.stage = PullStage::Surveying;
+                return Step::Survey;
+            }
+            Opening::Unneeded | Opening::Done => {}
+        }
         if let Some(changes) = &self.changes {
             let Some(ask) = changes.ask() else {
                 self.stage = PullStage::Naming;
@@ -61,22 +78,25 @@ impl Pull {
         }
         if let Some(tokens) = self.next_records(cx.state.members.view().ring.bits()) {
             self.stage = PullStage::FetchingRecords;
-            return Step::FetchRecords(tokens);
+            return if self.has_pages { Step::FetchPage(tokens) } else { Step::FetchRecords(tokens) };
         }
-        if !self.fills.is_empty() {
-            return self.next_fills();
+        if self.wanted_nodes.is_empty() {
+            // These come before a comparison, whose parts they would overlap.
+            self.is_fetching_hidden = !self.hidden.is_empty();
+            self.wanted_nodes = core::mem::take(&mut self.hidden);
         }
         // Compare more tree nodes only while few known differences are waiting to be fetched. This bounds the length of
         // both work lists.
-        let may_look = self.begun.is_none() && self.wanted_nodes.len() < WANTED_PARTS_MAX;
+        let may_look = self.begun.is_none() && !self.is_fetching_hidden && self.wanted_nodes.len() < WANTED_PARTS_MAX;
         if may_look && !self.parts.is_empty() {
             let rest = self.parts.len().saturating_sub(COMPARE_PARTS_MAX);
             let mut parts = self.parts.split_off(rest);
             parts.sort_by_key(|part| part.span());
-            self.stage = PullStage::Comparing { parts: parts.clone(), own: None, theirs: None };
-            return Step::Compare(parts);
+            let own = self.blind_max.map(|_| vec![NodeDigest::default(); parts.len()]);
+            self.stage = PullStage::Comparing { parts: parts.clone(), own, theirs: None };
+            return if self.blind_max.is_some() { Step::Describe(parts) } else { Step::Compare(parts) };
         }
-        if self.wanted_nodes.is_empty() && !self.has_filled {
+        if self.wanted_nodes.is_empty() && !has_filled {
             // Fetch the tree nodes with corrupt objects last and on their own, because they may overlap other requested
             // tree nodes.
             self.wanted_nodes = core::mem::take(&mut self.damaged);
@@ -92,41 +112,18 @@ impl Pull {
         }
         if wanted_nodes.is_empty() {
             self.stage = PullStage::Settling;
-            return if self.has_filled { Step::Leave } else { Step::Settle };
+            return if has_filled { Step::Leave } else { Step::Settle };
         }
         wanted_nodes.sort_by_key(|wanted| wanted.part.span());
         let named: Vec<TreeNode> =
             wanted_nodes.iter().filter(|wanted| wanted.names_own).map(|wanted| wanted.part).collect();
         if named.is_empty() {
             let wanted = wanted_nodes.iter().map(|wanted| self.want(wanted.part, Vec::new())).collect();
-            self.stage = PullStage::Fetching { wanted_nodes, fills: false };
+            self.stage = PullStage::Fetching { wanted_nodes };
             return Step::Fetch(wanted, MERGED_OBJECTS_MAX);
         }
         self.stage = PullStage::Listing { wanted_nodes };
         Step::List(named)
-    }
-
-    /// Builds the request for the next Merkle tree nodes to import in bulk. A large node is split into its children.
-    /// Only the node's total object count is known, so the children are assumed to be equally large.
-    fn next_fills(&mut self) -> Step {
-        let (mut wanted_nodes, mut objects) = (Vec::new(), 0);
-        while objects < FILL_OBJECTS
-            && wanted_nodes.len() < WANTED_PARTS_MAX
-            && let Some(wanted) = self.fills.pop()
-        {
-            if wanted.objects <= FILL_OBJECTS || wanted.part.level() == PART_LEVEL_MAX {
-                objects += wanted.objects;
-                wanted_nodes.push(wanted);
-            } else {
-                let objects = wanted.objects.div_ceil(CHILDREN as u32);
-                let part = |index| WantedNode { part: wanted.part.child(index), objects, names_own: false };
-                self.fills.extend((0..CHILDREN).rev().map(part));
-            }
-        }
-        wanted_nodes.sort_by_key(|wanted| wanted.part.span());
-        let wanted = wanted_nodes.iter().map(|wanted| self.want(wanted.part, Vec::new())).collect();
-        self.stage = PullStage::Fetching { wanted_nodes, fills: true };
-        Step::Fetch(wanted, OBJECTS_ANSWER_MAX as u16)
     }
 
     /// Builds the request for the objects under the Merkle tree node `part`. It excludes objects whose hash is in
@@ -144,7 +141,6 @@ impl Pull {
     pub(super) fn put_back(
         &mut self,
         mut wanted_nodes: Vec<WantedNode>,
-        fills: bool,
         left: usize,
         objects: &[KeyedObject],
         bits: VNodeBits,
@@ -160,8 +156,7 @@ impl Pull {
         had.extend(of_first.map(|keyed| mark_of(&keyed.key, keyed.object.digest())));
         let is_news = 0 < done || known < had.len() && had.len() <= PART_OBJECTS_MAX;
         self.begun = Some((first, had));
-        let list = if fills { &mut self.fills } else { &mut self.wanted_nodes };
-        list.extend(wanted_nodes.drain(done..).rev());
+        self.wanted_nodes.extend(wanted_nodes.drain(done..).rev());
         is_news
     }
 }

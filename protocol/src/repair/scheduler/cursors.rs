@@ -3,10 +3,12 @@
 
 use core::time::Duration;
 
-use super::{PullTask, RepairScheduler, Urgency};
-use crate::limits::CURSOR_INTERVAL;
+use super::{Pair, PullTask, RepairScheduler, Urgency};
+use crate::limits::{CURSOR_INTERVAL, HEAR_WHOLE_AFTER, SAVED_PAIRS_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::repair::messages::RepairCursor;
 use crate::ring::ReplicaGroup;
 use crate::ticket::Lsn;
@@ -23,10 +25,87 @@ pub(crate) struct PullPosition {
 }
 
 impl RepairScheduler {
+    /// Sets the position for `source`, which may be a holder of hints or of a former copy.
     pub(crate) fn set_position(&mut self, group: ReplicaGroup, source: NodeId, position: Option<PullPosition>) {
-        if let Some(place) = self.place(group, source) {
-            self.change(place, |pair| pair.position = position);
+        let Some(place) = self.place(group, source) else { return self.set_holder_position(group, source, position) };
+        self.change(place, |pair| {
+            pair.position = position;
+            pair.since = position.map_or(pair.since, |position| position.own);
+        });
+    }
+
+    pub(super) fn set_holder_position(&mut self, group: ReplicaGroup, holder: NodeId, position: Option<PullPosition>) {
+        self.holder_positions.remove(&(group, holder));
+        if let Some(position) = position {
+            if SAVED_PAIRS_MAX <= self.holder_positions.len() {
+                self.holder_positions.pop_first();
+            }
+            self.holder_positions.insert((group, holder), position);
         }
+    }
+
+    pub(crate) fn position(&self, group: ReplicaGroup, source: NodeId) -> Option<PullPosition> {
+        match self.place(group, source) {
+            Some(place) => self.pairs[place].position,
+            None => self.holder_positions.get(&(group, source)).copied(),
+        }
+    }
+
+    pub(super) fn all_positions(&self) -> impl Iterator<Item = ((ReplicaGroup, NodeId), PullPosition)> {
+        let pairs = self.positions().map(|(group, source, position)| ((group, source), position));
+        pairs.chain(self.holder_positions.iter().map(|(holder, position)| (*holder, *position)))
+    }
+
+    /// This replica's cursors for the other replicas of `group`.
+    pub(crate) fn cursors_for(&self, group: ReplicaGroup) -> Vec<(NodeId, RepairCursor)> {
+        self.pairs_of(group).filter_map(|pair| Some((pair.source, pair.position?.cursor))).collect()
+    }
+
+    /// Takes over the `cursors` of a source of which this replica has merged everything. `own` is for a pair without a
+    /// position.
+    pub(crate) fn inherit(&mut self, group: ReplicaGroup, cursors: &[(NodeId, RepairCursor)], own: Lsn) {
+        for &(source, mut cursor) in cursors {
+            cursor.upto.0 += 8 * u64::from(is_planted(Planted::InheritedCursorsLate));
+            // The end of a running pull sets the position, and that pull may have found the cursor invalid.
+            let Some(place) = self.place(group, source).filter(|place| !self.pairs[*place].is_running) else {
+                continue;
+            };
+            let Pair { position, must_compare, .. } = self.pairs[place];
+            if !must_compare && position.is_none_or(|known| cursor.covers(known.cursor)) {
+                probe::reach(Probe::CursorInherited);
+                let own = position.map_or(own, |known| known.own);
+                self.change(place, |pair| pair.position = Some(PullPosition { cursor, own }));
+            }
+        }
+    }
+
+    /// Queues a pull that gets a cursor once the wounded source of `task` is filled. Its base ends with its next restart.
+    pub(crate) fn await_base(&mut self, task: PullTask, now: Instant) {
+        if let Some(place) = self.place(task.group, task.source) {
+            self.want(place, Urgency::Round, now + HEAR_WHOLE_AFTER);
+        }
+    }
+
+    /// Makes the next pull of the pair compare the group.
+    pub(crate) fn insist_on_comparison(&mut self, group: ReplicaGroup, source: NodeId) {
+        self.set_position(group, source, None);
+        if let Some(place) = self.place(group, source) {
+            self.pairs[place].must_compare = true;
+        }
+    }
+
+    /// Queues a pull from `origin`, for which the pull `task` then waits. Returns false if it has waited before, or if
+    /// that pull would be a comparison too.
+    pub(crate) fn pull_first(&mut self, task: PullTask, origin: NodeId, now: Instant) -> bool {
+        let place = self.place(task.group, task.source).filter(|_| self.position(task.group, origin).is_some());
+        if place.is_none_or(|place| core::mem::replace(&mut self.pairs[place].has_deferred, true)) {
+            return false;
+        }
+        match self.place(task.group, origin) {
+            Some(place) => self.want(place, Urgency::Returned, now),
+            None => self.offered(task.group, origin),
+        }
+        true
     }
 
     /// The position in the log of `source` up to which this replica has merged everything of `group`.
@@ -38,7 +117,7 @@ impl RepairScheduler {
     /// Discards a cursor that has proved wrong, and queues a full comparison with its source.
     pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId, now: Instant) {
         if let Some(place) = self.place(group, source) {
-            self.change(place, |pair| (pair.position, pair.is_asked) = (None, true));
+            self.change(place, |pair| (pair.position, pair.is_asked, pair.must_compare) = (None, true, true));
             self.want(place, Urgency::Asked, now);
         }
     }

@@ -8,7 +8,7 @@ use super::{BehindCause, RepairScheduler};
 use crate::limits::COMPARE_AFTER_LOSS;
 use crate::node::PeerShard;
 use crate::now::Instant;
-use crate::ring::{ReplicaGroup, shard_of};
+use crate::ring::ReplicaGroup;
 
 impl RepairScheduler {
     /// Queues pulls of `group` from all other replicas, because any of them may have a write that this replica has
@@ -28,7 +28,7 @@ impl RepairScheduler {
     pub(crate) fn missed_from(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         self.note_cause(BehindCause::Notified(peer.node));
         for place in 0..self.pairs.len() {
-            if shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
+            if self.bits.shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
                 self.fall_behind(place, now);
             }
         }
@@ -54,7 +54,7 @@ impl RepairScheduler {
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         self.note_cause(BehindCause::Unreachable(peer.node));
         let coordinator = Coordinator { peer, shards, is_outside: self.outside_coordinators.remove(&peer) };
-        let groups = coordinator.groups(&self.pairs);
+        let groups = coordinator.groups(&self.pairs, self.bits);
         self.checks.unreachable.insert(peer, coordinator);
         self.plan_checks(now);
         for place in 0..self.pairs.len() {

@@ -4,6 +4,7 @@ use super::{PullPosition, PullTask, Urgency};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::ring::ReplicaGroup;
+use crate::ticket::Lsn;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pair {
@@ -29,11 +30,19 @@ pub(super) struct Pair {
     /// True if a check ([`super::unreachable`]) was queued, and no pull has succeeded since.
     pub(super) awaits_check: bool,
     pub(super) is_running: bool,
-    /// True if this repair was delayed because the same replica group was being repaired from another source.
+    /// True if this repair was delayed because the same replica group was being repaired from another source, or for
+    /// lack of a lane.
     pub(super) is_waiting: bool,
     /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
     /// by one.
     pub(super) is_filled: bool,
+    /// True if a pull by cursor has run out of time, so that the next one must compare.
+    pub(super) must_compare: bool,
+    /// True if a pull has waited once for a pull from the origin of the source's base.
+    pub(super) has_deferred: bool,
+    /// A local record up to which this replica had probably received the writes that the source had. A pull that starts
+    /// from a base names the later objects.
+    pub(super) since: Lsn,
     pub(super) patience: u8,
     pub(super) position: Option<PullPosition>,
     /// The urgency and due time of the queued repair from this source replica, if any.
@@ -60,8 +69,21 @@ pub(crate) struct Tally {
     pub(crate) cursors: usize,
 }
 
+impl Tally {
+    pub(super) fn and(self, other: Tally) -> Tally {
+        Tally {
+            pairs: self.pairs + other.pairs,
+            behind: self.behind + other.behind,
+            mute: self.mute + other.mute,
+            put_off: self.put_off + other.put_off,
+            asked: self.asked + other.asked,
+            cursors: self.cursors + other.cursors,
+        }
+    }
+}
+
 impl Pair {
-    pub(super) fn new(group: ReplicaGroup, source: NodeId) -> Pair {
+    pub(super) fn new(group: ReplicaGroup, source: NodeId, since: Lsn) -> Pair {
         Pair {
             group,
             source,
@@ -76,6 +98,9 @@ impl Pair {
             is_running: false,
             is_waiting: false,
             is_filled: false,
+            must_compare: false,
+            has_deferred: false,
+            since,
             patience: 0,
             position: None,
             queued: None,
@@ -96,7 +121,18 @@ impl Pair {
 
     pub(super) fn start(&mut self, urgency: Urgency, now: Instant) -> PullTask {
         (self.is_running, self.is_waiting, self.queued) = (true, false, None);
-        let Pair { group, source, patience, is_filled, position, is_asked, .. } = *self;
-        PullTask { group, source, urgency, begun: now, patience, may_fill: !is_filled, position, is_asked }
+        let Pair { group, source, patience, is_filled, position, is_asked, since, must_compare, .. } = *self;
+        PullTask {
+            group,
+            source,
+            urgency,
+            begun: now,
+            patience,
+            may_fill: !is_filled,
+            position,
+            is_asked,
+            since,
+            must_compare,
+        }
     }
 }

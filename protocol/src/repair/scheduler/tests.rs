@@ -1,7 +1,10 @@
 //! Three nodes that keep everything, seen from the first. Pulls are only reported as done.
 
 use super::*;
+use crate::node::ShardIndex;
+use crate::repair::view_change::ViewChange;
 use crate::ring::{Copies, NextRing, Ring, RingNode, VNodeBits};
+use crate::view::ClusterView;
 use crate::view::{ConflictPolicy, Keyspace};
 
 const NOW: Instant = Instant(7);
@@ -22,8 +25,7 @@ fn view() -> ClusterView {
 
 /// Everything is pulled already, except what is asked for later.
 fn settled() -> RepairScheduler {
-    let mut rounds = RepairScheduler::default();
-    rounds.adopt(&view(), ShardIndex(0), NonZeroU16::MIN, NOW);
+    let mut rounds = RepairScheduler::new(&view(), view().ring.bits().vnodes());
     assert_eq!(rounds.tally(), Tally { pairs: 2 * VNODES, behind: 2 * VNODES, ..Tally::default() });
     pull_all(&mut rounds, |_| true);
     assert_eq!(rounds.tally(), Tally { pairs: 2 * VNODES, ..Tally::default() });
@@ -47,7 +49,7 @@ fn what_a_change_of_the_ring_waits_for_comes_first() {
     // Every node keeps everything, and the last node on each list leaves the replicas in the next ring.
     let next = NextRing::new(&present.ring, present.ring.clone(), vec![2]);
     let view = ClusterView { next: Some(next), ..present };
-    rounds.adopt(&view, ShardIndex(0), NonZeroU16::MIN, NOW);
+    rounds.adopt(&ViewChange::new(&self::view(), &view), view.ring.bits().vnodes(), &[], Lsn(0), NOW);
     let mut order = Vec::new();
     while let Some(task) = rounds.next(NOW) {
         order.push(view.is_to_change(task.group));

@@ -12,7 +12,7 @@ use super::{BehindCause, Pair, RepairScheduler, Urgency};
 use crate::limits::UNREACHABLE_CHECK_INTERVAL;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::ring::{ReplicaGroup, shard_of};
+use crate::ring::{ReplicaGroup, VNodeBits};
 
 /// A shard of another node that may coordinate writes to this shard's keys.
 #[derive(Clone, Copy, Debug)]
@@ -25,14 +25,14 @@ pub(super) struct Coordinator {
 }
 
 impl Coordinator {
-    fn is_source_of(&self, pair: &Pair) -> bool {
-        pair.source == self.peer.node && shard_of(pair.group.vnode, self.shards) == self.peer.shard
+    fn is_source_of(&self, pair: &Pair, bits: VNodeBits) -> bool {
+        pair.source == self.peer.node && bits.shard_of(pair.group.vnode, self.shards) == self.peer.shard
     }
 
     /// The groups to which it may write.
-    pub(super) fn groups(&self, pairs: &[Pair]) -> BTreeSet<ReplicaGroup> {
-        let is_own = |pair: &Pair| shard_of(pair.group.vnode, self.shards) == self.peer.shard;
-        let writes = |pair: &&Pair| self.is_source_of(pair) || self.is_outside && is_own(pair);
+    pub(super) fn groups(&self, pairs: &[Pair], bits: VNodeBits) -> BTreeSet<ReplicaGroup> {
+        let is_own = |pair: &Pair| bits.shard_of(pair.group.vnode, self.shards) == self.peer.shard;
+        let writes = |pair: &&Pair| self.is_source_of(pair, bits) || self.is_outside && is_own(pair);
         pairs.iter().filter(writes).map(|pair| pair.group).collect()
     }
 }
@@ -60,10 +60,10 @@ impl RepairScheduler {
         let unreachable = self.checks.unreachable.values();
         let groups_of = |lost: &Coordinator| {
             let node = lost.peer.node;
-            lost.groups(&self.pairs).into_iter().map(move |group| (group, node))
+            lost.groups(&self.pairs, self.bits).into_iter().map(move |group| (group, node))
         };
         let groups: BTreeMap<ReplicaGroup, NodeId> = unreachable.clone().flat_map(groups_of).collect();
-        let is_reachable = |pair: &Pair| !unreachable.clone().any(|lost| lost.is_source_of(pair));
+        let is_reachable = |pair: &Pair| !unreachable.clone().any(|lost| lost.is_source_of(pair, self.bits));
         let reachable = self.pairs.iter().enumerate().filter(|(_, pair)| is_reachable(pair));
         let pairs = reachable.filter_map(|(place, pair)| Some((place, *groups.get(&pair.group)?))).collect();
         if core::mem::replace(&mut self.checks.pairs, pairs).is_empty() {

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use bytes::Bytes;
-
 use crate::causality::Hlc;
-use crate::limits::OBJECTS_ANSWER_MAX;
+use crate::event::ScannedObject;
+use crate::limits::{FILL_OWN_OBJECTS_MAX, OBJECTS_ANSWER_MAX};
+use crate::node::NodeId;
 use crate::object::KeyedObject;
 use crate::probe;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::digest_sums::DigestSums;
-use crate::repair::messages::{RecordPage, SourceState, Wanted};
+use crate::repair::messages::{FillPage, RepairCursor, SourceState, StoredRecords, Wanted};
 use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, TokenRange};
@@ -51,6 +51,10 @@ pub(crate) enum Task {
     Export(RecordExport),
     /// Reads nothing. Tells the replica that requested an incremental repair that its cursor is invalid.
     RefuseCursor,
+    /// Reads nothing. Tells a replica without a cursor where it can start.
+    Start,
+    /// Finds out whether the local objects of the group are few enough for a fill.
+    Survey(Survey),
     /// Removes the stored hints that all replicas have already received.
     Forget,
     /// Counts the stored hints at startup.
@@ -67,6 +71,8 @@ pub(crate) struct StoreScan {
     pub(super) task: Task,
     /// The state of this shard when the scan began.
     pub(super) source_state: SourceState,
+    /// This shard's cursors for the other replicas when the scan began, if the answer has them.
+    pub(super) cursors: Vec<(NodeId, RepairCursor)>,
     /// The epoch in which the scan began.
     pub(super) epoch: u64,
     /// The token ranges still to be read, in ascending order.
@@ -78,6 +84,10 @@ impl Task {
         Task::Compare(DigestSums::new(group, parts))
     }
 
+    pub(crate) fn survey(doubted_until: Option<Hlc>) -> Task {
+        Task::Survey(Survey { doubted_until, ..Survey::default() })
+    }
+
     pub(crate) fn list(parts: Vec<TreeNode>) -> Task {
         Task::List { marks: vec![Vec::new(); parts.len()], parts }
     }
@@ -86,11 +96,13 @@ impl Task {
     pub(super) fn reads_objects(&self) -> bool {
         match self {
             Task::Changes(scan) => scan.reads_objects(),
+            Task::Survey(survey) => survey.doubted_until.is_some(),
             Task::Give { .. } | Task::Doubt { .. } | Task::Count => true,
             Task::Compare(_)
             | Task::List { .. }
             | Task::Export(_)
             | Task::RefuseCursor
+            | Task::Start
             | Task::Forget
             | Task::RemoveDropped => false,
         }
@@ -103,23 +115,50 @@ impl Task {
     }
 }
 
-/// The state of a peer's request for a page of raw stored records, which the peer will import in bulk.
+/// The local objects of a group that may need a fill.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Survey {
+    /// Set after a loss: an object that is unchanged since then may be a resurrected one, which only a comparison finds.
+    doubted_until: Option<Hlc>,
+    objects: usize,
+    /// The record before the earliest of them.
+    pub(crate) before: Option<Lsn>,
+    /// True if they are too many, or if one is doubted or comes from an earlier fill.
+    pub(crate) is_unfit: bool,
+}
+
+impl Survey {
+    /// Counts an object. Returns false if the scan can stop.
+    pub(super) fn add(&mut self, ScannedObject { lsn, object, .. }: ScannedObject) -> bool {
+        let is_doubted = self.doubted_until.is_some_and(|until| object.is_none_or(|object| object.touched() <= until));
+        let before = Lsn(lsn.0.saturating_sub(1));
+        self.objects += 1;
+        self.before = Some(self.before.map_or(before, |known| known.min(before)));
+        self.is_unfit = is_doubted || lsn == Lsn(0) || probe::small(FILL_OWN_OBJECTS_MAX) < self.objects;
+        !self.is_unfit
+    }
+}
+
+/// The state of a peer's request for a page of a fill.
 #[derive(Debug)]
 pub(crate) struct RecordExport {
     pub(super) tokens: TokenRange,
+    /// The hashes of the dictionaries that the peer has. `None` if it takes only plain records.
+    pub(super) known_dictionaries: Option<Vec<u64>>,
     /// The memory reserved for the requested page of records, in bytes.
     pub(super) reserved: usize,
-    pub(super) page: Option<RecordPage>,
+    pub(super) page: Option<FillPage>,
 }
 
 impl RecordExport {
-    pub(super) fn new(tokens: TokenRange) -> RecordExport {
-        RecordExport { tokens, reserved: 0, page: None }
+    pub(super) fn new(tokens: TokenRange, known_dictionaries: Option<Vec<u64>>) -> RecordExport {
+        RecordExport { tokens, known_dictionaries, reserved: 0, page: None }
     }
 
     /// Returns an empty page, which makes the peer request the same range again later. Sent when no memory is available
     /// for the data.
-    pub(super) fn no_progress(&self) -> RecordPage {
-        RecordPage { first: self.tokens.first, next: Some(self.tokens.first), records: Bytes::new() }
+    pub(super) fn no_progress(&self) -> FillPage {
+        let (first, records) = (self.tokens.first, StoredRecords::default());
+        FillPage { first, next: Some(first), has_omitted: false, lsn_max: Lsn(0), latest: Hlc(0), records }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::node::NodeId;
+use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 
 /// The token ranges in which this replica may have lost data. Covers only vnodes that have other replicas.
@@ -100,6 +101,22 @@ impl Wounds {
     pub(crate) fn replace(&mut self, key: &ObjectKey) {
         if !self.damaged.is_empty() {
             self.damaged.remove(key);
+        }
+    }
+
+    /// Divides the wounds among the parts of their virtual nodes, which have gained `split` bits and now have `bits`.
+    pub(crate) fn split(&mut self, split: u8, bits: VNodeBits) {
+        let divide = |(whole, ranges): (VNode, Vec<TokenRange>)| {
+            let within = move |part| ranges.iter().filter_map(|range| range.intersection(bits.tokens(part))).collect();
+            let parts = whole.parts(split).map(move |part| (part, within(part)));
+            parts.filter(|(_, ranges): &(VNode, Vec<TokenRange>)| !ranges.is_empty())
+        };
+        self.ranges = core::mem::take(&mut self.ranges).into_iter().flat_map(divide).collect();
+        self.uncertain = core::mem::take(&mut self.uncertain).into_iter().flat_map(divide).collect();
+        let heard = core::mem::take(&mut self.heard).into_iter();
+        self.heard = heard.flat_map(|(whole, heard)| whole.parts(split).map(move |part| (part, heard))).collect();
+        if split != 0 && is_planted(Planted::SplitForgetsHalf) {
+            self.ranges.retain(|vnode, _| vnode.0 % 2 == 0);
         }
     }
 

@@ -6,8 +6,10 @@
 //! Within a node, a vnode's shard is its number modulo the shard count. To load the shards equally, each vnode goes to
 //! a node that has few vnodes whose numbers leave the same remainder.
 
-use super::draft::REMAINDERS;
 use crate::ring::VNodeBits;
+
+/// Each node's vnodes are spread over so many remainders. Any shard count that divides this number gets an even load.
+const REMAINDERS: usize = 48;
 
 /// Returns the initial owner of each vnode. Nodes with weight 0 get no vnodes, and all other nodes get equal shares.
 pub(super) fn deal(bits: VNodeBits, weights: &[u16]) -> Vec<u16> {

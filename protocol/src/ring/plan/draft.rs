@@ -4,20 +4,16 @@
 //! preceding vnodes. The update walks backwards and stops at the first unchanged list. Its cost therefore does not
 //! depend on the size of the ring.
 
+use core::num::NonZeroU16;
+
 use super::quota::{Quota, UNIT};
+use super::shard_loads::ShardLoads;
 use crate::limits::REPLICAS_MAX;
+use crate::ring::VNodeBits;
 
 /// A fixed-size list of node indices; unused entries are [`NOBODY`].
 pub(super) type Row = [u16; REPLICAS_MAX];
 const NOBODY: u16 = u16::MAX;
-
-/// The number of buckets used to balance a node's shards. The planner spreads each node's vnodes evenly over the
-/// buckets, by vnode number modulo this constant. Vnodes map to shards by modulo too, so any shard count that divides
-/// this constant gets an even load.
-pub(super) const REMAINDERS: usize = 48;
-/// The planner's penalty for loading a node's shards unevenly. Vnodes with the same number modulo `REMAINDERS` land on
-/// the same shard. The more of them a node already owns, the more it costs to add another.
-const CROWD: i64 = UNIT / 2;
 
 /// The result of walking the ring forwards from a vnode: the first N distinct nodes, where N is the replication factor.
 /// Each vnode's result is derived from that of the next vnode.
@@ -39,6 +35,11 @@ pub(super) struct Price {
     /// The tolerated deviation from a node's quota of copies, in thousandths of the quota. The tolerance for owned
     /// vnodes is twice as large.
     pub(super) slack: i64,
+    /// The cost of each vnode that a shard keeps above its share, and below it.
+    pub(super) shard_over: i64,
+    pub(super) shard_under: i64,
+    /// The tolerated deviation from a shard's share, in thousandths.
+    pub(super) shard_slack: i64,
 }
 
 /// A node's deviation from its quotas of stored copies and owned vnodes. Only the part beyond the tolerance counts. The
@@ -47,6 +48,17 @@ pub(super) struct Price {
 pub(super) struct Excess {
     pub(super) held: i64,
     pub(super) owned: i64,
+    /// The vnodes that its shards keep above their shares.
+    pub(super) shards: i64,
+}
+
+/// The effects of one change of an owner.
+#[derive(Clone, Debug, Default)]
+struct Tally {
+    /// For each affected node, the change in its copies and in its owned vnodes.
+    nodes: Vec<(u16, i64, i64)>,
+    /// For each affected shard, its node, its index and the change in its copies.
+    shards: Vec<(u16, usize, i64)>,
 }
 
 #[derive(Clone, Debug)]
@@ -63,16 +75,21 @@ pub(super) struct Draft {
     held: Vec<i64>,
     owned: Vec<i64>,
     rack_owned: Vec<i64>,
-    /// For each node, a histogram of its vnode numbers modulo `REMAINDERS`. Used to load the node's shards evenly.
-    remainders: Vec<[u16; REMAINDERS]>,
-    /// A reused scratch buffer: for each node that a move affects, the change in its copies and in its owned vnodes.
-    tally: Vec<(u16, i64, i64)>,
+    loads: ShardLoads,
+    /// A reused scratch buffer.
+    tally: Tally,
 }
 
 impl Draft {
     /// Creates a draft ring from the `owners` of the vnodes. `racks` and `quotas` are indexed by node. Moving a copy
     /// costs nothing until `begin_step` is called.
-    pub(super) fn new(owners: Vec<u16>, racks: Vec<u16>, quotas: Vec<Quota>, copies: usize) -> Draft {
+    pub(super) fn new(
+        owners: Vec<u16>,
+        racks: Vec<u16>,
+        quotas: Vec<Quota>,
+        loads: ShardLoads,
+        copies: usize,
+    ) -> Draft {
         let nobody = Met { nodes: [NOBODY; REPLICAS_MAX], racks: [NOBODY; REPLICAS_MAX] };
         let mut draft = Draft {
             copies,
@@ -81,8 +98,8 @@ impl Draft {
             held: vec![0; racks.len()],
             owned: vec![0; racks.len()],
             rack_owned: vec![0; racks.len()],
-            remainders: vec![[0; REMAINDERS]; racks.len()],
-            tally: Vec::new(),
+            loads,
+            tally: Tally::default(),
             owners,
             racks,
             quotas,
@@ -97,10 +114,61 @@ impl Draft {
             let owner = usize::from(draft.owners[vnode]);
             draft.owned[owner] += 1;
             draft.rack_owned[usize::from(draft.racks[owner])] += 1;
-            draft.remainders[owner][vnode % REMAINDERS] += 1;
-            draft.keepers(vnode).for_each(|node| draft.held[usize::from(node)] += 1);
+            draft.count_copies(vnode, 1);
         }
         draft
+    }
+
+    /// Creates a draft that only tracks the replicas of each vnode.
+    pub(super) fn without_quotas(owners: Vec<u16>, racks: Vec<u16>, copies: usize) -> Draft {
+        let quotas = vec![Quota::default(); racks.len()];
+        let loads = ShardLoads::new(VNodeBits::DEFAULT, &vec![NonZeroU16::MIN; racks.len()], &quotas);
+        Draft::new(owners, racks, quotas, loads, copies.clamp(1, REPLICAS_MAX))
+    }
+
+    fn count_copies(&mut self, vnode: usize, change: i64) {
+        for node in self.keepers(vnode) {
+            self.held[usize::from(node)] += change;
+            self.loads.add(node, vnode, change);
+        }
+    }
+
+    pub(super) fn loads(&self) -> &ShardLoads {
+        &self.loads
+    }
+
+    /// The replicas of `vnode`, sorted.
+    pub(super) fn replica_set(&self, vnode: usize) -> Row {
+        let mut replicas = self.select_replicas(&self.met[vnode]);
+        replicas.sort_unstable();
+        replicas
+    }
+
+    /// The vnodes whose replicas may change if `owner` gets `vnode`.
+    pub(super) fn affected_by(&self, vnode: usize, owner: u16) -> Vec<usize> {
+        self.walks_changed(vnode, owner).map(|(vnode, _)| vnode).collect()
+    }
+
+    /// Returns owners that give each vnode the same replicas, but take turns within each long run of one owner. A split
+    /// leaves such runs, in which every change of an owner would move dozens of copies at once. `None` if they cover less
+    /// than half of the ring.
+    pub(super) fn interleaved(&self) -> Option<Vec<u16>> {
+        let (mut owners, mut start, mut covered) = (self.owners.clone(), 0, 0);
+        for run in self.owners.chunk_by(|one, next| one == next) {
+            let mut turns: Vec<u16> = self.keepers(start).collect();
+            turns.sort_by_key(|node| self.met[start].nodes.iter().position(|met| met == node).unwrap_or(usize::MAX));
+            // The run begins with its replicas in their order and ends with its owner, so that its neighbours see no change.
+            let whole_turns = (run.len() - 1) / turns.len() * turns.len();
+            owners[start..][..whole_turns]
+                .iter_mut()
+                .zip(turns.iter().cycle())
+                .for_each(|(owner, turn)| *owner = *turn);
+            covered += if 1 < turns.len() && 0 < whole_turns { run.len() } else { 0 };
+            start += run.len();
+        }
+        let after = Draft::without_quotas(owners, self.racks.clone(), self.copies);
+        let is_same = (0..start).all(|vnode| after.replica_set(vnode) == self.replica_set(vnode));
+        (start < 2 * covered && is_same).then_some(after.owners)
     }
 
     /// Begins a step of the plan, in which at most one copy of each vnode may move.
@@ -147,7 +215,8 @@ impl Draft {
     pub(super) fn excess(&self, node: u16, price: Price) -> Excess {
         let quota = self.quotas[usize::from(node)];
         let held = beyond(self.held(node) * UNIT - quota.held, self.copies_slack(quota, price));
-        Excess { held, owned: beyond(self.owned(node) * UNIT - quota.owned, vnodes_slack(quota, price)) }
+        let owned = beyond(self.owned(node) * UNIT - quota.owned, vnodes_slack(quota, price));
+        Excess { held, owned, shards: self.loads.excess(node, price) * UNIT }
     }
 
     /// The tolerated deviation from a node's target number of copies. It is at least half the replication factor N,
@@ -174,31 +243,25 @@ impl Draft {
     /// not allowed, because two copies of some vnode would then move in one step.
     pub(super) fn weigh(&mut self, vnode: usize, owner: u16, price: Price) -> Option<i64> {
         let mut tally = core::mem::take(&mut self.tally);
-        tally.clear();
-        add(&mut tally, self.owners[vnode], 0, -1);
-        add(&mut tally, owner, 0, 1);
+        tally.nodes.clear();
+        tally.shards.clear();
+        add(&mut tally.nodes, self.owners[vnode], 0, -1);
+        add(&mut tally.nodes, owner, 0, 1);
         let moved = self.tally_copies(vnode, owner, &mut tally);
         let cost = |(node, held, owned): &(u16, i64, i64)| {
             let (held_now, owned_now) = (self.held(*node), self.owned(*node));
             self.cost(*node, held_now + held, owned_now + owned, price) - self.cost(*node, held_now, owned_now, price)
         };
-        let crowd = self.crowd(vnode, owner, 1) - self.crowd(vnode, self.owners[vnode], -1);
-        let cost = moved.map(|moved| moved * UNIT + crowd + tally.iter().map(cost).sum::<i64>());
+        let of_shard = |(node, shard, change): &(u16, usize, i64)| self.loads.cost(*node, *shard, *change, price);
+        let imbalance = || tally.nodes.iter().map(cost).chain(tally.shards.iter().map(of_shard)).sum::<i64>();
+        let cost = moved.map(|moved| moved * UNIT + imbalance());
         self.tally = tally;
         cost
     }
 
-    /// Returns the cost of uneven shard load when `node` gains (`change` is 1) or loses (`change` is -1) `vnode`. The
-    /// cost grows with the number of the node's vnodes that land on the same shard, as judged by their numbers modulo
-    /// `REMAINDERS`.
-    fn crowd(&self, vnode: usize, node: u16, change: i64) -> i64 {
-        let others = i64::from(self.remainders[usize::from(node)][vnode % REMAINDERS]) * 2 + change;
-        others * REMAINDERS as i64 * CROWD * UNIT / self.quotas[usize::from(node)].owned.max(UNIT) / 2
-    }
-
     /// Evaluates giving `vnode` to `owner`. Adds each node's gain or loss of copies to `tally`, and returns the number
     /// of extra copy transfers. Returns `None` if some vnode would have two copies moving in one step.
-    fn tally_copies(&self, vnode: usize, owner: u16, tally: &mut Vec<(u16, i64, i64)>) -> Option<i64> {
+    fn tally_copies(&self, vnode: usize, owner: u16, tally: &mut Tally) -> Option<i64> {
         let mut moved = 0;
         for (vnode, met) in self.walks_changed(vnode, owner) {
             let (old, new) = (self.select_replicas(&self.met[vnode]), self.select_replicas(&met));
@@ -206,8 +269,16 @@ impl Draft {
             if old == new {
                 continue;
             }
-            without(old, new).for_each(|node| add(tally, node, -1, 0));
-            without(new, old).for_each(|node| add(tally, node, 1, 0));
+            for (node, change) in
+                without(old, new).map(|node| (node, -1)).chain(without(new, old).map(|node| (node, 1)))
+            {
+                add(&mut tally.nodes, node, change, 0);
+                let shard = self.loads.shard_of(node, vnode);
+                match tally.shards.iter_mut().find(|listed| (listed.0, listed.1) == (node, shard)) {
+                    Some((.., sum)) => *sum += change,
+                    None => tally.shards.push((node, shard, change)),
+                }
+            }
             if let Some(before) = self.kept_before.get(vnode) {
                 let before = &before[..self.copies];
                 let come = without(new, before).count();
@@ -224,13 +295,11 @@ impl Draft {
     pub(super) fn give(&mut self, vnode: usize, owner: u16) {
         let changed: Vec<(usize, Met)> = self.walks_changed(vnode, owner).collect();
         for (vnode, met) in changed {
-            self.keepers(vnode).for_each(|node| self.held[usize::from(node)] -= 1);
+            self.count_copies(vnode, -1);
             self.met[vnode] = met;
-            self.keepers(vnode).for_each(|node| self.held[usize::from(node)] += 1);
+            self.count_copies(vnode, 1);
         }
         let old_owner = core::mem::replace(&mut self.owners[vnode], owner);
-        self.remainders[usize::from(old_owner)][vnode % REMAINDERS] -= 1;
-        self.remainders[usize::from(owner)][vnode % REMAINDERS] += 1;
         for (node, change) in [(old_owner, -1), (owner, 1)] {
             self.owned[usize::from(node)] += change;
             self.rack_owned[usize::from(self.racks[usize::from(node)])] += change;
@@ -318,7 +387,7 @@ fn add(tally: &mut Vec<(u16, i64, i64)>, node: u16, held: i64, owned: i64) {
 }
 
 /// Nodes of `row` that are not in `other`.
-fn without(row: &[u16], other: &[u16]) -> impl Iterator<Item = u16> {
+pub(super) fn without(row: &[u16], other: &[u16]) -> impl Iterator<Item = u16> {
     row.iter().copied().filter(|node| *node != NOBODY && !other.contains(node))
 }
 

@@ -34,7 +34,7 @@ impl Cluster {
     }
 
     fn plan(&self, weights: &[u16]) -> RingPlan {
-        plan(self.bits, &self.nodes, weights, &self.owners, COPIES)
+        plan(self.bits, &self.nodes, weights, &vec![NonZeroU16::MIN; weights.len()], &self.owners, COPIES)
     }
 
     fn ring(&self, owners: &[u16]) -> Ring {
@@ -202,7 +202,7 @@ proptest! {
         let node = |(number, rack): (usize, &u8)| RingNode::new(&format!("n{number}"), &format!("r{rack}"));
         let nodes: Vec<RingNode> = racks.iter().enumerate().map(node).collect();
         let racks: Vec<u16> = stops(&nodes).iter().map(|stop| stop.rack as u16).collect();
-        let mut draft = Draft::new(vec![0; 16], racks, vec![Default::default(); nodes.len()], copies);
+        let mut draft = Draft::without_quotas(vec![0; 16], racks, copies);
         for (vnode, heir) in changes {
             draft.give(vnode, heir.index(nodes.len()) as u16);
             let ring = Ring::from_owners(VNodeBits::new(4).expect("valid"), nodes.clone(), draft.owners()).expect("a ring");

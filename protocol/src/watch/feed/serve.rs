@@ -30,9 +30,9 @@ use crate::limits::{FEED_LAG_KEPT, FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AF
 use crate::membership::own_vnodes;
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
+use crate::repair::view_change::ViewChange;
 use crate::ring::{ObjectKey, ReplicaGroup, VNode};
 use crate::ticket::Ticket;
-use crate::view::ClusterView;
 use crate::watch::tail::TailPosition;
 use crate::watch::{ChangesOutcome, ChangesReply, ChangesRequest, Notification};
 use crate::wire::reply::Refusal;
@@ -185,15 +185,11 @@ fn end_wait(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 /// Updates the feed state for a new cluster view. The waiting requests belong to an earlier epoch, so they are refused.
-pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let state = &mut *cx.state;
+pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let (state, ViewChange { before, view, .. }) = (&mut *cx.state, change);
     state.feeds.timeline.advance(cx.now.wall, state.durability.durable());
-    state.feeds.timeline.adopt(
-        before,
-        state.members.view(),
-        own_vnodes(state.members.view(), state.members.shard(), state.members.shards()),
-    );
-    if !state.members.view().keeps_as(before) || state.members.view().has_regrouped(before) {
+    state.feeds.timeline.adopt(change, own_vnodes(view, state.members.shard(), state.members.shards()));
+    if !view.keeps_as(before) || view.has_regrouped(before) {
         state.feeds.tail.reset();
     }
     restart_all(operations, cx);
@@ -292,7 +288,7 @@ impl Page {
         }
         let reply = ChangesReply {
             epoch: view.epoch,
-            is_moving: view.next.is_some(),
+            is_moving: view.is_moving(),
             position: Bytes::from(bytes),
             notifications: self.notifications,
             feed: Some(progress),

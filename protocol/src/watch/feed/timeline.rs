@@ -10,9 +10,9 @@ use crate::causality::Hlc;
 use crate::encoding::fields;
 use crate::limits::{FEED_OVERLAP, FEED_SAMPLE_INTERVAL, FEED_SAMPLES_MAX};
 use crate::planted::{Planted, is_planted};
+use crate::repair::view_change::ViewChange;
 use crate::ring::{ReplicaGroup, TokenRange, VNode, VNodeBits};
 use crate::ticket::Lsn;
-use crate::view::ClusterView;
 
 use super::Watermark;
 use super::downtimes::Downtimes;
@@ -131,17 +131,19 @@ impl Timeline {
     /// It marks the virtual nodes that change feeds must scan in full, because the log does not show all their changes.
     /// One case is a virtual node of which this node becomes a replica. The other is a virtual node whose replica count
     /// shrinks: a version held by only a minority may then be held by a majority.
-    pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: impl Iterator<Item = VNode>) {
+    pub(crate) fn adopt(&mut self, change: &ViewChange<'_>, own: impl Iterator<Item = VNode>) {
+        let ViewChange { before, view, split, .. } = *change;
+        let filled = core::mem::take(&mut self.filled).into_iter();
+        self.filled = filled.flat_map(|(whole, mark)| whole.parts(split).map(move |part| (part, mark))).collect();
         self.created.retain(|name, _| view.keyspace(name.as_bytes()).is_some());
         for keyspace in &view.keyspaces {
             self.created.entry(keyspace.name.clone()).or_insert(before.epoch + 1);
         }
-        let regrouped = view.regrouped(before);
+        let factors: Vec<_> = view.copies().collect();
         let gains = |vnode: &VNode| {
-            regrouped.iter().any(|(was, is)| {
-                let [was, is] = [*was, *is].map(|copies| ReplicaGroup { vnode: *vnode, copies });
-                let has_shrunk = || view.placement(is).ring.count() < before.placement(was).ring.count();
-                view.is_present(is) && (!before.is_present(was) || has_shrunk())
+            factors.iter().map(|copies| ReplicaGroup { vnode: *vnode, copies: *copies }).any(|is| {
+                let has_shrunk = |was| view.placement(is).ring.count() < before.placement(was).ring.count();
+                view.is_present(is) && change.origins(is).any(|was| !before.is_present(was) || has_shrunk(was))
             })
         };
         self.fill(own.filter(gains), view.epoch);

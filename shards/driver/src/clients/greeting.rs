@@ -7,6 +7,10 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::wire::hello::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REST_CLIENT_NAME};
 use rondo_protocol::wire::{ClientHello, ClientMessage, Decoded, ErrorCode, ErrorReply, Frame, decode_client};
 
+use core::num::NonZeroU16;
+use rondo_protocol::ring::VNodeBits;
+use rondo_protocol::wire::ShardAliases;
+
 use super::label::ClientProtocol;
 
 /// A client's `HELLO` that was accepted.
@@ -24,6 +28,14 @@ pub struct ClientGreeting {
     pub protocol: ClientProtocol,
     /// The address of the client, which the caller fills in.
     pub from: Option<SocketAddr>,
+}
+
+impl ClientGreeting {
+    /// The shard that the client asks for, in a node with `shards` shards and a ring with `bits`.
+    pub fn shard(&self, bits: VNodeBits, shards: NonZeroU16) -> Option<ShardIndex> {
+        let wanted = self.wanted_shard?;
+        Some(ShardAliases::of(self.version, bits).map_or(wanted, |aliases| aliases.shard(wanted, shards)))
+    }
 }
 
 /// Decodes and checks a client's first frame, which must be `HELLO`, and authenticates the client. `entrance` describes
@@ -88,13 +100,15 @@ mod tests {
             let entrance = Entrance { is_local: true, is_encrypted: false, is_open: false };
             greet(frame, &Access::default(), entrance).map(|greeting| greeting.version)
         };
-        for (client, version) in [((1, 1), 1), ((1, 2), 2), ((2, 2), 2), ((1, 3), 3), ((1, 9), 4), ((4, 9), 4)] {
+        for (client, version) in
+            [((1, 1), 1), ((1, 2), 2), ((2, 2), 2), ((1, 3), 3), ((1, 4), 4), ((1, 9), 5), ((5, 9), 5)]
+        {
             assert_eq!(greeted(client.0, client.1), Ok(version), "{client:?}");
         }
-        for client in [(0, 0), (5, 9), (2, 1)] {
+        for client in [(0, 0), (6, 9), (2, 1)] {
             let (id, error) = greeted(client.0, client.1).expect_err("no common version");
             assert_eq!((id, error.code), (3, ErrorCode::Version), "{client:?}");
-            assert!(error.message.contains("versions 1 to 4"), "{}", error.message);
+            assert!(error.message.contains("versions 1 to 5"), "{}", error.message);
         }
     }
 }

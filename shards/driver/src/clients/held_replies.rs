@@ -4,7 +4,7 @@
 //! its own keys immediately, and forwards the others. An extra socket write for the early replies would cost more than
 //! the forwarding does. So they are held until the first forwarded get is answered, or until the next timer tick.
 
-use rondo_protocol::ring::{Token, shard_of};
+use rondo_protocol::ring::Token;
 use rondo_protocol::ticket::Ticket;
 
 use super::Connections;
@@ -13,7 +13,7 @@ impl Connections {
     /// True if another shard of this node owns the key.
     pub(super) fn is_elsewhere(&self, token: Token) -> bool {
         let (bits, shards) = self.layout;
-        shard_of(bits.vnode(token), shards) != self.shard
+        bits.shard_at(token, shards) != self.shard
     }
 
     /// Holds back the unsent replies of `client` until another reply is added, or until

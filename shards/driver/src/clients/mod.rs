@@ -56,7 +56,7 @@ use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::watch::ChangesOutcome;
 use rondo_protocol::wire::reply::DataReply;
-use rondo_protocol::wire::{ServerHello, TopologyReply};
+use rondo_protocol::wire::{ServerHello, ShardAliases, TopologyReply};
 
 use binary::Reply;
 pub use calls::{Destination, RequestKind};
@@ -97,7 +97,12 @@ impl Clients {
 
     /// Registers a client that has sent a valid `HELLO`, and replies to it.
     pub fn open(&mut self, greeting: &ClientGreeting, hello: &ServerHello, now: Instant) -> Ticket {
-        self.connections.open_binary(greeting, hello, now)
+        let Some(aliases) = ShardAliases::of(greeting.version, hello.topology.vnode_bits) else {
+            return self.connections.open_binary(greeting, hello, now);
+        };
+        let mut hello = hello.clone();
+        aliases.apply_to_hello(&mut hello, greeting.wanted_shard);
+        self.connections.open_binary(greeting, &hello, now)
     }
 
     /// Registers a connection on the Redis port.
@@ -238,7 +243,11 @@ impl Clients {
 
     /// Replies to [`ClientWork::Topology`].
     pub fn send_topology(&mut self, client: Ticket, request_id: u32, topology: &TopologyReply, now: Instant) {
-        self.connections.reply(client, request_id, &Reply::Topology(topology), now);
+        let mut topology = topology.clone();
+        if let Some(aliases) = self.connections.aliases(client, topology.vnode_bits) {
+            aliases.apply_to_topology(&mut topology);
+        }
+        self.connections.reply(client, request_id, &Reply::Topology(&topology), now);
     }
 
     /// Answers a Redis client's login, and returns the connection's new principal. `is_encrypted` is true if the

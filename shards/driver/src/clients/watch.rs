@@ -6,9 +6,10 @@
 //! towards its connection's requests in flight.
 
 use rondo_protocol::now::Instant;
+use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::ticket::{Origin, Ticket};
-use rondo_protocol::watch::{ChangesOutcome, ChangesQuery, ChangesRequest};
-use rondo_protocol::wire::{ErrorCode, ErrorReply, Opcode, WATCH_SINCE_VERSION};
+use rondo_protocol::watch::{ChangesFilter, ChangesOutcome, ChangesQuery, ChangesRequest};
+use rondo_protocol::wire::{ErrorCode, ErrorReply, Opcode, ShardAliases, WATCH_SINCE_VERSION};
 
 use super::binary::Reply;
 use super::calls::refused;
@@ -22,15 +23,38 @@ impl Connections {
         matches!(codec, Some(Codec::Binary { version }) if WATCH_SINCE_VERSION <= version)
     }
 
+    /// The aliases under which `client` knows the shards of a ring with `bits`, if it needs any.
+    pub(super) fn aliases(&self, client: Ticket, bits: VNodeBits) -> Option<ShardAliases> {
+        let Codec::Binary { version } = self.all.get(client)?.codec else { return None };
+        ShardAliases::of(version, bits)
+    }
+
+    /// Resolves the aliases in the request of an old client. Returns false if the request is for another shard, because
+    /// the connection was opened before a split.
+    fn resolve_aliases(&self, client: Ticket, query: &mut ChangesQuery) -> bool {
+        let (bits, shards) = self.layout;
+        let Some(aliases) = self.aliases(client, bits) else { return true };
+        match &mut query.filter {
+            ChangesFilter::Keys(keys) => keys.iter().all(|key| !self.is_elsewhere(key.token())),
+            ChangesFilter::Feed(filter) => !aliases.resolve(filter, shards) || filter.shard == self.shard.0,
+        }
+    }
+
     pub(super) fn begin_changes(
         &mut self,
         client: Ticket,
         request_id: u32,
-        query: ChangesQuery,
+        mut query: ChangesQuery,
         now: Instant,
     ) -> Option<ClientWork> {
         if !self.has_watches(client) {
             self.refuse_opcode(client, request_id, Opcode::KeyChanges, now);
+            return None;
+        }
+        if !self.resolve_aliases(client, &mut query) {
+            let message = "the ring was split, so this connection leads to another shard: open a new one".to_owned();
+            let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: true, message };
+            self.end_with(client, &error, now);
             return None;
         }
         if let Err(refusal) = self.admit_other(client, now) {

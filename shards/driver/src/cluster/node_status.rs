@@ -7,7 +7,7 @@ use rondo_protocol::cluster::Links;
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Now;
-use rondo_protocol::topology::BackupAge;
+use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::{HelloExtras, Limits, ServerHello, SyncState, TopologyReply};
@@ -22,6 +22,7 @@ pub(crate) struct NodeStatus {
     /// The health problems of all other cluster members, combined.
     troubles_of_others: Troubles,
     backup_age: BackupAge,
+    move_progress: MoveProgress,
 }
 
 impl NodeStatus {
@@ -36,6 +37,10 @@ impl NodeStatus {
 
     pub(crate) fn set_backup_age(&mut self, age: BackupAge) {
         self.backup_age = age;
+    }
+
+    pub(crate) fn set_move_progress(&mut self, progress: MoveProgress) {
+        self.move_progress = progress;
     }
 
     /// Builds the reply to a client's `HELLO`. `version` is the connection's protocol version.
@@ -66,6 +71,7 @@ impl NodeStatus {
                 troubles_of_others: self.troubles_of_others,
                 backup: self.backup_age,
                 clock: Some(core.clock_report(now)),
+                moving: view.next.as_ref().map(|_| self.move_progress),
             }),
         }
     }

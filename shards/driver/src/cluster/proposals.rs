@@ -15,7 +15,7 @@ use rondo_protocol::topology::{Agreement, Member, Topology, TopologyChange};
 use rondo_protocol::view::ClusterView;
 
 use super::introduction::Introduction;
-use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, SWEEP_INTERVAL_FULL};
+use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, MOVE_REST_MAX, MOVE_REST_MIN, SWEEP_INTERVAL_FULL};
 
 /// Tracks which topology change is due, and since when.
 #[derive(Debug)]
@@ -27,11 +27,13 @@ pub(crate) struct Proposals {
     /// The time since which a tombstone sweep (a cluster-wide purge of deleted objects) has been due. The sweep starts
     /// once all members report that they are ready for it.
     sweep_due_since: Option<Instant>,
+    /// When the move in progress began to rest between two steps.
+    resting_since: Option<Instant>,
 }
 
 impl Proposals {
     pub(crate) fn new(sweep_interval: Duration, now: Instant) -> Proposals {
-        Proposals { looked: now, ready_since: None, sweep_interval, sweep_due_since: None }
+        Proposals { looked: now, ready_since: None, sweep_interval, sweep_due_since: None, resting_since: None }
     }
 
     /// Returns the next topology change that is due, which is one of these:
@@ -81,7 +83,14 @@ impl Proposals {
             // A node that hears no peer proposes nothing, but it still reports that the sweep is blocked.
             latest => latest <= agreed_time.unwrap_or(now.wall).minus(interval),
         };
-        let is_sweep_due = has_dead && is_time && topology.next.is_none();
+        let is_resting = topology.is_resting();
+        let is_sweep_due = has_dead && is_time && (topology.next.is_none() || is_resting);
+        self.resting_since = is_resting.then(|| self.resting_since.unwrap_or(now.instant));
+        // A member that is away blocks the sweep, so the move does not wait for it.
+        let is_alive = |member: MemberView| member.node == view.me || !is_away(&member);
+        let awaits_sweep = || is_sweep_due && gossip.members(now.instant).all(is_alive);
+        let rests = |since| now.instant - since < if awaits_sweep() { MOVE_REST_MAX } else { MOVE_REST_MIN };
+        let may_finish = !self.resting_since.is_some_and(rests);
         self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
         let rank = topology.keepers().iter().position(|keeper| *keeper == view.me)?;
         let has_left = |place: usize| {
@@ -101,8 +110,15 @@ impl Proposals {
             None
         } else if let Some(time) = sweep_time.filter(retracts) {
             Some(TopologyChange::RetractSweep { epoch: view.epoch, time })
-        } else if view.may_replace_ring(|node| said(node).is_some_and(|said| said.complete == view.epoch)) {
-            Some(TopologyChange::Finish { epoch: view.epoch })
+        } else if may_finish && view.may_replace_ring(|node| said(node).is_some_and(|said| said.complete == view.epoch))
+        {
+            // A node that serves a feed reports dead objects too.
+            let epoch = view.epoch;
+            Some(if has_dead && !is_resting {
+                TopologyChange::FinishAndRest { epoch }
+            } else {
+                TopologyChange::Finish { epoch }
+            })
         } else if !topology.dropped.is_empty() && topology.members.iter().all(is_settled) {
             Some(TopologyChange::FreeNames { epoch: view.epoch })
         } else {
@@ -133,10 +149,8 @@ impl Proposals {
         gossip: &Gossip,
     ) -> Vec<(&'a str, Duration)> {
         let Some(since) = self.sweep_due_since else { return Vec::new() };
-        let is_away = |member: &MemberView| {
-            matches!(member.standing, Standing::Unheard | Standing::Suspected) && member.node != view.me
-        };
-        let away: Vec<NodeId> = gossip.members(now).filter(is_away).map(|member| member.node).collect();
+        let others = gossip.members(now).filter(|member| member.node != view.me);
+        let away: Vec<NodeId> = others.filter(is_away).map(|member| member.node).collect();
         let is_unsettled = |node| gossip.said_by(node).is_none_or(|said| said.settled != view.epoch);
         // If some members are unreachable, report only those. The reachable members are not at fault: they cannot
         // finish comparing their data until the others return.
@@ -146,4 +160,8 @@ impl Proposals {
         };
         topology.members.iter().filter(blocks).map(|member| (&*member.name, now - since)).collect()
     }
+}
+
+fn is_away(member: &MemberView) -> bool {
+    matches!(member.standing, Standing::Unheard | Standing::Suspected)
 }

@@ -78,7 +78,10 @@ impl Shard {
             Effect::KeyInspected { origin, outcome } => out.push(Output::KeyInspected { origin, outcome }),
             Effect::Send {
                 to,
-                message: ref message @ (PeerMessage::ListKeys { ticket, .. } | PeerMessage::WantChanges { ticket, .. }),
+                message:
+                    ref message @ (PeerMessage::ListKeys { ticket, .. }
+                    | PeerMessage::WantChanges { ticket, .. }
+                    | PeerMessage::WantStart { ticket, .. }),
                 ..
             } if self.peers.links().version_of(to).is_some_and(|version| version < message.since()) => {
                 self.follow_ups.push_back(Event::PeerTooOld { ticket, peer: to });
@@ -91,16 +94,9 @@ impl Shard {
             Effect::ScanSince { ticket, ranges, whole, since } => {
                 self.scan(scan_of(ticket, &ranges, whole, Some(since), None));
             }
-            Effect::Ingest { objects } => {
-                if objects.is_empty() {
-                    self.follow_ups.push_back(Event::Ingested { is_whole: true, imported: Default::default() });
-                } else if self.may_change_in_bulk() {
-                    self.bulk.ingest(&objects, self.core.latest_time(), &mut self.store, &mut self.floor);
-                }
-            }
-            Effect::Import { chunks, time_max } => {
+            Effect::Import(step) => {
                 if self.may_change_in_bulk() {
-                    self.bulk.import(now, chunks, time_max, self.core.view(), &mut self.store, &mut self.floor);
+                    self.bulk.import(now, *step, self.core.view(), &mut self.store, &mut self.floor);
                 }
             }
             Effect::DropRanges { ranges, upto } => {
@@ -108,9 +104,7 @@ impl Shard {
                     self.bulk.drop_ranges(ranges, upto);
                 }
             }
-            Effect::Export { ticket, tokens, keyspaces, bytes_max } => {
-                self.bulk.export(ticket, *tokens, &keyspaces, bytes_max, &self.store);
-            }
+            Effect::Export { ticket, ask } => self.bulk.export(ticket, &ask, &self.store),
             Effect::Healed { votes } => self.wounds.clear(self.index, votes, &mut self.store, &mut self.core),
             Effect::Append { lsn, record } => self.append(lsn, record),
             Effect::Disconnect { peer } => {

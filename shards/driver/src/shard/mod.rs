@@ -292,6 +292,7 @@ impl Shard {
     pub fn take_shortcuts(&mut self) -> Vec<Shortcut> {
         let mut shortcuts = self.shortcuts.take();
         shortcuts.extend(self.core.take_counted_covers().into_iter().map(Shortcut::Counted));
+        shortcuts.extend(self.core.take_ended_fills().into_iter().map(Shortcut::Filled));
         shortcuts
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{Planted, is_planted};
-use rondo_protocol::topology::BackupAge;
+use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::Keyspace;
 use rondo_protocol::wire::gossip::{NodeDetails, NodeState};
@@ -138,6 +138,10 @@ impl Shard {
     /// Sets the age of the last good backup, which clients can ask for.
     pub fn set_backup_age(&mut self, age: BackupAge) {
         self.status.set_backup_age(age);
+    }
+
+    pub fn set_move_progress(&mut self, progress: MoveProgress) {
+        self.status.set_move_progress(progress);
     }
 
     /// Returns the members that have a Redis port, in ring order. Only the first shard of a node has this information.

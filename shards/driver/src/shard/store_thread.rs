@@ -1,16 +1,14 @@
 //! Queues background jobs, and routes the store thread's answers and returned requests to the parts that wait for them.
 
-use rondo_protocol::Event;
 use rondo_protocol::now::Now;
-use rondo_protocol::ring::Token;
 use rondo_protocol::ticket::Ticket;
-use rondo_storage::bulk::ExportedPage;
 use rondo_storage::{StoreAnswer, StoreJob, StoreRequest};
 
 use super::Shard;
 use crate::jobs::ShardJob;
 use crate::output::Outputs;
 use crate::phase::ShardPhase;
+use crate::store::bulk;
 
 impl Shard {
     /// Queues a background job, which starts at the end of an event loop turn. If [`JOBS_MAX`] jobs are already waiting
@@ -81,10 +79,7 @@ impl Shard {
                 self.store.take_filter(filter);
             }
             StoreAnswer::Scanned(scanned) => self.take_scanned(now, scanned, out),
-            StoreAnswer::Exported(ExportedPage { tag, records, next }) => {
-                let ticket = Ticket::from_u64(tag);
-                self.handle(now, Event::Exported { ticket, records, next: next.map(Token) }, out);
-            }
+            StoreAnswer::Exported(page) => self.handle(now, bulk::exported(page), out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
             StoreAnswer::Applied(table) => self.checkpoint.set_applied(table),
             // Ignore this data loss while an earlier one is still being saved. Afterwards the store thread is told what
@@ -109,6 +104,7 @@ impl Shard {
     /// Handles the store's report that the pending bulk operation (an ingest, import or range drop) has ended.
     /// `is_whole` is false if the operation was not fully applied.
     fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
+        self.maintenance.expect_rewrite();
         if let Some(event) = self.bulk.end_change(is_whole, &mut self.store) {
             self.handle(now, event, out);
         }

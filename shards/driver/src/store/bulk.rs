@@ -2,18 +2,22 @@
 //! and dropping token ranges.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rondo_protocol::Event;
 use rondo_protocol::causality::Hlc;
+use rondo_protocol::effect::{ExportAsk, ImportStep};
+use rondo_protocol::event::{ExportedRecords, Imported};
+use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::now::Now;
-use rondo_protocol::object::KeyedObject;
 use rondo_protocol::planted::{Planted, is_planted};
-use rondo_protocol::repair::{RecordCheck, RecordChunk};
+use rondo_protocol::repair::{RecordCheck, RecordVerdict};
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ClusterView;
-use rondo_storage::bulk::{BulkChange, RangeExport};
+use rondo_storage::bulk::{
+    BulkChange, ExportedPage, Import, ImportOutcome, ImportReport, ImportedPage, Offered, RangeExport,
+};
 use rondo_storage::{Lsn, ShardStore, StoreRequest};
 
 use super::overwrites::Floor;
@@ -24,85 +28,91 @@ use crate::output::{Output, Outputs};
 pub(crate) struct BulkRequests {
     /// The requests to send to the store thread at the end of the current event loop iteration.
     unsent: Vec<StoreRequest>,
-    /// A fill that waits until this record is durable. The log up to there has the clock bound for its objects.
+    /// A step of a fill that waits until this record is durable. The log up to there has the clock bound for its objects.
     held: Option<(Lsn, BulkChange)>,
-    /// The bulk change (ingest, import or range drop) that the store thread has not completed yet.
+    /// The bulk change that the store thread has not completed yet.
     pending: Option<PendingChange>,
 }
 
 #[derive(Debug)]
 enum PendingChange {
-    Ingest,
-    Import { accepted: Arc<AcceptedRecords> },
+    Import { verdicts: Arc<Verdicts>, outcome: ImportReport, placed_at: Option<TokenRange> },
     Drop { ranges: Vec<TokenRange> },
 }
 
-/// The result of a bulk import: how many records passed validation, and their latest timestamp. The flush thread
-/// updates both values during the import. The shard reads them once the store thread reports completion.
+/// The sum of the verdicts on the records of a step. The flush thread updates it, and the shard reads it when the store
+/// thread reports the end of the step.
 #[derive(Debug, Default)]
-struct AcceptedRecords {
-    count: AtomicU64,
+struct Verdicts {
+    accepted: AtomicU64,
     latest: AtomicU64,
+    has_rejected: AtomicBool,
+}
+
+impl Verdicts {
+    /// Counts `verdict`, and returns true if its record is imported.
+    fn add(&self, verdict: RecordVerdict) -> bool {
+        match verdict {
+            RecordVerdict::Accepted(latest) => {
+                self.accepted.fetch_add(1, Ordering::Relaxed);
+                self.latest.fetch_max(latest.0, Ordering::Relaxed);
+            }
+            RecordVerdict::Purged => {}
+            RecordVerdict::Rejected => self.has_rejected.store(true, Ordering::Relaxed),
+        }
+        matches!(verdict, RecordVerdict::Accepted(_))
+    }
+}
+
+/// Converts the store thread's answer to [`BulkRequests::export`].
+pub(crate) fn exported(ExportedPage { tag, records, next, has_omitted, lsn_max, checkpoint }: ExportedPage) -> Event {
+    let page = ExportedRecords { records, next: next.map(Token), has_omitted, lsn_max, checkpoint };
+    Event::Exported { ticket: Ticket::from_u64(tag), page: Box::new(page) }
 }
 
 impl BulkRequests {
-    /// Asks the store thread to read a page of the records of these keyspaces.
-    pub(crate) fn export(
-        &mut self,
-        ticket: Ticket,
-        tokens: TokenRange,
-        keyspaces: &[String],
-        bytes_max: usize,
-        store: &ShardStore,
-    ) {
+    /// Asks the store thread to read a page of records.
+    pub(crate) fn export(&mut self, ticket: Ticket, ask: &ExportAsk, store: &ShardStore) {
         let prefix = |name: &String| [&(name.len() as u16).to_le_bytes(), name.as_bytes()].concat();
-        let (prefixes, replaced) = (keyspaces.iter().map(prefix).collect(), store.tokens_in_memory(tokens));
         self.push(StoreRequest::Export(RangeExport {
             tag: ticket.to_u64(),
-            range: tokens,
-            bytes_max,
-            prefixes,
-            replaced,
+            range: ask.tokens,
+            bytes_max: ask.bytes_max,
+            prefixes: ask.keyspaces.iter().map(prefix).collect(),
+            replaced: store.tokens_in_memory(ask.tokens),
+            checkpoint: store.checkpointed_lsn(),
+            keeps_compression: ask.keeps_compression,
         }));
     }
 
-    /// Puts objects into the sorted store, bypassing the log. None of them is later than `time_max`.
-    pub(crate) fn ingest(&mut self, objects: &[KeyedObject], time_max: Hlc, store: &mut ShardStore, floor: &mut Floor) {
-        let entries =
-            objects.iter().map(|keyed| (keyed.key.token().0, &keyed.key.routed()[..], keyed.object.bytes().clone()));
-        let table = store.ingest(entries);
-        self.begin_fill(BulkChange::Ingest(table), PendingChange::Ingest, time_max, store, floor);
-    }
-
-    /// Bulk-loads objects that a peer has sent in their on-disk format. They are validated and written directly to the
-    /// sorted store, bypassing the log.
+    /// Has the flush thread validate and write one step of a fill.
     pub(crate) fn import(
         &mut self,
         now: Now,
-        chunks: Vec<RecordChunk>,
-        time_max: Hlc,
+        ImportStep { lane, is_first, chunks, placed_at, time_max }: ImportStep,
         view: &Arc<ClusterView>,
         store: &mut ShardStore,
         floor: &mut Floor,
     ) {
         let check = RecordCheck::new(&chunks, Arc::clone(view), now, time_max);
-        let (ranges, chunks) = chunks.into_iter().map(|chunk| (chunk.tokens, chunk.records)).unzip();
-        let accepted = Arc::new(AcceptedRecords::default());
-        let counted = Arc::clone(&accepted);
-        let accept = Box::new(move |token, routed: &[u8], object: &bytes::Bytes| {
-            let Some(latest) = check.check(Token(token), routed, object) else { return false };
-            counted.count.fetch_add(1, Ordering::Relaxed);
-            counted.latest.fetch_max(latest.0, Ordering::Relaxed);
-            true
+        let pages = chunks.into_iter().enumerate();
+        let pages =
+            pages.map(|(page, chunk)| ImportedPage { records: chunk.records, is_examined: check.needs_objects(page) });
+        let pages = pages.collect();
+        let (verdicts, outcome) = (Arc::new(Verdicts::default()), ImportReport::default());
+        self.pending =
+            Some(PendingChange::Import { verdicts: Arc::clone(&verdicts), outcome: outcome.clone(), placed_at });
+        let accept = Box::new(move |Offered { page, token, routed, object, purge_at }: Offered<'_>| {
+            verdicts.add(check.check(page, Token(token), routed, object, Hlc(purge_at)))
         });
-        store.begin_import(ranges);
-        self.begin_fill(
-            BulkChange::Import { chunks, accept },
-            PendingChange::Import { accepted },
-            time_max,
-            store,
-            floor,
-        );
+        let change = BulkChange::Import(Import { lane, is_first, pages, placed_at, accept, outcome });
+        let Some(tokens) = placed_at else { return self.push(StoreRequest::Ingest(change)) };
+        if !is_planted(Planted::FloorForgetsFill) {
+            // The time that a source states for its compressed objects may be short of them by the allowed clock skew.
+            floor.raise(time_max.max(now.wall.plus(CLOCK_SKEW_MAX)));
+        }
+        store.begin_import(vec![tokens]);
+        self.held = Some((store.last_lsn(), change));
     }
 
     pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn) {
@@ -126,34 +136,34 @@ impl BulkRequests {
         }
     }
 
-    /// Ends the pending bulk operation (an ingest, import or range drop), if there is one, and returns the event for
-    /// the protocol core. `is_whole` is false if the operation was not fully applied.
+    /// Ends the pending bulk change, if there is one, and returns the event for the protocol core. `is_whole` is false if
+    /// the change was not fully applied.
     pub(crate) fn end_change(&mut self, is_whole: bool, store: &mut ShardStore) -> Option<Event> {
-        let mut imported = Default::default();
         self.held = None;
-        match self.pending.take()? {
-            PendingChange::Ingest => store.ingested(),
-            PendingChange::Import { accepted } => {
-                store.imported();
-                imported = (accepted.count.load(Ordering::Relaxed), Hlc(accepted.latest.load(Ordering::Relaxed)));
+        let imported = match self.pending.take()? {
+            PendingChange::Import { verdicts, outcome, placed_at } => {
+                let ImportOutcome { is_full, mut hidden, hides_more } = outcome.take();
+                if let Some(tokens) = placed_at {
+                    store.imported();
+                    // No checkpoint has ended since the store listed its hidden keys, so all others are in memory.
+                    if !is_planted(Planted::MemtableHidesFill) {
+                        hidden.extend(store.tokens_hiding_runs(tokens));
+                    }
+                }
+                Imported {
+                    records: verdicts.accepted.load(Ordering::Relaxed),
+                    latest: Hlc(verdicts.latest.load(Ordering::Relaxed)),
+                    has_rejected: verdicts.has_rejected.load(Ordering::Relaxed),
+                    is_full,
+                    hidden: hidden.into_iter().map(Token).collect(),
+                    hides_more,
+                }
             }
-            PendingChange::Drop { ranges } => store.dropped(&ranges),
-        }
-        Some(Event::Ingested { is_whole, imported })
-    }
-
-    /// Starts a change that adds objects, none of them later than `time_max`.
-    fn begin_fill(
-        &mut self,
-        change: BulkChange,
-        pending: PendingChange,
-        time_max: Hlc,
-        store: &ShardStore,
-        floor: &mut Floor,
-    ) {
-        if !is_planted(Planted::FloorForgetsFill) {
-            floor.raise(time_max);
-        }
-        (self.pending, self.held) = (Some(pending), Some((store.last_lsn(), change)));
+            PendingChange::Drop { ranges } => {
+                store.dropped(&ranges);
+                Imported::default()
+            }
+        };
+        Some(Event::Ingested { is_whole, imported: Box::new(imported) })
     }
 }

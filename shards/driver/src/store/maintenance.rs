@@ -37,7 +37,7 @@ impl Maintenance {
         self.is_stale = true;
     }
 
-    /// Shortens the interval of the next measurements, because compaction has new work.
+    /// Shortens the interval of the next measurements, because compaction or a fill changes the files.
     pub(crate) fn expect_rewrite(&mut self) {
         self.quick_left = QUICK_MEASUREMENTS;
     }

@@ -14,6 +14,8 @@ pub enum Shortcut {
     Covered { peer: PeerShard, ticket: Ticket, key: ObjectKey },
     /// A get of this shard has counted such an answer.
     Counted(CountedCover),
+    /// A fill of the group has ended without a comparison.
+    Filled(rondo_protocol::ring::ReplicaGroup),
     /// This shard has taken `object` as later than its stored object of `key`, because it is later than `floor`.
     Overwritten { key: ObjectKey, object: EncodedObject, floor: Hlc },
 }

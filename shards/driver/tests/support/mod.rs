@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use rondo_driver::{Introduction, Output, Outputs, Shard, ShardLog, ShardParts};
 use rondo_protocol::Event;
 use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
 use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, SiblingKind};
+use rondo_protocol::ring::TokenRange;
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
@@ -36,8 +37,11 @@ pub fn open_with(
     let store =
         StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: Keyring::PLAIN };
     let mut recovered = open_shard(directory, &store, options).expect("a new shard").recovered;
-    for key in stored.iter().map(|name| key(name)) {
-        drop(recovered.store.ingest([(key.token().0, &key.routed()[..], Bytes::new())].into_iter()));
+    let mut tokens: Vec<TokenRange> =
+        stored.iter().map(|name| key(name).token()).map(|token| TokenRange { first: token, last: token }).collect();
+    if !tokens.is_empty() {
+        tokens.sort_unstable();
+        recovered.store.begin_import(tokens);
     }
     let log = ShardLog::resume(StdDisk::open(directory, &Keyring::PLAIN).expect("a disk"), &recovered, wal);
     let shard = Shard::new(ShardParts {

@@ -48,7 +48,8 @@ pub struct BackupCoverage {
     pub epoch: u64,
     /// The members, sorted by name.
     pub members: Vec<CoverMember>,
-    /// For each virtual node, the index of its owner in `members`. The owners and their racks determine the replicas.
+    /// For each virtual node, the index of its owner in `members`. After a split there are more than the manifest's
+    /// `vnode_bits` say. The owners and their racks determine the replicas.
     pub owners: Vec<u16>,
     pub keyspaces: Vec<CoverKeyspace>,
     /// True if the backup includes the objects that the node received from other replicas in bulk transfers during

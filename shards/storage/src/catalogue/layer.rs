@@ -2,14 +2,14 @@
 
 use super::CataloguedStore;
 use super::ranges::ranges_of;
+use crate::bulk::{ExportedPage, Import, RangeExport};
 use crate::filter::KeyFilter;
 use crate::memory::frozen::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::{CompressedBytes, CompressionSettings, token_span};
-use crate::sorted_store::{Accept, FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
+use crate::runs::{CompressedBytes, CompressionSettings};
+use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
 use crate::wounds::Wound;
-use bytes::Bytes;
 use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,10 +53,6 @@ impl SortedStore for CataloguedStore {
         Box::new(move || task().inspect(|()| catalogue.write(|writer| writer.enter(&table))))
     }
 
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        self.change(&ranges_of(table), |store| store.ingest(table))
-    }
-
     fn scan_since(
         &self,
         tokens: TokenRange,
@@ -67,18 +63,15 @@ impl SortedStore for CataloguedStore {
         self.store.scan_since(tokens, limits, whole, since)
     }
 
-    fn export(
-        &self,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.store.export(tokens, bytes_max, keep)
+    fn export(&self, export: &RangeExport) -> Result<ExportedPage, SortedStoreError> {
+        self.store.export(export)
     }
 
-    fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask {
-        let ranges: Vec<_> = chunks.iter().filter_map(|chunk| token_span(core::slice::from_ref(chunk))).collect();
-        self.change(&ranges, |store| store.import(chunks, accept))
+    fn import(&mut self, import: Import) -> FlushTask {
+        match import.placed_at {
+            Some(tokens) => self.change(&[tokens], |store| store.import(import)),
+            None => self.store.import(import),
+        }
     }
 
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {

@@ -3,7 +3,7 @@ use crate::keys::keyspace_of;
 use crate::memory::frozen::FrozenMemtable;
 use crate::record::Lsn;
 use crate::sorted_store::{Engine, FlushTask, SortedEntry, StoreSizes, Stored};
-use crate::testing::{purged_at, table_of};
+use crate::testing::{import_of, purged_at, table_of};
 use crate::{LogRecord, MemorySortedStore, ShardStore, StoreLimits};
 use core::ops::Range;
 use core::sync::atomic::{AtomicUsize, Ordering};
@@ -58,12 +58,6 @@ impl SortedStore for Watched {
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.store().checkpoint(table)
     }
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        if self.refuses_ingest {
-            return Box::new(|| Err(SortedStoreError::Failed("the directory cannot be synced".to_owned())));
-        }
-        self.store().ingest(table)
-    }
     fn scan_since(
         &self,
         tokens: TokenRange,
@@ -73,16 +67,14 @@ impl SortedStore for Watched {
     ) -> Result<ScanPage, SortedStoreError> {
         self.store().scan_since(tokens, limits, whole, since)
     }
-    fn export(
-        &self,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.store().export(tokens, bytes_max, keep)
+    fn export(&self, export: &crate::bulk::RangeExport) -> Result<crate::bulk::ExportedPage, SortedStoreError> {
+        self.store().export(export)
     }
-    fn import(&mut self, chunks: Vec<Bytes>, accept: crate::Accept) -> FlushTask {
-        self.store().import(chunks, accept)
+    fn import(&mut self, import: crate::bulk::Import) -> FlushTask {
+        if self.refuses_ingest {
+            return Box::new(|| Err(SortedStoreError::Failed("the directory cannot be synced".to_owned())));
+        }
+        self.store().import(import)
     }
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.store().drop_ranges(ranges)
@@ -273,7 +265,7 @@ fn keys_leave_the_counts_when_they_expire_and_the_catalogue_when_they_are_purged
 fn no_step_runs_while_a_fill_is_being_written() {
     let runs = Watched::default();
     let mut store = open(&runs, MemoryHome::default());
-    let task = store.ingest(&table("a", 0..20, "value", Lsn(0)));
+    let task = store.import(import_of(&table("a", 0..20, "value", Lsn(0))));
     assert!((0..100).all(|_| !store.step(0, None).is_complete));
     task().expect("written");
     assert_eq!((count(&settle(&store), "a").keys, listed(&store, "a")), (20, Some(stored(&runs, "a"))));
@@ -284,11 +276,11 @@ fn the_keys_of_a_failed_fill_are_listed_if_its_file_appears_at_the_next_start() 
     let (runs, home) = (Watched { refuses_ingest: true, ..Watched::default() }, MemoryHome::default());
     let (mut store, filled) = (open(&runs, home.clone()), table("small", 5..9, "value", Lsn(0)));
     write(&mut store, "small", 0..5, "value");
-    assert!(store.ingest(&filled)().is_err());
+    assert!(store.import(import_of(&filled))().is_err());
     settle(&store);
     assert_eq!(listed(&store, "small").map(|keys| keys.len()), Some(5));
     drop(store);
-    let appear = runs.store().ingest(&filled);
+    let appear = runs.store().import(import_of(&filled));
     appear().expect("written");
     let store = open(&runs, home);
     settle(&store);
@@ -365,7 +357,7 @@ proptest! {
         for step in steps {
             match step {
                 Step::Write(keyspace, keys, is_put) => write(&mut store, KEYSPACES[keyspace], keys, if is_put { "value" } else { "" }),
-                Step::Ingest(keyspace, keys) => store.ingest(&table(KEYSPACES[keyspace], keys, "given", Lsn(0)))().expect("written"),
+                Step::Ingest(keyspace, keys) => store.import(import_of(&table(KEYSPACES[keyspace], keys, "given", Lsn(0))))().expect("written"),
                 Step::Value(bytes) => {
                     values.push(Bytes::from(vec![values.len() as u8; bytes]));
                     store.keep_value("value", values[values.len() - 1].clone());

@@ -64,7 +64,9 @@ pub(super) fn write(file: &DataFile, bytes: &mut [u8], offset: u64) -> io::Resul
     if bytes.as_ptr().align_offset(PAGE_BYTES) == 0 {
         return file.write(bytes, offset);
     }
-    let (mut memory, pages) = aligned(bytes.len());
-    memory[pages.clone()].copy_from_slice(bytes);
-    file.write(&mut memory[pages], offset)
+    let mut memory = Vec::<u8>::with_capacity(bytes.len() + PAGE_BYTES);
+    let start = memory.as_ptr().align_offset(PAGE_BYTES);
+    memory.resize(start, 0);
+    memory.extend_from_slice(bytes);
+    file.write(&mut memory[start..], offset)
 }

@@ -12,7 +12,7 @@
 //! ```
 //! | Part | Modules |
 //! |---|---|
-//! | interface | [`store`], [`pages`], [`transfer`] |
+//! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`share`] |
 //! | compaction | [`compaction`] |
 //! | rate limits | [`rate_limit`] |
@@ -25,6 +25,8 @@ mod compaction;
 mod compression;
 mod directory;
 mod file;
+mod fill_page;
+mod import;
 mod indexes;
 mod inventory;
 mod layout;
@@ -55,6 +57,8 @@ pub(crate) use file::record::write_record;
 pub(crate) use file::record::{Codec, Kind, codec_of, key_of, length_of, parse_record};
 pub(crate) use file::run::Run;
 pub(crate) use file::writer::RunWriter;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use fill_page::PageReader;
 pub(crate) use indexes::fences::Fences;
 pub(crate) use indexes::index_files::index_files;
 pub(crate) use inventory::missing_runs;
@@ -69,6 +73,3 @@ pub use run_disk::RunDisk;
 pub(crate) use share::{Share, shard_of};
 pub(crate) use side_file::{awaits_encryption, read_side_file, write_side_file};
 pub use store::RunStore;
-#[cfg(any(test, feature = "testing"))]
-pub(crate) use transfer::imported_records;
-pub use transfer::token_span;

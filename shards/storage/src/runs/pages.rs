@@ -1,10 +1,15 @@
 //! Paged reads of token ranges. Scans read index entries, and exports to other replicas read whole records.
 
 use super::RunDisk;
+use super::file::record::Kind;
+use super::fill_page::PageBuilder;
 use super::merged::{Ahead, Buffers, Merged, Source};
 use super::state::StoreState;
+use crate::bulk::{ExportedPage, RangeExport};
+use crate::error::is_unreadable;
 use crate::limits::{
-    SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_RECORD_BYTES, SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED,
+    PAGE_BYTES, PIECE_BYTES_BEHIND, SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_RECORD_BYTES,
+    SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED,
 };
 use crate::panics::lock;
 use crate::record::Lsn;
@@ -64,7 +69,8 @@ impl<D: RunDisk> StoreState<D> {
             Some((run.name.number, run.stretches().get(run.stretches_in(tokens).start)?.summary_at))
         };
         let kept = buffers.take(&sources.iter().filter_map(first_block).collect::<Vec<_>>());
-        let (bytes_max, first_summary_bytes) = (SCAN_AHEAD_BYTES, SCAN_FIRST_SUMMARY_BYTES);
+        let bytes_max = first_record_bytes.clamp(SCAN_AHEAD_BYTES, PIECE_BYTES_BEHIND);
+        let first_summary_bytes = SCAN_FIRST_SUMMARY_BYTES;
         let ahead = Ahead { bytes_max, first_summary_bytes, first_record_bytes, is_paged: true };
         let mut merged = Merged::resume(sources, ahead, kept);
         let next = read(&mut merged)?;
@@ -132,36 +138,43 @@ impl<D: RunDisk> StoreState<D> {
         Ok(page)
     }
 
-    /// Reads one page of whole encoded records for another replica. See [`crate::SortedStore::export`].
-    pub(super) fn export(
-        &self,
-        buffers: &PageBuffers,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> io::Result<(Bytes, Option<u128>)> {
-        let mut records = Vec::new();
-        let next = self.read_page(buffers, tokens, None, bytes_max, |merged| {
-            let (mut bytes, mut reached) = (0, None);
+    /// Reads one page of stored records for another replica. See [`crate::SortedStore::export`].
+    pub(super) fn export(&self, buffers: &PageBuffers, export: &RangeExport) -> io::Result<ExportedPage> {
+        let RangeExport { range, bytes_max, keeps_compression, .. } = *export;
+        let mut page = ExportedPage::default();
+        let mut records = PageBuilder::default();
+        page.next = self.read_page(buffers, range, None, bytes_max, |merged| {
+            let (mut bytes, mut reached, mut next) = (0, None, None);
             while let Some(newest) = merged.next()? {
-                if reached.replace(newest.token).is_some_and(|last| last != newest.token) && bytes_max <= bytes {
-                    return Ok(Some(newest.token));
+                let (token, entry) = (newest.token, newest.entry);
+                if reached.is_none() {
+                    records.reserve(bytes_max.min(PIECE_BYTES_BEHIND) + PAGE_BYTES);
                 }
-                bytes += newest.entry.plain_record_bytes(&newest.key) as usize;
-                // Skip a record in a token range where another file is unreadable, because that file may hold a newer
-                // record of the key.
-                let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&newest.token));
-                if is_doubtful || !keep(newest.token, &newest.key[size_of::<u128>()..]) {
+                if reached.replace(token).is_some_and(|last| last != token) && bytes_max <= bytes {
+                    next = Some(token);
+                    break;
+                }
+                bytes +=
+                    if keeps_compression { entry.spot.bytes } else { entry.plain_record_bytes(&newest.key) } as usize;
+                // An unreadable part of another run may hold a newer record of the key.
+                let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&token));
+                let routed = &newest.key[size_of::<u128>()..];
+                if is_doubtful || entry.spot.kind == Kind::Removed || !export.wants(token, routed) {
                     continue;
                 }
-                match merged.object(&newest) {
-                    Ok(Some(record)) => records.extend_from_slice(record.bytes()),
-                    Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
-                    Ok(None) | Err(_) => {}
+                let record = entry.digest().and_then(|_| merged.stored_record(&newest));
+                let table = merged.run_of(&newest).table();
+                match record.and_then(|record| records.add(record, &entry, table, keeps_compression)) {
+                    Ok(()) => page.lsn_max = page.lsn_max.max(entry.lsn),
+                    Err(error) if error.kind() == io::ErrorKind::InvalidData || is_unreadable(&error) => {
+                        page.has_omitted = true;
+                    }
+                    Err(error) => return Err(error),
                 }
             }
-            Ok(None)
+            page.has_omitted |= !merged.gaps.is_empty();
+            Ok(next)
         })?;
-        Ok((records.into(), next))
+        Ok(ExportedPage { records: records.finish(), ..page })
     }
 }

@@ -34,7 +34,7 @@ use crate::panics::lock;
 use crate::record::Lsn;
 use crate::wounds::Wound;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -71,6 +71,8 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) replaced: Mutex<Replaced>,
     pub(super) inventory: Mutex<InventoryFile<D>>,
     pub(super) library: Library,
+    /// The unfinished piece of each lane of the fills.
+    pub(super) pieces: Mutex<BTreeMap<u8, RunWriter<D>>>,
 }
 
 /// Superseded run sets and runs, kept because readers may still be using them.
@@ -144,6 +146,7 @@ impl<D: RunDisk> StoreState<D> {
             replaced: Mutex::new(replaced),
             inventory: Mutex::new(inventory),
             library: Library::default(),
+            pieces: Mutex::default(),
         };
         state.update_inventory();
         state.fit_indexes(false)?;

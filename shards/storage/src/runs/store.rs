@@ -13,7 +13,7 @@ use super::rate_limit::device::{SharedDevice, Unpaid};
 use super::rate_limit::pace::DeviceWork;
 use super::run_set::Part;
 use super::state::StoreState;
-use super::transfer::imported_records;
+use crate::bulk::{ExportedPage, Import, RangeExport};
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
 use crate::keys::stored_key;
@@ -23,8 +23,8 @@ use crate::panics::{lock, panic_text};
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{
-    Accept, FlushTask, PageLimits, STORE_DIR, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreConfig,
-    StoreSizes, Stored, is_damage,
+    FlushTask, PageLimits, STORE_DIR, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreConfig, StoreSizes,
+    Stored, is_damage,
 };
 use crate::wounds::Wound;
 use bytes::Bytes;
@@ -179,9 +179,8 @@ impl<D: RunDisk> RunStore<D> {
         })
     }
 
-    /// Returns a closure that writes a memtable as a new run. `is_ingest` is true for objects that have bypassed the
-    /// log; keys that already have a stored object are then skipped.
-    fn write(&self, table: &Arc<FrozenMemtable>, is_ingest: bool) -> FlushTask {
+    /// Returns a closure that writes a memtable as a new run.
+    fn write(&self, table: &Arc<FrozenMemtable>) -> FlushTask {
         let table = table.clone();
         self.task(move |state| {
             if table.is_empty() && table.last_lsn() <= state.run_set().upto() {
@@ -191,8 +190,7 @@ impl<D: RunDisk> RunStore<D> {
             if !state.has_room(table.bytes()) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
-            // Repair has paid for the objects that bypass the log already.
-            let (device, unpaid) = (state.signal.device.as_ref().filter(|_| !is_ingest), Unpaid::default());
+            let (device, unpaid) = (state.signal.device.as_ref(), Unpaid::default());
             state.write_run(NEW_RUN, |mut writer| {
                 if state.has_ample_room(table.bytes()) {
                     writer.preallocate(table.bytes());
@@ -201,9 +199,7 @@ impl<D: RunDisk> RunStore<D> {
                     let key = stored_key(token, routed);
                     let kind = if object.is_some() { Kind::Object } else { Kind::Removed };
                     let object = object.map(Bytes::as_ref).unwrap_or_default();
-                    if !is_ingest || state.lacks(&key)? {
-                        writer.append(&key, lsn, kind, object)?;
-                    }
+                    writer.append(&key, lsn, kind, object)?;
                     if let Some(device) = device
                         && let Some(bytes) = unpaid.add((key.len() + object.len()) as u64 + INDEX_ENTRY_BYTES)
                     {
@@ -268,32 +264,21 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.page(tokens, limits, whole, Some(since))
     }
 
-    fn export(
-        &self,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.state.export(&self.buffers, tokens, bytes_max, keep).map_err(|error| self.failed(&error))
+    fn export(&self, export: &RangeExport) -> Result<ExportedPage, SortedStoreError> {
+        self.state.export(&self.buffers, export).map_err(|error| self.failed(&error))
     }
 
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        self.write(table, false)
+        self.write(table)
     }
 
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        let (write, sync) = (self.write(table, true), self.task(StoreState::sync_inventory));
-        Box::new(move || write().and_then(|()| sync()))
-    }
-
-    fn import(&mut self, chunks: Vec<Bytes>, mut accept: Accept) -> FlushTask {
-        self.task(move |state| {
-            // Wrap the error, so that corrupt records from the peer are not mistaken for damage to this store's files.
-            let records = imported_records(&chunks, &mut accept);
-            state
-                .import(&records.map_err(|error| io::Error::other(format!("a peer sent damaged records: {error}")))?)?;
-            state.sync_inventory()
-        })
+    fn import(&mut self, import: Import) -> FlushTask {
+        if import.placed_at.is_some() {
+            return self.task(move |state| state.import(import));
+        }
+        // The runs stay as they are, so compaction has no new work.
+        let (state, path) = (self.state.clone(), self.path.clone());
+        Box::new(move || state.import(import).map_err(|error| SortedStoreError::failed(&path, &error)))
     }
 
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
@@ -302,7 +287,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     }
 
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        self.write(deletes, false)()
+        self.write(deletes)()
     }
 
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
@@ -371,6 +356,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
             is_compacting: self.state.signal.is_busy(),
             is_expansion_paused: self.state.is_expansion_paused.load(Ordering::Relaxed),
             write_delay_per_mib: self.state.signal.write_delay_per_mib(),
+            copy_rate: self.state.signal.copy_rate(),
             memory_bytes: run_set.view.bytes() as u64,
             dead_objects: sum(&|part| part.run.objects_awaiting_purge(horizon)),
             is_indexed: run_set.parts.iter().all(|part| part.run.expiry().is_some()),

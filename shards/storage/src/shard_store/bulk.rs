@@ -3,6 +3,7 @@
 
 use super::ShardStore;
 use super::checkpoint::Frozen;
+use crate::record::Lsn;
 use rondo_protocol::ring::TokenRange;
 
 /// True if one of the sorted `ranges` contains `token`.
@@ -23,6 +24,18 @@ impl ShardStore {
         let mut tokens: Vec<u128> =
             tables.flat_map(|table| table.entries_in(&ranges)).map(|entry| entry.token).collect();
         tokens.sort_unstable();
+        tokens
+    }
+
+    /// The last record whose entry is not in the memtables. [`ShardStore::tokens_in_memory`] lists only later ones.
+    pub fn checkpointed_lsn(&self) -> Lsn {
+        self.checkpointed
+    }
+
+    /// Returns those of [`ShardStore::tokens_in_memory`] that the runs may have too.
+    pub fn tokens_hiding_runs(&self, range: TokenRange) -> Vec<u128> {
+        let mut tokens = self.tokens_in_memory(range);
+        tokens.retain(|token| self.filter.contains(*token));
         tokens
     }
 

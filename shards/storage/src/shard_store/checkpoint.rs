@@ -105,6 +105,7 @@ impl ShardStore {
         };
         assert_eq!(frozen.last_lsn, lsn, "the checkpoint that ended is not the one that began");
         self.frozen = Frozen::Settling(frozen);
+        self.checkpointed = lsn;
         self.stats.checkpoints_total += 1;
     }
 
@@ -175,6 +176,7 @@ impl ShardStore {
     /// [`ShardStore::spill_if_full`].
     pub(crate) fn spill(&mut self) -> FrozenMemtable {
         let table = core::mem::take(&mut self.active);
+        self.checkpointed = self.last_lsn;
         self.frozen_upto = self.last_lsn;
         self.log_bytes = 0;
         self.sorted_is_empty = false;

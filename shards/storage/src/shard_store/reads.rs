@@ -3,7 +3,6 @@
 
 use super::checkpoint::Frozen;
 use super::{ShardStore, bulk};
-use crate::filter::KeyFilter;
 use crate::memory::checksums::CachedChecksums;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::{Entry, Memtable};
@@ -14,7 +13,6 @@ use crate::record::Lsn;
 use crate::sorted_store::{SortedStoreError, Stored};
 use crate::wounds::Wounds;
 use bytes::Bytes;
-use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::sync::Arc;
 
@@ -71,11 +69,6 @@ fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> ReadRes
     }
     entry.mark_read();
     ReadResult::of(entry.object.clone(), entry.lsn, wounds.doubt(entry.token, entry.lsn))
-}
-
-/// True if a bulk write in progress, which bypasses the log and the memtables, may add an object with this token.
-fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[TokenRange], token: u128) -> bool {
-    ingest.as_ref().is_some_and(|(_, filter)| filter.contains(token)) || bulk::covers(importing, token)
 }
 
 impl ShardStore {
@@ -137,7 +130,7 @@ impl ShardStore {
     }
 
     fn absence(&self, token: u128) -> Option<MemoryHit<'static>> {
-        let is_denied = || !self.filter.contains(token) && !is_ingesting(&self.ingest_table, &self.importing, token);
+        let is_denied = || !self.filter.contains(token) && !bulk::covers(&self.importing, token);
         (self.sorted_is_empty || is_denied()).then(|| MemoryHit {
             found: ReadResult::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))),
             checksums: None,
@@ -146,7 +139,7 @@ impl ShardStore {
 
     /// True if a key that is not in memory certainly has no record after `since`, and none was lost. Reads no file.
     pub fn has_nothing_after(&self, token: u128, since: Lsn) -> bool {
-        let is_certain = !is_ingesting(&self.ingest_table, &self.importing, token) && !self.wounds.doubt(token, Lsn(0));
+        let is_certain = !bulk::covers(&self.importing, token) && !self.wounds.doubt(token, Lsn(0));
         is_certain && !self.filter.may_have_after(token, since)
     }
 
@@ -178,7 +171,7 @@ impl ShardStore {
     /// if its key is being imported.
     fn checked(&mut self, get: &mut ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(StorageBug::StaleReadCached);
-        let step = if is_ingesting(&self.ingest_table, &self.importing, get.read.token) {
+        let step = if bulk::covers(&self.importing, get.read.token) {
             ColdStep::Slow
         } else if is_stale {
             get.restart(self.filter.clone())

@@ -2,13 +2,13 @@
 
 use super::error::SortedStoreError;
 use super::page::{PageLimits, ScanPage, StoreSizes, Stored};
+use crate::bulk::{ExportedPage, Import, RangeExport};
 use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
 use crate::memory::frozen::FrozenMemtable;
 use crate::record::Lsn;
 use crate::runs::{CompressedBytes, CompressionSettings};
 use crate::wounds::Wound;
-use bytes::Bytes;
 use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +16,6 @@ use std::sync::Arc;
 /// A closure that performs the slow part of a checkpoint or bulk change: the disk writes and syncs. May run on another
 /// thread.
 pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
-
-/// Decides whether an imported object is accepted: see [`crate::SortedStore::import`].
-pub type Accept = Box<dyn FnMut(u128, &[u8], &Bytes) -> bool + Send>;
 
 /// A sorted store. Its methods block, and one thread (the store thread) calls them.
 pub trait SortedStore: Send {
@@ -37,19 +34,11 @@ pub trait SortedStore: Send {
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError>;
-    /// Reads one page of a token range, of about `bytes_max` bytes, as records for [`SortedStore::import`]. Returns the
-    /// newest object of each key, and the token at which the next page begins. Omits damaged records, and those for
-    /// which `keep` returns false.
-    fn export(
-        &self,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError>;
-    /// Returns a task that imports the output of [`SortedStore::export`], by the same rules as [`SortedStore::ingest`].
-    /// The task verifies each record, and fails if one is damaged. It imports the records for which `accept` returns
-    /// true, given their token, routed key and object.
-    fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask;
+    /// Reads one page of a token range for [`SortedStore::import`]: the newest object of each requested key.
+    fn export(&self, export: &RangeExport) -> Result<ExportedPage, SortedStoreError>;
+    /// Returns a task for one step of a fill. Run it like that of a checkpoint. The task verifies each record, and fails
+    /// if one is damaged. An imported record never hides a stored one, not even a damaged one.
+    fn import(&mut self, import: Import) -> FlushTask;
     /// Returns a closure that removes all entries in these token ranges, without reading them. Run it in the
     /// same way as the closure that `checkpoint` returns.
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask;
@@ -60,10 +49,6 @@ pub trait SortedStore: Send {
     /// may be written until it ends. When it succeeds, the entries are durable, and the store's durable LSN is that of
     /// the memtable's last record. After an error the whole memtable must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
-    /// Writes `table` like [`SortedStore::checkpoint`], but for objects that bypass the log. Never overwrites a stored
-    /// object, because it may be newer than the incoming one. Even a damaged stored object is kept, because the shard
-    /// may still have an intact copy in memory.
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
     /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
     /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.
     /// This call must not run concurrently with a flush.

@@ -12,6 +12,6 @@ pub use crate::keys::{split_stored_key, stored_key};
 pub use config::{Engine, STORE_DIR, StoreConfig, UnknownEngine};
 pub use error::SortedStoreError;
 pub(crate) use error::is_damage;
-pub use interface::{Accept, FlushTask, SortedStore};
+pub use interface::{FlushTask, SortedStore};
 pub use open::open_store;
 pub use page::{PageLimits, ScanEntry, ScanPage, SortedEntry, StoreSizes, Stored};

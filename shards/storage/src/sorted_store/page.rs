@@ -88,6 +88,8 @@ pub struct StoreSizes {
     pub is_expansion_paused: bool,
     /// The least time that logging one MiB must take, so that compaction can catch up. Zero without a backlog.
     pub write_delay_per_mib: Duration,
+    /// The bytes that compaction has last read and written in a second of work; `None` before its first large step.
+    pub copy_rate: Option<u64>,
     /// The memory used by the Bloom filters, sparse indexes and block directories of the runs, in bytes.
     pub memory_bytes: u64,
     /// The approximate number of deleted or expiring objects on disk that cannot be purged yet.

@@ -2,14 +2,15 @@
 //!
 //! It has two maps: the data that readers see, and the data that would survive a power cut.
 
+use crate::bulk::{ExportedPage, Import, Offered, RangeExport};
 use crate::filter::KeyFilter;
 use crate::keys::{split_stored_key, stored_key, token_at};
 use crate::memory::frozen::FrozenMemtable;
 use crate::purge::purge_at;
 use crate::record::Lsn;
-use crate::runs::{Kind, imported_records, write_record};
+use crate::runs::PageReader;
 use crate::sorted_store::{
-    Accept, FlushTask, PageLimits, ScanEntry, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreSizes, Stored,
+    FlushTask, PageLimits, ScanEntry, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreSizes, Stored,
 };
 use bytes::Bytes;
 use rondo_protocol::ring::{Token, TokenRange};
@@ -175,33 +176,45 @@ impl SortedStore for MemorySortedStore {
         Ok(page)
     }
 
-    fn export(
-        &self,
-        tokens: TokenRange,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        let page = self.scan(tokens, PageLimits { entries_max: usize::MAX, bytes_max: bytes_max.max(1) }, true)?;
-        let mut records = Vec::new();
-        for ScanEntry { token, routed, object, lsn, .. } in page.entries {
-            if let Some(object) = object.filter(|_| keep(token, &routed)) {
-                write_record(&mut records, &stored_key(token, &routed), lsn, Kind::Object, &object);
-            }
-        }
-        Ok((records.into(), page.next))
+    fn export(&self, export: &RangeExport) -> Result<ExportedPage, SortedStoreError> {
+        let limits = PageLimits { entries_max: usize::MAX, bytes_max: export.bytes_max.max(1) };
+        let page = self.scan(export.range, limits, true)?;
+        let wanted = || page.entries.iter().filter(|entry| export.wants(entry.token, &entry.routed));
+        let entries = wanted().map(|ScanEntry { token, routed, object, lsn, .. }| SortedEntry {
+            token: *token,
+            routed,
+            object: object.as_ref(),
+            lsn: *lsn,
+        });
+        Ok(ExportedPage {
+            records: super::records_of(entries),
+            next: page.next,
+            has_omitted: !page.unreadable.is_empty(),
+            lsn_max: wanted().map(|entry| entry.lsn).max().unwrap_or_default(),
+            ..ExportedPage::default()
+        })
     }
 
-    fn import(&mut self, chunks: Vec<Bytes>, mut accept: Accept) -> FlushTask {
-        let records = match imported_records(&chunks, &mut accept) {
-            Ok(records) => records,
-            Err(error) => return Box::new(move || Err(SortedStoreError::Failed(error.to_string()))),
-        };
-        let objects: Vec<Bytes> = records.iter().map(|record| record.object()).collect();
-        let entries = records.iter().zip(&objects).filter_map(|(record, object)| {
-            let (token, routed) = split_stored_key(record.key())?;
-            Some(SortedEntry { token, routed, object: Some(object), lsn: Lsn(0) })
+    /// Unlike a store of runs, it shows the records of a piece before that has ended.
+    fn import(&mut self, mut import: Import) -> FlushTask {
+        let added = import.pages.iter().enumerate().try_for_each(|(page, sent)| {
+            let reader = PageReader::new(&sent.records)?;
+            for record in reader.records() {
+                let record = record?;
+                let object = reader.object(&record)?;
+                let Some((token, routed)) = split_stored_key(record.key) else { continue };
+                let offered = Offered { page, token, routed, object: Some(&object), purge_at: purge_at(&object) };
+                if (import.accept)(offered) && self.get(token, routed) == Ok(None) {
+                    self.apply(&SortedEntry { token, routed, object: Some(&object), lsn: Lsn(0) });
+                }
+            }
+            std::io::Result::Ok(())
         });
-        self.ingest(&super::table_of(entries, Lsn(0)))
+        let upto = self.platter().upto;
+        match added {
+            Ok(()) => self.flush_task(upto),
+            Err(error) => Box::new(move || Err(SortedStoreError::Failed(error.to_string()))),
+        }
     }
 
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
@@ -216,18 +229,6 @@ impl SortedStore for MemorySortedStore {
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         table.in_ring_order().for_each(|entry| self.apply(&entry));
         self.flush_task(table.last_lsn())
-    }
-
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        let is_absent =
-            |store: &MemorySortedStore, entry: &SortedEntry<'_>| store.get(entry.token, entry.routed) == Ok(None);
-        for entry in table.in_ring_order() {
-            if is_absent(self, &entry) {
-                self.apply(&entry);
-            }
-        }
-        let upto = self.platter().upto;
-        self.flush_task(upto)
     }
 
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {

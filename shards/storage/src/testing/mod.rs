@@ -11,12 +11,17 @@ pub use bucket::MemoryBucket;
 pub use formats::{Format, segment_around};
 pub use memory_store::MemorySortedStore;
 
+use crate::bulk::{Import, ImportReport, ImportedPage, RangeExport};
 pub use crate::disk::RawFile;
+use crate::keys::stored_key;
 use crate::memory::frozen::FrozenMemtable;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::Memtable;
 use crate::record::Lsn;
+use crate::runs::{Kind, write_record};
 use crate::sorted_store::SortedEntry;
+use rondo_protocol::repair::messages::StoredRecords;
+use rondo_protocol::ring::TokenRange;
 use std::sync::Arc;
 
 /// Builds a frozen memtable from `entries`, for a checkpoint up to the LSN `upto`. If a key occurs twice, the later
@@ -27,6 +32,49 @@ pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Ls
         table.put(&HashedKey::new(&seeds, token, routed), object.map(|object| &object[..]), lsn);
     }
     Arc::new(FrozenMemtable::new(table, upto, 0, None))
+}
+
+/// Encodes the objects of `entries`, in their order, as a page of a fill.
+pub fn records_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>) -> StoredRecords {
+    let mut records = Vec::new();
+    for SortedEntry { token, routed, object, lsn } in entries {
+        if let Some(object) = object {
+            write_record(&mut records, &stored_key(token, routed), lsn, Kind::Object, object);
+        }
+    }
+    StoredRecords::plain(records.into())
+}
+
+/// A fill that accepts all of `records`, and places them as one piece for `tokens`.
+pub fn import_at(records: StoredRecords, tokens: TokenRange) -> Import {
+    Import {
+        lane: 0,
+        is_first: true,
+        pages: vec![ImportedPage { records, is_examined: false }],
+        placed_at: Some(tokens),
+        accept: Box::new(|_| true),
+        outcome: ImportReport::default(),
+    }
+}
+
+/// A fill of the objects in `table`, as one piece for the range of their tokens.
+pub fn import_of(table: &FrozenMemtable) -> Import {
+    let tokens = || table.in_ring_order().map(|entry| entry.token);
+    let tokens = TokenRange::new(tokens().min().unwrap_or(0), tokens().max().unwrap_or(0));
+    import_at(records_of(table.in_ring_order()), tokens)
+}
+
+/// A request for all stored records of `range`, in pages of `bytes_max` bytes.
+pub fn export_of(range: TokenRange, bytes_max: usize) -> RangeExport {
+    RangeExport {
+        tag: 0,
+        range,
+        bytes_max,
+        prefixes: vec![Vec::new()],
+        replaced: Vec::new(),
+        checkpoint: Lsn(0),
+        keeps_compression: true,
+    }
 }
 
 /// Returns the shortest encoded object that can be purged from `time` on. It has a version vector with one entry, and

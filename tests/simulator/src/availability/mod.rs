@@ -158,7 +158,7 @@ fn start(world: &mut World, load: Load, time: Duration) -> usize {
 fn check_program(setting: Setting, load: Load, failures: &[(Sample, Option<Error>)]) -> Result<(), Violation> {
     let is_lost_with_node = |(sample, error): &(Sample, Option<Error>)| match load.via {
         Some(_) => matches!(error, Some(Error::Unknown { .. })),
-        None => sample.node == Some(setting.faulty),
+        None => sample.held_by.or(sample.node) == Some(setting.faulty),
     };
     let may_lose_one = setting.fault.loses_writes() && load.puts == WRITES && load.subject != Subject::Registers;
     match failures {

@@ -59,6 +59,6 @@ pub fn check_overwrite(key: &ObjectKey, object: &EncodedObject, floor: Hlc, runs
     Ok(())
 }
 
-fn includes(whole: &EncodedObject, part: &EncodedObject, policy: ConflictPolicy) -> bool {
+pub(crate) fn includes(whole: &EncodedObject, part: &EncodedObject, policy: ConflictPolicy) -> bool {
     whole.merge(part, policy, &mut BytesMut::new()) == *whole
 }

@@ -15,6 +15,8 @@ pub struct Sample {
     pub begun: Instant,
     /// The node that was asked last.
     pub node: Option<Seat>,
+    /// The node that has kept the request without an answer until a repetition had no time left.
+    pub held_by: Option<Seat>,
     pub ending: Ending,
 }
 

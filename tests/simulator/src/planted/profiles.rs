@@ -267,9 +267,30 @@ impl Bug {
                 (profile.steps, profile.is_cold, profile.compresses) = (StepWeights::default(), true, true);
                 (profile.workload.keys, profile.workload.value_bytes_max) = (20, 700);
             }
+            Bug::Protocol(ProtocolBug::FillCursorAtLogEnd | ProtocolBug::MemtableHidesFill)
+            | Bug::Storage(StorageBug::HiddenKeysUnreported) => profile.fill_often([]),
+            Bug::Protocol(ProtocolBug::RejectedRecordsIgnored) => {
+                profile.fill_often([(FaultKind::ClockJump, 4)]);
+                profile.clock_jump = MILLI * 3000;
+            }
+            Bug::Protocol(ProtocolBug::InheritedCursorsLate) => profile.cover_often([]),
+            Bug::Protocol(ProtocolBug::FilledBeforeStored) => profile.fill_often([(FaultKind::LostDisk, 4)]),
+            Bug::Storage(StorageBug::OmissionUnreported) => profile.fill_often([(FaultKind::Rot, 6)]),
             // They have stories, or are planted elsewhere.
             Bug::Protocol(_) | Bug::Storage(_) => {}
         }
         profile
+    }
+}
+
+impl Profile {
+    /// Many moves among five nodes, with many keys in memtables and in runs, and with these further `faults`.
+    fn fill_often<const N: usize>(&mut self, faults: [(FaultKind, u16); N]) {
+        (self.shards, self.joining, self.has_old_peers) = (vec![1; 5], 2, false);
+        self.steps = StepWeights::of(faults);
+        self.steps.set(FaultKind::NewRing, 4);
+        (self.workload.keys, self.workload.operations, self.workload.value_bytes_max) = (30, 400, 4000);
+        (self.workload.writes, self.workload.pause) = (Permille(900), MILLI * 40);
+        (self.workload.lww, self.workload.informed) = (Permille(300), Permille(500));
     }
 }

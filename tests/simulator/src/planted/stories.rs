@@ -34,7 +34,10 @@ impl Bug {
             Bug::Protocol(ProtocolBug::MoveIgnoresReserve) => story!("a_move_pauses_at_the_reserve"),
             Bug::Protocol(ProtocolBug::FullDiskBlocksMove) => story!("a_node_joins_beside_full_disks"),
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
-            Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
+            Bug::Protocol(ProtocolBug::CursorOutlivesFill | ProtocolBug::BaseTakenUnmerged) => {
+                story!("a_fill_voids_the_cursors_of_other_replicas")
+            }
+            Bug::Protocol(ProtocolBug::SplitForgetsHalf) => story!("a_split_keeps_the_wounds_of_both_halves"),
             Bug::Protocol(ProtocolBug::CursorOutlivesRollback) => {
                 story!("a_rollback_voids_the_cursors_of_other_replicas")
             }
@@ -49,7 +52,6 @@ impl Bug {
             Bug::Protocol(ProtocolBug::PulledBeforeSync) => {
                 story!("what_was_taken_over_is_on_disk_before_others_forget_it")
             }
-            Bug::Protocol(ProtocolBug::FilledBeforeStored) => story!("what_fills_a_lost_disk_counts_when_it_is_on_it"),
             Bug::Protocol(ProtocolBug::FallbackForgetsItsDots) => story!("who_stands_in_twice_hides_nothing"),
             Bug::Protocol(ProtocolBug::HlcBackwards) => story!("a_clock_set_back_does_not_lose_against_its_own_past"),
             Bug::Protocol(ProtocolBug::BallotTwice) => story!("a_failed_attempt_uses_up_its_ballot"),

@@ -29,6 +29,9 @@ impl World {
             LinkCommand::Dial(address, hello, expected) => self.dial(of, &address, hello, expected),
             LinkCommand::Message { link, bytes, message, may_come_twice } => {
                 let Some(end) = self.network.end_of(of, link).map(End::other) else { return };
+                if let Some((to, _)) = self.network.holder(end) {
+                    self.note_fill(of, to, &message);
+                }
                 let now = self.now();
                 let arrivals = self.network.send(now, end, may_come_twice, &mut self.coverage);
                 self.coverage.forwards += u64::from(!may_come_twice);

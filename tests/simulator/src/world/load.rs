@@ -30,6 +30,8 @@ const AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// The times of "Rules for clients" in `docs/spec/wire.md`: after which a node is silent, for which a program waits
 /// beyond its timeout, and after which it sends a change to another node as well.
 const SILENT_AFTER: Duration = Duration::from_millis(50);
+/// The time that a healthy node needs for a repeated request.
+const REPETITION_TIME: Duration = Duration::from_millis(10);
 const GRACE: Duration = Duration::from_millis(250);
 const CHANGE_AGAIN_AFTER: Duration = Duration::from_millis(1250);
 
@@ -155,7 +157,7 @@ impl World {
         let (load, request) = (program.load, program.requests.len());
         let is_put = self.random.happens(load.puts);
         let key = load.key(is_put, request, &mut self.random);
-        let sample = Sample { is_put, begun: now, node: None, ending: Ending::Unanswered };
+        let sample = Sample { is_put, begun: now, node: None, held_by: None, ending: Ending::Unanswered };
         let since = self.cluster.latest().epoch;
         program.requests.push(Request { key, sample, asked: Vec::new(), open: 0, since, error: None });
         if matches!(load.pace, Pace::OneByOne(_)) {
@@ -275,6 +277,9 @@ impl World {
         let latency = now - request.sample.begun;
         if let Some(Answer::Data(Err(error))) = &answer {
             request.error = Some(error.clone());
+        }
+        if request.asked.len() == 1 && program.load.timeout < latency + REPETITION_TIME {
+            request.sample.held_by = Some(seat);
         }
         let may_repeat = request.may_repeat(program.load, answer.as_ref());
         request.sample.ending = match answer {

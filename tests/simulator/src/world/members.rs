@@ -1,5 +1,6 @@
 //! Membership and topology changes: the state that nodes persist, and the commands of operators.
 
+use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -18,6 +19,10 @@ use crate::shard_event::ShardEvent;
 
 /// The maximum time that a node takes to pass a new view to all its shards.
 const VIEW_TIME_MAX: Duration = Duration::from_millis(20);
+/// The number of small steps into which a move is divided. Each takes a second or more.
+const SMALL_STEPS: usize = 3;
+/// The most splits of a run. Each doubles the work of repair.
+const SPLITS_MAX: u8 = 2;
 /// The interval between a machine's attempts to join.
 const KNOCK_INTERVAL: Duration = Duration::from_millis(300);
 /// The minimum and maximum time until a machine has a new directory in place of a lost one.
@@ -166,8 +171,10 @@ impl World {
             self.coverage.sweeps += 1;
             self.horizons.push((now, topology.sweeps.horizon.time));
         }
-        let steps = |topology: &Topology| topology.next.as_ref().map_or(0, |next| next.steps.len());
-        let is_over = before.members.len() == topology.members.len() && steps(topology) < steps(&before);
+        self.coverage.met_times(FaultKind::Split, u64::from(before.vnode_bits != topology.vnode_bits));
+        self.coverage
+            .met_times(FaultKind::SweptInMove, u64::from(before.sweeps != topology.sweeps && before.is_resting()));
+        let is_over = before.members.len() == topology.members.len() && topology.steps_left() < before.steps_left();
         let next = before.next.as_ref().filter(|next| is_over && next.steps[0] == topology.owners);
         if next.is_none() {
             return true;
@@ -296,17 +303,42 @@ impl World {
         if let Ok(goal) = latest.replaced(&old.to_string(), &new.to_string())
             && self.nodes[old.0].is_down()
         {
-            self.request(TopologyChange::Begin { epoch: latest.epoch, goal });
+            self.begin_move(goal);
         }
     }
 
     /// Starts to move keys according to the weights, racks and Ns of `aim`.
     fn deal(&mut self, aim: Goal) {
         let latest = self.cluster.latest();
-        let (epoch, mut steps) = (latest.epoch, latest.plan(&aim).steps);
+        let mut steps = latest.plan(&aim, &self.member_shards()).steps;
         if steps.is_empty() {
             steps.push(latest.owners.clone());
         }
-        self.request(TopologyChange::Begin { epoch, goal: Goal { steps, ..aim } });
+        self.begin_move(Goal { steps, ..aim });
+    }
+
+    /// Starts a move, half of the time in up to [`SMALL_STEPS`] steps for each step of `goal`.
+    fn begin_move(&mut self, goal: Goal) {
+        let is_divided = self.random.happens(Permille(500));
+        let latest = self.cluster.latest();
+        let per_shard = latest.moves(&goal).map_or(0, |moves| moves.len()).div_ceil(SMALL_STEPS);
+        let one_each = vec![NonZeroU16::MIN; latest.members.len()];
+        let goal = if is_divided { latest.in_small_steps(goal, &one_each, per_shard.max(1)) } else { goal };
+        self.request(TopologyChange::Begin { epoch: latest.epoch, goal });
+    }
+
+    fn member_shards(&self) -> Vec<NonZeroU16> {
+        let members = self.cluster.latest().members.iter();
+        members.map(|member| self.cluster.shards(self.cluster.seat(member.id()))).collect()
+    }
+
+    /// Halves each virtual node, unless a node runs an old version.
+    pub(super) fn split(&mut self) {
+        let has_old_node = self.nodes.iter().any(|node| node.peer_version < PeerVersion::Six);
+        if has_old_node || SPLITS_MAX <= self.cluster.latest().vnode_bits.split() {
+            return;
+        }
+        self.has_split = true;
+        self.request(TopologyChange::Split { epoch: self.cluster.latest().epoch, bits: 1 });
     }
 }

@@ -9,6 +9,7 @@ mod calls;
 mod clients;
 mod copies;
 mod feeds;
+mod fills;
 mod lists;
 mod load;
 mod losses;
@@ -107,6 +108,9 @@ pub struct World {
     register_random: Random,
     /// A separate random number generator for the versions of the peer protocol.
     version_random: Random,
+    /// True once a split was requested. No node runs an old version from then on.
+    has_split: bool,
+    begun_fills: fills::BegunFills,
     /// The number of each register client's latest scheduled turn. Earlier turns are ignored.
     register_turns: Vec<u64>,
     /// The dials in progress.
@@ -216,6 +220,8 @@ impl World {
             redis: RedisWorld::new(Random::from_seed(seed ^ 0x4ed1_57e2)),
             watchers: Watchers::new(Random::from_seed(seed ^ 0x3a7c_57e2)),
             register_random: Random::from_seed(seed ^ 0x7e91_57e2),
+            has_split: false,
+            begun_fills: fills::BegunFills::default(),
             version_random: Random::from_seed(seed ^ 0x9ee4_57e2),
             register_turns: vec![0; profile.registers.clients],
             dials: BTreeSet::new(),

@@ -138,6 +138,7 @@ impl World {
             }
             Fault::Join { node } => self.knock(*node),
             Fault::Rebalance => self.rebalance(None),
+            Fault::Split => self.split(),
             Fault::Leave { node } => self.rebalance(Some(*node)),
             Fault::SetRack { node, rack } => self.set_rack(*node, rack),
             Fault::Replace { old, new } => self.replace(*old, *new),
@@ -207,12 +208,12 @@ impl World {
         if !self.note_epoch(seat, &durable_state.topology) {
             return;
         }
-        let vnode_bits = durable_state.topology.vnode_bits.get();
+        let vnode_bits = durable_state.topology.vnode_bits.unsplit().get();
         let is_founding = self.is_founding(seat);
         let (store, wal) = (self.store_limits(), self.wal_limits());
         let node = &mut self.nodes[seat.0];
         node.durable_state = Some(durable_state);
-        if self.profile.has_old_peers {
+        if self.profile.has_old_peers && !self.has_split {
             node.peer_version = *self.version_random.pick(&PEER_VERSIONS);
         }
         node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));

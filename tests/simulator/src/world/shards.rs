@@ -90,11 +90,12 @@ impl World {
                 self.act(of, "shares", |shard, now, _| shard.clients.set_shares(*shares, now.instant));
             }
             ShardEvent::View(epoch) => {
-                let view = self.cluster.view(of.seat, epoch);
+                let (view, shards) = (self.cluster.view(of.seat, epoch), self.cluster.shards(of.seat));
                 self.coverage.met(FaultKind::NewView);
                 self.act(of, "view", |shard, now, output| {
                     shard.turn(now, output, |driver, now, out| driver.adopt(now, &view, out));
                     shard.clients.set_users(shard.driver.view(), now.instant);
+                    shard.clients.set_layout(view.ring.bits(), shards);
                 });
             }
             ShardEvent::Request(request) => {

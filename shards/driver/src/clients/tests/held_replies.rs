@@ -21,7 +21,7 @@ impl LocalReads for OwnHalf {
 }
 
 fn owner_of(token: Token) -> u16 {
-    rondo_protocol::ring::shard_of(VNodeBits::DEFAULT.vnode(token), SHARDS).0
+    VNodeBits::DEFAULT.shard_at(token, SHARDS).0
 }
 
 fn get_from(owner: u16) -> DataRequest {

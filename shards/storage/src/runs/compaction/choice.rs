@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// The maximum number of input runs that a merge reads at the same time, that is, for any one token. This bounds
 /// memory, because each run being read needs two buffers.
-const INPUTS_MAX: usize = 64;
+pub(super) const INPUTS_MAX: usize = 64;
 /// The minimum number of bytes that rewriting a run must free to be worthwhile on a full disk.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
 /// The limit on write amplification when compaction frees space on a full disk: the most bytes rewritten per byte
@@ -39,6 +39,8 @@ pub(in crate::runs) struct Segment {
     /// True if the run does not match the compression settings, or has damaged dictionaries. On a full disk it is
     /// true only if compression may shrink the run.
     pub(in crate::runs) awaits_compression: bool,
+    /// The part of a piece that the segment's records and their entries would fill.
+    pub(in crate::runs) fill: f64,
 }
 
 /// The reason why a merge is due. Variants are ordered most urgent first.
@@ -56,6 +58,8 @@ pub(in crate::runs) enum Reason {
     Memory,
     Encryption,
     Compression,
+    /// Several small runs lie side by side.
+    Join,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -129,7 +133,7 @@ fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
         // Prefer the merge that spans the fewest checkpoints. That is the lowest tier, to which checkpoints constantly
         // add files.
         Reason::Spent | Reason::Tier => (area.last - area.first).into(),
-        Reason::Crowded | Reason::Encryption | Reason::Compression => weight.live,
+        Reason::Crowded | Reason::Encryption | Reason::Compression | Reason::Join => weight.live,
         // The cost is the number of bytes written per kilobyte freed.
         Reason::FullDisk => (weight.live << 10) / weight.dead,
         Reason::Memory => (u32::MAX - area.last).into(),
@@ -227,6 +231,7 @@ mod tests {
             lacks_filter: false,
             awaits_encryption: false,
             awaits_compression: false,
+            fill: 1.0,
         };
         let weigh = |run: usize, _| Weight { live: runs[run].1 * MIB, dead: runs[run].2 * MIB };
         let segments: Vec<Segment> = runs.iter().enumerate().map(segment).collect();

@@ -9,6 +9,7 @@
 
 pub(super) mod choice;
 mod expansion;
+mod join;
 pub(super) mod merge;
 pub(super) mod pressure;
 pub(super) mod replaced;
@@ -19,12 +20,14 @@ pub(super) mod usage;
 use super::RunDisk;
 use super::compression::CompressionSettings;
 use super::name::Area;
-use super::run_set::RunSet;
+use super::run_set::{Part, RunSet};
 use super::state::{Expansion, StoreState};
 use crate::disk::DiskFile;
+use crate::limits::{PAGE_BYTES, RUN_SUMMARY_BYTES_MAX, RunLimits};
 use choice::{Merge, Reason, Segment, due_merges};
 use core::sync::atomic::Ordering;
 use expansion::only_expands;
+use join::due_join;
 use pressure::{FULL_SPEED, pressure};
 use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::TokenRange;
@@ -74,8 +77,14 @@ impl<D: RunDisk> StoreState<D> {
         self.survey(run_set, &settings)?;
         let (horizon, is_full) = (self.horizon.load(Ordering::Relaxed), self.is_full());
         let weigh = |run: usize, tokens| run_set.parts[run].run.weight(tokens, horizon);
-        let due = due_merges(&segments_of(run_set, &settings, is_full), weigh, &self.limits, is_full);
+        let segments = segments_of(run_set, &settings, &self.limits, is_full);
+        let mut due = due_merges(&segments, weigh, &self.limits, is_full);
         let (space, mut cut) = (self.disk.space(), None);
+        if due.is_empty() && !is_full {
+            // A join whose output is cut for lack of space would gain nothing.
+            let fits = |join: &Merge| fit(output_bytes(run_set, join), space, false, &self.limits) == Fit::Whole;
+            due.extend(due_join(&segments, weigh).filter(fits).inspect(|_| probe::reach(Probe::RunsJoined)));
+        }
         let mut whole = None;
         self.note_pause(run_set, &due, &settings, space);
         for merge in &due {
@@ -116,7 +125,12 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
-fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings, is_full: bool) -> Vec<Segment> {
+fn segments_of<D: RunDisk>(
+    run_set: &RunSet<D>,
+    settings: &CompressionSettings,
+    limits: &RunLimits,
+    is_full: bool,
+) -> Vec<Segment> {
     let mut segments = Vec::new();
     for (run, part) in run_set.parts.iter().enumerate() {
         let area = part.run.name.area;
@@ -125,6 +139,7 @@ fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings, 
         } else {
             part.awaits_compression(settings) || part.awaits_expansion(settings)
         };
+        let fill_per_byte = fill_of(part, limits) / part.run.record_bytes() as f64;
         segments.extend(part.live.iter().map(|&tokens| Segment {
             area: Area { tokens, ..area },
             run,
@@ -132,9 +147,19 @@ fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings, 
             lacks_filter: part.index.is_filter_dropped,
             awaits_encryption: part.run.file().awaits_encryption(),
             awaits_compression,
+            fill: fill_per_byte * part.run.weight(tokens, 0).total() as f64,
         }));
     }
     segments
+}
+
+/// The part of a piece that the whole run fills, by its size or by that of its summary.
+fn fill_of<D: RunDisk>(part: &Part<D>, limits: &RunLimits) -> f64 {
+    let summary_at = part.run.footer().summary_at;
+    let summary =
+        part.run.stretches().last().map_or(0, |last| last.summary_at + u64::from(last.summary_bytes) - summary_at);
+    let records = part.index.fences.as_ref().map_or(summary_at, |fences| fences.end).saturating_sub(PAGE_BYTES as u64);
+    ((records + summary) as f64 / limits.piece_bytes as f64).max(summary as f64 / RUN_SUMMARY_BYTES_MAX as f64)
 }
 
 /// True if the purpose of the merge is to compress plain records.

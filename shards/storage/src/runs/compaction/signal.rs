@@ -105,6 +105,12 @@ impl CompactionSignal {
         write_delay_per_mib(state.pressure, state.seconds_a_byte)
     }
 
+    /// The measured speed in bytes a second.
+    pub(in crate::runs) fn copy_rate(&self) -> Option<u64> {
+        let seconds = lock(&self.state).seconds_a_byte;
+        (0.0 < seconds).then(|| seconds.recip() as u64)
+    }
+
     /// The size of compaction's next read or write; `None` without a thread.
     pub(in crate::runs) fn piece_bytes(&self) -> Option<usize> {
         let pressure = lock(&self.state).pressure;

@@ -8,6 +8,7 @@
 //! dictionary, and a small keyspace has keys in most runs.
 
 use super::dictionary::Dictionary;
+use super::foreign::ForeignDictionary;
 use super::library::{CurrentDictionary, Library, Training};
 use super::table::{DictionaryTable, TableDictionary, TableKeyspace};
 use super::{CompressedBytes, CompressionSettings};
@@ -113,6 +114,31 @@ impl Compressor {
             self.plain_bytes -= plain_bytes;
         }
         codec
+    }
+
+    /// Like [`Compressor::keep`], for an object that another replica has compressed with `dictionary`, or without one.
+    pub(crate) fn keep_foreign(
+        &mut self,
+        key: &[u8],
+        bytes: CompressedBytes,
+        dictionary: Option<&ForeignDictionary>,
+    ) -> Option<Codec> {
+        let keyspace = self.keyspace(key)?;
+        self.weigh(keyspace, bytes.plain);
+        let codec = match dictionary {
+            None => Codec::Zstd,
+            Some(foreign) if foreign.since != self.table.keyspaces[keyspace].since => return None,
+            Some(_) if !self.states[keyspace].is_significant => return None,
+            Some(ForeignDictionary { generation, dictionary, .. }) => {
+                let dictionary = Arc::clone(dictionary);
+                let listed = TableDictionary { keyspace, generation: *generation, served_bytes: 0, dictionary };
+                self.list(listed, RUN_DICTIONARIES_MAX - STORE_DICTIONARIES_MAX)?
+            }
+        };
+        probe::reach(Probe::CompressedRecordImported);
+        self.plain_bytes += bytes.plain;
+        self.count(keyspace, Some(codec), bytes);
+        Some(codec)
     }
 
     pub(crate) fn finish(mut self) -> DictionaryTable {

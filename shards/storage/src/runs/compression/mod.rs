@@ -9,14 +9,15 @@
 //! ```
 //! Invariants:
 //!
-//! 1. Only runs of a store have compressed records. The log, the cache, fills and backups have plain objects, and all
-//!    digests are those of plain objects.
+//! 1. Only runs and the pages of fills have compressed records. The log, the cache and backups have plain objects, and
+//!    all digests are those of plain objects.
 //! 2. The table of a run has every dictionary that one of its records names.
 //! 3. A dictionary belongs to one keyspace and one epoch in which its compression was turned on. Compaction rewrites a
 //!    run that has any other dictionary ([`survey`]), so dictionaries are deleted with their keyspace.
 
 mod compressor;
 mod dictionary;
+mod foreign;
 mod library;
 mod run_survey;
 mod schedule;
@@ -25,6 +26,7 @@ mod survey;
 mod table;
 
 pub(super) use compressor::Compressor;
+pub(super) use foreign::ForeignDictionary;
 pub(super) use library::Library;
 pub(super) use run_survey::RunSurvey;
 pub use settings::{CompressedBytes, CompressionSettings};

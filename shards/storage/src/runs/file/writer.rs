@@ -14,7 +14,7 @@ use crate::planted::{StorageBug, is_planted};
 use crate::purge::Purgeable;
 use crate::record::Lsn;
 use crate::runs::RunDisk;
-use crate::runs::compression::{Compressor, DictionaryTable};
+use crate::runs::compression::{CompressedBytes, Compressor, DictionaryTable, ForeignDictionary};
 use crate::runs::indexes::outline::{Outline, OutlineBuilder};
 use crate::runs::side_file::remove_file;
 use rondo_protocol::ring::TokenRange;
@@ -125,6 +125,39 @@ impl<D: RunDisk> RunWriter<D> {
         (!self.last_key.is_empty()).then(|| token_at(&self.last_key))
     }
 
+    /// True if a record of `key` may be appended, because all records so far precede it.
+    pub(in crate::runs) fn is_before(&self, key: &[u8]) -> bool {
+        self.last_key.as_slice() < key
+    }
+
+    /// The keys and index entries of the records so far.
+    pub(in crate::runs) fn entries(&self) -> impl Iterator<Item = (&[u8], Entry)> {
+        entries(&self.summary)
+    }
+
+    /// The memory that these entries take, in bytes.
+    pub(in crate::runs) fn summary_bytes(&self) -> usize {
+        self.summary.len()
+    }
+
+    /// Appends, with LSN 0, an object that another replica has compressed. Returns false and appends nothing if this run
+    /// cannot keep that form.
+    pub(in crate::runs) fn append_compressed(
+        &mut self,
+        key: &[u8],
+        payload: &[u8],
+        entry: &Entry,
+        dictionary: Option<&ForeignDictionary>,
+    ) -> io::Result<bool> {
+        let sizes = CompressedBytes { plain: entry.plain_bytes.into(), stored: payload.len() as u64 };
+        let codec = self.compressor.as_mut().and_then(|compressor| compressor.keep_foreign(key, sizes, dictionary));
+        let Some(codec) = codec else { return Ok(false) };
+        let offset = self.at + self.pending.len() as u64;
+        let bytes = encode_record(&mut self.pending, key, Lsn(0), (Kind::Object, codec), payload);
+        self.enter(key, &Entry { spot: Spot { kind: Kind::Object, bytes, offset }, lsn: Lsn(0), ..*entry })?;
+        Ok(true)
+    }
+
     /// Appends the record of a plain `object`, and compresses it if its keyspace has compression on.
     pub(crate) fn append(&mut self, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> io::Result<()> {
         let compressor = self.compressor.as_mut().filter(|_| kind == Kind::Object);
@@ -162,7 +195,7 @@ impl<D: RunDisk> RunWriter<D> {
     }
 
     fn enter(&mut self, key: &[u8], entry: &Entry) -> io::Result<()> {
-        assert!(self.last_key.as_slice() < key, "records of a run lie in ring order");
+        assert!(self.is_before(key), "records of a run lie in ring order");
         let token = token_at(key);
         let is_full = |last: &Stretch| self.stretch_bytes <= self.summary.len() - last.summary_at as usize;
         if self.stretches.last().is_none_or(|last| is_full(last) && token_at(&self.last_key) < token) {

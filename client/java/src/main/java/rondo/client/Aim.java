@@ -9,6 +9,7 @@ import rondo.client.Health.State;
 /**
  * Where an attempt may go: the nodes, best first, and the shard of each.
  *
+ * @param vnode the virtual node without the bits that splits have added
  * @param isExact makes {@code vnode} the number of the shard
  */
 record Aim(List<Peer> route, int vnode, boolean isExact) {

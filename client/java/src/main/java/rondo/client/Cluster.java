@@ -170,7 +170,7 @@ final class Cluster {
         int vnode = topology.vnode(token);
         Routes known = routes.computeIfAbsent(vnode, this::routesOf);
         boolean isNear = prefer.prefersRack() && known.nearIndex < prefer.equal();
-        return Aim.ordered(isNear ? known.near : known.plain, vnode, prefer, hedging);
+        return Aim.ordered(isNear ? known.near : known.plain, vnode >> topology.split, prefer, hedging);
     }
 
     /** Refreshes the topology if a node has replied with a later epoch. */

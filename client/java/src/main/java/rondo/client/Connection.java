@@ -29,7 +29,7 @@ import rondo.client.Request.Reply;
  * A request stays unanswered until its reply arrives or the connection fails, also if its caller has left.
  */
 final class Connection {
-    private static final int VERSION_MAX = 4;
+    private static final int VERSION_MAX = 5;
     private static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.3.0");
     // Codes of ERROR frames.
     private static final int DAMAGED = 2;

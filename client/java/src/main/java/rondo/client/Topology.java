@@ -27,6 +27,8 @@ final class Topology {
     final List<Member> members = new ArrayList<>();
     final Map<String, KeyspaceInfo> keyspaces = new HashMap<>();
     private final int bits;
+    /** The number of bits that splits have added. They do not select the shard. */
+    final int split;
     private final int[] owners;
 
     Topology(Decoder in) throws Decoder.Malformed {
@@ -34,8 +36,9 @@ final class Topology {
         bits = in.u16();
         int memberCount = in.u16();
         int keyspaceCount = in.u16();
-        in.skip(18);
-        Decoder.require(1 <= bits && bits <= 16, "the number of vnodes is invalid");
+        split = in.u8();
+        in.skip(17);
+        Decoder.require(split < bits && bits <= 16, "the number of vnodes is invalid");
         while (members.size() < memberCount) {
             // The shards are followed by flags, which routing does not use.
             members.add(new Member(in.u32(), (int) in.u32() & 0xFFFF, in.text(), in.text(), in.text()));

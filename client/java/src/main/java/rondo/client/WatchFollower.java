@@ -94,7 +94,7 @@ final class WatchFollower extends Follower {
             int vnode = routed.vnode(Xxh3.high128(options.routedKey(key.array())));
             watched.replicas.clear();
             for (int member : routed.preferenceList(vnode).subList(0, copies)) {
-                int shard = vnode % shardsOf(member);
+                int shard = (vnode >> routed.split) % shardsOf(member);
                 Stream stream = byShard.computeIfAbsent(member << 16 | shard, id -> new Stream(member, shard));
                 keysByStream.computeIfAbsent(stream, same -> new ArrayList<>()).add(key);
                 watched.replicas.add(stream);

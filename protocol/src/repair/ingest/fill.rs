@@ -1,0 +1,72 @@
+//! The state of one fill, from its first page until its pull has run again.
+
+use crate::node::NodeId;
+use crate::repair::messages::RepairCursor;
+use crate::repair::scheduler::{PullPosition, PullTask};
+use crate::ring::Token;
+use crate::ticket::Lsn;
+
+#[derive(Debug)]
+pub(crate) struct Fill {
+    pub(super) task: PullTask,
+    /// `None` if the fill covers only the parts that a comparison has found empty.
+    pub(super) whole: Option<WholeFill>,
+    /// False if the source or this replica has omitted a record, or if `hidden` is incomplete.
+    pub(super) is_exact: bool,
+    /// The tokens whose imported records are hidden by records of this replica.
+    pub(super) hidden: Vec<Token>,
+    /// The number of pieces with records of this fill that are not placed yet.
+    pub(super) open_pieces: usize,
+    /// True once its pull has ended, and adds no more pages.
+    pub(super) has_all_pages: bool,
+    pub(super) has_failed: bool,
+}
+
+/// The log positions of a fill of a whole replica group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WholeFill {
+    /// The source's cursor at the first page.
+    pub(super) cursor: Option<RepairCursor>,
+    /// The latest record of the source that the pages have contained.
+    pub(super) lsn_max: Lsn,
+    /// The local record after which this replica has written all the objects that it had before the fill.
+    pub(super) own: Lsn,
+}
+
+/// The point from which the second pull of an exact fill continues.
+#[derive(Debug)]
+pub(crate) struct Resumption {
+    pub(crate) source: NodeId,
+    pub(crate) position: PullPosition,
+    pub(crate) hidden: Vec<Token>,
+}
+
+impl Fill {
+    /// `own` is set for a fill of the whole group: see [`WholeFill::own`].
+    pub(super) fn new(task: PullTask, own: Option<Lsn>) -> Fill {
+        let whole = own.map(|own| WholeFill { cursor: None, lsn_max: Lsn(0), own });
+        Fill {
+            task,
+            whole,
+            is_exact: true,
+            hidden: Vec::new(),
+            open_pieces: 0,
+            has_all_pages: false,
+            has_failed: false,
+        }
+    }
+
+    /// Notes the source's cursor and latest record of a page. A page without a cursor, or from another history of the
+    /// source, leaves the content of the group unknown.
+    pub(super) fn note_page(&mut self, cursor: Option<RepairCursor>, lsn_max: Lsn) {
+        self.whole = self.whole.zip(cursor).and_then(|(whole, cursor)| {
+            let first = whole.cursor.unwrap_or(cursor);
+            let lsn_max = whole.lsn_max.max(lsn_max);
+            first.is_of_history(cursor).then_some(WholeFill { cursor: Some(first), lsn_max, ..whole })
+        });
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_all_pages && self.open_pieces == 0
+    }
+}

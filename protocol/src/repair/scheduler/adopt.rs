@@ -1,0 +1,158 @@
+//! Builds the scheduler's pairs for a cluster view, and keeps what is still true of the former ones.
+//!
+//! A pair whose group keeps its replicas stays as it is, so a step of a move costs only the groups that it moves. Every
+//! other pair is pulled again, by its cursor if it has one.
+
+use std::collections::BTreeMap;
+
+use super::pair::Pair;
+use super::places::VNodeEnds;
+use super::{BehindCause, Duty, PullPosition, PullTask, RepairScheduler, Tally, Urgency};
+use crate::limits::{CURSOR_INTERVAL, REPAIR_INTERVAL};
+use crate::node::NodeId;
+use crate::now::Instant;
+use crate::repair::view_change::ViewChange;
+use crate::ring::{ReplicaGroup, VNode};
+use crate::ticket::Lsn;
+use crate::view::ClusterView;
+
+impl RepairScheduler {
+    /// Creates the scheduler of a shard with the virtual nodes `own`, and queues a pull for each pair.
+    pub(in crate::repair) fn new(view: &ClusterView, own: impl Iterator<Item = VNode>) -> RepairScheduler {
+        let mut scheduler = RepairScheduler::default();
+        scheduler.set_pairs(view, pairs_of(view, own, Lsn(0)), Instant(0));
+        (0..scheduler.pairs.len()).for_each(|place| scheduler.want(place, Urgency::Returned, Instant(0)));
+        scheduler
+    }
+
+    /// Adapts the pairs to a new view. `fills` are the only pulls that still run in groups that change. `appended` is the
+    /// end of the local log.
+    pub(in crate::repair) fn adopt(
+        &mut self,
+        change: &ViewChange<'_>,
+        own: impl Iterator<Item = VNode>,
+        fills: &[PullTask],
+        appended: Lsn,
+        now: Instant,
+    ) {
+        let view = change.view;
+        let positions: BTreeMap<_, _> = self.all_positions().collect();
+        let former: BTreeMap<_, _> = self.pairs.iter().map(|pair| ((pair.group, pair.source), *pair)).collect();
+        let mute: Vec<_> = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?))).collect();
+        let mut pairs = pairs_of(view, own, appended);
+        let mut wanted = Vec::new();
+        for (place, pair) in pairs.iter_mut().enumerate() {
+            let Pair { group, source, .. } = *pair;
+            if let Some(kept) = former.get(&(group, source)).filter(|_| change.keeps(group)) {
+                *pair = Pair { queued: None, is_put_off: false, ..*kept };
+                wanted.extend(
+                    kept.queued.or(kept.is_put_off.then_some((Urgency::Returned, now))).map(|due| (place, due)),
+                );
+                continue;
+            }
+            let earlier = || change.origins(group).map(|was| former.get(&(was, source)));
+            pair.position = inherited(&positions, change, group, source);
+            pair.since = earlier().flatten().map(|was| was.since).min().unwrap_or(appended);
+            pair.is_asked = earlier().flatten().any(|was| was.is_asked);
+            pair.is_running = fills.iter().any(|fill| (fill.group, fill.source) == (group, source));
+            pair.is_filled =
+                former.get(&(group, source)).is_some_and(|was| was.is_filled && change.keeps_replicas(group));
+            // A replica of the next ring alone has nothing to give until it is filled.
+            pair.is_pulled = !view.is_present_at(group, source) && !pair.is_asked;
+            let was_pulled = earlier().next().is_some() && earlier().all(|was| was.is_some_and(|was| was.is_pulled));
+            let urgency = if was_pulled && !view.is_to_change(group) { Urgency::Round } else { Urgency::Returned };
+            if !pair.is_pulled && !pair.is_running {
+                wanted.push((place, (urgency, now)));
+            }
+        }
+        if !wanted.is_empty() && !self.pairs.is_empty() {
+            self.note_cause(BehindCause::ReplicasChanged);
+        }
+        self.adopt_holders(change, &positions);
+        self.outside_coordinators.retain(|peer| view.ring.node(peer.node).is_some());
+        self.checks.unreachable.retain(|peer, _| view.ring.node(peer.node).is_some());
+        self.log_ends.retain(|peer, _| view.ring.node(peer.node).is_some());
+        self.set_pairs(view, pairs, now);
+        for (place, (urgency, at)) in wanted {
+            self.want(place, urgency, at);
+        }
+        for (vnode, until) in mute {
+            vnode.parts(change.split).for_each(|vnode| self.mute(vnode, until));
+        }
+        self.plan_checks(now);
+    }
+
+    /// Keeps the cursors and duties for nodes that hold objects of this shard's groups without being their replicas.
+    fn adopt_holders(&mut self, change: &ViewChange<'_>, positions: &BTreeMap<(ReplicaGroup, NodeId), PullPosition>) {
+        let view = change.view;
+        let is_holder = |group: ReplicaGroup, node: NodeId| {
+            view.is_replica(group)
+                && view.ring.node(node).is_some()
+                && view.replicas(group).all(|replica| replica != node)
+        };
+        let successors = |(group, node): &(ReplicaGroup, NodeId)| {
+            let node = *node;
+            change.successors(*group).filter(move |group| is_holder(*group, node)).map(move |group| (group, node))
+        };
+        self.holder_positions.clear();
+        for (group, node) in positions.keys().flat_map(successors) {
+            self.set_holder_position(group, node, inherited(positions, change, group, node));
+        }
+        self.hint_holders = self.hint_holders.iter().flat_map(successors).collect();
+        self.hints_owed = self.hints_owed.iter().flat_map(successors).collect();
+        let offer = |(.., duty): (Urgency, Instant, Duty)| match duty {
+            Duty::Hints(group, holder) => Some((group, holder)),
+            Duty::Pair(_) => None,
+        };
+        let offers: Vec<_> = core::mem::take(&mut self.queue).into_iter().filter_map(offer).collect();
+        let offers = offers.iter().flat_map(successors).chain(self.hints_owed.iter().copied());
+        self.queue = offers.map(|(group, holder)| (Urgency::Hints, Instant(0), Duty::Hints(group, holder))).collect();
+    }
+
+    /// Replaces the pairs, of which none may be queued.
+    fn set_pairs(&mut self, view: &ClusterView, pairs: Vec<Pair>, now: Instant) {
+        if self.pairs.is_empty() {
+            self.round_at = now + REPAIR_INTERVAL;
+            self.cursor_round_at = now + CURSOR_INTERVAL;
+        }
+        self.tally = pairs.iter().map(Pair::tally).fold(Tally::default(), Tally::and);
+        self.vnode_ends = VNodeEnds::of(&pairs);
+        self.pairs = pairs;
+        self.bits = view.ring.bits();
+        let vnodes = || self.pairs.chunk_by(|one, other| one.group.vnode == other.group.vnode);
+        let present = vnodes().filter(|pairs| pairs.iter().any(|pair| view.is_present(pair.group))).count();
+        self.vnodes = (present, vnodes().count());
+    }
+}
+
+/// The pairs of the virtual nodes `own`, sorted by group. `since` is the end of the local log.
+fn pairs_of(view: &ClusterView, own: impl Iterator<Item = VNode>, since: Lsn) -> Vec<Pair> {
+    let (mut pairs, factors) = (Vec::new(), view.copies().collect::<Vec<_>>());
+    let groups = own.flat_map(|vnode| factors.iter().map(move |copies| ReplicaGroup { vnode, copies: *copies }));
+    for (turn, group) in groups.filter(|group| view.is_replica(*group)).enumerate() {
+        let first = pairs.len();
+        pairs
+            .extend(view.replicas(group).filter(|node| *node != view.me).map(|source| Pair::new(group, source, since)));
+        // The first source fills the group, so the sources take turns in being first.
+        let others = &mut pairs[first..];
+        others.rotate_left(turn / factors.len() % others.len().max(1));
+    }
+    pairs
+}
+
+/// The position for `group` at `source` that follows from the `positions` in the groups that had its keys before.
+fn inherited(
+    positions: &BTreeMap<(ReplicaGroup, NodeId), PullPosition>,
+    change: &ViewChange<'_>,
+    group: ReplicaGroup,
+    source: NodeId,
+) -> Option<PullPosition> {
+    let mut known = change.origins(group).map(|was| positions.get(&(was, source)).copied());
+    let first = known.next()??;
+    let earliest = known.try_fold(first, |earliest, other| {
+        let other = other?;
+        let cursor = earliest.cursor.at(earliest.cursor.upto.min(other.cursor.upto));
+        cursor.is_of_history(other.cursor).then_some(PullPosition { cursor, own: earliest.own.min(other.own) })
+    })?;
+    Some(PullPosition { cursor: change.carried(earliest.cursor), ..earliest })
+}

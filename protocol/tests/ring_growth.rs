@@ -1,0 +1,155 @@
+//! A ring that grows with its cluster: even shards, splits that move no key, and moves in small steps.
+
+use core::num::NonZeroU16;
+use std::collections::BTreeSet;
+
+use rondo_protocol::access::Access;
+use rondo_protocol::ring::{Token, VNodeBits};
+use rondo_protocol::topology::{ChangeError, Goal, Member, Topology, TopologyChange};
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::wire::request::{Level, QuorumKind};
+
+const SHARDS: NonZeroU16 = NonZeroU16::new(16).expect("not 0");
+
+fn member(number: u64, racks: u64) -> Member {
+    let (name, rack) = (format!("n{number:03}"), format!("r{}", number % racks));
+    Member {
+        name,
+        disk: (number + 1) << 32,
+        rack,
+        peer_addr: format!("n{number}:7601"),
+        weight: 1,
+        since: 0,
+        key: None,
+    }
+}
+
+fn three_nodes(racks: u64) -> Topology {
+    let keyspace = Keyspace {
+        name: "default".to_owned(),
+        replicas: 3,
+        read: Level::Quorum,
+        write: Level::Quorum,
+        quorum: QuorumKind::Strict,
+        policy: ConflictPolicy::Lww,
+        ttl: None,
+        ttl_max: None,
+    };
+    let members = (0..3).map(|number| member(number, racks)).collect();
+    Topology::found((7, "test"), VNodeBits::DEFAULT, members, vec![keyspace], Access::default()).expect("a ring")
+}
+
+fn changed(topology: &Topology, change: TopologyChange) -> Topology {
+    topology.amended(&change).expect("a valid change")
+}
+
+/// Lets members join until there are `nodes`, splits the ring if that is due, and plans the move.
+fn planned(mut topology: Topology, nodes: u64, racks: u64) -> (Topology, Goal) {
+    for number in topology.members.len() as u64..nodes {
+        topology = changed(&topology, TopologyChange::Join(member(number, racks)));
+    }
+    let (aim, shards) = (topology.goal(), vec![SHARDS; nodes as usize]);
+    let mut plan = topology.plan(&aim, &shards);
+    if let Some((bits, finer)) = topology.due_split(&aim, &plan, &shards) {
+        (topology, plan) = (changed(&topology, TopologyChange::Split { epoch: topology.epoch, bits }), finer);
+    }
+    let steps = if plan.steps.is_empty() { vec![topology.owners.clone()] } else { plan.steps };
+    (topology, Goal { steps, ..aim })
+}
+
+fn finished(topology: &Topology, goal: Goal) -> Topology {
+    let mut topology = changed(topology, TopologyChange::Begin { epoch: topology.epoch, goal });
+    while topology.next.is_some() {
+        topology = changed(&topology, TopologyChange::Finish { epoch: topology.epoch });
+    }
+    topology
+}
+
+/// The virtual nodes of the fullest shard of the cluster, relative to the mean.
+fn fullest_shard(topology: &Topology) -> f64 {
+    let ring = topology.view(topology.members[0].id()).expect("a ring").ring;
+    let mut kept = std::collections::BTreeMap::new();
+    for vnode in ring.bits().vnodes() {
+        for node in &ring.preference_list(vnode)[..3] {
+            *kept.entry((*node, ring.bits().shard_of(vnode, SHARDS))).or_insert(0) += 1;
+        }
+    }
+    let mean = (3 * ring.bits().count()) as f64 / (topology.members.len() * usize::from(SHARDS.get())) as f64;
+    f64::from(kept.into_values().max().expect("there are shards")) / mean
+}
+
+/// Grows a cluster to each of the `sizes` in turn. Its shards must be even, and few more copies may move than must.
+fn assert_even_growth(racks: u64, sizes: &[u64]) {
+    let mut topology = three_nodes(racks);
+    for nodes in sizes {
+        let (joined, goal) = planned(topology, *nodes, racks);
+        let owners = joined.owners.iter().collect::<BTreeSet<_>>().len() as f64;
+        let least = (3 * joined.vnode_bits.count()) as f64 * (1.0 - owners / *nodes as f64);
+        let moves = joined.moves(&goal).expect("valid rings").len() as f64 / least;
+        topology = finished(&joined, goal);
+        let (fullest, vnodes) = (fullest_shard(&topology), topology.vnode_bits.count());
+        println!("{nodes} nodes in {racks} racks: {vnodes} vnodes, fullest shard {fullest:.3}, moves {moves:.2}");
+        assert!(fullest <= 1.1 && moves <= 1.1, "{nodes} nodes in {racks} racks: {fullest}, {moves}");
+    }
+}
+
+#[test]
+fn the_fullest_shard_of_a_grown_cluster_keeps_at_most_a_tenth_more_than_the_mean() {
+    assert_even_growth(1, &[9, 15, 36]);
+    assert_even_growth(3, &[9, 15, 18]);
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_cluster_grows_to_a_hundred_even_nodes() {
+    assert_even_growth(1, &[9, 15, 100]);
+}
+
+#[test]
+fn a_split_leaves_the_replicas_and_the_shard_of_every_key() {
+    let (joined, goal) = planned(three_nodes(3), 7, 3);
+    let moving = changed(&joined, TopologyChange::Begin { epoch: joined.epoch, goal });
+    let split = changed(&moving, TopologyChange::Split { epoch: moving.epoch, bits: 3 });
+    assert_eq!(split.vnode_bits.count(), 8 * moving.vnode_bits.count());
+    let [before, after] = [moving, split].map(|topology| topology.view(topology.members[0].id()).expect("a ring"));
+    for token in (0..5000_u128).map(|number| Token(number.wrapping_mul(u128::MAX / 4099))) {
+        let [before, after] = [&before, &after].map(|view| {
+            let (vnode, next) = (view.ring.vnode(token), view.next.as_ref().expect("keys move").ring());
+            let shards = [1, 6, 16].map(|shards| view.ring.bits().shard_at(token, shards.try_into().expect("not 0")));
+            (view.ring.preference_list(vnode), next.preference_list(vnode), shards)
+        });
+        assert_eq!(before, after, "{token:?}");
+    }
+}
+
+#[test]
+fn a_split_beyond_the_largest_ring_is_refused() {
+    let topology = three_nodes(1);
+    for bits in [0, 7, 255] {
+        let refused = topology.amended(&TopologyChange::Split { epoch: topology.epoch, bits });
+        assert!(matches!(refused, Err(ChangeError::TooMany { max: 65_536, .. })), "{bits}");
+    }
+}
+
+#[test]
+fn small_steps_move_the_same_copies_and_each_can_be_the_last() {
+    for (racks, before, after) in [(1, 3, 4), (3, 3, 6), (3, 9, 10), (4, 8, 9)] {
+        let (joined, goal) = planned(three_nodes(racks), before, racks);
+        let base = if before == 3 { joined } else { finished(&joined, goal) };
+        let (joined, goal) = planned(base, after, racks);
+        let small = joined.in_small_steps(goal.clone(), &vec![SHARDS; after as usize], 2);
+        let moves = |goal: &Goal| {
+            let mut moves: Vec<_> = joined.moves(goal).expect("valid").iter().map(|one| (one.vnode, one.to)).collect();
+            moves.sort_unstable();
+            moves
+        };
+        assert_eq!((moves(&small), small.steps.last()), (moves(&goal), goal.steps.last()));
+        assert!(6 <= small.steps.len(), "{} steps from {before} nodes in {racks} racks", small.steps.len());
+
+        let begun = changed(&joined, TopologyChange::Begin { epoch: joined.epoch, goal: small.clone() });
+        let resting = changed(&begun, TopologyChange::FinishAndRest { epoch: begun.epoch });
+        assert!(resting.is_resting() && resting.steps_left() == small.steps.len() - 1);
+        let aborted = changed(&resting, TopologyChange::Abort);
+        assert_eq!((&aborted.owners, &aborted.next), (&small.steps[0], &None));
+    }
+}

@@ -1,0 +1,263 @@
+//! Writes the records of a fill into pieces, and places each piece below the store's other runs.
+//!
+//! ```text
+//! pages ──► open piece, one for each lane ──► hidden keys are listed ──► placed
+//! ```
+//! A piece stays open across checkpoints and merges, so it depends on no other run until it ends. Its records have LSN
+//! 0. What is stored in its token range decides how it is placed:
+//!
+//! | The oldest runs have | The piece |
+//! |---|---|
+//! | no record there, which is usual | replaces them in that range, and is written only once |
+//! | fewer bytes than the piece | is merged with them |
+//! | more | is copied into a new newest run, without the keys that are stored |
+//!
+//! In each case a stored record hides the imported one of its key. The caller learns these keys, and merges them.
+
+use super::RunDisk;
+use super::compaction::merge::{copy_record, records_of};
+use super::compression::Compressor;
+use super::file::record::Kind;
+use super::file::run::Run;
+use super::file::writer::{RunWriter, WrittenRun};
+use super::fill_page::{CompressedRecord, PageReader, PageRecord};
+use super::lookup::Lookup;
+use super::merged::{Merged, Source};
+use super::name::{Area, NEW, RunName};
+use super::run_set::RunSet;
+use super::side_file::remove_file;
+use super::state::{Placement, StoreState};
+use super::transfer::{NEW_RANGE, REWRITE_ATTEMPTS_MAX, has_records, stored_bytes, too_many_attempts};
+use crate::bulk::{Accept, Import, ImportOutcome, ImportedPage, Offered};
+use crate::keys::token_at;
+use crate::limits::{FILL_SUMMARY_BYTES_MAX, HIDDEN_KEYS_MAX, MERGE_AHEAD_BYTES, PIECE_BYTES_BEHIND};
+use crate::panics::lock;
+use crate::planted::{StorageBug, is_planted};
+use crate::purge::purge_at;
+use crate::record::Lsn;
+use rondo_protocol::probe::{self, Probe};
+use rondo_protocol::ring::{Token, TokenRange};
+use std::io;
+use std::sync::Arc;
+
+/// A piece should end when it has this part of the largest size. The rest is for the pages that are on their way.
+const FULL_AT: f64 = 0.875;
+
+fn file_of(lane: u8) -> String {
+    format!("{NEW}fill-{lane}")
+}
+
+/// Wraps an error, so that a peer's bad records are not mistaken for damage to this store's files.
+fn bad_page(error: impl core::fmt::Display) -> io::Error {
+    io::Error::other(format!("a peer sent damaged records: {error}"))
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Executes one step of a fill. After an error the lane has no piece.
+    pub(super) fn import(&self, import: Import) -> io::Result<()> {
+        let lane = import.lane;
+        let outcome = self.import_step(import);
+        if !lock(&self.pieces).contains_key(&lane)
+            && let Err(error) = remove_file(&self.disk, &file_of(lane))
+        {
+            tracing::debug!(%error, "cannot delete a partially written data file; it stays until the next start");
+        }
+        outcome
+    }
+
+    fn import_step(&self, Import { lane, is_first, pages, placed_at, mut accept, outcome }: Import) -> io::Result<()> {
+        let open = lock(&self.pieces).remove(&lane).filter(|_| !is_first);
+        if is_first && pages.is_empty() {
+            return Ok(());
+        }
+        let bytes: u64 = pages.iter().map(|page| page.records.records.len() as u64).sum();
+        if !self.has_room(2 * bytes) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
+        }
+        let mut writer = match open {
+            Some(writer) => writer,
+            None if is_first => self.begin_piece(lane)?,
+            None => return Err(io::Error::other("cannot continue a data file whose last write has failed")),
+        };
+        for (index, page) in pages.iter().enumerate() {
+            append_page(&mut writer, index, page, &mut accept)?;
+        }
+        match placed_at {
+            Some(tokens) => outcome.set(self.place_piece(&file_of(lane), writer, tokens)?),
+            None => outcome.set(self.keep_open(lane, writer)),
+        }
+        Ok(())
+    }
+
+    fn begin_piece(&self, lane: u8) -> io::Result<RunWriter<D>> {
+        if self.run_set().last_position() == 0 {
+            // Every token needs a run at position 1, or the gap would look like a lost file. If that run is empty, later
+            // checkpoints stay above the pieces.
+            self.write_run(NEW_RANGE, |writer| self.add(NEW_RANGE, writer, Lsn(0)))?;
+        }
+        let compressor = Compressor::new(&self.library, self.limits.dictionaries);
+        let mut writer = RunWriter::create(&self.disk, &file_of(lane), &self.limits)?.with_compressor(compressor);
+        writer.set_oldest();
+        writer.set_write_bytes(PIECE_BYTES_BEHIND);
+        Ok(writer)
+    }
+
+    fn keep_open(&self, lane: u8, writer: RunWriter<D>) -> ImportOutcome {
+        let mut pieces = lock(&self.pieces);
+        let others = || pieces.values().map(RunWriter::summary_bytes);
+        let own = writer.summary_bytes();
+        let lacks_memory =
+            FILL_SUMMARY_BYTES_MAX <= own + others().sum::<usize>() && others().all(|other| other <= own);
+        let is_full = lacks_memory || FULL_AT <= writer.fill(0, self.limits.piece_bytes);
+        pieces.insert(lane, writer);
+        ImportOutcome { is_full, ..ImportOutcome::default() }
+    }
+
+    /// Ends the piece in the temporary file `name`, and makes its records live.
+    fn place_piece(&self, name: &str, writer: RunWriter<D>, tokens: TokenRange) -> io::Result<ImportOutcome> {
+        if writer.last_token().is_none() {
+            return Ok(ImportOutcome::default());
+        }
+        let first = writer.entries().next().map(|(key, _)| token_at(key));
+        if !first.into_iter().chain(writer.last_token()).all(|token| tokens.contains(Token(token))) {
+            return Err(bad_page("a record is outside the requested range"));
+        }
+        let run_set = self.whole_run_set()?;
+        let outcome = hidden_keys(&run_set, &writer, tokens)?;
+        let area = oldest_area(&run_set, tokens);
+        let (since, upto) = records_of(&run_set, area);
+        let written = writer.finish(since, upto)?;
+        let is_placed = !has_records(run_set.within(area), tokens) && self.replace(name, written, area, &run_set)?;
+        drop(run_set);
+        if !is_placed {
+            self.copy_piece(name, tokens)?;
+        }
+        self.sync_inventory()?;
+        Ok(outcome)
+    }
+
+    /// Returns false if compaction has changed the runs in `area` since `base`.
+    fn replace(&self, name: &str, written: WrittenRun<D>, area: Area, base: &RunSet<D>) -> io::Result<bool> {
+        Ok(self.place(name, written, Placement::Rewritten(area), base)?.is_some())
+    }
+
+    /// Adds the records of the finished piece `name` to a store whose oldest runs have records in `tokens`.
+    fn copy_piece(&self, name: &str, tokens: TokenRange) -> io::Result<()> {
+        let run_name = RunName { area: Area { first: 1, last: 1, tokens }, number: 0, shared: None };
+        let piece = Source { run: Arc::new(Run::open(&self.disk, name, run_name)?), tokens: vec![tokens] };
+        for _ in 0..REWRITE_ATTEMPTS_MAX {
+            let run_set = self.whole_run_set()?;
+            let area = oldest_area(&run_set, tokens);
+            let stored = stored_bytes(run_set.within(area), tokens);
+            let is_merged = stored <= piece.run.record_bytes();
+            if !self.has_room(piece.run.file_bytes() + u64::from(is_merged) * stored) {
+                return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
+            }
+            if !is_merged {
+                return self.copy_to_newest(piece, &run_set);
+            }
+            if self.merge_with_oldest(piece.clone(), area, &run_set)? {
+                return Ok(());
+            }
+        }
+        Err(too_many_attempts())
+    }
+
+    fn merge_with_oldest(&self, piece: Source<D>, area: Area, run_set: &RunSet<D>) -> io::Result<bool> {
+        probe::reach(Probe::PieceMerged);
+        let stored = run_set.within(area).map(|part| part.source(&[area.tokens]));
+        let mut merged = Merged::new([piece].into_iter().chain(stored), MERGE_AHEAD_BYTES);
+        self.write_run(NEW_RANGE, |mut writer| {
+            writer.set_oldest();
+            while let Some(newest) = merged.next()? {
+                if newest.entry.spot.kind != Kind::Removed {
+                    copy_record(&mut merged, &newest, &mut writer)?;
+                }
+            }
+            merged.none_missing()?;
+            let (since, upto) = records_of(run_set, area);
+            self.replace(NEW_RANGE, writer.finish(since, upto)?, area, run_set)
+        })
+    }
+
+    fn copy_to_newest(&self, piece: Source<D>, run_set: &RunSet<D>) -> io::Result<()> {
+        probe::reach(Probe::PieceCopied);
+        let mut merged = Merged::new([piece], MERGE_AHEAD_BYTES);
+        let mut lookup = Lookup::new(run_set);
+        self.write_run(NEW_RANGE, |mut writer| {
+            while let Some(newest) = merged.next()? {
+                match lookup.find(&newest.key, |_| true) {
+                    Ok(None) => copy_record(&mut merged, &newest, &mut writer)?,
+                    Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                    Ok(Some(_)) | Err(_) => {}
+                }
+            }
+            merged.none_missing()?;
+            self.add(NEW_RANGE, writer, Lsn(0))
+        })
+    }
+}
+
+fn append_page<D: RunDisk>(
+    writer: &mut RunWriter<D>,
+    index: usize,
+    page: &ImportedPage,
+    accept: &mut Accept,
+) -> io::Result<()> {
+    let reader = PageReader::new(&page.records).map_err(bad_page)?;
+    for record in reader.records() {
+        let record = record.map_err(bad_page)?;
+        let PageRecord { key, payload, .. } = record;
+        let unexamined = record.compressed.as_ref().filter(|_| !page.is_examined);
+        let object = unexamined.is_none().then(|| reader.object(&record)).transpose().map_err(bad_page)?;
+        let purge_at = match (unexamined, &object) {
+            (Some(compressed), _) => compressed.entry.purge_at,
+            (None, object) => object.as_deref().map_or(0, purge_at),
+        };
+        let routed = &key[size_of::<u128>()..];
+        if !accept(Offered { page: index, token: token_at(key), routed, object: object.as_ref(), purge_at }) {
+            continue;
+        }
+        if !writer.is_before(key) {
+            return Err(bad_page("the records are out of order"));
+        }
+        if let Some(CompressedRecord { dictionary, entry }) = unexamined
+            && writer.append_compressed(key, payload, entry, *dictionary)?
+        {
+            continue;
+        }
+        let object = object.map_or_else(|| reader.object(&record), Ok).map_err(bad_page)?;
+        writer.append(key, Lsn(0), Kind::Object, &object)?;
+    }
+    Ok(())
+}
+
+/// Lists the keys of the unfinished piece for which the store has another record.
+fn hidden_keys<D: RunDisk>(run_set: &RunSet<D>, piece: &RunWriter<D>, tokens: TokenRange) -> io::Result<ImportOutcome> {
+    let mut outcome = ImportOutcome::default();
+    if !has_records(run_set.parts.iter(), tokens) || is_planted(StorageBug::HiddenKeysUnreported) {
+        return Ok(outcome);
+    }
+    let mut lookup = Lookup::new(run_set);
+    for (key, imported) in piece.entries() {
+        match lookup.find(key, |_| true) {
+            Ok(None) => {}
+            Ok(Some((_, stored))) if (stored.spot.kind, stored.digest) == (Kind::Object, imported.digest) => {}
+            Ok(Some(_)) if outcome.hidden.len() < probe::small(HIDDEN_KEYS_MAX) => outcome.hidden.push(token_at(key)),
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+            Ok(Some(_)) | Err(_) => return Ok(ImportOutcome { hides_more: true, ..ImportOutcome::default() }),
+        }
+    }
+    Ok(outcome)
+}
+
+/// The smallest area that has position 1 of `tokens`, and consists of whole runs of each column.
+fn oldest_area<D: RunDisk>(run_set: &RunSet<D>, tokens: TokenRange) -> Area {
+    let mut area = Area { first: 1, last: 1, tokens };
+    while let Some(last) =
+        run_set.within(area).map(|part| part.run.name.area.last).max().filter(|last| area.last < *last)
+    {
+        area.last = last;
+    }
+    area
+}
