@@ -14,6 +14,8 @@ use crate::support::account::patient;
 use crate::support::eventually;
 use crate::support::redis::Program;
 
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
 /// An archive with the directories, settings and backups of a cluster that was killed.
 #[derive(Clone, Copy)]
 pub struct Archive {
@@ -89,21 +91,35 @@ impl StoredCluster {
         Some(StoredCluster { nodes: Vec::new(), ports: None, home, old_program, _directory: directory })
     }
 
-    /// Starts the nodes with this version's program, and connects to them.
+    /// Starts the nodes with this version's program, and connects to them once the first has links to both others.
     pub fn start(&mut self) -> Client {
         self.ports = Some(PORTS.lock().unwrap_or_else(PoisonError::into_inner));
-        for config in ["n1.toml", "n2.toml", "n3.toml"] {
+        for node in NODES {
             let mut command = Command::new(env!("CARGO_BIN_EXE_rondo"));
-            command.args(["serve", "--config", config]).current_dir(&self.home);
-            self.nodes.push(Program::start(command.stdin(Stdio::null()).stderr(Stdio::null())).expect("it starts"));
+            command.args(["serve", "--config", &format!("{node}.toml")]).current_dir(&self.home);
+            let log = fs::File::create(self.log_of(node)).expect("the folder is writable");
+            self.nodes.push(Program::start(command.stdin(Stdio::null()).stderr(log)).expect("it starts"));
         }
         let connect = || match self.password("shop") {
             Some(password) => Client::connect_as(Login::new("shop", &password), &[address()]),
             None => Client::connect(&[address()]),
         };
         let is_up = || connect().is_ok_and(|client| client.get("k1", &Options::new()).is_ok());
-        assert!(eventually(is_up), "the cluster does not answer");
+        assert!(eventually(is_up), "the cluster does not answer{}", self.logs());
+        // A quorum answers gets, but a report such as `rondo audit` fails until all members answer.
+        let mut audit = self.command(Path::new(env!("CARGO_BIN_EXE_rondo")), "shop", "audit --admin n1/admin.sock");
+        let all_answer = || audit.output().is_ok_and(|output| output.status.success());
+        assert!(eventually(all_answer), "a member does not answer{}", self.logs());
         connect().expect("the cluster is up")
+    }
+
+    fn log_of(&self, node: &str) -> PathBuf {
+        self.home.join(format!("{node}.log"))
+    }
+
+    /// The logs of the nodes, for the message of a failed test.
+    fn logs(&self) -> String {
+        NODES.map(|node| format!("\n{node}:\n{}", fs::read_to_string(self.log_of(node)).unwrap_or_default())).concat()
     }
 
     /// `None` in an open cluster.
@@ -125,7 +141,8 @@ impl StoredCluster {
     /// Runs a command line that must succeed, as the user `shop`. Returns its output.
     pub fn said(&self, program: &Path, line: &str) -> String {
         let output = self.command(program, "shop", line).output().expect("the program starts");
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        let complaint = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{line}: {}: {complaint}{}", output.status, self.logs());
         String::from_utf8(output.stdout).expect("text").trim_end().to_owned()
     }
 }

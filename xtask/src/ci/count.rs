@@ -8,6 +8,10 @@ const UNAVOIDABLE: [&str; 2] = ["cgroup v1", "x86-64"];
 /// Part of the reason for a skip for lack of a released version. Its files are not in the repository.
 const NO_RELEASE: &str = "has no program of";
 
+/// The lines of a panic's message that the summary repeats, because a log of CI may keep only its end.
+const MESSAGE_LINES_MAX: usize = 12;
+const MESSAGE_LINE_CHARACTERS_MAX: usize = 400;
+
 /// The totals of the test harness's summary lines.
 #[derive(Default)]
 pub struct Count {
@@ -17,8 +21,10 @@ pub struct Count {
     pub skips: Vec<String>,
     /// The tests that repeated something after a failure, with the reasons.
     pub repeats: Vec<String>,
-    /// The harness's lines about tests that failed, and where they panicked.
+    /// The harness's lines about tests that failed: where they panicked, and the start of their messages.
     pub failed_tests: Vec<String>,
+    /// The number of further lines that are kept of the current panic's message.
+    message_lines_left: usize,
 }
 
 impl Count {
@@ -32,9 +38,14 @@ impl Count {
         if let Some((_, repeat)) = line.split_once("REPEATED ") {
             self.repeats.push(repeat.to_owned());
         }
-        if line.starts_with("test ") && line.ends_with("... FAILED") || line.starts_with("thread '") {
-            self.failed_tests.push(line.to_owned());
+        if line.starts_with("thread '") {
+            self.message_lines_left = 1 + MESSAGE_LINES_MAX;
         }
+        self.message_lines_left = if line.is_empty() { 0 } else { self.message_lines_left };
+        if line.starts_with("test ") && line.ends_with("... FAILED") || 0 < self.message_lines_left {
+            self.failed_tests.push(line.chars().take(MESSAGE_LINE_CHARACTERS_MAX).collect());
+        }
+        self.message_lines_left = self.message_lines_left.saturating_sub(1);
         let Some(counts) = line.strip_prefix("test result: ") else { return };
         for part in counts.split([';', '.']) {
             let mut words = part.split_whitespace();
@@ -93,6 +104,8 @@ mod tests {
         count.add_line("test something_else ... FAILED");
         assert_eq!((count.passed, count.failed, count.skips.len()), (14, 1, 1));
         assert_eq!(count.failed_tests, ["test something_else ... FAILED"]);
+        let panicked = count_of(&["thread 'a' panicked at a.rs:1:2:", "get k1: timed out", "", "failures:"]);
+        assert_eq!(panicked.failed_tests, ["thread 'a' panicked at a.rs:1:2:", "get k1: timed out"]);
     }
 
     fn count_of(lines: &[&str]) -> Count {
