@@ -4,8 +4,10 @@
 
 use std::time::{Duration, Instant};
 
+use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options};
 
+use crate::growing::settled;
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, TestNode, eventually, http_get, metric};
 
@@ -68,6 +70,41 @@ fn a_restart_lists_only_the_keys_that_have_changed_even_after_a_kill() {
         assert!(node.order(&["repair"]).status.success());
         assert_eq!(metric(node.admin, "rondo_repair_cursor_misses_total"), 0.0);
     }
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_changed_n_lists_no_keys_of_the_other_keyspaces() {
+    const KEYS: usize = 20_000;
+    let mut cluster = TestCluster::three_of_five();
+    cluster.node(3).restart();
+    let order = |words: &[&str]| assert!(cluster.nodes()[0].order(words).status.success(), "{words:?}");
+    order(&["cluster", "add", "--yes"]);
+    settled(&cluster);
+    order(&["keyspace", "create", "small", "--replicas", "2"]);
+    let (client, nodes) = (Client::connect(&cluster.addresses()[..2]).expect("a node answers"), &cluster.nodes()[..4]);
+    let (large, small) = (Account::open("large", KEYS, 20), Account::open("small", 100, 20));
+    large.write_all(&client, &patient());
+    small.write_all(&client, &patient().keyspace("small"));
+    let compare = || nodes.iter().for_each(|node| assert!(node.order(&["repair"]).status.success()));
+    let total = |name: &str| nodes.iter().map(|node| metric(node.admin, name)).sum::<f64>();
+    // This writes checkpoints, at which the cursor of a fill begins. The comparison moves the other cursors past the load.
+    order(&["bigkeys"]);
+    compare();
+    let before = total("rondo_repair_scanned_keys_total");
+    for replicas in ["3", "4", "3", "2"] {
+        order(&["keyspace", "alter", "small", "--replicas", replicas]);
+        settled(&cluster);
+        cluster.wait_until_in_sync();
+        let has_cursors = || total("rondo_repair_pairs_with_cursor") == total("rondo_repair_pairs");
+        assert!(eventually(has_cursors), "N = {replicas}: pairs stay without a cursor");
+        let scanned = total("rondo_repair_scanned_keys_total") - before;
+        // One comparison of all pairs would list each of the three copies four times. Single pairs may still compare.
+        assert!(scanned <= (3 * KEYS / 2) as f64, "N = {replicas}: {scanned} keys were listed");
+    }
+    small.check_all(&client, &patient().keyspace("small"));
+    compare();
+    assert_eq!(total("rondo_repair_cursor_misses_total"), 0.0);
 }
 
 #[test]

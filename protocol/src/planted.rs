@@ -92,6 +92,12 @@ pub enum Planted {
     BaseTakenUnmerged,
     /// Planted bug: after a split, only the first half of a wounded virtual node is wounded.
     SplitForgetsHalf,
+    /// Planted bug: a message of another epoch is served, although a split has given its virtual node another number.
+    OldEpochServedAfterSplit,
+    /// Planted bug: the cursor of a fill is set, and saved, before its records are stored.
+    FillCursorSavedFirst,
+    /// Planted bug: sweeps pass while a replica is being filled, and it continues by the cursor of its fill.
+    FillSpansSweeps,
     /// Planted bug: a register's coordinator uses the same cached state twice to skip the Paxos prepare phase. The
     /// second time, its ballot is outdated.
     BallotTwice,

@@ -30,6 +30,7 @@ use crate::limits::{COMPARE_PARTS_MAX, FILL_DICTIONARIES_MAX, LIST_ITEMS_MAX, NA
 use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
+use crate::planted::{Planted, is_planted};
 use crate::register::voting::{Ask, Asker};
 use crate::register::{Registers, acceptor};
 use crate::repair::state::RepairState;
@@ -268,7 +269,7 @@ impl ShardCore {
 
     /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart.
     pub fn saved_cursors(&self) -> Vec<u8> {
-        self.state.repair.save(self.epoch(), self.state.durability.durable(), self.state.feeds.save())
+        self.state.repair.save(self.view(), self.state.durability.durable(), self.state.feeds.save())
     }
 
     /// Lowers the number of recent writes that the shard keeps for watches and feeds. A simulation has too few writes
@@ -500,6 +501,7 @@ fn on_message(
 fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &mut Context<'_>) -> bool {
     let refusal = Refusal::EpochTooOld;
     let answer = match *message {
+        _ if is_planted(Planted::OldEpochServedAfterSplit) => return false,
         PeerMessage::Compare { ticket, .. }
         | PeerMessage::Want { ticket, .. }
         | PeerMessage::WantChanges { ticket, .. }
@@ -520,13 +522,15 @@ fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &
 /// Checks that a peer's message concerns this shard's virtual nodes and is within the protocol's limits. If not,
 /// disconnects the peer and returns false.
 fn is_valid(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> bool {
-    let state = &*cx.state;
-    let is_ours = message.vnode(&state.members.view().ring).is_none_or(|vnode| {
-        let exists = usize::from(vnode.0) < state.members.view().ring.bits().count();
-        exists && state.members.view().ring.bits().shard_of(vnode, state.members.shards()) == state.members.shard()
-    });
-    let is_valid = is_ours && is_within_limits(message, state.members.view().ring.bits());
+    let (members, ring) = (&cx.state.members, &cx.state.members.view().ring);
+    let vnode = message.vnode(ring);
+    let exists = vnode.is_none_or(|vnode| usize::from(vnode.0) < ring.bits().count());
+    let is_sound = exists && is_within_limits(message, ring.bits());
+    // A sound message reaches the wrong shard if its sender has assumed another number of shards.
+    let is_valid =
+        is_sound && vnode.is_none_or(|vnode| ring.bits().shard_of(vnode, members.shards()) == members.shard());
     if !is_valid {
+        cx.state.stats.invalid_messages += u64::from(!is_sound);
         cx.effects.push(Effect::Disconnect { peer: from });
     }
     is_valid

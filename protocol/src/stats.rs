@@ -73,6 +73,8 @@ pub struct Stats {
     pub copies_unanswered: u64,
     /// Messages from an older epoch that were refused.
     pub epoch_refused: u64,
+    /// Messages of peers that named a virtual node that does not exist, or exceeded a limit. Each closes its link.
+    pub invalid_messages: u64,
     /// Writes from peers that were refused because their timestamps are too far ahead of this node's clock.
     pub clock_refused: u64,
     /// Missing write acknowledgements: for each write, the number of replicas that had not acknowledged it when it
@@ -102,8 +104,6 @@ pub struct Stats {
     pub repair_compared_bytes: u64,
     /// Bytes of keys and objects received from other replicas for repair.
     pub repair_moved_bytes: u64,
-    /// The part of `repair_moved_bytes` that arrived in the pages of fills.
-    pub fill_received_bytes: u64,
     /// Objects received from other replicas for repair.
     pub repair_objects: u64,
     /// Operator-requested replica comparisons that were skipped because the other replica was unreachable.

@@ -7,7 +7,6 @@ use rondo_protocol::access::Access;
 use rondo_protocol::ring::{Token, VNodeBits};
 use rondo_protocol::topology::{ChangeError, Goal, Member, Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
-use rondo_protocol::wire::request::{Level, QuorumKind};
 
 const SHARDS: NonZeroU16 = NonZeroU16::new(16).expect("not 0");
 
@@ -25,16 +24,7 @@ fn member(number: u64, racks: u64) -> Member {
 }
 
 fn three_nodes(racks: u64) -> Topology {
-    let keyspace = Keyspace {
-        name: "default".to_owned(),
-        replicas: 3,
-        read: Level::Quorum,
-        write: Level::Quorum,
-        quorum: QuorumKind::Strict,
-        policy: ConflictPolicy::Lww,
-        ttl: None,
-        ttl_max: None,
-    };
+    let keyspace = Keyspace::new("default", 3, ConflictPolicy::Lww);
     let members = (0..3).map(|number| member(number, racks)).collect();
     Topology::found((7, "test"), VNodeBits::DEFAULT, members, vec![keyspace], Access::default()).expect("a ring")
 }

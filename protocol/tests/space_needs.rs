@@ -4,7 +4,6 @@ use rondo_protocol::access::Access;
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::topology::{Goal, Member, MemberDisk, MemberSpace, SpaceVerdict, Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
-use rondo_protocol::wire::request::{Level, QuorumKind};
 
 const GB: u64 = 1_000_000_000;
 
@@ -15,16 +14,7 @@ fn member(number: u64) -> Member {
 
 /// Four members, with three copies of the keyspaces `large` and `small`.
 fn founded() -> Topology {
-    let keyspace = |name: &str| Keyspace {
-        name: name.to_owned(),
-        replicas: 3,
-        read: Level::Quorum,
-        write: Level::Quorum,
-        quorum: QuorumKind::Strict,
-        policy: ConflictPolicy::Lww,
-        ttl: None,
-        ttl_max: None,
-    };
+    let keyspace = |name: &str| Keyspace::new(name, 3, ConflictPolicy::Lww);
     let (bits, keyspaces) = (VNodeBits::new(6).expect("6 bits"), vec![keyspace("large"), keyspace("small")]);
     Topology::found((7, "test"), bits, (1..=4).map(member).collect(), keyspaces, Access::default()).expect("a ring")
 }

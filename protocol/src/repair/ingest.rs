@@ -34,7 +34,6 @@ use crate::effect::Effect;
 use crate::event::Imported;
 use crate::limits::FILL_LANES;
 use crate::ring::VNode;
-use crate::ticket::Lsn;
 use crate::watch::feed;
 use fill::{Fill, Resumption};
 use state::BulkWrite;
@@ -88,7 +87,7 @@ fn end_fills(cx: &mut Context<'_>) {
             continue;
         };
         let imported = Some((task.source, cursor.at(whole.lsn_max)));
-        repair.history.set_base(task.group, CursorBase { upto: Lsn(0), imported });
+        repair.history.set_base(task.group, CursorBase { upto: whole.own, imported, older: None });
         if is_exact {
             let position = PullPosition { cursor, own: whole.own };
             repair.ingest.resumptions.insert(task.group, Resumption { source: task.source, position, hidden });

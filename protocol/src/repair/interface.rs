@@ -162,10 +162,9 @@ impl RepairState {
 
     /// True if nothing on this shard holds up the next sweep. `is_running` tells whether an operation is in progress.
     pub(crate) fn is_settled(&self, is_running: impl Fn(Ticket) -> bool) -> bool {
-        self.is_whole()
+        (self.is_whole() && self.scheduler.has_heard_all() || is_planted(Planted::FillSpansSweeps))
             && (self.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
             && self.dropped_keyspaces.are_gone()
-            && self.scheduler.has_heard_all()
             && !self.begun_before.iter().copied().any(is_running)
     }
 

@@ -62,16 +62,20 @@ impl RepairCursor {
     }
 }
 
-/// Says where a shard's objects of a replica group came from. Each has a record after `upto`, or is `imported`.
+/// Says where a shard's objects of a replica group came from. Each has a record after `upto`, is `imported`, or belongs
+/// to the `older` keyspaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CursorBase {
     pub upto: Lsn,
     /// The replica that has filled the group, and a position in its log that is not before any imported record.
     pub imported: Option<(NodeId, RepairCursor)>,
+    /// Set if a change of N has joined the filled keyspaces with others that the shard had before: the lineage of the
+    /// cursors for those. Only the holder of such a cursor can use the base.
+    pub older: Option<u64>,
 }
 
-fields!(CursorBase: upto, imported);
-optional!(CursorBase, (NodeId, RepairCursor));
+fields!(CursorBase: upto, imported, older);
+optional!(CursorBase, (NodeId, RepairCursor), u64);
 
 /// The source's answer to a pull that has no cursor.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -71,7 +71,7 @@ impl SourceState {
         // The repair cursor may include log records that are not durable yet, because the answer is sent only after
         // they are.
         let has_cursors = repair.has_valid_history(cx.state.members.view(), group);
-        let cursor = has_cursors.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
+        let cursor = has_cursors.then(|| repair.history.cursor(group, cx.state.durability.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
 }

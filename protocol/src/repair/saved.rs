@@ -8,16 +8,17 @@
 
 use bytes::Bytes;
 
-use super::history::FormerRun;
-use super::messages::RepairCursor;
+use super::history::{FormerRun, GroupHistory};
+use super::messages::{CursorBase, RepairCursor};
 use super::scheduler::PullPosition;
 use super::state::RepairState;
 use crate::boot::Boot;
-use crate::encoding::{Field, fields, read_body};
+use crate::encoding::{DecodeError, Field, Reader, fields, read_body};
 use crate::limits::SAVED_PAIRS_MAX;
 use crate::node::NodeId;
 use crate::ring::{ReplicaGroup, VNode};
 use crate::ticket::Lsn;
+use crate::view::ClusterView;
 use crate::watch::feed::timeline::SavedTimeline;
 
 /// The version of the format. Bytes of another version are ignored.
@@ -31,6 +32,22 @@ struct SavedCursors {
     lineages: Vec<(VNode, u64)>,
     pairs: Vec<SavedPair>,
     timeline: SavedTimeline,
+    groups: SavedGroups,
+}
+
+/// Left out if it is empty. Versions up to 0.3.0 never write it, and ignore a value that has it.
+struct SavedGroups(Vec<GroupHistory>);
+
+impl Field for SavedGroups {
+    fn append(&self, out: &mut Vec<u8>) {
+        if !self.0.is_empty() {
+            self.0.append(out);
+        }
+    }
+
+    fn read(reader: &mut Reader, what: &'static str) -> Result<SavedGroups, DecodeError> {
+        Ok(SavedGroups(if reader.remaining() == 0 { Vec::new() } else { reader.read(what)? }))
+    }
 }
 
 struct SavedPair {
@@ -40,17 +57,24 @@ struct SavedPair {
     own: Lsn,
 }
 
-fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline);
+fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline, groups);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
     /// Encodes the repair cursors and the log history, to be passed in [`Boot::cursors`] at the next start. The cursors
     /// record which objects have been merged. All those objects must be in the local log at or before position
     /// `durable`.
-    pub(crate) fn save(&self, epoch: u64, durable: Lsn, timeline: SavedTimeline) -> Vec<u8> {
+    pub(crate) fn save(&self, view: &ClusterView, durable: Lsn, timeline: SavedTimeline) -> Vec<u8> {
         let mut vnodes: Vec<VNode> = self.scheduler.groups().map(|group| group.vnode).collect();
         vnodes.dedup();
-        let lineages = vnodes.into_iter().take(SAVED_PAIRS_MAX).map(|vnode| (vnode, self.history.lineage(vnode)));
+        vnodes.truncate(SAVED_PAIRS_MAX);
+        let lineages = vnodes.iter().map(|vnode| (*vnode, self.history.vnode_lineage(*vnode)));
+        // A group without a valid history may be filled again in this epoch, and this state may be the last one saved.
+        let settled = |history: GroupHistory| {
+            let base = history.base.filter(|_| self.has_valid_history(view, history.group));
+            GroupHistory { base: base.map(|base| CursorBase { upto: base.upto.min(durable), ..base }), ..history }
+        };
+        let groups = self.history.groups().filter(|history| vnodes.binary_search(&history.group.vnode).is_ok());
         let pair = |(group, source, position): (ReplicaGroup, NodeId, PullPosition)| SavedPair {
             group,
             source,
@@ -59,11 +83,12 @@ impl RepairState {
         };
         let saved = SavedCursors {
             version: VERSION,
-            epoch,
+            epoch: view.epoch,
             runs: self.history.runs(durable),
             lineages: lineages.collect(),
             pairs: self.scheduler.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
             timeline,
+            groups: SavedGroups(groups.map(settled).collect()),
         };
         let mut bytes = Vec::new();
         saved.append(&mut bytes);
@@ -78,7 +103,7 @@ impl RepairState {
             saved.version == VERSION && saved.epoch == boot.view.epoch && is_in_log
         };
         let Some(saved) = read_body(Bytes::clone(&boot.cursors), "cursors").ok().filter(is_valid) else { return };
-        self.history.resume(saved.runs, saved.lineages.into_iter());
+        self.history.resume(saved.runs, saved.lineages, saved.groups.0);
         for SavedPair { group, source, cursor, own } in saved.pairs {
             self.scheduler.set_position(group, source, Some(PullPosition { cursor, own }));
         }

@@ -462,6 +462,7 @@ impl RepairScheduler {
         for place in places.clone() {
             self.change(place, |pair| {
                 (pair.is_pulled, pair.is_owed, pair.is_heard_whole) = (false, true, false);
+                pair.older = None;
                 pair.position.take_if(|_| !is_planted(Planted::CursorOutlivesWound));
             });
             self.want(place, Urgency::Wounded, now);

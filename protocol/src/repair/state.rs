@@ -97,7 +97,7 @@ impl RepairState {
 
     /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.
     pub(crate) fn merged_upto(&self, view: &ClusterView, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
-        self.history.since(group.vnode, cursor).filter(|_| self.has_valid_history(view, group))
+        self.history.since(group, cursor).filter(|_| self.has_valid_history(view, group))
     }
 
     /// Suspends this replica's Paxos voting for `vnode` after a data loss, because it may have forgotten its promises.

@@ -14,6 +14,8 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use bytes::Bytes;
+
 use super::change_scan::ChangeScan;
 use super::messages::{ChangeAnswer, ChangeAsk, FillPage, PageAsk, RecordPage, SourceState, StartOffer, Wanted};
 use super::rate_limiter::RepairTraffic;
@@ -34,6 +36,7 @@ use crate::probe::{self, Probe};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
+use crate::view::ClusterView;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 use operation::{RecordExport, ScanRequester, StoreScan, Task};
@@ -200,7 +203,11 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         if let Task::RemoveDropped = store_scan.task {
             return dropped_keyspaces::scan(ticket, ranges, operations, cx);
         }
-        return cx.scan(ticket, ranges, whole);
+        let needs_names = !whole && matches!(store_scan.task, Task::Forget | Task::Survey(_));
+        return match needs_names.then(|| lone_keyspace(store_scan.group, cx.state.members.view())).flatten() {
+            Some(keyspace) => cx.scan_keyspace(ticket, ranges, keyspace),
+            None => cx.scan(ticket, ranges, whole),
+        };
     }
     // The pages of a fill come from runs, which are durable.
     let is_for_peer =
@@ -210,6 +217,16 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     if !speaks_of_disk || cx.await_all_durable(ticket) {
         answer(ticket, operations, cx);
     }
+}
+
+/// The keyspace of `group`, if it has only one and this node keeps other groups of its virtual node. The store can list a
+/// small keyspace without reading those.
+fn lone_keyspace(group: ReplicaGroup, view: &ClusterView) -> Option<Bytes> {
+    let keeps_others =
+        view.copies().any(|copies| copies != group.copies && view.is_replica(ReplicaGroup { copies, ..group }));
+    let names = view.keyspaces.iter().map(|keyspace| keyspace.name.as_bytes());
+    let mut names = names.filter(|name| view.place(name).is_some_and(|(_, copies)| copies == group.copies));
+    names.next().filter(|_| keeps_others && names.next().is_none()).map(Bytes::copy_from_slice)
 }
 
 /// Ends the scans for pulls and peers, whose virtual nodes a split has renumbered. The peers repeat their requests.

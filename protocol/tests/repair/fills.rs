@@ -84,6 +84,22 @@ fn writes_since_the_loss_of_a_disk_cause_no_comparison() {
 }
 
 #[test]
+fn a_restart_of_a_filled_replica_causes_no_comparison() {
+    let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
+    let of_source = world.saved_cursors(0);
+    assert_filled(&mut world);
+    // The source forgets any cursor that it has got for the filled replica, so it needs the base.
+    let mut cursors = [of_source, world.saved_cursors(1)];
+    world.message_counts.clear();
+    for node in [1, 0] {
+        world.restart(node, core::mem::take(&mut cursors[node]), |_| {});
+    }
+    world.repair();
+    assert!(world.message_counts.contains_key("WantStart"), "{:?}", world.message_counts);
+    assert!(!world.message_counts.contains_key("Compare"), "{:?}", world.message_counts);
+}
+
+#[test]
 fn a_fill_merges_the_keys_that_the_receiver_has_too() {
     let mut world = Shape { is_second_lost: true, ..Shape::default() }.build();
     for number in 0..1000 {

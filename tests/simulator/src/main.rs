@@ -120,6 +120,9 @@ enum Command {
         /// Show the end of the trace if a scenario fails.
         #[arg(long)]
         trace: bool,
+        /// The number of trace lines to show.
+        #[arg(long, default_value_t = TAIL_LINES)]
+        tail: usize,
     },
 }
 
@@ -143,9 +146,9 @@ fn main() -> ExitCode {
             trace,
         ),
         Command::Gossip { members, seed } => gossip(&members, seed),
-        Command::Scenario { files, plant, trace } => {
+        Command::Scenario { files, plant, trace, tail } => {
             plant.into_iter().for_each(Bug::plant);
-            scenarios(&files, trace)
+            scenarios(&files, trace.then_some(tail))
         }
     }
 }
@@ -340,7 +343,7 @@ fn bug_named(name: &str) -> Result<Bug, &'static str> {
     bug.ok_or("no bug has that name; `planted` lists them")
 }
 
-fn scenarios(files: &[PathBuf], trace: bool) -> ExitCode {
+fn scenarios(files: &[PathBuf], tail: Option<usize>) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for file in files {
         let scenario =
@@ -351,10 +354,10 @@ fn scenarios(files: &[PathBuf], trace: bool) -> ExitCode {
                 code = ExitCode::from(2);
             }
             Ok(scenario) => {
-                let report = scenario.play(0, trace);
+                let report = scenario.play(0, tail.is_some());
                 if report.violation.is_some() {
                     println!("{}:", file.display());
-                    print_failure(&report, trace.then_some(TAIL_LINES));
+                    print_failure(&report, tail);
                     code = ExitCode::FAILURE;
                 } else {
                     println!("{}: as told", file.display());

@@ -37,7 +37,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 135] = [
+    pub const ALL: [Bug; 138] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -171,6 +171,9 @@ impl Bug {
         Bug::Protocol(ProtocolBug::InheritedCursorsLate),
         Bug::Protocol(ProtocolBug::BaseTakenUnmerged),
         Bug::Protocol(ProtocolBug::SplitForgetsHalf),
+        Bug::Protocol(ProtocolBug::OldEpochServedAfterSplit),
+        Bug::Protocol(ProtocolBug::FillCursorSavedFirst),
+        Bug::Protocol(ProtocolBug::FillSpansSweeps),
         Bug::Storage(StorageBug::OmissionUnreported),
         Bug::Storage(StorageBug::HiddenKeysUnreported),
     ];

@@ -113,7 +113,8 @@ impl Pull {
         let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);
         let is_judge = placement.place(self.task.source).is_some_and(|place| placement.ring.has(place));
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);
-        is_wounded && is_judge && is_whole && !is_planted(Planted::DoubtIgnored)
+        let is_trusting = is_planted(Planted::DoubtIgnored) || is_planted(Planted::FillSpansSweeps);
+        is_wounded && is_judge && is_whole && !is_trusting
     }
 
     /// Queues the children of the Merkle tree node `part` whose digests differ between the two replicas. Small children

@@ -49,16 +49,18 @@ pub(crate) fn on_start(
     pull.has_pages = true;
     pull.relayed = offer.cursors;
     let is_wounded = cx.state.repair.wounds.touch(task.group.vnode);
+    let start = offer
+        .base
+        .zip(source_state.cursor)
+        .and_then(|(base, cursor)| Some((base, cursor.at(cx.state.repair.scheduler.start_from(task, base, cursor)?))));
     if pull.lane.is_some() && source_state.cursor.is_some() {
         pull.opening = Opening::Survey;
-    } else if let Some((base, cursor)) =
-        offer.base.zip(source_state.cursor).filter(|_| !is_wounded && !task.must_compare)
-    {
+    } else if let Some((base, cursor)) = start.filter(|_| !is_wounded && !task.must_compare) {
         match base.imported.filter(|(origin, upto)| !has_merged(task.group, *origin, *upto, cx)) {
             None => {
                 probe::reach(Probe::BaseUsed);
                 let tokens = cx.state.members.view().ring.bits().tokens(task.group.vnode);
-                let position = PullPosition { cursor: cursor.at(base.upto), own: task.since };
+                let position = PullPosition { cursor, own: task.since };
                 pull.changes = Some(ChangePull::new(position, tokens));
             }
             Some((origin, _)) if cx.state.repair.scheduler.pull_first(task, origin, cx.now.instant) => {

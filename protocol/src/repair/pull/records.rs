@@ -7,10 +7,12 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::limits::{OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN};
 use crate::node::PeerShard;
+use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::ingest;
 use crate::repair::messages::{FillPage, SourceState};
 use crate::repair::record_check::RecordChunk;
+use crate::repair::scheduler::PullPosition;
 use crate::ring::{Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
 
@@ -64,12 +66,15 @@ pub(crate) fn on_page(
     let latest = (!records.entries.is_empty() && cx.state.clock.observe(cx.now, latest).is_ok()).then_some(latest);
     let (now, group, repair) = (cx.now.instant, pull.task.group, &mut cx.state.repair);
     cx.state.stats.repair_moved_bytes += bytes;
-    cx.state.stats.fill_received_bytes += bytes;
     if 0 < bytes {
         repair.wounds.on_pulled(group.vnode, true, true);
     }
     let tokens = TokenRange { first, last: next.map_or(asked.last, |next| Token(next.0 - 1)) };
     repair.ingest.note_page(group, source_state.cursor, lsn_max, !has_omitted);
+    if is_planted(Planted::FillCursorSavedFirst) {
+        let position = source_state.cursor.map(|cursor| PullPosition { cursor, own: pull.own });
+        repair.scheduler.set_position(group, pull.task.source, position);
+    }
     repair.ingest.add_page(lane, RecordChunk { group, tokens, records, latest }, now);
     let is_serving = repair.scheduler.serves_requests(repair.wounds.vnodes().len());
     let rested = repair.rate_limiter.spend_import(bytes, is_serving, now);

@@ -51,7 +51,11 @@ impl RepairScheduler {
                 continue;
             }
             let earlier = || change.origins(group).map(|was| former.get(&(was, source)));
-            pair.position = inherited(&positions, change, group, source);
+            pair.position = inherited(&positions, change, change.origins(group), source);
+            if pair.position.is_none() {
+                let older = change.origins(group).filter(|was| change.before.is_present_at(*was, source));
+                pair.older = inherited(&positions, change, older, source).map(|position| position.cursor);
+            }
             pair.since = earlier().flatten().map(|was| was.since).min().unwrap_or(appended);
             pair.is_asked = earlier().flatten().any(|was| was.is_asked);
             pair.is_running = fills.iter().any(|fill| (fill.group, fill.source) == (group, source));
@@ -96,7 +100,7 @@ impl RepairScheduler {
         };
         self.holder_positions.clear();
         for (group, node) in positions.keys().flat_map(successors) {
-            self.set_holder_position(group, node, inherited(positions, change, group, node));
+            self.set_holder_position(group, node, inherited(positions, change, change.origins(group), node));
         }
         self.hint_holders = self.hint_holders.iter().flat_map(successors).collect();
         self.hints_owed = self.hints_owed.iter().flat_map(successors).collect();
@@ -140,14 +144,14 @@ fn pairs_of(view: &ClusterView, own: impl Iterator<Item = VNode>, since: Lsn) ->
     pairs
 }
 
-/// The position for `group` at `source` that follows from the `positions` in the groups that had its keys before.
+/// The position at `source` that covers all keys of the groups `origins` of the former view, given their `positions`.
 fn inherited(
     positions: &BTreeMap<(ReplicaGroup, NodeId), PullPosition>,
     change: &ViewChange<'_>,
-    group: ReplicaGroup,
+    origins: impl Iterator<Item = ReplicaGroup>,
     source: NodeId,
 ) -> Option<PullPosition> {
-    let mut known = change.origins(group).map(|was| positions.get(&(was, source)).copied());
+    let mut known = origins.map(|was| positions.get(&(was, source)).copied());
     let first = known.next()??;
     let earliest = known.try_fold(first, |earliest, other| {
         let other = other?;

@@ -9,7 +9,7 @@ use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::repair::messages::RepairCursor;
+use crate::repair::messages::{CursorBase, RepairCursor};
 use crate::ring::ReplicaGroup;
 use crate::ticket::Lsn;
 
@@ -79,7 +79,14 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues a pull that gets a cursor once the wounded source of `task` is filled. Its base ends with its next restart.
+    /// The record of the source from which `task` can pull, given the source's `base` and its current `cursor`.
+    pub(crate) fn start_from(&self, task: PullTask, base: CursorBase, cursor: RepairCursor) -> Option<Lsn> {
+        let Some(lineage) = base.older else { return Some(base.upto) };
+        let older = self.pairs[self.place(task.group, task.source)?].older?;
+        older.is_of_history(RepairCursor { lineage, ..cursor }).then(|| base.upto.min(older.upto))
+    }
+
+    /// Queues a pull that gets a cursor once the wounded source of `task` is filled.
     pub(crate) fn await_base(&mut self, task: PullTask, now: Instant) {
         if let Some(place) = self.place(task.group, task.source) {
             self.want(place, Urgency::Round, now + HEAR_WHOLE_AFTER);

@@ -3,6 +3,7 @@
 use super::{PullPosition, PullTask, Urgency};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
+use crate::repair::messages::RepairCursor;
 use crate::ring::ReplicaGroup;
 use crate::ticket::Lsn;
 
@@ -45,6 +46,9 @@ pub(super) struct Pair {
     pub(super) since: Lsn,
     pub(super) patience: u8,
     pub(super) position: Option<PullPosition>,
+    /// After a change of N: the cursor for those keyspaces of the group that the source had before it was filled with the
+    /// others. It completes the source's base.
+    pub(super) older: Option<RepairCursor>,
     /// The urgency and due time of the queued repair from this source replica, if any.
     pub(super) queued: Option<(Urgency, Instant)>,
 }
@@ -103,6 +107,7 @@ impl Pair {
             since,
             patience: 0,
             position: None,
+            older: None,
             queued: None,
         }
     }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::node::ShardIndex;
+use crate::repair::messages::{CursorBase, RepairCursor};
 use crate::repair::view_change::ViewChange;
 use crate::ring::{Copies, NextRing, Ring, RingNode, VNodeBits};
 use crate::view::ClusterView;
@@ -292,4 +293,19 @@ fn the_groups_of_an_unreachable_coordinator_are_checked_until_it_returns() {
     rounds.returned(away, NonZeroU16::MIN, NOW);
     assert_eq!(interval(&mut rounds, true).1, 0);
     assert_eq!(interval(&mut rounds, true), (Vec::new(), 0));
+}
+
+#[test]
+fn a_base_with_older_keyspaces_needs_a_cursor_of_their_lineage() {
+    let mut rounds = RepairScheduler::new(&view(), view().ring.bits().vnodes());
+    let task = rounds.next(NOW).expect("all pairs are due");
+    let current = RepairCursor { run: 1, lineage: 2, upto: Lsn(900) };
+    let base = CursorBase { upto: Lsn(500), imported: None, older: Some(7) };
+    assert_eq!(rounds.start_from(task, CursorBase { older: None, ..base }, current), Some(Lsn(500)));
+    let place = rounds.place(task.group, task.source).expect("it is a pair");
+    let usable = [(Some((1, 7, 300)), Some(300)), (Some((1, 7, 800)), Some(500))];
+    for (older, start) in usable.into_iter().chain([None, Some((1, 2, 300)), Some((0, 7, 300))].map(|of| (of, None))) {
+        rounds.pairs[place].older = older.map(|(run, lineage, upto)| RepairCursor { run, lineage, upto: Lsn(upto) });
+        assert_eq!(rounds.start_from(task, base, current), start.map(Lsn), "{older:?}");
+    }
 }

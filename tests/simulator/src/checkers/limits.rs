@@ -13,6 +13,9 @@ pub fn check(shard: &SimShard) -> Result<(), Violation> {
         let what = format!("a comparison has brought {place:?} an object that its cursor claimed to have merged");
         return Err(Violation::new("cursors", what));
     }
+    if 0 < core.stats().invalid_messages {
+        return Err(broken(format!("{place:?} has closed a link, because it took a peer's message for invalid")));
+    }
     if 0 < core.stats().cover_misses {
         return Err(Violation::new("shortcuts", format!("{place:?} has checked a covered answer, and found it wrong")));
     }

@@ -274,6 +274,10 @@ impl Bug {
                 profile.clock_jump = MILLI * 3000;
             }
             Bug::Protocol(ProtocolBug::InheritedCursorsLate) => profile.cover_often([]),
+            Bug::Protocol(ProtocolBug::OldEpochServedAfterSplit) => {
+                profile.fill_often([]);
+                (profile.shards, profile.pull_gap) = (vec![2; 5], Some(MILLI * 20));
+            }
             Bug::Protocol(ProtocolBug::FilledBeforeStored) => profile.fill_often([(FaultKind::LostDisk, 4)]),
             Bug::Storage(StorageBug::OmissionUnreported) => profile.fill_often([(FaultKind::Rot, 6)]),
             // They have stories, or are planted elsewhere.

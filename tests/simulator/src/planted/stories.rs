@@ -37,6 +37,8 @@ impl Bug {
             Bug::Protocol(ProtocolBug::CursorOutlivesFill | ProtocolBug::BaseTakenUnmerged) => {
                 story!("a_fill_voids_the_cursors_of_other_replicas")
             }
+            Bug::Protocol(ProtocolBug::FillCursorSavedFirst) => story!("a_crash_during_a_fill_leaves_no_cursor"),
+            Bug::Protocol(ProtocolBug::FillSpansSweeps) => story!("an_unfinished_fill_holds_up_the_sweeps"),
             Bug::Protocol(ProtocolBug::SplitForgetsHalf) => story!("a_split_keeps_the_wounds_of_both_halves"),
             Bug::Protocol(ProtocolBug::CursorOutlivesRollback) => {
                 story!("a_rollback_voids_the_cursors_of_other_replicas")
