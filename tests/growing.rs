@@ -142,11 +142,13 @@ fn three_nodes_become_fifteen_through_a_split_and_go_back_under_load() {
     }
     let plan = order(&cluster, &["add", "--yes"]);
     assert!(plan.contains("first split into 256 virtual nodes"), "{plan}");
-    let status = String::from_utf8(cluster.rondo(&["status"]).stdout).expect("text");
-    assert!(
-        status.starts_with("Keys are moving: ") && status.contains("--]") && !status.contains("cluster add"),
-        "{status}"
-    );
+    // A node that has just become a member has no links yet, and the status then begins with that.
+    let mut status = String::new();
+    let is_moving = eventually(|| {
+        status = String::from_utf8(cluster.rondo(&["status"]).stdout).expect("text");
+        status.starts_with("Keys are moving: ")
+    });
+    assert!(is_moving && status.contains("--]") && !status.contains("cluster add"), "{status}");
     let received = |cluster: &TestCluster| cluster.nodes()[7].repair("objects_taken_over").unwrap_or(0);
     assert!(eventually(|| 0 < received(&cluster)), "nothing moves");
     for source_or_receiver in [1, 7] {

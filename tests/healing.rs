@@ -100,7 +100,7 @@ fn a_changed_n_lists_no_keys_of_the_other_keyspaces() {
         assert!(eventually(has_cursors), "N = {replicas}: pairs stay without a cursor");
         let scanned = total("rondo_repair_scanned_keys_total") - before;
         // One comparison of all pairs would list each of the three copies four times. Single pairs may still compare.
-        assert!(scanned <= (3 * KEYS / 2) as f64, "N = {replicas}: {scanned} keys were listed");
+        assert!(scanned <= (KEYS / 2) as f64, "N = {replicas}: {scanned} keys were listed");
     }
     small.check_all(&client, &patient().keyspace("small"));
     compare();

@@ -92,7 +92,7 @@ impl RepairState {
     /// True if other replicas may rely on cursors for `group`: this node is intact, and no fill may follow.
     pub(super) fn has_valid_history(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
         let is_coming = !view.is_present(group) && view.is_replica(group);
-        self.is_intact_source(view, group) && !is_coming && !self.ingest.is_filling(group)
+        self.is_intact_source(view, group) && !is_coming && !self.ingest.changes_keys_of(group)
     }
 
     /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.

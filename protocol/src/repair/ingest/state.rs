@@ -278,6 +278,13 @@ impl Ingest {
         self.fills.contains_key(&group) || self.is_changing(group.vnode)
     }
 
+    /// Like [`Ingest::is_filling`], but false if only the other groups of the virtual node get records.
+    pub(crate) fn changes_keys_of(&self, group: ReplicaGroup) -> bool {
+        let step = self.under_way.as_ref().filter(|write| !write.is_outdated).and_then(|write| write.import.as_ref());
+        self.fills.contains_key(&group)
+            || step.map_or_else(|| self.is_changing(group.vnode), |step| step.placed.contains(&group))
+    }
+
     /// The source of the fill of `group`, if one is in progress.
     pub(crate) fn source_of(&self, group: ReplicaGroup) -> Option<NodeId> {
         self.fills.get(&group).map(|fill| fill.task.source)

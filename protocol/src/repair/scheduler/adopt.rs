@@ -52,7 +52,7 @@ impl RepairScheduler {
             }
             let earlier = || change.origins(group).map(|was| former.get(&(was, source)));
             pair.position = inherited(&positions, change, change.origins(group), source);
-            if pair.position.is_none() {
+            if pair.position.is_none() || change.is_regrouped {
                 let older = change.origins(group).filter(|was| change.before.is_present_at(*was, source));
                 pair.older = inherited(&positions, change, older, source).map(|position| position.cursor);
             }
