@@ -11,12 +11,14 @@ from dataclasses import dataclass, field
 
 from frames import BATCH_REPLY, DATA_REPLY, ERROR, NAMES, frame, golden, text, token_vectors
 from scripted_feed import ScriptedFeeds
+from scripted_registers import ScriptedRegisters
 
 # An address of this process alone, so that no other program takes over a port that a scenario has closed.
 HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
 VNODE_BITS = 10
 RACKS = "xxyyz"
 REGISTERS = 3
+OWN_CLUSTER, OTHER_CLUSTER = 7, 8
 # The limits of a HELLO_REPLY, in their order.
 LIMITS = dict(frame=8 << 20, key=4096, value=1 << 20, context=16448, batch=1024, unanswered=1024, timeout=60_000)
 # The low 32 bits of XXH3-64 of the names n0 to n4.
@@ -38,6 +40,8 @@ class Request:
     body: bytes
     # The node's clock at the arrival, in milliseconds.
     clock: int
+    # The cluster that the node belonged to when the connection was opened.
+    cluster: int
 
 
 @dataclass
@@ -46,6 +50,7 @@ class Node:
     address: str
     connections: list[socket.socket] = field(default_factory=list)
     is_hung: bool = False
+    cluster: int = OWN_CLUSTER
 
 
 class ScriptedCluster:
@@ -53,7 +58,10 @@ class ScriptedCluster:
         self.limits = LIMITS | limits
         self.shards, self.version, self.replicas, self.epoch = shards, version, replicas, 1
         self.policies = {keyspace: policy for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": REGISTERS}
-        self.cluster_id, self.feeds = 7, ScriptedFeeds()
+        self.feeds = ScriptedFeeds()
+        self.registers: ScriptedRegisters | None = None
+        # Connections that are not read any more wait for this.
+        self.has_ended = threading.Event()
         self.requests: list[Request] = []
         self.violations: list[str] = []
         # By the name of a request: what happens to the next ones, and to all later ones.
@@ -90,12 +98,13 @@ class ScriptedCluster:
             self.policies[keyspace] = REGISTERS
             self.epoch += 1
 
-    def replace(self) -> None:
-        """Puts another cluster at the same addresses."""
+    def replace(self, indices: list[int], cluster: int) -> None:
+        """Puts nodes of `cluster` at the addresses of these nodes."""
         with self._lock:
-            self.cluster_id += 1
-            for connection in [connection for node in self.nodes for connection in node.connections]:
-                shut(connection)
+            for node in [self.nodes[index] for index in indices]:
+                node.cluster = cluster
+                for connection in node.connections:
+                    shut(connection)
 
     def release(self) -> None:
         """Sends the held replies, the last one first."""
@@ -132,7 +141,7 @@ class ScriptedCluster:
                 threading.Thread(target=self._serve, args=(index, node, connection), daemon=True).start()
 
     def _serve(self, index: int, node: Node, connection: socket.socket) -> None:
-        shard = 0
+        shard, cluster = 0, node.cluster
         with contextlib.suppress(OSError), connection, connection.makefile("rb") as stream:
             while len(header := stream.read(20)) == 20:
                 opcode, length, number = struct.unpack_from("<BII", header, 3)
@@ -144,35 +153,41 @@ class ScriptedCluster:
                 if NAMES[opcode] == "HELLO":
                     shard = int.from_bytes(body[2:4], "little") % self.shards
                 with self._lock:
-                    request = Request(index, shard, NAMES[opcode], body, self.clock())
+                    request = Request(index, shard, NAMES[opcode], body, self.clock(), cluster)
                     self.requests.append(request)
-                    if not node.is_hung:
-                        self._reply(connection, request, number)
+                    behaviour = ["ignore"] if node.is_hung else self._behaviour(request.name)
+                    self._reply(connection, request, number, behaviour)
+                if behaviour == ["stop-reading"]:
+                    self.has_ended.wait()
 
-    def _reply(self, connection: socket.socket, request: Request, number: int) -> None:
-        script = self.next.get(request.name)
-        behaviour = script.pop(0) if script else self.always.get(request.name, ["normal"])
-        if not (normal := self._normal(request)):
+    def _behaviour(self, name: str) -> list[str]:
+        script = self.next.get(name)
+        return script.pop(0) if script else self.always.get(name, ["normal"])
+
+    def _reply(self, connection: socket.socket, request: Request, number: int, behaviour: list[str]) -> None:
+        if behaviour[0] in ("ignore", "stop-reading"):
+            return
+        if not (normal := self._normal(request, int(behaviour[1]) if behaviour[0] == "fits" else None)):
             return
         opcode, body = normal
         reply = frame(opcode, number, body)
         match behaviour:
-            case ["normal"]:
+            case ["normal"] | ["fits", _]:
                 pass
             case ["golden", name]:
                 opcode, body = golden(name)
                 reply = frame(opcode, number, body)
             case ["refuse", code, *delay]:
-                reply = frame(DATA_REPLY, number, struct.pack("<HHI24x", 4, int(code), int(delay[0]) if delay else 0))
+                reply = frame(DATA_REPLY, number, refusal(code, *delay))
             case ["busy-with", extra]:
                 reply = frame(DATA_REPLY, number, struct.pack("<HHI", 4, 2, 1) + REFUSAL_ENDINGS[extra])
             case ["error", code, ("closing" | "open") as kind]:
                 error = struct.pack("<HHH", int(code), kind == "closing", 8) + b"scripted"
                 reply = frame(ERROR, number if kind == "open" else 0, error)
-            case ["hold", "refuse", code]:
-                self.held.append((connection, frame(DATA_REPLY, number, struct.pack("<HH28x", 4, int(code)))))
+            case ["hold", "refuse", code, *delay]:
+                self.held.append((connection, frame(DATA_REPLY, number, refusal(code, *delay))))
                 reply = b""
-            case ["ignore" | "close"]:
+            case ["close"]:
                 reply = b""
             case ["hold"]:
                 self.held.append((connection, reply))
@@ -207,8 +222,11 @@ class ScriptedCluster:
         if behaviour[-1] in ("close", "cut", "closing"):
             shut(connection)
 
-    def _normal(self, request: Request) -> tuple[int, bytes] | None:
-        """A get finds its own key as the value, a write succeeds, and a listing is empty."""
+    def _normal(self, request: Request, fitting: int | None) -> tuple[int, bytes] | None:
+        """A get finds its own key as the value, a write succeeds, and a listing is empty.
+
+        Only the first `fitting` items of a batch fit into the reply.
+        """
         name, body = request.name, request.body
         receipt = struct.pack("<QI4B", self.epoch, NODE_IDS[request.node], 3, 2, 2, 1)
 
@@ -222,7 +240,7 @@ class ScriptedCluster:
 
         if name == "HELLO":
             node = NODE_IDS[request.node]
-            head = (min(self.version, body[1]), request.shard, self.shards, node, self.cluster_id, request.clock)
+            head = (min(self.version, body[1]), request.shard, self.shards, node, request.cluster, request.clock)
             limits = struct.pack("<7I", *self.limits.values())
             later = bytes(11 if head[0] > 1 else 0)
             return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + text(f"n{request.node}") + self._topology() + later
@@ -236,6 +254,8 @@ class ScriptedCluster:
             return self.feeds.reply(body, self.epoch, NODE_IDS[request.node] + request.shard)
         if name == "WATCH_GET":
             return 0x53, struct.pack("<QQ12x", 1, 1) + found(8)[0]
+        if self.registers and name.removeprefix("BATCH_") in ("GET", "CHANGE"):
+            return from_registers(self.registers, request, receipt)
         if name == "GET":
             return DATA_REPLY, found(8)[0]
         if name in ("PUT", "DELETE"):
@@ -246,9 +266,9 @@ class ScriptedCluster:
             return DATA_REPLY, struct.pack("<HHI24x", 4, 2, 0)
         at = 12 + 8 * body[2]
         answers = body[at - 4 : at]
-        for _ in range(int.from_bytes(answers, "little")):
+        for index in range(int.from_bytes(answers, "little")):
             item, at = found(at) if name == "BATCH_GET" else (answer(6 if name == "BATCH_CHANGE" else 3), at)
-            answers += item
+            answers += item if fitting is None or index < fitting else refusal("16")
         return BATCH_REPLY, answers
 
     def _topology(self) -> bytes:
@@ -259,6 +279,21 @@ class ScriptedCluster:
         for name, policy in sorted(self.policies.items()):
             out += bytes([min(self.replicas, len(self.members)), 254, 254, 1, policy]) + text(name) + bytes(16)
         return out + b"".join(struct.pack("<H", self.members.index(owner)) for owner in self.owners)
+
+
+def from_registers(registers: ScriptedRegisters, request: Request, receipt: bytes) -> tuple[int, bytes]:
+    is_batch, at = request.name.startswith("BATCH"), 16 if request.body[2] else 8
+    ttl, answers = int.from_bytes(request.body[8:at], "little"), request.body[at : at + 4 * is_batch]
+    items = request.body[at + len(answers) :]
+    while items:
+        is_get = request.name.endswith("GET")
+        answer, items = registers.get(items, receipt) if is_get else registers.change(items, receipt, ttl)
+        answers += answer
+    return BATCH_REPLY if is_batch else DATA_REPLY, answers
+
+
+def refusal(code: str, delay: str = "0") -> bytes:
+    return struct.pack("<HHI24x", 4, int(code), int(delay))
 
 
 def shut(open_socket: socket.socket) -> None:

@@ -2,20 +2,24 @@
 
 import re
 import signal
+import time
 from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
-from urllib.parse import quote
+from urllib.parse import quote, unquote, unquote_to_bytes
 
 from adapter import Adapter, Failure, Reply, Unsupported, eventually, fields_of, require, result_of
 from frames import NAMES, change_id_offset, golden, token_vectors, without_choices
 from real import FOUNDERS, RealCluster
-from scripted import VNODE_BITS, Request, ScriptedCluster
+from scripted import OTHER_CLUSTER, OWN_CLUSTER, VNODE_BITS, Request, ScriptedCluster
+from scripted_registers import ScriptedRegisters
 from shop import Shop
 
 SCENARIOS = Path(__file__).resolve().parent.parent / "scenarios"
 # Milliseconds, for commands without a timeout of their own: a busy machine must not make them fail.
 TIMEOUT = 30_000
+# Seconds. It is half of the longest timeout, which a step with `early` must not wait for.
+EARLY = 30
 
 
 class Stage:
@@ -26,7 +30,7 @@ class Stage:
         self._rack = ""
         self._features: list[bytes] = []
         self._variables = {"scenarios": quote(str(SCENARIOS))}
-        self._started: dict[str, Future[Reply]] = {}
+        self._started: dict[str, list[Future[Reply]]] = {}
 
     def play(self, steps: list[tuple[int, str]]) -> None:
         try:
@@ -40,21 +44,32 @@ class Stage:
         finally:
             if self._shop:
                 self._shop.stop()
-            for node in range(len(self._scripted.nodes) if self._scripted else 0):
-                self._nodes().kill(node)
+            if self._scripted:
+                for node in range(len(self._scripted.nodes)):
+                    self._scripted.kill(node)
+                self._scripted.has_ended.set()
 
     def _expand(self, line: str) -> str:
         line = re.sub(r"\$(\w+)", lambda name: self._variables[name[1]], line)
+        line = re.sub(r"(\S+)\^(\d+)", lambda repeated: " ".join([repeated[1]] * int(repeated[2])), line)
         return re.sub(r"(\w)\*(\d+)", lambda repeated: repeated[1] * int(repeated[2]), line)
 
     def _step(self, words: list[str]) -> None:
         match words:
             case ["eventually", *step]:
                 eventually(lambda: self._step(step))
+            case ["early", *step]:
+                began = time.monotonic()
+                self._step(step)
+                require(time.monotonic() - began < EARLY, f"it took {time.monotonic() - began:.0f} s")
+            case ["start", name, "many", count, *command]:
+                numbered = [[word.replace("#", str(number)) for word in command] for number in range(int(count))]
+                self._started[name] = [self._start(command) for command in numbered]
             case ["start", name, *command]:
-                self._started[name] = self._start(command)
+                self._started[name] = [self._start(command)]
             case ["finish", name, "->", *expected]:
-                self._compare(result_of(self._started.pop(name)), expected)
+                for reply in [result_of(future) for future in self._started.pop(name)]:
+                    self._compare(reply, expected)
             case ["until", name, "->", *expected]:
                 eventually(lambda: self._compare(self._call(["next", f"as={name}"]), expected), pause=0)
             case _ if "->" in words:
@@ -102,8 +117,22 @@ class Stage:
                 nodes.epoch = int(epoch)
             case ["undo", cursor]:
                 nodes.feeds.undo(cursor)
-            case ["replace"]:
-                nodes.replace()
+            case ["replace", *indices]:
+                nodes.replace(list(map(int, indices)) or nodes.members, OTHER_CLUSTER)
+            case ["rejoin", node]:
+                nodes.replace([int(node)], OWN_CLUSTER)
+            case ["strangers", "are", "unused"]:
+                names = {request.name for request in nodes.requests if request.cluster == OTHER_CLUSTER}
+                require(names == {"HELLO"}, f"the other cluster has received {names or 'no HELLO'}")
+            case ["store"]:
+                nodes.registers = ScriptedRegisters()
+            case ["forget"]:
+                nodes.requests.clear()
+            case ["rate", name, burst, per_second]:
+                requests = self._requests(name)
+                millis = requests[-1].clock - requests[0].clock
+                allowed = int(burst) + int(per_second) * millis / 1000
+                require(len(requests) <= allowed, f"the nodes have received {len(requests)} in {millis} ms")
             case ["move", node]:
                 nodes.kill(int(node))
                 nodes.nodes[int(node)] = nodes.listen(int(node))
@@ -173,6 +202,8 @@ class Stage:
                 self._variables[file] = quote((self._real.path / file).read_bytes().strip())
             case ["save", file, value]:
                 (self._real.path / file).write_text(value)
+            case ["copy", source, file]:
+                (self._real.path / file).write_bytes((self._real.path / unquote(source)).read_bytes())
             case ["shop", "open", cart]:
                 self._shop = Shop(self._adapter, cart)
             case ["shop", "advances"] if self._shop:
@@ -206,7 +237,10 @@ class Stage:
     def _compare(self, reply: Reply, expected: list[str]) -> None:
         said = f"the adapter replied: {reply.line}"
         require(reply.status == expected[0], said)
-        for name, values in fields_of(expected[1:]).items():
+        for name, _, text in [word.partition("~") for word in expected if "~" in word]:
+            values = reply[name.removeprefix("!")]
+            require(values and (unquote_to_bytes(text) in values[0]) != name.startswith("!"), said)
+        for name, values in fields_of([word for word in expected[1:] if "~" not in word]).items():
             if name.startswith("!"):
                 require(not reply[name[1:]], said)
             elif values[0].startswith(b"@"):
