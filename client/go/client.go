@@ -20,6 +20,9 @@ import (
 )
 
 // Client holds the connections to one cluster. Create one per process, and share it among goroutines.
+//
+// It belongs to the cluster that answered first. A node of another cluster counts as down, also at a configured
+// address. If only such nodes answer, calls fail with [ErrRejected], and the program must make a new client.
 type Client struct {
 	settings
 	seeds    []*peer
@@ -211,7 +214,7 @@ func (c *Client) refresh(ctx context.Context, first *peer, deadline time.Time) *
 	if t = d.topology(); !d.complete() {
 		return r.invalid()
 	}
-	c.learn(r.conn.clusterID, t)
+	c.learn(c.clusterID, t)
 	return nil
 }
 

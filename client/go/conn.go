@@ -26,7 +26,6 @@ type conn struct {
 	socket    net.Conn // raw, or TLS on top of it
 	in        *bufio.Reader
 	version   byte
-	clusterID uint64
 	limits    nodeLimits
 	wake      chan struct{}
 	closed    chan struct{}
@@ -109,10 +108,6 @@ func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWai
 func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}, *Error) {
 	if c.version < r.since() {
 		return 0, nil, c.failure(ErrRejected, "this node is too old for the request: upgrade it", nil)
-	}
-	if (r.op == opChanges || r.op == opWatchGet) && c.clusterID != c.peer.client.clusterID {
-		const message = "the node belongs to another cluster: connect again, and start feeds without a cursor"
-		return 0, nil, c.failure(ErrRejected, message, nil)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -81,13 +81,12 @@ func (c *conn) greet(shard uint16) error {
 	if op != opHello.reply() || d.invalid || version < 1 || version > protocolVersionMax {
 		return fmt.Errorf("%w to HELLO", errInvalid)
 	}
-	// Another cluster may have taken over the address of a member. A seed is the program's own choice.
-	if !client.learn(clusterID, t) && !c.peer.isSeed {
-		return errors.New("the node belongs to another cluster")
+	if !client.learn(clusterID, t) {
+		return errStranger()
 	}
 	client.learnLimits(c.peer, limits)
 	c.peer.shards.Store(uint32(shards))
-	c.version, c.clusterID, c.limits, c.heardAt = version, clusterID, limits, time.Now()
+	c.version, c.limits, c.heardAt = version, limits, time.Now()
 	c.clock = nodeClock{millis: clock, at: c.heardAt}
 	c.pingedAt = c.heardAt
 	return nil

@@ -70,6 +70,8 @@ type Error struct {
 	message        string
 	outcomeUnknown bool
 	cause          error
+	// isStranger marks the rejection of a node that belongs to another cluster.
+	isStranger bool
 }
 
 // Error says what went wrong, and whether a write may have happened.
@@ -190,6 +192,14 @@ func failure(kind Kind, format string, arguments ...any) *Error {
 }
 
 func errClosed() *Error { return failure(ErrClosed, "the client is closed") }
+
+func errStranger() *Error {
+	const message = "the address belongs to another cluster: make a new client, and start feeds without a cursor"
+	return &Error{Kind: ErrRejected, message: message, isStranger: true}
+}
+
+// isRefusedLogin reports whether an attempt to connect has failed in a way that other nodes would repeat.
+func (e *Error) isRefusedLogin() bool { return e.Kind == ErrRejected && !e.isStranger }
 
 // notSent is the error of a call that timed out or was cancelled before it could send.
 func notSent(ctx context.Context) *Error {

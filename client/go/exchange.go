@@ -117,7 +117,7 @@ func (r *race) enterNext(ctx context.Context, now time.Time, silence time.Durati
 			return false
 		}
 		// After a refused login, nodes that do not answer would only delay the error.
-		if index = r.untried(now, silence, true); index < 0 && r.failure.err.Kind != ErrRejected {
+		if index = r.untried(now, silence, true); index < 0 && !r.failure.err.isRefusedLogin() {
 			index = r.untried(now, silence, false)
 		}
 	}
@@ -202,7 +202,7 @@ func (r *race) onEvent(ctx context.Context, event reply) bool {
 	e := r.entrants[index]
 	r.entrants = slices.Delete(r.entrants, index, index+1)
 	switch {
-	case r.op == opHello && (event.err == nil || event.err.Kind == ErrRejected):
+	case r.op == opHello && (event.err == nil || event.err.isRefusedLogin()):
 		// Another seed would refuse the login too, or hide that this node is misconfigured.
 		return true
 	case !e.isSent:

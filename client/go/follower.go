@@ -349,6 +349,10 @@ func (f *follower) stall(err *Error, now time.Time) *Error {
 	if err == nil || now.Sub(f.stalledAt) < f.timeout {
 		return nil
 	}
+	if err.isStranger && f.client.refresh(f.ctx, nil, now.Add(connectTimeout)) == nil {
+		// The client's own cluster still answers, so the missing replicas may return.
+		err = &Error{Kind: ErrUnreachable, Address: err.Address, message: "another cluster has the replica's address"}
+	}
 	if f.stalledAt = now; err.Kind.retry() == never {
 		f.fatal = err
 		return nil

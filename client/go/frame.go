@@ -84,8 +84,12 @@ func appendFrame(out []byte, op opcode, id, deadline uint32, body []byte) []byte
 	if op.hasOptions() {
 		le.PutUint32(frame[headerBytes+4:], deadline)
 	}
-	le.PutUint32(frame[16:], crc32.Update(crc32.Checksum(frame[:16], castagnoli), castagnoli, frame[headerBytes:]))
+	le.PutUint32(frame[16:], frameChecksum(frame))
 	return out
+}
+
+func frameChecksum(frame []byte) uint32 {
+	return crc32.Update(crc32.Checksum(frame[:16], castagnoli), castagnoli, frame[headerBytes:])
 }
 
 // readFrame returns the next frame, with a body of its own. A violation of the protocol wraps errInvalid.

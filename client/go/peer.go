@@ -89,6 +89,7 @@ func (p *peer) connect(s *slot, shard uint16) {
 		isNews = p.health.onLoss(opHello, time.Now().Add(reconnectInterval))
 	}
 	p.mu.Lock()
+	isNews = isNews || s.err.isStranger && p.rejection == nil
 	if p.rejection = nil; s.err != nil && s.err.Kind == ErrRejected {
 		p.rejection, p.rejectedUntil = s.err, time.Now().Add(reconnectInterval)
 	}

@@ -39,7 +39,7 @@ func (c *Client) topologyAt(ctx context.Context, p *peer, deadline time.Time) *t
 		return nil
 	}
 	r := c.exchange(ctx, request{op: opTopology, deadline: deadline}, aim{route: []*peer{p}})
-	if r.err != nil || r.conn.clusterID != c.clusterID {
+	if r.err != nil {
 		return nil
 	}
 	d := decoder{rest: r.body}
