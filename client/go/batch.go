@@ -55,9 +55,9 @@ func (k *Keyspace) Batch(ctx context.Context, ops []Op, options ...Option) ([]Re
 		if o.result.err = keyspaceErr; keyspaceErr != nil {
 			continue
 		}
-		if o.result.err = c.prepare(ctx, o); o.result.err == nil {
+		if o.result.err = c.prepare(ctx, o); o.result.err == nil && !o.skip() {
 			prepared = append(prepared, o)
-		} else if o.result.err.Kind != ErrBadInput {
+		} else if o.result.err != nil && o.result.err.Kind != ErrBadInput {
 			keyspaceErr = o.result.err
 		}
 	}

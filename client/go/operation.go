@@ -65,7 +65,7 @@ func (k *Keyspace) begin(ctx context.Context, more []Option) call {
 // perform runs one operation until it has succeeded, has failed for good, or has timed out.
 func (c *call) perform(ctx context.Context, o operation) answer {
 	name := o.name()
-	if o.result.err = c.prepare(ctx, &o); o.result.err == nil {
+	if o.result.err = c.prepare(ctx, &o); o.result.err == nil && !o.skip() {
 		c.client.budget.calls.Add(1)
 		buffer := scratch.Get().(*[]byte)
 		for attempt := 1; ; attempt++ {
@@ -122,6 +122,16 @@ func (c *call) prepare(ctx context.Context, o *operation) *Error {
 	o.hasOneReplica = info.replicas == 1 || len(t.members) == 1
 	o.token = tokenOf(c.keyspace, o.key)
 	return nil
+}
+
+// skip completes a prepared delete that covers no value, and returns whether it has. A node would take its empty
+// context for "no version", and delete the key.
+func (o *operation) skip() bool {
+	if o.op != opDelete || !o.version.coversNothing() {
+		return false
+	}
+	o.result = answer{Entry: Entry{Version: Version{0}}, status: statusStored}
+	return true
 }
 
 // settle records the answer to an attempt, and returns whether to make another one, and after which delay.
@@ -203,19 +213,20 @@ func (o *operation) name() string {
 }
 
 func (o *operation) appendItem(out []byte, keyspace string) []byte {
+	version := o.version.context()
 	out = le.AppendUint32(out, uint32(2+len(keyspace)+len(o.key)))
 	if o.op == opPut || o.op == opDelete {
-		out = le.AppendUint32(out, uint32(len(o.version)))
+		out = le.AppendUint32(out, uint32(len(version)))
 	}
 	if o.op == opPut {
 		out = le.AppendUint32(out, uint32(len(o.value)))
 	}
 	out = appendRoutedKey(out, keyspace, o.key)
 	if o.op != opChange {
-		return append(append(out, o.version...), o.value...)
+		return append(append(out, version...), o.value...)
 	}
 	out = le.AppendUint64(le.AppendUint64(le.AppendUint64(out, o.changer.client), o.changer.number), o.since)
-	out = append(appendSized(out, []byte(o.version)), o.condition)
+	out = append(appendSized(out, version), o.condition)
 	if o.condition == ifValue {
 		out = appendSized(out, o.expected)
 	}

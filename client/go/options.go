@@ -82,7 +82,9 @@ func KeepExpiry() Option {
 }
 
 // Replacing makes a put or delete replace exactly the values that version covers. If a register has changed since,
-// the write fails with [ErrBadContext].
+// the write fails with [ErrBadContext]. Where the last write wins, the version only orders the write after the read.
+//
+// Outside registers, a delete with the version of an absent key may send no request. Its [Receipt] is then zero.
 func Replacing(version Version) Option {
 	return func(o options) options { o.version = version; return o }
 }

@@ -4,7 +4,22 @@ import "time"
 
 // Version is the opaque causal context of a key: it names the values that a reply has seen. Pass it to [Replacing]
 // for the same key. It may be stored, but not compared.
+//
+// An empty version means "no version". The version of a key that was read as absent is not empty: a delete with it
+// deletes nothing, and a put with it replaces no sibling and no later value of a register.
 type Version []byte
+
+// coversNothing reports whether the version stands for the empty context of an absent key. No context of a node is a
+// single zero byte.
+func (v Version) coversNothing() bool { return len(v) == 1 && v[0] == 0 }
+
+// context returns the bytes to send.
+func (v Version) context() []byte {
+	if v.coversNothing() {
+		return nil
+	}
+	return v
+}
 
 // Receipt says how a request was executed.
 type Receipt struct {
@@ -81,7 +96,9 @@ func (d *decoder) receipt() Receipt {
 
 // answer decodes the answer to a request of the kind op, which the node at address has sent.
 func (d *decoder) answer(op opcode, address string) (a answer) {
-	a.status = status(d.u16())
+	a.status = status(d.u8())
+	zero := d.take(1)
+	d.require(string(zero) == "\x00")
 	detail := d.number(6)
 	a.Receipt = d.receipt()
 	contextBytes, values := d.u32(), d.count(4)
@@ -115,6 +132,10 @@ func (d *decoder) answer(op opcode, address string) (a answer) {
 		a.err.Address, a.err.outcomeUnknown = address, op.isWrite()
 	default:
 		d.require(false)
+	}
+	if contextBytes == 0 && values == 0 && (a.status == statusNotFound || a.status == statusConflict) {
+		// The reply's own zero byte saves an allocation.
+		a.Version = zero
 	}
 	return a
 }

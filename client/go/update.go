@@ -37,7 +37,6 @@ func (k *Keyspace) Update(
 			return nil, read.err
 		}
 		value, err := merge(distinct(read.Values))
-		// Without a version, a delete would remove values that were written since the read.
 		if err != nil || value == nil && !read.Found() {
 			return nil, err
 		}
