@@ -121,7 +121,8 @@ func (c *changeRace) onCopyEvent(ctx context.Context, event reply) (reply, bool)
 		}
 	}
 	if event.slot.peer == c.latest {
-		delay, again := c.client.retryAfter(ctx, failure, true, c.attempt+c.repeats, c.deadline)
+		terms := retryTerms{deadline: c.deadline, attempt: c.attempt + c.repeats, isRepeatable: true}
+		delay, again := c.client.retryAfter(ctx, failure, &terms)
 		if c.checkAt, c.isGranted = time.Now().Add(delay), again; !again {
 			c.checkAt = c.deadline
 		}

@@ -228,7 +228,8 @@ func (c *Client) keyspaceInfo(ctx context.Context, name string, deadline time.Ti
 		if err == nil {
 			break
 		}
-		if delay, again := c.retryAfter(ctx, err, true, attempt, deadline); !again || !c.sleep(ctx, delay) {
+		terms := retryTerms{deadline: deadline, attempt: attempt, isRepeatable: true}
+		if delay, again := c.retryAfter(ctx, err, &terms); !again || !c.sleep(ctx, delay) {
 			return keyspaceInfo{}, err
 		}
 	}

@@ -61,8 +61,9 @@ func TestAddressesOfTwoClustersGiveAClientOfOne(t *testing.T) {
 	nodes[1].join(8)
 	nodes[0].ignore(opHello)
 	client := connectTo(t, []string{nodes[0].address, nodes[1].address})
+	hello := nodes[0].await(t, opHello, 1)[0]
 	nodes[0].play(nil)
-	nodes[0].received(opHello)[0].answer()
+	hello.answer()
 	nodes[1].join(9)
 	keys := client.Keyspace("default", Timeout(time.Minute))
 	eventually(t, "rejected", func() bool { return errors.Is(errorOf(keys.Get(ctx, "a")), ErrRejected) })

@@ -20,15 +20,15 @@ import (
 //  2. Each request gets at most one reply, sent under mu to a channel that has capacity for it. So the reader never
 //     blocks, and nothing is sent after abandon has returned.
 type conn struct {
-	peer      *peer
-	slot      *slot
-	raw       net.Conn
-	socket    net.Conn // raw, or TLS on top of it
-	in        *bufio.Reader
-	version   byte
-	limits    nodeLimits
-	wake      chan struct{}
-	closed    chan struct{}
+	peer    *peer
+	slot    *slot
+	raw     net.Conn
+	socket  net.Conn // raw, or TLS on top of it
+	in      *bufio.Reader
+	version byte
+	limits  nodeLimits
+	wake    chan struct{}
+	closed  chan struct{}
 
 	mu         sync.Mutex
 	out        []byte

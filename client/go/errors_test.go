@@ -17,7 +17,8 @@ func TestTheDelayOfARefusalNamesItsQuota(t *testing.T) {
 		{2, 10 * time.Second, "suspended"},
 		{17, 10 * time.Second, "keyspace has reached"},
 	} {
-		if err := refusalWithDelay(c.code, "", c.delay); !strings.Contains(err.Error(), c.words) || err.RetryAfter != c.delay {
+		err := refusalWithDelay(c.code, "", c.delay)
+		if !strings.Contains(err.Error(), c.words) || err.RetryAfter != c.delay {
 			t.Errorf("code %d with %v: %v", c.code, c.delay, err)
 		}
 	}

@@ -42,7 +42,8 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 		to := c.client.aimAt(cursor<<1, preference{failedAt: r.peer()})
 		r = c.client.exchange(ctx, request{op: opKeys, body: body, deadline: c.deadline, reads: pageKeys}, to)
 		if err = r.refusal(); err != nil {
-			delay, again := c.client.retryAfter(ctx, err, true, attempt, c.deadline)
+			terms := retryTerms{deadline: c.deadline, attempt: attempt, isRepeatable: true}
+			delay, again := c.client.retryAfter(ctx, err, &terms)
 			if again && c.client.sleep(ctx, delay) {
 				continue
 			}

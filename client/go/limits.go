@@ -54,13 +54,19 @@ const (
 	// Bounds of the random delay before a retry, which doubles with each attempt.
 	backoffFirst = 10 * time.Millisecond
 	backoffMax   = time.Second
-	// The retry budget: five calls or a tenth of a second earn one retry. Its capacity is large because a node's
-	// failure fails all requests in flight at once.
+	// The retry budget: five frames or a tenth of a second earn the retry of one frame. Its capacity is large because a
+	// node's failure fails all requests in flight at once.
 	callsPerRetry    = 5
 	retriesPerSecond = 10
 	retriesSavedMax  = 4096
-	// Frames of one batch that are in flight at once, each with a goroutine.
+	// Frames of one batch that are in flight at once, each with a goroutine, and their bytes. Further frames are not
+	// encoded yet.
 	batchFramesMax = 256
+	batchBytesMax  = 32 << 20
+	// Most bytes of an item of a batch besides its keyspace, key, version and value.
+	itemOverheadBytes = 40
+	// Items that did not fit into a reply are asked for in frames of as many as did fit, but at least this many.
+	unfitItemsMin = 16
 	// Keys per page of a listing.
 	pageKeys = 1000
 	// Bounds of the random delay after an update has lost a conflict. They are short, so that it is not starved.

@@ -19,7 +19,8 @@ import (
 var ctx = context.Background()
 
 func TestNodeGetAllocatesAtMostThreeTimes(t *testing.T) {
-	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	info, _ := debug.ReadBuildInfo()
+	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("the race detector empties pools")
 	}
 	keys := connect(t).Keyspace("default", Timeout(time.Minute))

@@ -73,7 +73,8 @@ func (c *call) perform(ctx context.Context, o operation) answer {
 			to := c.client.aimAt(o.token, o.preference)
 			r := c.client.exchange(ctx, request{o.op, *buffer, c.deadline, o.reads(), o.changes(), attempt}, to)
 			o.failedAt, attempt = r.peer(), attempt+r.repeats
-			delay, again := c.settle(ctx, &o, r.doubted(r.answer(o.op)), attempt)
+			terms := c.retryTerms(&o, attempt)
+			delay, again := c.settle(ctx, &o, r.doubted(r.answer(o.op)), &terms)
 			if !again || !c.client.sleep(ctx, delay) {
 				break
 			}
@@ -135,7 +136,7 @@ func (o *operation) skip() bool {
 }
 
 // settle records the answer to an attempt, and returns whether to make another one, and after which delay.
-func (c *call) settle(ctx context.Context, o *operation, a answer, attempt int) (time.Duration, bool) {
+func (c *call) settle(ctx context.Context, o *operation, a answer, terms *retryTerms) (time.Duration, bool) {
 	before := o.result.err
 	if a.err == nil {
 		if a.status == statusChanged && o.action == actionPut {
@@ -151,9 +152,13 @@ func (c *call) settle(ctx context.Context, o *operation, a answer, attempt int) 
 		o.result = answer{err: a.err}
 	}
 	if a.err.Kind == ErrNotRemembered && o.op == opChange && !isDoubtful {
-		return 0, attempt < c.client.attempts && c.readVersion(ctx, o)
+		return 0, terms.attempt < c.client.attempts && c.readVersion(ctx, o)
 	}
-	return c.client.retryAfter(ctx, a.err, c.repeatable || o.op == opChange, attempt, c.deadline)
+	return c.client.retryAfter(ctx, a.err, terms)
+}
+
+func (c *call) retryTerms(o *operation, attempt int) retryTerms {
+	return retryTerms{deadline: c.deadline, attempt: attempt, isRepeatable: c.repeatable || o.op == opChange}
 }
 
 // readVersion gives a change that no attempt has applied the key's current version, which proves to the register that

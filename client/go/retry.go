@@ -8,12 +8,20 @@ import (
 	"time"
 )
 
-// retryAfter returns the delay before the next attempt, or false if there must be none. Attempts count from 1.
-func (c *Client) retryAfter(
-	ctx context.Context, err *Error, isRepeatable bool, attempt int, deadline time.Time,
-) (time.Duration, bool) {
-	class := err.Kind.retry()
-	if class == never || err.outcomeUnknown && !isRepeatable || attempt >= c.attempts || ctx.Err() != nil {
+// retryTerms describes a failed attempt. All items of a frame share one.
+type retryTerms struct {
+	deadline time.Time
+	// attempt counts from 1.
+	attempt      int
+	isRepeatable bool
+	// isPaid means that the retry needs nothing more from the budget.
+	isPaid bool
+}
+
+// retryAfter returns the delay before the next attempt, or false if there must be none.
+func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) (time.Duration, bool) {
+	class, attempt := err.Kind.retry(), terms.attempt
+	if class == never || err.outcomeUnknown && !terms.isRepeatable || attempt >= c.attempts || ctx.Err() != nil {
 		return 0, false
 	}
 	var delay time.Duration
@@ -21,13 +29,15 @@ func (c *Client) retryAfter(
 		delay = max(rand.N(doubled(backoffFirst, attempt-1, backoffMax)), err.RetryAfter)
 	}
 	now, isFree := time.Now(), class == elsewhereForFree && attempt == 1
-	if left := deadline.Sub(now); delay >= left {
+	if left := terms.deadline.Sub(now); delay >= left {
 		if delay = max(left/2, err.RetryAfter); left-delay < lastRetryTimeMin {
 			return 0, false
 		}
 	}
-	if !isFree && !c.budget.withdraw(now) {
-		return 0, false
+	if !isFree && !terms.isPaid {
+		if terms.isPaid = c.budget.withdraw(now); !terms.isPaid {
+			return 0, false
+		}
 	}
 	c.reportRetry(err)
 	return delay, true
@@ -45,7 +55,7 @@ func doubled(first time.Duration, times int, limit time.Duration) time.Duration 
 
 // retryBudget is a token bucket for the retries of all calls, because retry storms prolong an overload.
 type retryBudget struct {
-	// calls counts those since the last withdrawal.
+	// calls counts the frames of first attempts since the last withdrawal.
 	calls atomic.Int64
 
 	mu       sync.Mutex

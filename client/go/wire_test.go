@@ -28,7 +28,8 @@ func TestTokensAreThoseOfTheNodes(t *testing.T) {
 		t.Fatalf("only %d vectors", len(vectors))
 	}
 	// The vector of the wire page covers 65 to 96 bytes.
-	vectors = append(vectors, []string{"", "default", hex.EncodeToString([]byte("0123456789abcdef")), "4", "6d6a81fa046e6cf0"})
+	digits := hex.EncodeToString([]byte("0123456789abcdef"))
+	vectors = append(vectors, []string{"", "default", digits, "4", "6d6a81fa046e6cf0"})
 	for _, vector := range vectors {
 		times, _ := strconv.Atoi(vector[3])
 		key := strings.Repeat(string(must(hex.DecodeString(vector[2]))), max(times, 1))
@@ -70,7 +71,8 @@ func TestADamagedCursorIsRefused(t *testing.T) {
 	cursor.setTimes([]memberTime{{1, 9 * cursorLag}, {2, 5}, {3, 9*cursorLag + 1}})
 	text := cursor.String()
 	parsed, err := parseCursor(text + "\r\n")
-	if err != nil || parsed.watermarkOf(2) != (watermark{3, 5}) || parsed.watermarkOf(3) != (watermark{3, 9 * cursorLag}) {
+	if err != nil || parsed.watermarkOf(2) != (watermark{3, 5}) ||
+		parsed.watermarkOf(3) != (watermark{3, 9 * cursorLag}) {
 		t.Fatal(parsed, err)
 	}
 	if !reflect.DeepEqual(*parsed, cursor) {
