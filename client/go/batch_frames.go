@@ -18,7 +18,7 @@ type frame struct {
 
 // round is what the frames of one attempt have in common.
 type round struct {
-	attempt int
+	turn
 	startAt time.Time
 	// itemsMax is 0 unless a reply was too small for the operations.
 	itemsMax int
@@ -27,7 +27,7 @@ type round struct {
 // runFrames runs prepared operations to their end. Each frame is retried by itself, so that a slow node delays only its
 // own keys. The goroutine of a frame only sends it; all decisions are made here.
 func (c *call) runFrames(ctx context.Context, prepared []*operation) {
-	waiting, ended := c.split(prepared, round{attempt: 1}), make(chan *frame)
+	waiting, ended := c.split(prepared, round{turn: turn{1, c.rank}}), make(chan *frame)
 	c.client.budget.calls.Add(int64(len(waiting)))
 	for inFlight, bytes := 0, 0; inFlight > 0 || len(waiting) > 0; {
 		if len(waiting) == 0 || inFlight == batchFramesMax || bytes >= batchBytesMax {
@@ -80,17 +80,25 @@ func (c *call) split(operations []*operation, r round) (frames []*frame) {
 
 func (c *call) sendFrame(ctx context.Context, f *frame) {
 	if delay := time.Until(f.startAt); delay > 0 {
-		// If the sleep is cut short, exchange returns the reason.
+		// If the sleep is cut short, the attempt fails for the same reason.
 		c.client.sleep(ctx, delay)
 	}
 	first, count := f.operations[0], len(f.operations)
-	body := le.AppendUint32(c.appendTo(nil, first.op, c.needsTTL(first)), uint32(count))
-	for _, o := range f.operations {
-		body = o.appendItem(body, c.keyspace)
+	pass, err := c.client.passGate(ctx, count, f.rank, c.deadline)
+	if f.reply.err = err; err == nil {
+		body := le.AppendUint32(c.appendTo(nil, first.op, c.needsTTL(first)), uint32(count))
+		for _, o := range f.operations {
+			body = o.appendItem(body, c.keyspace)
+		}
+		r := request{first.op + opBatch, body, c.deadline, first.reads() * count, first.changes() * count, f.attempt}
+		f.reply = c.client.exchange(ctx, r, c.client.aimAt(first.token, first.preference))
 	}
-	request := request{first.op + opBatch, body, c.deadline, first.reads() * count, first.changes() * count, f.attempt}
-	f.reply = c.client.exchange(ctx, request, c.client.aimAt(first.token, first.preference))
 	f.answers = f.reply.answers(first.op, count)
+	var outcome gateOutcome
+	for _, a := range f.answers {
+		outcome = outcome.with(f.reply, a.err)
+	}
+	c.client.gate.leave(pass, outcome)
 }
 
 // settleFrame records the answers to a frame, and returns the frames that must follow.
@@ -106,9 +114,10 @@ func (c *call) settleFrame(ctx context.Context, f *frame) []*frame {
 			fitting++
 		}
 	}
-	var unfit, failed []*operation
+	f.attempt += f.reply.repeats
+	var unfit, again []*operation
+	next, terms := f.round, c.retryTerms(f.operations[0], f.attempt)
 	var delay time.Duration
-	terms := c.retryTerms(f.operations[0], f.attempt+f.reply.repeats)
 	for i, o := range f.operations {
 		a := f.reply.doubted(f.answers[i])
 		// Without any progress, asking again is a retry like any other.
@@ -117,12 +126,14 @@ func (c *call) settleFrame(ctx context.Context, f *frame) []*frame {
 			continue
 		}
 		o.failedAt = f.reply.peer()
-		if after, again := c.settle(ctx, o, a, &terms); again {
-			failed, delay = append(failed, o), max(delay, after)
+		if after, isRetried := c.settle(ctx, o, a, &terms); isRetried {
+			t := f.after(a.err)
+			again, delay = append(again, o), max(delay, after)
+			next.turn = turn{max(next.attempt, t.attempt), min(next.rank, t.rank)}
 		}
 	}
-	frames := c.split(unfit, round{attempt: terms.attempt, itemsMax: max(fitting, unfitItemsMin)})
-	return append(frames, c.split(failed, round{attempt: terms.attempt + 1, startAt: time.Now().Add(delay)})...)
+	next.startAt = time.Now().Add(delay)
+	return append(c.split(unfit, round{turn: f.turn, itemsMax: max(fitting, unfitItemsMin)}), c.split(again, next)...)
 }
 
 // answers decodes the reply to a batch. If the whole frame has failed, each operation gets that error.

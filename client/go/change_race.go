@@ -13,7 +13,7 @@ import (
 //     succeed: the other nodes may be unreachable, or unable to tell whether the change is new.
 //  2. No refusal is reported while another copy may take effect. The caller would report that nothing has changed, or
 //     send the change with a new version, and the register could then apply it twice.
-//  3. Each copy counts as an attempt.
+//  3. Each copy counts as an attempt, unless it gets a rate refusal.
 type changeRace struct {
 	*race
 	silence time.Duration
@@ -21,6 +21,8 @@ type changeRace struct {
 	latest  *peer
 	repeats int
 	checkAt time.Time
+	// generation is that of the gate when the latest copy was sent.
+	generation uint64
 	// isGranted means that retryAfter has allowed the next copy.
 	isGranted bool
 	// doubt is the error of a copy that has failed, but may take effect.
@@ -92,6 +94,7 @@ func (c *changeRace) repeat(now time.Time) {
 }
 
 func (c *changeRace) awaitCopy(sentAt time.Time) {
+	c.generation = c.client.gate.generation.Load()
 	c.checkAt = sentAt.Add(min(changeRepeatAfter, c.deadline.Sub(sentAt)/2))
 }
 
@@ -120,11 +123,16 @@ func (c *changeRace) onCopyEvent(ctx context.Context, event reply) (reply, bool)
 			failure = a.err
 		}
 	}
+	if failure.isRateRefusal() {
+		c.client.gate.leave(gatePass{generation: c.generation}, gateOutcome{delay: failure.RetryAfter})
+	}
 	if event.slot.peer == c.latest {
 		terms := retryTerms{deadline: c.deadline, attempt: c.attempt + c.repeats, isRepeatable: true}
 		delay, again := c.client.retryAfter(ctx, failure, &terms)
 		if c.checkAt, c.isGranted = time.Now().Add(delay), again; !again {
 			c.checkAt = c.deadline
+		} else if failure.isRateRefusal() {
+			c.repeats--
 		}
 	}
 	return event, false

@@ -29,6 +29,7 @@ type Client struct {
 	topology atomic.Pointer[topology]
 	limits   atomic.Pointer[nodeLimits]
 	budget   retryBudget
+	gate     gate
 	hedging  hedgePolicy
 	changers changerPool
 	// refreshes holds the next node to ask for the topology; nil stands for any node.

@@ -170,8 +170,16 @@ func refusal(code uint16, address string) *Error {
 // The delays by which a refusal because of a quota differs from the others.
 const (
 	quotaDelayMin     = 50 * time.Millisecond
+	quotaDelayMax     = time.Second
 	quotaDelayLasting = 10 * time.Second
 )
+
+const overQuota = "the user has exceeded its quota, which `rondo quota list` shows; try later"
+
+// isRateRefusal accepts nil.
+func (e *Error) isRateRefusal() bool {
+	return e != nil && e.Kind == ErrBusy && quotaDelayMin <= e.RetryAfter && e.RetryAfter <= quotaDelayMax
+}
 
 func refusalWithDelay(code uint16, address string, delay time.Duration) *Error {
 	err := refusal(code, address)
@@ -180,7 +188,7 @@ func refusalWithDelay(code uint16, address string, delay time.Duration) *Error {
 	case err.Kind == ErrBusy && delay == quotaDelayLasting:
 		err.message = "refused: the user is suspended; an admin ends that with `rondo user resume`"
 	case err.Kind == ErrBusy && quotaDelayMin <= delay:
-		err.message = "refused: the user has exceeded its quota, which `rondo quota list` shows; try later"
+		err.message = "refused: " + overQuota
 	case err.Kind == ErrDiskFull && delay == quotaDelayLasting:
 		err.message = "refused: the keyspace has reached its quota and accepts only deletes"
 	}

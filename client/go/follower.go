@@ -97,6 +97,9 @@ func (f *failures) add(err *Error, now time.Time) {
 		f.retryAt = now.Add(doubled(backoffFirst, f.count, backoffMax))
 		f.count++
 	}
+	if at := now.Add(err.RetryAfter); err.isRateRefusal() && at.After(f.retryAt) {
+		f.retryAt = at
+	}
 }
 
 func newFollower(ctx context.Context, c call) follower {
@@ -226,7 +229,11 @@ func (f *follower) startRead(s *stream, key string, now time.Time, onState func(
 	if old := f.reading[key]; old != nil {
 		read.replaced = old.replaced + 1
 	}
-	read.slowAt = now.Add(doubled(readSlowAfter, read.replaced, timeoutMax))
+	slowAfter := readSlowAfter
+	if f.client.gate.isActive.Load() {
+		slowAfter = gateOpenAfter // a replacement would spend quota
+	}
+	read.slowAt = now.Add(doubled(slowAfter, read.replaced, timeoutMax))
 	f.reading[key] = read
 	s.reads++
 	body := (&operation{op: opGet, key: key}).appendItem(options{}.appendTo(nil, opWatchGet, false), f.keyspace)
@@ -275,16 +282,13 @@ func (r reply) keyState() (keyState, *Error) {
 
 // start sends a request to exactly the shard of a stream.
 func (f *follower) start(s *stream, r request, onReply func(reply, *Error)) {
-	p, name := f.routed.peers[s.member], f.routed.members[s.member].name
+	p, name, rank := f.routed.peers[s.member], f.routed.members[s.member].name, fresh
+	if s.readFailures.err.isRateRefusal() {
+		rank = resumed
+	}
 	go func() {
-		var answer reply
-		if p == nil {
-			answer.err = failure(ErrUnreachable, "the address of node %s is not known yet", name)
-		} else {
-			answer = f.client.exchange(f.ctx, r, aim{route: []*peer{p}, vnode: int(s.shard), isExact: true})
-		}
-		err := answer.refusal()
-		if err != nil && f.ctx.Err() == nil {
+		answer, err := f.ask(p, s.shard, name, rank, r)
+		if err != nil && err.Kind != ErrBusy && f.ctx.Err() == nil {
 			if err.Kind != ErrEpochTooOld {
 				p = nil
 			}
@@ -299,6 +303,19 @@ func (f *follower) start(s *stream, r request, onReply func(reply, *Error)) {
 		}:
 		}
 	}()
+}
+
+// ask takes the peer of the member with that name, or nil. It uses no state of the iterating goroutine.
+func (f *follower) ask(p *peer, shard uint16, name string, rank priority, r request) (reply, *Error) {
+	if p == nil {
+		return reply{}, failure(ErrUnreachable, "the address of node %s is not known yet", name)
+	}
+	to := aim{route: []*peer{p}, vnode: int(shard), isExact: true}
+	if r.op == opChanges {
+		answer := f.client.exchange(f.ctx, r, to)
+		return answer, answer.refusal()
+	}
+	return f.client.askPaced(f.ctx, rank, r, func() aim { return to })
 }
 
 // wait handles the requests that end next, or returns when something else is due.

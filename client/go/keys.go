@@ -36,13 +36,16 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 	body := append(append(c.appendTo(nil, opKeys, false), byte(len(c.keyspace))), c.keyspace...)
 	body = appendSized(le.AppendUint16(le.AppendUint64(body, cursor), pageKeys), prefix)
 	c.client.budget.calls.Add(1)
+	request := request{op: opKeys, body: body, deadline: c.deadline, reads: pageKeys}
 	var r reply
-	for attempt := 1; ; attempt++ {
-		// A cursor is the top 63 bits of a token.
-		to := c.client.aimAt(cursor<<1, preference{failedAt: r.peer()})
-		r = c.client.exchange(ctx, request{op: opKeys, body: body, deadline: c.deadline, reads: pageKeys}, to)
-		if err = r.refusal(); err != nil {
-			terms := retryTerms{deadline: c.deadline, attempt: attempt, isRepeatable: true}
+	for t := (turn{1, fresh}); ; t = t.after(err) {
+		failedAt := r.peer()
+		r, err = c.client.askPaced(ctx, t.rank, request, func() aim {
+			// A cursor is the top 63 bits of a token.
+			return c.client.aimAt(cursor<<1, preference{failedAt: failedAt})
+		})
+		if err != nil {
+			terms := retryTerms{deadline: c.deadline, attempt: t.attempt, isRepeatable: true}
 			delay, again := c.client.retryAfter(ctx, err, &terms)
 			if again && c.client.sleep(ctx, delay) {
 				continue

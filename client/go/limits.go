@@ -74,6 +74,14 @@ const (
 	conflictBackoffMax   = 64 * time.Millisecond
 )
 
+// Pacing at a quota.
+const (
+	// Longest pause after a rate refusal. It is shorter than the time for which a node saves unused quota.
+	gatePauseMax = 100 * time.Millisecond
+	// The gate opens this long after the last rate refusal, which is more than the longest delay of one.
+	gateOpenAfter = 1500 * time.Millisecond
+)
+
 // Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.
 const (
 	hedgeDelayMin      = 2 * time.Millisecond

@@ -47,6 +47,7 @@ type call struct {
 	keyspace string
 	options
 	began, deadline time.Time
+	rank            priority
 }
 
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
@@ -59,7 +60,7 @@ func putScratch(buffer *[]byte) {
 
 func (k *Keyspace) begin(ctx context.Context, more []Option) call {
 	o, now := k.options.with(more), time.Now()
-	return call{k.client, k.name, o, now, o.deadline(ctx, now)}
+	return call{k.client, k.name, o, now, o.deadline(ctx, now), fresh}
 }
 
 // perform runs one operation until it has succeeded, has failed for good, or has timed out.
@@ -68,22 +69,33 @@ func (c *call) perform(ctx context.Context, o operation) answer {
 	if o.result.err = c.prepare(ctx, &o); o.result.err == nil && !o.skip() {
 		c.client.budget.calls.Add(1)
 		buffer := scratch.Get().(*[]byte)
-		for attempt := 1; ; attempt++ {
-			*buffer = o.appendItem(c.appendTo((*buffer)[:0], o.op, c.needsTTL(&o)), c.keyspace)
-			to := c.client.aimAt(o.token, o.preference)
-			r := c.client.exchange(ctx, request{o.op, *buffer, c.deadline, o.reads(), o.changes(), attempt}, to)
-			o.failedAt, attempt = r.peer(), attempt+r.repeats
-			terms := c.retryTerms(&o, attempt)
-			delay, again := c.settle(ctx, &o, r.doubted(r.answer(o.op)), &terms)
-			if !again || !c.client.sleep(ctx, delay) {
-				break
-			}
-		}
+		*buffer = c.repeat(ctx, &o, *buffer)
 		putScratch(buffer)
 		c.release(ctx, &o)
 	}
 	c.report(name, &o)
 	return o.result
+}
+
+// repeat makes the attempts of an operation. It returns the buffer, which may have grown.
+func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
+	for t := (turn{1, c.rank}); ; {
+		pass, err := c.client.passGate(ctx, 1, t.rank, c.deadline)
+		r := reply{err: err}
+		if err == nil {
+			buffer = o.appendItem(c.appendTo(buffer[:0], o.op, c.needsTTL(o)), c.keyspace)
+			to := c.client.aimAt(o.token, o.preference)
+			r = c.client.exchange(ctx, request{o.op, buffer, c.deadline, o.reads(), o.changes(), t.attempt}, to)
+		}
+		a := r.answer(o.op)
+		c.client.gate.leave(pass, gateOutcome{}.with(r, a.err))
+		a, o.failedAt, t.attempt = r.doubted(a), r.peer(), t.attempt+r.repeats
+		terms := c.retryTerms(o, t.attempt)
+		if delay, again := c.settle(ctx, o, a, &terms); !again || !c.client.sleep(ctx, delay) {
+			return buffer
+		}
+		t = t.after(a.err)
+	}
 }
 
 // prepare validates an operation. In a keyspace of registers, it turns a put or delete into a change.

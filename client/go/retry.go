@@ -20,6 +20,13 @@ type retryTerms struct {
 
 // retryAfter returns the delay before the next attempt, or false if there must be none.
 func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) (time.Duration, bool) {
+	if err.isRateRefusal() {
+		if c.attempts == 1 || err.RetryAfter >= time.Until(terms.deadline) || ctx.Err() != nil {
+			return 0, false
+		}
+		c.reportRetry(err)
+		return err.RetryAfter, true
+	}
 	class, attempt := err.Kind.retry(), terms.attempt
 	if class == never || err.outcomeUnknown && !terms.isRepeatable || attempt >= c.attempts || ctx.Err() != nil {
 		return 0, false
@@ -41,6 +48,23 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 	}
 	c.reportRetry(err)
 	return delay, true
+}
+
+// turn is the position of a request among its attempts, and at the gate.
+type turn struct {
+	// attempt counts from 1.
+	attempt int
+	rank    priority
+}
+
+// after returns the turn of the retry that follows a failure. A rate refusal is not an attempt.
+func (t turn) after(err *Error) turn {
+	if !err.isRateRefusal() {
+		t.attempt++
+	} else if t.rank == fresh {
+		t.rank = resumed
+	}
+	return t
 }
 
 func (c *Client) reportRetry(err *Error) {

@@ -102,7 +102,7 @@ func WithHooks(hooks Hooks) ClientOption {
 }
 
 // WithAttempts limits the attempts of each request; 1 disables retries. By default only the timeout and the retry
-// budget limit them.
+// budget limit them. A refusal because of the user's rate quota counts only if attempts is 1.
 func WithAttempts(attempts int) ClientOption {
 	return func(s *settings) *Error {
 		if attempts < 1 {
