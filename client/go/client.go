@@ -25,13 +25,14 @@ import (
 // address. If only such nodes answer, calls fail with [ErrRejected], and the program must make a new client.
 type Client struct {
 	settings
-	seeds    []*peer
-	topology atomic.Pointer[topology]
-	limits   atomic.Pointer[nodeLimits]
-	budget   retryBudget
-	gate     gate
-	hedging  hedgePolicy
-	changers changerPool
+	seeds       []*peer
+	topology    atomic.Pointer[topology]
+	limits      atomic.Pointer[nodeLimits]
+	budget      retryBudget
+	gate        gate
+	hedging     hedgePolicy
+	changers    changerPool
+	supervisors supervisors
 	// refreshes holds the next node to ask for the topology; nil stands for any node.
 	refreshes chan *peer
 
@@ -48,12 +49,12 @@ type Client struct {
 }
 
 // Connect learns the topology from the first of addresses that answers. An address is HOST or HOST:PORT of any node;
-// the default port is 7600. The context limits only this call.
+// the default port is 7600. All IP addresses of a name are tried. The context limits only this call.
 //
 // It fails with [ErrUnreachable] if no node answers, and with [ErrRejected] if a login or certificate is refused.
 func Connect(ctx context.Context, addresses []string, options ...ClientOption) (*Client, error) {
 	c := &Client{
-		settings:  settings{log: slog.Default(), attempts: math.MaxInt},
+		settings:  settings{log: slog.Default(), attempts: math.MaxInt, resolve: net.DefaultResolver.LookupIPAddr},
 		budget:    retryBudget{retries: retriesSavedMax / 4, filledAt: time.Now()},
 		refreshes: make(chan *peer, 1),
 		peers:     map[string]*peer{},
@@ -63,6 +64,7 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 			return nil, err
 		}
 	}
+	c.log = slog.New(shieldedHandler{c.log.Handler()})
 	if len(addresses) == 0 {
 		return nil, failure(ErrBadInput, "the client needs the address of at least one node")
 	}
@@ -77,7 +79,7 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 		}
 	}
 	c.life, c.end = context.WithCancel(context.Background())
-	// Each attempt to connect ends by itself after connectTimeout.
+	// Each attempt to connect ends by itself.
 	hello := request{op: opHello, deadline: time.Now().Add(timeoutMax)}
 	if r := c.exchange(ctx, hello, aim{route: c.seeds}); r.err != nil {
 		_ = c.Close()
@@ -254,6 +256,10 @@ func (c *Client) sleep(ctx context.Context, duration time.Duration) bool {
 }
 
 func withPort(address string) (string, *Error) {
+	if strings.Contains(address, "@") || strings.Contains(address, "://") {
+		// The message leaves the address out, because it may have a password.
+		return "", failure(ErrBadInput, "an address is HOST or HOST:PORT, not a URL or a login")
+	}
 	host, port, err := net.SplitHostPort(strings.TrimSpace(address))
 	if err != nil {
 		host, port = strings.Trim(address, "[] "), "7600"

@@ -154,12 +154,10 @@ func (c *conn) abandon(id uint32) {
 // serve runs the connection until it fails, and returns why.
 func (c *conn) serve() *Error {
 	client := c.peer.client
-	if hook := client.hooks.Connection; hook != nil {
-		hook(c.peer.address, true)
-		defer hook(c.peer.address, false)
-	}
-	client.spawn(c.write)
-	client.spawn(c.read)
+	c.report(true)
+	defer c.report(false)
+	client.spawn(func() { c.pump(c.write) })
+	client.spawn(func() { c.pump(c.read) })
 	ticker := time.NewTicker(silenceMax / 4)
 	defer ticker.Stop()
 	for {
@@ -174,6 +172,28 @@ func (c *conn) serve() *Error {
 			}
 		}
 	}
+}
+
+func (c *conn) report(isOpen bool) {
+	client := c.peer.client
+	if hook := client.hooks.Connection; hook != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), connectionHookWait)
+		defer cancel()
+		_, _ = supervise(ctx, &client.supervisors.hook, func() (any, error) {
+			client.shield(func() { hook(c.peer.address, isOpen) })
+			return nil, nil
+		}, nil)
+	}
+}
+
+// pump runs one direction. The socket may be of the program's dialer, so a panic ends only this connection.
+func (c *conn) pump(direction func()) {
+	defer func() {
+		if value := recover(); value != nil {
+			c.fail(c.lost(fmt.Errorf("panic: %v", value)))
+		}
+	}()
+	direction()
 }
 
 func (c *conn) write() {
@@ -194,7 +214,9 @@ func (c *conn) write() {
 		c.mu.Unlock()
 		if _, err := c.socket.Write(batch); err != nil {
 			// The reader ends the connection, after the replies and the ERROR frame that may still be unread.
-			_ = c.raw.SetReadDeadline(time.Now().Add(answerGrace))
+			if c.raw.SetReadDeadline(time.Now().Add(answerGrace)) != nil {
+				c.fail(c.lost(err))
+			}
 			return
 		}
 		if cap(batch) > bufferBytes && len(batch) < cap(batch)/8 {
@@ -305,7 +327,7 @@ func (c *conn) fail(err *Error) {
 		c.notifyProgress()
 	}
 	c.mu.Unlock()
-	_ = c.raw.Close()
+	closeSocket(c.raw)
 }
 
 // notifyProgress needs mu.

@@ -2,11 +2,13 @@ package rondo
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"time"
 )
 
@@ -22,73 +24,192 @@ const (
 	codeStopping           = 9
 )
 
-// dial opens a connection to a shard: TCP, TLS and HELLO. It adopts the topology of the reply.
-func dial(s *slot, shard uint16) (*conn, *Error) {
-	p := s.peer
-	ctx, cancel := context.WithTimeout(p.client.life, connectTimeout)
-	defer cancel()
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", p.address)
-	if err != nil {
-		return nil, dialError(p, err)
-	}
-	keep := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	c := &conn{peer: p, slot: s, raw: raw, socket: raw, unanswered: map[uint32]unanswered{}}
-	c.wake, c.closed = make(chan struct{}, 1), make(chan struct{})
-	err = c.greet(shard)
-	if !keep() {
-		err = fmt.Errorf("no handshake within %v", connectTimeout)
-	}
-	if err != nil {
-		_ = raw.Close()
-		return nil, dialError(p, err)
-	}
-	return c, nil
+var errNoHandshake = fmt.Errorf("no handshake within %v", connectTimeout)
+
+// dialing is one attempt to connect to a shard, at all IP addresses of its node.
+type dialing struct {
+	client *Client
+	slot   *slot
+	shard  uint16
+	host   string
+	credentials
 }
 
-func (c *conn) greet(shard uint16) error {
-	client := c.peer.client
-	if client.tls != nil {
-		config := client.tls.Clone()
-		if config.ServerName == "" {
-			config.ServerName, _, _ = net.SplitHostPort(c.peer.address)
-		}
-		c.socket = tls.Client(c.raw, config)
-	} else if client.login != "" && !isSameMachine(c.raw.LocalAddr(), c.raw.RemoteAddr()) {
-		return failure(ErrRejected, "the password is not sent to another machine without TLS: use WithCAFile")
+// greeting is a connection with what its HELLO_REPLY states, or the failure to get one.
+type greeting struct {
+	conn      *conn
+	clusterID uint64
+	shards    uint16
+	topology  *topology
+	err       error
+}
+
+// dial opens a connection to a shard: TCP, TLS and HELLO. It adopts the topology of the reply.
+func dial(s *slot, shard uint16) (*conn, *Error) {
+	d := dialing{client: s.peer.client, slot: s, shard: shard}
+	d.host, _, _ = net.SplitHostPort(s.peer.address)
+	addresses, err := d.resolve()
+	if err == nil {
+		d.credentials, err = d.client.credentialsFor(d.host)
 	}
-	hello := le.AppendUint16([]byte{1, protocolVersionMax}, shard)
-	hello = append(hello, byte(min(len(client.login), 1)), byte(len(clientName)))
-	hello = append(le.AppendUint16(hello, uint16(len(client.login))), clientName+client.login...)
+	if err != nil {
+		return nil, d.failure(err)
+	}
+	return d.first(addresses)
+}
+
+func (d *dialing) resolve() ([]string, error) {
+	address := d.slot.peer.address
+	if _, err := netip.ParseAddr(d.host); err == nil || d.client.dialer != nil {
+		return []string{address}, nil
+	}
+	ctx, cancel := context.WithTimeout(d.client.life, lookupTimeout)
+	defer cancel()
+	lookUp := func() ([]net.IPAddr, error) { return d.client.resolve(ctx, d.host) }
+	ips, err := supervise(ctx, &d.client.supervisors.resolver, lookUp, nil)
+	if err != nil || len(ips) == 0 {
+		return nil, fmt.Errorf("cannot resolve the name: %w", cmp.Or(err, errors.New("it has no address")))
+	}
+	_, port, _ := net.SplitHostPort(address)
+	var addresses []string
+	for _, ip := range ips[:min(len(ips), addressesMax)] {
+		addresses = append(addresses, net.JoinHostPort(ip.String(), port))
+	}
+	return addresses, nil
+}
+
+// first returns the first connection to the client's cluster. It begins the next address when one has failed, or after
+// addressStagger. The race covers the whole handshake, because a hung node still accepts connections.
+func (d *dialing) first(addresses []string) (*conn, *Error) {
+	ctx, cancel := context.WithCancel(d.client.life)
+	defer cancel()
+	greetings, stagger := make(chan greeting), time.NewTimer(addressStagger)
+	defer stagger.Stop()
+	var failure *Error
+	for open := 0; open > 0 || len(addresses) > 0; {
+		if len(addresses) > 0 {
+			address := addresses[0]
+			d.client.spawn(func() { d.offer(ctx, address, greetings) })
+			addresses, open = addresses[1:], open+1
+			stagger.Reset(addressStagger)
+		}
+		select {
+		case g := <-greetings:
+			if open--; g.err == nil {
+				g.err = d.accept(g)
+			}
+			if g.err == nil {
+				return g.conn, nil
+			}
+			if err := d.failure(g.err); failure == nil || failure.Kind != ErrRejected || err.isRefusedLogin() {
+				failure = err
+			}
+		case <-stagger.C:
+		case <-ctx.Done():
+			return nil, errClosed()
+		}
+	}
+	return nil, failure
+}
+
+func (d *dialing) offer(ctx context.Context, address string, greetings chan<- greeting) {
+	g := d.open(ctx, address)
+	select {
+	case greetings <- g:
+	case <-ctx.Done():
+		if g.err == nil {
+			closeSocket(g.conn.raw)
+		}
+	}
+}
+
+func (d *dialing) open(ctx context.Context, address string) greeting {
+	var raw net.Conn
+	var err error
+	if d.client.dialer != nil {
+		raw, err = d.openWithDialer(ctx, address)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, connectTimeout, errNoHandshake)
+	defer cancel()
+	if d.client.dialer == nil {
+		raw, err = new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	if err != nil {
+		return greeting{err: err}
+	}
+	// The configuration of TLS may have callbacks.
+	g, err := supervise(ctx, &d.client.supervisors.handshake, func() (greeting, error) { return d.greet(raw) }, nil)
+	if g.err = err; err != nil {
+		closeSocket(raw)
+	}
+	return g
+}
+
+func (d *dialing) openWithDialer(ctx context.Context, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	open := func() (net.Conn, error) { return d.client.dialer(ctx, "tcp", address) }
+	raw, err := supervise(ctx, &d.client.supervisors.dialer, open, closeSocket)
+	if err != nil || raw == nil {
+		return nil, fmt.Errorf("the dialer has failed: %w", cmp.Or(err, errors.New("it returned no connection")))
+	}
+	return raw, nil
+}
+
+// greet changes nothing in the client, because its result may come too late.
+func (d *dialing) greet(raw net.Conn) (g greeting, err error) {
+	c := &conn{peer: d.slot.peer, slot: d.slot, raw: raw, socket: raw, unanswered: map[uint32]unanswered{}}
+	c.wake, c.closed = make(chan struct{}, 1), make(chan struct{})
+	if d.tls != nil {
+		c.socket = tls.Client(raw, d.tls)
+	} else if d.login != "" && !d.client.mayGetPlainPassword(d.host, raw) {
+		return g, failure(ErrRejected, "the password is not sent to another machine without TLS: use WithCAFile")
+	}
+	hello := le.AppendUint16([]byte{1, protocolVersionMax}, d.shard)
+	hello = append(hello, byte(min(len(d.login), 1)), byte(len(clientName)))
+	hello = append(le.AppendUint16(hello, uint16(len(d.login))), clientName+d.login...)
 	if _, err := c.socket.Write(appendFrame(nil, opHello, 0, 0, hello)); err != nil {
-		return err
+		return g, handshakeError(err)
 	}
 	c.in = bufio.NewReaderSize(c.socket, bufferBytes)
 	op, _, body, err := readFrame(c.in, helloReplyBytesMax)
 	if err != nil {
-		return err
+		return g, err
 	}
-	d := decoder{rest: body}
+	in := decoder{rest: body}
 	if op == opError {
-		code, _, message := d.errorReply()
+		code, _, message := in.errorReply()
 		if code == codeDamaged || code == codeTooManyConnections || code == codeStopping {
-			return errors.New(message)
+			return g, errors.New(message)
 		}
-		return failure(ErrRejected, "connection refused: %s", message)
+		return g, failure(ErrRejected, "connection refused: %s", message)
 	}
-	version, _, shards, _ := d.u8(), d.take(3), d.u16(), d.take(6)
-	clusterID, clock, limits, _ := d.u64(), d.u64(), d.nodeLimits(), d.text()
-	t := d.topology()
-	if op != opHello.reply() || d.invalid || version < 1 || version > protocolVersionMax {
-		return fmt.Errorf("%w to HELLO", errInvalid)
+	version, _, shards, _ := in.u8(), in.take(3), in.u16(), in.take(6)
+	clusterID, clock, limits, _ := in.u64(), in.u64(), in.nodeLimits(), in.text()
+	t := in.topology()
+	if op != opHello.reply() || in.invalid || version < 1 || version > protocolVersionMax {
+		return g, fmt.Errorf("%w to HELLO", errInvalid)
 	}
-	if !client.learn(clusterID, t) {
+	c.version, c.limits, c.heardAt = version, limits, time.Now()
+	c.clock, c.pingedAt = nodeClock{millis: clock, at: c.heardAt}, c.heardAt
+	return greeting{conn: c, clusterID: clusterID, shards: shards, topology: t}, nil
+}
+
+func handshakeError(err error) error {
+	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) {
+		return &Error{Kind: ErrRejected, message: "cannot verify the node with the CA file", cause: err}
+	}
+	return fmt.Errorf("cannot send HELLO: %w", err)
+}
+
+// accept adopts what a node has stated, or closes the connection.
+func (d *dialing) accept(g greeting) error {
+	if !d.client.learn(g.clusterID, g.topology) {
+		closeSocket(g.conn.raw)
 		return errStranger()
 	}
-	client.learnLimits(c.peer, limits)
-	c.peer.shards.Store(uint32(shards))
-	c.version, c.limits, c.heardAt = version, limits, time.Now()
-	c.clock = nodeClock{millis: clock, at: c.heardAt}
-	c.pingedAt = c.heardAt
+	d.client.learnLimits(d.slot.peer, g.conn.limits)
+	d.slot.peer.shards.Store(uint32(g.shards))
 	return nil
 }
 
@@ -97,28 +218,17 @@ func (d *decoder) errorReply() (code uint16, closes bool, message string) {
 	return code, closes, string(d.take(int(d.u16())))
 }
 
-func dialError(p *peer, err error) *Error {
-	var (
-		own         *Error
-		certificate *tls.CertificateVerificationError
-		notTLS      tls.RecordHeaderError
-	)
-	switch {
-	case p.client.life.Err() != nil:
+func (d *dialing) failure(err error) *Error {
+	// An error of the program's callbacks is always wrapped, so its kind does not count.
+	own, isOwn := err.(*Error)
+	if d.client.life.Err() != nil {
 		return errClosed()
-	case errors.As(err, &own):
-	case errors.As(err, &certificate), errors.As(err, &notTLS):
-		own = &Error{Kind: ErrRejected, message: "cannot verify the node with the CA file", cause: err}
-	default:
+	}
+	if !isOwn {
 		own = &Error{Kind: ErrUnreachable, message: "cannot connect", cause: err}
 	}
-	own.Address = p.address
+	own.Address = d.slot.peer.address
 	return own
-}
-
-func isSameMachine(local, remote net.Addr) bool {
-	ip := remote.(*net.TCPAddr).IP
-	return ip.IsLoopback() || ip.Equal(local.(*net.TCPAddr).IP)
 }
 
 // nodeClock is a lower bound of a node's clock, in which deadlines are sent.

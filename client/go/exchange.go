@@ -150,7 +150,7 @@ func (r *race) hedge(ctx context.Context, now time.Time, silence time.Duration) 
 		r.isPaid = true
 	}
 	if hook := r.client.hooks.Hedge; hook != nil && r.reads > 0 {
-		hook(r.route[index].address)
+		r.client.shield(func() { hook(r.route[index].address) })
 	}
 	r.enter(ctx, index)
 	return true

@@ -49,7 +49,10 @@ type fakeItem struct {
 var quiet = WithLogger(slog.New(slog.NewTextHandler(io.Discard, nil)))
 
 func startFakeNode(t *testing.T) *fakeNode {
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	return fakeNodeAt(t, must(net.Listen("tcp", "127.0.0.1:0")))
+}
+
+func fakeNodeAt(t *testing.T, listener net.Listener) *fakeNode {
 	n := &fakeNode{address: listener.Addr().String(), cluster: 7, unanswered: 1024, values: map[string][]byte{}}
 	n.members = []string{n.address}
 	t.Cleanup(func() {

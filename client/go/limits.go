@@ -23,8 +23,17 @@ const (
 	unwrittenBytesMax = 1 << 20
 	// Size of the read buffer, and the largest scratch buffer that is kept for reuse.
 	bufferBytes = 64 << 10
-	// Time for TCP, TLS and HELLO together.
+	// Time for TCP, TLS and HELLO together, at one IP address.
 	connectTimeout = 2 * time.Second
+	// Time for resolving a name, and for the program's login function or dialer. It outlasts one lost DNS query.
+	lookupTimeout = 10 * time.Second
+	// IP addresses of one name that are tried, and the delay between two of them.
+	addressesMax   = 64
+	addressStagger = silentAfter
+	// How long a connection waits for the hook that reports it.
+	connectionHookWait = time.Second
+	// Calls of one callback that ignore their ended contexts. Each keeps a goroutine; further calls fail at once.
+	abandonedCallbacksMax = 1024
 	// A reply is awaited this long after the deadline, because the node's own timeout reply says more.
 	answerGrace = 250 * time.Millisecond
 	// A connection is closed when a reply is this late and nothing has arrived for this long. The puts and deletes

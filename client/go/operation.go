@@ -203,7 +203,7 @@ func (c *call) release(ctx context.Context, o *operation) {
 
 func (c *call) report(name string, o *operation) {
 	if hook := c.client.hooks.Call; hook != nil {
-		hook(name, time.Since(c.began), o.result.err.orNil())
+		c.client.shield(func() { hook(name, time.Since(c.began), o.result.err.orNil()) })
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // peer holds the connections to one address.
 type peer struct {
 	client *Client
-	// address is resolved anew for each connection.
+	// address is resolved again for each connection.
 	address string
 	isSeed  bool
 	shards  atomic.Uint32 // 0: not known yet

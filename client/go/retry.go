@@ -69,7 +69,7 @@ func (t turn) after(err *Error) turn {
 
 func (c *Client) reportRetry(err *Error) {
 	if hook := c.hooks.Retry; hook != nil {
-		hook(err)
+		c.shield(func() { hook(err) })
 	}
 }
 

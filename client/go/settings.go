@@ -1,11 +1,10 @@
 package rondo
 
 import (
+	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"log/slog"
-	"os"
-	"strings"
+	"net"
 	"time"
 )
 
@@ -13,8 +12,12 @@ import (
 type ClientOption func(*settings) *Error
 
 type settings struct {
-	login    string // USER:PASSWORD, or empty
+	// login is a function also for a fixed password, so that no verb of fmt can print that.
+	login    func(context.Context) (user, password string, err error)
 	tls      *tls.Config
+	caFile   *caFile
+	dialer   func(ctx context.Context, network, address string) (net.Conn, error)
+	resolve  func(ctx context.Context, host string) ([]net.IPAddr, error)
 	log      *slog.Logger
 	hooks    Hooks
 	attempts int
@@ -22,7 +25,7 @@ type settings struct {
 }
 
 // Hooks lets a program count what the client does. Any field may be nil. The functions are called concurrently, and
-// must not block.
+// must not block. The client logs a panic, and continues.
 type Hooks struct {
 	// Call reports a finished get, put, delete or change, also within a batch, with all its attempts.
 	Call func(operation string, took time.Duration, err error)
@@ -34,40 +37,17 @@ type Hooks struct {
 	Connection func(address string, open bool)
 }
 
-// WithLogin logs in as a user. Without TLS, the password is sent only to nodes on this machine.
-func WithLogin(user, password string) ClientOption {
+// WithDialer opens connections with dial, which has the form of [net.Dialer.DialContext]. It gets "tcp" and HOST:PORT
+// as configured or as the cluster advertises it, so it resolves names itself. The client adds TLS.
+//
+// The function is called concurrently, and its context ends after 10 s. Without TLS, a password is sent only to
+// localhost and loopback addresses.
+func WithDialer(dial func(ctx context.Context, network, address string) (net.Conn, error)) ClientOption {
 	return func(s *settings) *Error {
-		if user == "" || len(user) > userBytesMax || strings.Contains(user, ":") || len(password) > passwordBytesMax {
-			return failure(ErrBadInput, "a user has 1 to 64 bytes without a colon, and a password at most 256 bytes")
+		if dial == nil {
+			return failure(ErrBadInput, "WithDialer needs a function")
 		}
-		s.login = user + ":" + password
-		return nil
-	}
-}
-
-// WithCAFile enables TLS, and trusts the authorities in the file that `rondo cluster ca` prints.
-func WithCAFile(path string) ClientOption {
-	return func(s *settings) *Error {
-		pem, err := os.ReadFile(path)
-		if err != nil {
-			return &Error{Kind: ErrBadInput, message: "cannot read the CA file", cause: err}
-		}
-		authorities := x509.NewCertPool()
-		if !authorities.AppendCertsFromPEM([]byte(strings.TrimPrefix(string(pem), "\ufeff"))) {
-			return failure(ErrBadInput, "%s has no PEM certificate: use what `rondo cluster ca` prints", path)
-		}
-		return WithTLS(&tls.Config{RootCAs: authorities})(s)
-	}
-}
-
-// WithTLS enables TLS 1.3. Unless config has a ServerName, each node must have a certificate for its own address.
-func WithTLS(config *tls.Config) ClientOption {
-	return func(s *settings) *Error {
-		if config == nil {
-			return failure(ErrBadInput, "WithTLS needs a configuration")
-		}
-		s.tls = config.Clone()
-		s.tls.MinVersion = tls.VersionTLS13
+		s.dialer = dial
 		return nil
 	}
 }
@@ -113,5 +93,5 @@ func WithAttempts(attempts int) ClientOption {
 	}
 }
 
-// String keeps the password out of the output of fmt.
+// String names the first configured address.
 func (c *Client) String() string { return "rondo.Client(" + c.seeds[0].address + ")" }
