@@ -1,6 +1,10 @@
 package rondo
 
-import "context"
+import (
+	"context"
+	"errors"
+	"slices"
+)
 
 // Op is an operation of a batch; see [GetOp], [PutOp] and [DeleteOp].
 type Op struct {
@@ -19,6 +23,20 @@ func PutOp(key string, value []byte, version Version) Op { return Op{opPut, key,
 // DeleteOp deletes the values that version covers, or the key if version is nil.
 func DeleteOp(key string, version Version) Op { return Op{opDelete, key, nil, version} }
 
+// Operation returns get, put or delete, or "" for the zero value.
+func (o Op) Operation() string {
+	if o.op == 0 {
+		return ""
+	}
+	return (&operation{op: o.op}).name()
+}
+
+// Key returns the key.
+func (o Op) Key() string { return o.key }
+
+// Value returns the value of a put, or nil.
+func (o Op) Value() []byte { return o.value }
+
 // Result is the outcome of one [Op].
 type Result struct {
 	Entry   Entry   // of a get
@@ -29,7 +47,18 @@ type Result struct {
 // Batch runs operations concurrently, and returns their results in the same order. Each succeeds or fails by itself,
 // and they take effect in any order. The error is the first one among the results.
 func (k *Keyspace) Batch(ctx context.Context, ops []Op, options ...Option) ([]Result, error) {
-	c := k.begin(ctx, options)
+	call := CallInfo{Operation: "batch", Keyspace: k.name, Items: len(ops)}
+	results, err := serveCall(ctx, k.client, call, func(ctx context.Context) ([]Result, error) {
+		c := k.begin(ctx, options)
+		return c.batch(ctx, ops)
+	})
+	if results == nil && errors.Is(err, ErrClosed) {
+		results = slices.Repeat([]Result{{Err: err}}, len(ops))
+	}
+	return results, err
+}
+
+func (c *call) batch(ctx context.Context, ops []Op) ([]Result, error) {
 	all := make([]operation, len(ops))
 	var prepared []*operation
 	var keyspaceErr *Error
@@ -57,7 +86,7 @@ func (k *Keyspace) Batch(ctx context.Context, ops []Op, options ...Option) ([]Re
 	var first error
 	for i := range all {
 		o, r := &all[i], &results[i]
-		c.report((&operation{op: ops[i].op}).name(), o)
+		c.report(ops[i].Operation(), o)
 		if o.op == opGet {
 			r.Entry, r.Err = o.result.Entry, o.result.err.orNil()
 		} else {

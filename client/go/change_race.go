@@ -51,7 +51,7 @@ func (c *changeRace) await(ctx context.Context) reply {
 			return c.timedOut(ctx, sent)
 		}
 		if !now.Before(c.checkAt) && now.Before(c.deadline) {
-			c.repeat(now)
+			c.repeat(ctx, now)
 		}
 		if now.Before(c.checkAt) && c.checkAt.Before(c.deadline) {
 			wake = c.checkAt
@@ -69,7 +69,7 @@ func (c *changeRace) await(ctx context.Context) reply {
 }
 
 // repeat enters the next node that answers, if all entrants are silent or down.
-func (c *changeRace) repeat(now time.Time) {
+func (c *changeRace) repeat(ctx context.Context, now time.Time) {
 	c.checkAt = now.Add(c.silence)
 	if !c.isGranted && c.attempt+c.repeats >= c.client.attempts {
 		c.checkAt = c.deadline
@@ -84,7 +84,7 @@ func (c *changeRace) repeat(now time.Time) {
 		return
 	}
 	if !c.isGranted {
-		c.client.reportRetry(c.entrants[0].unanswered())
+		c.client.reportRetry(ctx, c.entrants[0].unanswered())
 	}
 	c.latest, c.repeats, c.isGranted = route[next], c.repeats+1, false
 	c.awaitCopy(now)
@@ -128,6 +128,7 @@ func (c *changeRace) onCopyEvent(ctx context.Context, event reply) (reply, bool)
 	}
 	if event.slot.peer == c.latest {
 		terms := retryTerms{deadline: c.deadline, attempt: c.attempt + c.repeats, isRepeatable: true}
+		terms.isPaid = c.isForLease
 		delay, again := c.client.retryAfter(ctx, failure, &terms)
 		if c.checkAt, c.isGranted = time.Now().Add(delay), again; !again {
 			c.checkAt = c.deadline

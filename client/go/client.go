@@ -40,6 +40,10 @@ type Client struct {
 	life  context.Context
 	end   context.CancelFunc
 	tasks sync.WaitGroup
+	// accepting ends when Shutdown or Close begins.
+	accepting     context.Context
+	stopAccepting context.CancelFunc
+	calls         callCounter
 	// spawning orders additions to tasks before the end of life.
 	spawning sync.Mutex
 
@@ -79,6 +83,8 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 		}
 	}
 	c.life, c.end = context.WithCancel(context.Background())
+	c.accepting, c.stopAccepting = context.WithCancel(c.life)
+	c.calls.drained = make(chan struct{}, 1)
 	// Each attempt to connect ends by itself.
 	hello := request{op: opHello, deadline: time.Now().Add(timeoutMax)}
 	if r := c.exchange(ctx, hello, aim{route: c.seeds}); r.err != nil {
@@ -93,16 +99,6 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 	return c, nil
 }
 
-// Close closes all connections and waits for the client's goroutines. Calls in progress fail with [ErrClosed], and
-// locks expire with their leases. The error is always nil.
-func (c *Client) Close() error {
-	c.spawning.Lock()
-	c.end()
-	c.spawning.Unlock()
-	c.tasks.Wait()
-	return nil
-}
-
 // Keyspace returns a handle whose calls have the given options by default. It sends nothing.
 func (c *Client) Keyspace(name string, defaults ...Option) *Keyspace {
 	return &Keyspace{c, name, options{timeout: timeoutDefault}.with(defaults)}
@@ -110,7 +106,10 @@ func (c *Client) Keyspace(name string, defaults ...Option) *Keyspace {
 
 // Ping asks a node for the topology, and so checks that the cluster is reachable.
 func (c *Client) Ping(ctx context.Context) error {
-	return c.refresh(ctx, nil, time.Now().Add(timeoutDefault)).orNil()
+	_, err := serveCall(ctx, c, CallInfo{Operation: "ping"}, func(ctx context.Context) (any, error) {
+		return nil, c.refresh(ctx, nil, time.Now().Add(timeoutDefault)).orNil()
+	})
+	return err
 }
 
 // spawn runs a task that ends soon after c.life. It returns false if the client is closed.

@@ -114,7 +114,7 @@ func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}
 	if c.err != nil {
 		return 0, nil, c.failure(ErrUnreachable, "the connection has ended", nil)
 	}
-	if len(c.unanswered) >= c.limits.unanswered || len(c.out) >= unwrittenBytesMax {
+	if c.isFull() {
 		if c.progress == nil {
 			c.progress = make(chan struct{})
 		}
@@ -345,6 +345,17 @@ func (c *conn) isOpen() bool {
 	default:
 		return true
 	}
+}
+
+// isFull needs mu.
+func (c *conn) isFull() bool {
+	return len(c.unanswered) >= c.limits.unanswered || len(c.out) >= unwrittenBytesMax
+}
+
+func (c *conn) hasCapacity() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.isFull()
 }
 
 func (c *conn) load() int {

@@ -1,6 +1,7 @@
 package rondo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func (e *Error) Error() string {
 	if e.Address != "" {
 		text += e.Address + ": "
 	}
-	text += e.message
+	text += cmp.Or(e.message, string(e.Kind))
 	if e.cause != nil {
 		text += ": " + e.cause.Error()
 	}

@@ -149,8 +149,8 @@ func (r *race) hedge(ctx context.Context, now time.Time, silence time.Duration) 
 		}
 		r.isPaid = true
 	}
-	if hook := r.client.hooks.Hedge; hook != nil && r.reads > 0 {
-		r.client.shield(func() { hook(r.route[index].address) })
+	if r.reads > 0 {
+		r.client.reportHedge(ctx, r.route[index].address)
 	}
 	r.enter(ctx, index)
 	return true

@@ -40,10 +40,10 @@ type gate struct {
 type priority byte
 
 const (
-	// resumed is for a request that was refused before.
+	// resumed is for a request that was refused before, or that must arrive before the key of a lock expires.
 	resumed priority = iota
 	fresh
-	// exempt requests never wait.
+	// exempt is for the renewals and releases of locks. They never wait, and their retries are outside the budget.
 	exempt
 )
 

@@ -11,8 +11,12 @@ import (
 func (k *Keyspace) Keys(ctx context.Context, prefix string, options ...Option) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for cursor := uint64(0); ; {
-			c := k.begin(ctx, options)
-			keys, next, err := c.page(ctx, prefix, cursor)
+			keys, err := serveCall(ctx, k.client, k.info("keys", prefix), func(ctx context.Context) ([]string, error) {
+				c := k.begin(ctx, options)
+				keys, next, err := c.page(ctx, prefix, cursor)
+				cursor = next
+				return keys, err.orNil()
+			})
 			if err != nil {
 				yield("", err)
 				return
@@ -22,7 +26,7 @@ func (k *Keyspace) Keys(ctx context.Context, prefix string, options ...Option) i
 					return
 				}
 			}
-			if cursor = next; cursor == 0 {
+			if cursor == 0 {
 				return
 			}
 		}

@@ -17,21 +17,27 @@ type Keyspace struct {
 
 // Get reads a key. An absent key is not an error: see [Entry.Found].
 func (k *Keyspace) Get(ctx context.Context, key string, options ...Option) (Entry, error) {
-	c := k.begin(ctx, options)
-	a := c.perform(ctx, operation{op: opGet, key: key})
-	return a.Entry, a.err.orNil()
+	return serveCall(ctx, k.client, k.info("get", key), func(ctx context.Context) (Entry, error) {
+		c := k.begin(ctx, options)
+		a := c.perform(ctx, operation{op: opGet, key: key})
+		return a.Entry, a.err.orNil()
+	})
 }
 
 // Put stores a value. In a keyspace of siblings it adds a sibling, unless it is [Replacing] the values that were read.
 func (k *Keyspace) Put(ctx context.Context, key string, value []byte, options ...Option) (Written, error) {
-	c := k.begin(ctx, options)
-	return c.perform(ctx, operation{op: opPut, key: key, value: value, version: c.version}).written()
+	return serveCall(ctx, k.client, k.info("put", key), func(ctx context.Context) (Written, error) {
+		c := k.begin(ctx, options)
+		return c.perform(ctx, operation{op: opPut, key: key, value: value, version: c.version}).written()
+	})
 }
 
 // Delete deletes a key, or only the values that it is [Replacing]. An absent key is not an error.
 func (k *Keyspace) Delete(ctx context.Context, key string, options ...Option) (Written, error) {
-	c := k.begin(ctx, options)
-	return c.perform(ctx, operation{op: opDelete, key: key, version: c.version}).written()
+	return serveCall(ctx, k.client, k.info("delete", key), func(ctx context.Context) (Written, error) {
+		c := k.begin(ctx, options)
+		return c.perform(ctx, operation{op: opDelete, key: key, version: c.version}).written()
+	})
 }
 
 // Condition is what a register must hold for a change to be applied. The zero value always holds.
@@ -62,24 +68,37 @@ func (c Condition) change(key string, action byte, value []byte) operation {
 func (k *Keyspace) PutIf(
 	ctx context.Context, key string, value []byte, condition Condition, options ...Option,
 ) (Change, error) {
-	c := k.begin(ctx, options)
-	if c.keepsExpiry && condition.kind != ifAbsent {
-		return c.putKeepingExpiry(ctx, key, value, condition).change()
-	}
-	return c.perform(ctx, condition.change(key, actionPut, value)).change()
+	return serveCall(ctx, k.client, k.info("put_if", key), func(ctx context.Context) (Change, error) {
+		c := k.begin(ctx, options)
+		if c.keepsExpiry && condition.kind != ifAbsent {
+			return c.putKeepingExpiry(ctx, key, value, condition).change()
+		}
+		return c.perform(ctx, condition.change(key, actionPut, value)).change()
+	})
 }
 
 // DeleteIf is like [Keyspace.PutIf], but deletes the key.
 func (k *Keyspace) DeleteIf(ctx context.Context, key string, condition Condition, options ...Option) (Change, error) {
-	c := k.begin(ctx, options)
-	return c.perform(ctx, condition.change(key, actionDelete, nil)).change()
+	return serveCall(ctx, k.client, k.info("delete_if", key), func(ctx context.Context) (Change, error) {
+		c := k.begin(ctx, options)
+		return c.perform(ctx, condition.change(key, actionDelete, nil)).change()
+	})
 }
 
 // Add adds to the decimal number in a register at most once, and returns the sum. An absent key counts as 0, and only
 // then does a [TTL] apply. It fails with [ErrConflict] if the value or the sum is not an int64.
 func (k *Keyspace) Add(ctx context.Context, key string, amount int64, options ...Option) (int64, error) {
-	c := k.begin(ctx, options)
-	a := c.perform(ctx, operation{op: opChange, key: key, action: actionAdd, amount: amount})
+	return serveCall(ctx, k.client, k.info("add", key), func(ctx context.Context) (int64, error) {
+		c := k.begin(ctx, options)
+		return c.perform(ctx, operation{op: opChange, key: key, action: actionAdd, amount: amount}).sum()
+	})
+}
+
+func (k *Keyspace) info(operation, key string) CallInfo {
+	return CallInfo{Operation: operation, Keyspace: k.name, Key: key}
+}
+
+func (a answer) sum() (int64, error) {
 	if a.err != nil {
 		return 0, a.err
 	}

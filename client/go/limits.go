@@ -115,6 +115,10 @@ const (
 	lockWaiterRenewal = 2 * time.Second
 	// The tail of a queue whose last waiter has died expires after this time.
 	lockQueueTTL = 24 * time.Hour
+	// A wait returns this long after its context has ended, at the latest. Healthy nodes finish the clean-up by then.
+	lockGrace = 200 * time.Millisecond
+	// Time for all requests that clean up after a wait. Without them, the keys expire.
+	lockCleanupTime = 10 * time.Second
 	// Longest pause of a waiter after a failure, or between polls of a key that cannot be watched.
 	lockPauseMax = 250 * time.Millisecond
 )

@@ -1,6 +1,7 @@
 package rondo
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -14,7 +15,7 @@ const (
 // lockWaiter waits in the queue of a lock, a linked list in registers. Each waiter watches the key of the one ahead, so
 // a release wakes only the first. The queue only orders the attempts: exclusion does not depend on it.
 type lockWaiter struct {
-	*lease
+	*acquisition
 	id string
 	// tail is the key of the queue, or empty if the lock's name is too long to have one.
 	tail string
@@ -29,7 +30,7 @@ type lockWaiter struct {
 }
 
 func newLockWaiter(l *lease) *lockWaiter {
-	w := &lockWaiter{lease: l, id: randomID(), tail: tailPrefix + l.name}
+	w := &lockWaiter{acquisition: &acquisition{lease: l}, id: randomID(), tail: tailPrefix + l.name}
 	if len(w.tail) > l.keyspace.client.limits.Load().keyBytes {
 		w.tail = ""
 	}
@@ -37,56 +38,57 @@ func newLockWaiter(l *lease) *lockWaiter {
 }
 
 func (w *lockWaiter) wait(ctx context.Context) (*Lock, *Error) {
-	var err *Error
-	for began := time.Now(); ctx.Err() == nil; {
-		var lock *Lock
-		lock, err = w.step(ctx)
+	var verdict *Error
+	for began := time.Now(); verdict == nil || !hasEnded(ctx); {
+		lock, err := w.step(ctx)
 		switch {
 		case lock != nil:
 			return lock, nil
 		case err == nil || err.Kind == ErrLockHeld:
+			verdict = failure(ErrLockHeld, "the wait for the lock has ended")
+			w.publish(nil, verdict)
 		case err.Kind.retry() == never && err.Kind != ErrNotRemembered && !err.outcomeUnknown || err.Kind == ErrClosed:
 			return nil, err
+		case hasEnded(ctx):
+			// The request had too little time, so an earlier result says more.
+			return nil, cmp.Or(verdict, err)
 		case !w.hasArrived && time.Since(began) >= w.duration:
 			// A call that has never had an answer gives up when a holder would.
 			return nil, err
 		default:
+			// Without an answer, the waiter does not know that another client holds the lock.
+			verdict = err
+			w.publish(nil, verdict)
 			w.pause(ctx)
 		}
 	}
-	if err != nil && err.Kind != ErrLockHeld {
-		// Without an answer, the waiter does not know that another client holds the lock.
-		err = err.withOutcomeUnknown(err.outcomeUnknown)
-		err.cause = ctx.Err()
-		return nil, err
-	}
-	return nil, &Error{Kind: ErrLockHeld, message: "the wait for the lock has ended", cause: ctx.Err()}
+	return nil, verdict
 }
 
 func (w *lockWaiter) step(ctx context.Context) (*Lock, *Error) {
 	switch {
 	case !w.hasArrived:
 		if w.tail != "" {
-			tail := w.perform(operation{op: opGet, key: w.tail}, 0, 0)
+			tail := w.get(ctx, fresh, w.tail)
 			if w.ahead, w.hasArrived = tail.Value(), tail.Found(); tail.err != nil || tail.Found() {
 				return nil, tail.err
 			}
 		}
-		lock, err := w.attempt()
+		lock, err := w.attempt(ctx)
 		w.hasArrived = err == nil || err.Kind == ErrLockHeld
 		return lock, err
 	case !w.hasJoined && w.tail != "":
 		return nil, w.join(ctx)
 	}
 	// A waiter whose key expires only lets its successor move up.
-	_ = w.keepAlive()
+	_ = w.keepAlive(ctx)
 	if !w.hasPredecessor() {
 		if !w.mayHold {
 			if isFree, err := w.awaitAbsent(ctx, w.name, new([]byte)); !isFree {
 				return nil, err
 			}
 		}
-		return w.attempt()
+		return w.attempt(ctx)
 	}
 	isGone, err := w.awaitAbsent(ctx, waiterPrefix+string(w.ahead), &w.aheadOfAhead)
 	if isGone {
@@ -99,12 +101,12 @@ func (w *lockWaiter) step(ctx context.Context) (*Lock, *Error) {
 
 func (w *lockWaiter) join(ctx context.Context) *Error {
 	// The key must exist before a successor can learn the id.
-	if err := w.keepAlive(); err != nil {
+	if err := w.keepAlive(ctx); err != nil {
 		w.renewAt = time.Now()
 		return err
 	}
 	for range 2 {
-		joined := w.put(w.tail, []byte(w.id), ifStill(w.ahead), lockQueueTTL)
+		joined := w.put(ctx, fresh, w.tail, []byte(w.id), ifStill(w.ahead), lockQueueTTL)
 		if joined.err != nil && !joined.err.outcomeUnknown {
 			return joined.err
 		}
@@ -118,7 +120,7 @@ func (w *lockWaiter) join(ctx context.Context) *Error {
 	return nil
 }
 
-func (w *lockWaiter) keepAlive() *Error {
+func (w *lockWaiter) keepAlive(ctx context.Context) *Error {
 	if time.Now().Before(w.renewAt) {
 		return nil
 	}
@@ -126,13 +128,13 @@ func (w *lockWaiter) keepAlive() *Error {
 	if w.tail == "" {
 		return nil
 	}
-	return w.put(waiterPrefix+w.id, w.ahead, Condition{}, lockWaiterTTL).err
+	return w.put(ctx, resumed, waiterPrefix+w.id, w.ahead, Condition{}, lockWaiterTTL).err
 }
 
 // awaitAbsent returns true when a key is absent, and false when the waiter's own key is due. It keeps the key's last
 // value in last.
 func (w *lockWaiter) awaitAbsent(ctx context.Context, key string, last *[]byte) (bool, *Error) {
-	read := w.perform(operation{op: opGet, key: key}, 0, 0)
+	read := w.get(ctx, fresh, key)
 	if !read.Found() {
 		return read.err == nil, read.err
 	}
@@ -154,15 +156,15 @@ func (w *lockWaiter) awaitAbsent(ctx context.Context, key string, last *[]byte) 
 }
 
 // leave wakes the successor. Errors are harmless: the key expires, and a tail without a key is skipped.
-func (w *lockWaiter) leave() {
+func (w *lockWaiter) leave(ctx context.Context) {
 	if w.tail == "" || w.renewAt.IsZero() {
 		return
 	}
-	w.delete(waiterPrefix+w.id, Condition{})
+	w.delete(ctx, waiterPrefix+w.id, Condition{})
 	if w.hasPredecessor() {
-		w.put(w.tail, w.ahead, IfValue([]byte(w.id)), lockQueueTTL)
+		w.put(ctx, exempt, w.tail, w.ahead, IfValue([]byte(w.id)), lockQueueTTL)
 	} else {
-		w.delete(w.tail, IfValue([]byte(w.id)))
+		w.delete(ctx, w.tail, IfValue([]byte(w.id)))
 	}
 }
 

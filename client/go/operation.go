@@ -47,7 +47,9 @@ type call struct {
 	keyspace string
 	options
 	began, deadline time.Time
-	rank            priority
+	// isAwaited keeps the end of the context from abandoning an attempt. It only prevents further ones.
+	isAwaited bool
+	rank      priority
 }
 
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
@@ -60,7 +62,7 @@ func putScratch(buffer *[]byte) {
 
 func (k *Keyspace) begin(ctx context.Context, more []Option) call {
 	o, now := k.options.with(more), time.Now()
-	return call{k.client, k.name, o, now, o.deadline(ctx, now), fresh}
+	return call{client: k.client, keyspace: k.name, options: o, began: now, deadline: o.deadline(ctx, now), rank: fresh}
 }
 
 // perform runs one operation until it has succeeded, has failed for good, or has timed out.
@@ -84,7 +86,10 @@ func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 		r := reply{err: err}
 		if err == nil {
 			buffer = o.appendItem(c.appendTo(buffer[:0], o.op, c.needsTTL(o)), c.keyspace)
-			to := c.client.aimAt(o.token, o.preference)
+			to, ctx := c.client.aimAt(o.token, o.preference), ctx
+			if to.isForLease = c.rank == exempt; c.isAwaited && ctx.Err() == nil {
+				ctx = context.WithoutCancel(ctx)
+			}
 			r = c.client.exchange(ctx, request{o.op, buffer, c.deadline, o.reads(), o.changes(), t.attempt}, to)
 		}
 		a := r.answer(o.op)
@@ -170,7 +175,8 @@ func (c *call) settle(ctx context.Context, o *operation, a answer, terms *retryT
 }
 
 func (c *call) retryTerms(o *operation, attempt int) retryTerms {
-	return retryTerms{deadline: c.deadline, attempt: attempt, isRepeatable: c.repeatable || o.op == opChange}
+	isRepeatable := c.repeatable || o.op == opChange
+	return retryTerms{deadline: c.deadline, attempt: attempt, isRepeatable: isRepeatable, isPaid: c.rank == exempt}
 }
 
 // readVersion gives a change that no attempt has applied the key's current version, which proves to the register that

@@ -27,8 +27,10 @@ type peer struct {
 	rejectedUntil time.Time
 }
 
-// slotKey names a connection. Lane 0 carries requests, and the others carry long polls.
+// slotKey names a connection. Lane 0 carries requests, the next ones carry long polls, and leaseLane is the last.
 type slotKey struct{ shard, lane uint16 }
+
+const leaseLane = pollConnectionsMax + 1
 
 // slot is one attempt to connect. It does not depend on a caller's context, so all callers can share it.
 type slot struct {
@@ -53,12 +55,28 @@ func (p *peer) pollSlot(shard uint16) *slot {
 	}
 }
 
+// leaseSlot returns a slot that the program's other requests cannot fill. While its connection is not open, the
+// ordinary one serves if it has capacity, because the node may refuse new connections.
+func (p *peer) leaseSlot(shard uint16) *slot {
+	own := p.slot(shard, leaseLane)
+	if own.isOpen() {
+		return own
+	}
+	p.mu.Lock()
+	ordinary := p.slots[slotKey{shard, 0}]
+	p.mu.Unlock()
+	if ordinary != nil && ordinary.isOpen() && ordinary.conn.hasCapacity() {
+		return ordinary
+	}
+	return own
+}
+
 // slot returns the open connection or the attempt in progress, or else begins an attempt.
 func (p *peer) slot(shard, lane uint16) *slot {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	key := slotKey{shard, lane}
-	if s := p.slots[key]; s != nil && (!s.isDone() || s.conn != nil && s.conn.isOpen()) {
+	if s := p.slots[key]; s != nil && (!s.isDone() || s.isOpen()) {
 		return s
 	}
 	s := &slot{peer: p, subscribers: map[chan<- reply]struct{}{}}
@@ -124,6 +142,8 @@ func (p *peer) probe(now time.Time) {
 }
 
 func (s *slot) isDone() bool { return s.done.Load() }
+
+func (s *slot) isOpen() bool { return s.isDone() && s.conn != nil && s.conn.isOpen() }
 
 // subscribe sends one event when the attempt has ended. The channel must have capacity for it.
 func (s *slot) subscribe(events chan<- reply) {

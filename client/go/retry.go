@@ -24,7 +24,7 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 		if c.attempts == 1 || err.RetryAfter >= time.Until(terms.deadline) || ctx.Err() != nil {
 			return 0, false
 		}
-		c.reportRetry(err)
+		c.reportRetry(ctx, err)
 		return err.RetryAfter, true
 	}
 	class, attempt := err.Kind.retry(), terms.attempt
@@ -46,7 +46,7 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 			return 0, false
 		}
 	}
-	c.reportRetry(err)
+	c.reportRetry(ctx, err)
 	return delay, true
 }
 
@@ -65,12 +65,6 @@ func (t turn) after(err *Error) turn {
 		t.rank = resumed
 	}
 	return t
-}
-
-func (c *Client) reportRetry(err *Error) {
-	if hook := c.hooks.Retry; hook != nil {
-		c.shield(func() { hook(err) })
-	}
 }
 
 func doubled(first time.Duration, times int, limit time.Duration) time.Duration {

@@ -14,6 +14,8 @@ type aim struct {
 	vnode int
 	// isExact makes vnode the number of the shard.
 	isExact bool
+	// isForLease selects the connections for the renewals and releases of locks.
+	isForLease bool
 }
 
 // preference is what orders the nodes of an attempt, besides their health.
@@ -80,6 +82,8 @@ func (a aim) slotAt(p *peer, op opcode) *slot {
 	switch {
 	case op == opChanges:
 		return p.pollSlot(uint16(a.vnode))
+	case a.isForLease:
+		return p.leaseSlot(p.shardOf(a.vnode))
 	case a.isExact:
 		return p.slot(uint16(a.vnode), 0)
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
-	"time"
 )
 
 // ClientOption configures [Connect].
@@ -13,28 +12,16 @@ type ClientOption func(*settings) *Error
 
 type settings struct {
 	// login is a function also for a fixed password, so that no verb of fmt can print that.
-	login    func(context.Context) (user, password string, err error)
-	tls      *tls.Config
-	caFile   *caFile
-	dialer   func(ctx context.Context, network, address string) (net.Conn, error)
-	resolve  func(ctx context.Context, host string) ([]net.IPAddr, error)
-	log      *slog.Logger
-	hooks    Hooks
-	attempts int
-	rack     string
-}
-
-// Hooks lets a program count what the client does. Any field may be nil. The functions are called concurrently, and
-// must not block. The client logs a panic, and continues.
-type Hooks struct {
-	// Call reports a finished get, put, delete or change, also within a batch, with all its attempts.
-	Call func(operation string, took time.Duration, err error)
-	// Retry reports the error of an attempt that is repeated.
-	Retry func(err error)
-	// Hedge reports that a slow get was also sent to the node at address.
-	Hedge func(address string)
-	// Connection reports that a connection was opened or closed.
-	Connection func(address string, open bool)
+	login     func(context.Context) (user, password string, err error)
+	tls       *tls.Config
+	caFile    *caFile
+	dialer    func(ctx context.Context, network, address string) (net.Conn, error)
+	resolve   func(ctx context.Context, host string) ([]net.IPAddr, error)
+	log       *slog.Logger
+	hooks     Hooks
+	callHooks *CallHooks
+	attempts  int
+	rack      string
 }
 
 // WithDialer opens connections with dial, which has the form of [net.Dialer.DialContext]. It gets "tcp" and HOST:PORT
@@ -69,14 +56,6 @@ func WithLogger(log *slog.Logger) ClientOption {
 			return failure(ErrBadInput, "WithLogger needs a logger")
 		}
 		s.log = log
-		return nil
-	}
-}
-
-// WithHooks installs the functions that receive the client's metrics.
-func WithHooks(hooks Hooks) ClientOption {
-	return func(s *settings) *Error {
-		s.hooks = hooks
 		return nil
 	}
 }

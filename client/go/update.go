@@ -16,7 +16,13 @@ import (
 func (k *Keyspace) Update(
 	ctx context.Context, key string, merge func(values [][]byte) ([]byte, error), options ...Option,
 ) ([]byte, error) {
-	c := k.begin(ctx, options)
+	return serveCall(ctx, k.client, k.info("update", key), func(ctx context.Context) ([]byte, error) {
+		c := k.begin(ctx, options)
+		return c.update(ctx, key, merge)
+	})
+}
+
+func (c *call) update(ctx context.Context, key string, merge func([][]byte) ([]byte, error)) ([]byte, error) {
 	if err := c.check(c.keyspace); err != nil {
 		return nil, err
 	}
