@@ -132,19 +132,14 @@ func (r *race) hedge(ctx context.Context, now time.Time, silence time.Duration) 
 	isHopeless := r.reads == 0 || !slices.ContainsFunc(r.entrants, func(e entrant) bool {
 		return r.isAnswering(e.slot.peer, now, silence)
 	})
-	if sent := r.firstSent(); r.client.gate.isActive.Load() {
-		// A hedge would spend quota. Still, a hung node must not fail the get while other calls keep the gate active.
-		if !isHopeless || sent >= 0 && r.failure.conn == nil && now.Sub(r.entrants[sent].sentAt) < gateOpenAfter {
-			return true
-		}
-	}
 	index := r.untried(now, silence, true)
 	if index < 0 || len(r.entrants) == entrantsMax {
 		// A retry at the node that has refused is likelier to succeed than the silent ones are to answer.
 		return !isHopeless || r.failure.conn == nil
 	}
 	if !isHopeless {
-		if r.isPaid || len(r.entrants) > 1 || !r.client.hedging.spend() {
+		// At a quota, a hedge would be taken from the requests that wait.
+		if r.isPaid || len(r.entrants) > 1 || r.client.gate.isActive.Load() || !r.client.hedging.spend() {
 			return true
 		}
 		r.isPaid = true
@@ -191,7 +186,7 @@ func (r *race) send(ctx context.Context, s *slot) {
 		r.fail(reply{err: s.err})
 		return
 	}
-	if r.reads == 0 || r.client.gate.isActive.Load() && r.firstSent() < 0 {
+	if r.reads == 0 {
 		r.withdrawAll()
 	}
 	id, err := s.conn.send(ctx, r.request, r.events, len(r.entrants) == 0)

@@ -129,7 +129,7 @@ func TestACallThatEndsAtTheGateIsBusyAndNotSent(t *testing.T) {
 	}
 }
 
-func TestAnActiveGateLetsAGetLeaveOnlyAHungNode(t *testing.T) {
+func TestAnActiveGateLetsAGetLeaveOnlyASilentNode(t *testing.T) {
 	nodes, addresses := startFakeCluster(t, 2)
 	var hedgedAt atomic.Pointer[time.Time]
 	client := connectTo(t, addresses, WithHooks(Hooks{Hedge: func(string) {
@@ -150,7 +150,7 @@ func TestAnActiveGateLetsAGetLeaveOnlyAHungNode(t *testing.T) {
 	client.gate.opensAt = time.Now().Add(time.Hour)
 	client.gate.mu.Unlock()
 	began := time.Now()
-	if must(keys.Get(ctx, "a")); hedgedAt.Load().Sub(began) < gateOpenAfter {
+	if must(keys.Get(ctx, "a")); hedgedAt.Load().Sub(began) < silentAfter {
 		t.Error("hedged after", hedgedAt.Load().Sub(began))
 	}
 }
