@@ -14,7 +14,7 @@ import (
 )
 
 // fakeNode is a node on the loopback interface. It keeps registers without expiry, and answers as a test tells it.
-// It speaks version 2, so it has no watches.
+// By default it speaks version 2, which has no watches.
 type fakeNode struct {
 	address string
 
@@ -22,6 +22,7 @@ type fakeNode struct {
 	// members has the addresses that the topology names.
 	members    []string
 	cluster    uint64
+	version    byte
 	unanswered uint32
 	tls        *tls.Config
 	// script returns false to have the request answered normally.
@@ -54,7 +55,7 @@ func startFakeNode(t *testing.T) *fakeNode {
 
 func fakeNodeAt(t *testing.T, listener net.Listener) *fakeNode {
 	n := &fakeNode{address: listener.Addr().String(), cluster: 7, unanswered: 1024, values: map[string][]byte{}}
-	n.members = []string{n.address}
+	n.members, n.version = []string{n.address}, 2
 	t.Cleanup(func() {
 		listener.Close()
 		n.disconnect()
@@ -172,7 +173,8 @@ func (r *fakeRequest) answerFirst(count int, refusal []byte) {
 	n.locked(func() {
 		switch r.op {
 		case opHello:
-			body = le.AppendUint64(le.AppendUint64([]byte{2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0}, n.cluster), 1000)
+			body = le.AppendUint64([]byte{n.version, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0}, n.cluster)
+			body = le.AppendUint64(body, 1000)
 			for _, limit := range []uint32{8 << 20, 4096, 1 << 20, 16448, 1024, n.unanswered, 60000} {
 				body = le.AppendUint32(body, limit)
 			}

@@ -24,6 +24,7 @@ type follower struct {
 	copies  int
 	streams []*stream
 	reading map[string]*keyRead
+	memory  *replyMemory
 	// sequence orders notices and reads.
 	sequence  uint64
 	stalledAt time.Time
@@ -103,7 +104,8 @@ func (f *failures) add(err *Error, now time.Time) {
 }
 
 func newFollower(ctx context.Context, c call) follower {
-	return follower{call: c, ctx: ctx, ended: make(chan func()), reading: map[string]*keyRead{}}
+	memory := new(replyMemory)
+	return follower{call: c, ctx: ctx, ended: make(chan func()), reading: map[string]*keyRead{}, memory: memory}
 }
 
 // reroute takes over the client's topology. It returns true if the caller must create new streams.
@@ -201,6 +203,7 @@ func (f *follower) notify(s *stream, key string, n notice, isKnown bool) {
 
 // startReads begins the reads that are due. onState returns false to reject a state, which is then read again.
 func (f *follower) startReads(now time.Time, onState func(string, keyState) bool) {
+	readsMax := f.memory.readsPerShard(len(f.streams))
 	// Replicas whose requests fail come last.
 	for _, isFailing := range [...]bool{false, true} {
 		for _, s := range f.streams {
@@ -211,7 +214,7 @@ func (f *follower) startReads(now time.Time, onState func(string, keyState) bool
 				continue
 			}
 			for key, n := range s.unread {
-				if s.reads >= readsPerShardMax {
+				if s.reads >= readsMax {
 					break
 				}
 				old := f.reading[key]
@@ -249,6 +252,9 @@ func (f *follower) startRead(s *stream, key string, now time.Time, onState func(
 			if err == nil && !onState(key, state) {
 				err = refusal(refusalClockSkew, r.conn.peer.address)
 			}
+		}
+		if err == errDropped {
+			return
 		}
 		if err != nil {
 			s.readFailures.add(err, time.Now())
@@ -294,9 +300,17 @@ func (f *follower) start(s *stream, r request, onReply func(reply, *Error)) {
 			}
 			f.client.refreshSoon(p)
 		}
+		// The replies to polls have bounds of their own.
+		bytes := len(answer.body)
+		if r.op == opWatchGet && !f.memory.reserve(bytes) {
+			answer.body, err = nil, errDropped
+		}
 		select {
 		case <-f.ctx.Done():
 		case f.ended <- func() {
+			if r.op == opWatchGet {
+				f.memory.onHandled(bytes, err != errDropped)
+			}
 			if !s.isDropped {
 				onReply(answer, err)
 			}
@@ -318,8 +332,10 @@ func (f *follower) ask(p *peer, shard uint16, name string, rank priority, r requ
 	return f.client.askPaced(f.ctx, rank, r, func() aim { return to })
 }
 
-// wait handles the requests that end next, or returns when something else is due.
+// wait handles the requests that end next, or returns when something else is due. All earlier events must have been
+// delivered.
 func (f *follower) wait() {
+	f.memory.onDelivered()
 	var due <-chan time.Time
 	if !f.wake.IsZero() {
 		timer := time.NewTimer(time.Until(f.wake))

@@ -127,8 +127,10 @@ const (
 const (
 	// How long a shard holds a long poll without a change.
 	pollWait = 10 * time.Second
-	// Reads in flight per shard. With values of 1 MiB this bounds the memory of undelivered events.
+	// Reads in flight per shard, which is enough to hide the round trips.
 	readsPerShardMax = 16
+	// Bytes of the replies that one watch or feed keeps for its consumer. Further keys are read again later.
+	undeliveredBytesMax = 32 << 20
 	// A read that takes this long is replaced by one at another replica. The time doubles with each replacement.
 	readSlowAfter = 250 * time.Millisecond
 	// A value that expires later is read again after this time, because the clocks drift apart.
