@@ -58,7 +58,10 @@ type Client struct {
 // It fails with [ErrUnreachable] if no node answers, and with [ErrRejected] if a login or certificate is refused.
 func Connect(ctx context.Context, addresses []string, options ...ClientOption) (*Client, error) {
 	c := &Client{
-		settings:  settings{log: slog.Default(), attempts: math.MaxInt, resolve: net.DefaultResolver.LookupIPAddr},
+		settings: settings{
+			log: slog.Default(), timeout: timeoutDefault, attempts: math.MaxInt,
+			resolve: net.DefaultResolver.LookupIPAddr,
+		},
 		budget:    retryBudget{retries: retriesSavedMax / 4, filledAt: time.Now()},
 		refreshes: make(chan *peer, 1),
 		peers:     map[string]*peer{},
@@ -101,13 +104,13 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 
 // Keyspace returns a handle whose calls have the given options by default. It sends nothing.
 func (c *Client) Keyspace(name string, defaults ...Option) *Keyspace {
-	return &Keyspace{c, name, options{timeout: timeoutDefault}.with(defaults)}
+	return &Keyspace{c, name, options{timeout: c.timeout}.with(defaults)}
 }
 
 // Ping asks a node for the topology, and so checks that the cluster is reachable.
 func (c *Client) Ping(ctx context.Context) error {
 	_, err := serveCall(ctx, c, CallInfo{Operation: "ping"}, func(ctx context.Context) (any, error) {
-		return nil, c.refresh(ctx, nil, time.Now().Add(timeoutDefault)).orNil()
+		return nil, c.refresh(ctx, nil, time.Now().Add(c.timeout)).orNil()
 	})
 	return err
 }
@@ -255,9 +258,8 @@ func (c *Client) sleep(ctx context.Context, duration time.Duration) bool {
 }
 
 func withPort(address string) (string, *Error) {
-	if strings.Contains(address, "@") || strings.Contains(address, "://") {
-		// The message leaves the address out, because it may have a password.
-		return "", failure(ErrBadInput, "an address is HOST or HOST:PORT, not a URL or a login")
+	if mayHavePassword(address) {
+		return "", failure(ErrBadInput, "an address is HOST or HOST:PORT, without a login; use ConnectURL for a URL")
 	}
 	host, port, err := net.SplitHostPort(strings.TrimSpace(address))
 	if err != nil {

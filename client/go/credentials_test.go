@@ -86,8 +86,7 @@ func TestNoOutputHasThePassword(t *testing.T) {
 	values := []any{option, client, client.Keyspace("default"), reflect.ValueOf(client.settings)}
 	addresses := []string{"rondo://shop:%s@a.test", "shop:%s@a.test", "shop:%s@a.test:1", "rondo://shop:%s"}
 	for _, address := range addresses {
-		dial := WithDialer(func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed })
-		values = append(values, errorOf(Connect(ctx, []string{fmt.Sprintf(address, password)}, quiet, dial)))
+		values = append(values, errorOf(Connect(ctx, []string{fmt.Sprintf(address, password)}, quiet, noDialer)))
 	}
 	for _, value := range values {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%d"} {

@@ -116,10 +116,15 @@ func (o options) check(keyspace string) *Error {
 	switch {
 	case keyspace == "" || len(keyspace) > keyspaceBytesMax:
 		return failure(ErrBadInput, "a keyspace name must have 1 to 64 bytes, this one has %d", len(keyspace))
-	case o.timeout <= 0 || o.timeout > timeoutMax:
-		return failure(ErrBadInput, "the timeout must be greater than 0 and at most 60 s, this one is %v", o.timeout)
 	case o.hasTTL && o.ttl <= 0:
 		return failure(ErrBadInput, "the TTL must be greater than 0, this one is %v", o.ttl)
+	}
+	return checkTimeout(o.timeout)
+}
+
+func checkTimeout(timeout time.Duration) *Error {
+	if timeout <= 0 || timeout > timeoutMax {
+		return failure(ErrBadInput, "the timeout must be greater than 0 and at most 60 s, this one is %v", timeout)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
+	"time"
 )
 
 // ClientOption configures [Connect].
@@ -20,6 +21,7 @@ type settings struct {
 	log       *slog.Logger
 	hooks     Hooks
 	callHooks *CallHooks
+	timeout   time.Duration
 	attempts  int
 	rack      string
 }
@@ -57,6 +59,14 @@ func WithLogger(log *slog.Logger) ClientOption {
 		}
 		s.log = log
 		return nil
+	}
+}
+
+// WithTimeout sets the default [Timeout] of all keyspaces, and that of [Client.Ping]: at most a minute, by default 5 s.
+func WithTimeout(timeout time.Duration) ClientOption {
+	return func(s *settings) *Error {
+		s.timeout = timeout
+		return checkTimeout(timeout)
 	}
 }
 
