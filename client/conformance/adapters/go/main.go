@@ -24,8 +24,9 @@ import (
 var (
 	client atomic.Pointer[rondo.Client]
 	// handles holds locks, and the functions that return the next event of a watch or feed.
-	handles sync.Map
-	ctx     = context.Background()
+	handles     sync.Map
+	ctx         = context.Background()
+	errCallback = rondo.NewError("callback")
 )
 
 type fields = url.Values
@@ -80,15 +81,7 @@ func run(command string, in, out fields) error {
 		out.Set("sum", fmt.Sprint(sum))
 		return err
 	case "append":
-		_, err := keys.Update(ctx, key, func(values [][]byte) ([]byte, error) {
-			items := []string{in.Get("item")}
-			for _, value := range values {
-				items = append(items, strings.Fields(string(value))...)
-			}
-			slices.Sort(items)
-			return []byte(strings.Join(slices.Compact(items), " ")), nil
-		})
-		return err
+		return appendItem(keys, in)
 	case "batch":
 		batch(keys, in, out)
 	case "keys":
@@ -103,7 +96,15 @@ func run(command string, in, out fields) error {
 		return lock(keys, in, out)
 	case "unlock":
 		held, _ := handles.LoadAndDelete(in.Get("as"))
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		if in.Has("cancelled") {
+			cancel()
+		}
 		return held.(*rondo.Lock).Release(ctx)
+	case "lost":
+		held, _ := handles.Load(in.Get("as"))
+		<-held.(*rondo.Lock).Context().Done()
 	case "watch":
 		follow(in, keys.Watch(ctx, in["key"]), addState)
 	case "feed":
@@ -133,7 +134,12 @@ func run(command string, in, out fields) error {
 func connect(in fields) error {
 	options := []rondo.ClientOption{rondo.WithLogger(slog.New(slog.NewTextHandler(io.Discard, nil)))}
 	options = append(options, rondo.WithRack(in.Get("rack")))
-	if in.Has("user") {
+	if in.Has("password_file") {
+		options = append(options, rondo.WithLoginFunc(func(context.Context) (string, string, error) {
+			password, err := os.ReadFile(in.Get("password_file"))
+			return in.Get("user"), strings.TrimSpace(string(password)), err
+		}))
+	} else if in.Has("user") {
 		options = append(options, rondo.WithLogin(in.Get("user"), in.Get("password")))
 	}
 	if in.Has("ca") {
@@ -179,6 +185,28 @@ func compareAndSet(keys *rondo.Keyspace, in, out fields) (err error) {
 	if change.Current != nil {
 		out.Set("value", string(change.Current))
 	}
+	return err
+}
+
+func appendItem(keys *rondo.Keyspace, in fields) (err error) {
+	defer func() {
+		if value := recover(); value == errCallback {
+			err = errCallback
+		} else if value != nil {
+			panic(value)
+		}
+	}()
+	_, err = keys.Update(ctx, in.Get("key"), func(values [][]byte) ([]byte, error) {
+		if in.Has("fail") {
+			panic(errCallback)
+		}
+		items := []string{in.Get("item")}
+		for _, value := range values {
+			items = append(items, strings.Fields(string(value))...)
+		}
+		slices.Sort(items)
+		return []byte(strings.Join(slices.Compact(items), " ")), nil
+	})
 	return err
 }
 
