@@ -12,6 +12,8 @@ type frame struct {
 	bytes int
 	round
 
+	// unsent has the operations that the gate has cut off.
+	unsent  []*operation
 	reply   reply
 	answers []answer
 }
@@ -85,6 +87,9 @@ func (c *call) sendFrame(ctx context.Context, f *frame) {
 	}
 	first, count := f.operations[0], len(f.operations)
 	pass, err := c.client.passGate(ctx, count, f.rank, c.deadline)
+	if 0 < pass.counted && pass.counted < count {
+		f.operations, f.unsent, count = f.operations[:pass.counted], f.operations[pass.counted:], pass.counted
+	}
 	if f.reply.err = err; err == nil {
 		body := le.AppendUint32(c.appendTo(nil, first.op, c.needsTTL(first)), uint32(count))
 		for _, o := range f.operations {
@@ -114,6 +119,11 @@ func (c *call) settleFrame(ctx context.Context, f *frame) []*frame {
 			fitting++
 		}
 	}
+	var frames []*frame
+	if len(f.unsent) > 0 {
+		rest := round{turn: turn{f.attempt, resumed}, itemsMax: f.itemsMax}
+		frames = append(frames, &frame{operations: f.unsent, bytes: f.bytes, round: rest})
+	}
 	f.attempt += f.reply.repeats
 	var unfit, again []*operation
 	next, terms := f.round, c.retryTerms(f.operations[0], f.attempt)
@@ -133,7 +143,8 @@ func (c *call) settleFrame(ctx context.Context, f *frame) []*frame {
 		}
 	}
 	next.startAt = time.Now().Add(delay)
-	return append(c.split(unfit, round{turn: f.turn, itemsMax: max(fitting, unfitItemsMin)}), c.split(again, next)...)
+	frames = append(frames, c.split(unfit, round{turn: f.turn, itemsMax: max(fitting, unfitItemsMin)})...)
+	return append(frames, c.split(again, next)...)
 }
 
 // answers decodes the reply to a batch. If the whole frame has failed, each operation gets that error.

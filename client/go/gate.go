@@ -50,7 +50,8 @@ const (
 // gatePass lets one frame be sent. It must be returned with leave.
 type gatePass struct {
 	generation uint64
-	// counted is the number of items that the pass takes from the window.
+	// counted is the number of items that the pass takes from the window, or 0 for any number. A larger frame is cut,
+	// because it would be refused and sent again many times.
 	counted int
 }
 
@@ -176,7 +177,8 @@ func (g *gate) admit(now time.Time) {
 		for queue := &g.queues[rank]; queue.Len() > 0 && (!isActive || 2*g.unanswered < g.halfWindow); {
 			w, pass := queue.Remove(queue.Front()).(gateWaiter), gatePass{generation: g.generation.Load()}
 			if isActive {
-				pass.counted, g.unanswered = w.items, g.unanswered+w.items
+				pass.counted = min(w.items, max(g.halfWindow/2-g.unanswered, pacedItemsMin))
+				g.unanswered += pass.counted
 			}
 			w.passes <- pass
 		}

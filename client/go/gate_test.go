@@ -78,6 +78,16 @@ func TestARefusalOfAnEarlierGenerationOnlyKeepsTheGateActive(t *testing.T) {
 	}
 }
 
+func TestALargeFrameIsCutToTheWindow(t *testing.T) {
+	for admitted, expected := range map[int]int{0: pacedItemsMin, 400: 100, 8000: 1000} {
+		g := pausedGate(admitted, quotaDelayMin)
+		g.advance(quotaDelayMin)
+		if pass := <-g.wait(1000, fresh); pass.counted != expected {
+			t.Error(admitted, pass.counted)
+		}
+	}
+}
+
 func TestAWaiterThatGivesUpReturnsItsPass(t *testing.T) {
 	g := pausedGate(0, quotaDelayMin)
 	g.advance(quotaDelayMin)

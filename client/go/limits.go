@@ -89,6 +89,9 @@ const (
 	gatePauseMax = 100 * time.Millisecond
 	// The gate opens this long after the last rate refusal, which is more than the longest delay of one.
 	gateOpenAfter = 1500 * time.Millisecond
+	// A frame is cut to the window, but not below this many items. One such frame is refused in each pause, which is
+	// less than twice a quota of 50 a second.
+	pacedItemsMin = 4
 )
 
 // Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.

@@ -56,20 +56,24 @@ func TestARateRefusalCostsNeitherBudgetNorAttempt(t *testing.T) {
 	}
 }
 
-func TestOnlyTheRefusedItemsOfABatchWaitForTheQuota(t *testing.T) {
+func TestALargeBatchIsNotSentWholeAgainAndAgain(t *testing.T) {
 	node := startFakeNode(t)
 	keys := node.keyspace(t, "default", WithAttempts(2))
 	node.play(func(r *fakeRequest) bool {
 		r.answerFirst(10, fakeRefusal(2, quotaDelayMin))
 		return true
 	})
-	ops := make([]Op, 40)
+	ops := make([]Op, 200)
 	for i := range ops {
-		ops[i] = PutOp(fmt.Sprint(i), nil, nil)
+		ops[i] = PutOp(fmt.Sprint(i), []byte("1"), nil)
 	}
 	must(keys.Batch(ctx, ops))
-	if frames := node.received(opPut + opBatch); len(frames) != 4 || len(frames[3].items()) != 10 {
-		t.Error(len(frames))
+	sent, stored := 0, 0
+	for _, r := range node.received(opPut + opBatch) {
+		sent, stored = sent+len(r.items()), stored+min(len(r.items()), 10)
+	}
+	if stored != len(ops) || sent > 3*len(ops) || node.value("199") == nil {
+		t.Error(sent, stored)
 	}
 }
 
