@@ -4,6 +4,10 @@
 //! if they are large. An operation that fails with a retryable error is sent again in the next round, to the next node
 //! for its key. Results keep the order of the operations.
 //!
+//! A round costs at most one retry from the budget. It counts as an attempt unless its operations were only refused by
+//! the user's quota, or did not fit into a reply. Those go to the same node again. While the quota refuses
+//! requests, a round takes only as many operations as the gate's window, the refused ones first.
+//!
 //! A register change keeps its client id and sequence number in every round, so that it is applied only once.
 
 use core::time::Duration;
@@ -25,9 +29,10 @@ use tokio::time::Instant;
 use crate::connection::Ask;
 use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Changed, Error};
+use crate::gate::Rank;
 use crate::limits::BATCH_FRAME_BYTES;
 use crate::metrics::RequestKind;
-use crate::options::Options;
+use crate::options::{Lane, Options};
 use crate::outcome::{self, Context, Get, Operation, Outcome};
 use crate::pool::Pool;
 use crate::routing::Target;
@@ -52,6 +57,8 @@ struct Chunk {
     targets: Vec<Target>,
     places: Vec<usize>,
     items: Arc<[DataRequest]>,
+    /// The node at which the previous attempt of the first operation has failed.
+    failed_at: Option<Arc<str>>,
     /// True for changes of registers that the other replicas can make without the first target.
     is_repeated: bool,
     /// The number of the latest attempt. It grows when the changes are sent to a further node.
@@ -94,14 +101,15 @@ async fn attempt_all(
     let mut results = Vec::with_capacity(operations.len());
     let mut open = Vec::with_capacity(operations.len());
     for (place, operation) in operations.into_iter().enumerate() {
-        let unanswered = Error::NoAnswer { address: "the cluster".into(), waited: options.timeout };
-        results.push(Err(match request_of(operation, options, pool) {
-            Ok(request) => {
+        results.push(match request_of(operation, options, pool) {
+            Ok(Some(request)) => {
                 open.push(Open { place, request, failed_at: None });
-                unanswered
+                Err(Error::NoAnswer { address: "the cluster".into(), waited: options.timeout })
             }
-            Err(wrong) => Error::BadInput(wrong),
-        }));
+            Ok(None) => Ok(Outcome::of_empty_delete(pool.routing().epoch())),
+            Err(wrong) => Err(Error::BadInput(wrong)),
+        });
+        yield_after_frame(place).await;
     }
     pool.deposit();
     let changer = |open: &Open| match &open.request {
@@ -109,50 +117,77 @@ async fn attempt_all(
         _ => None,
     };
     let changers: Vec<(u64, u64)> = open.iter().filter_map(changer).collect();
-    let mut attempt = 1;
+    // Rounds take operations from the end of `open`. So those below the index `tried_from` have not been tried.
+    let (lane, mut attempt, mut tried_from, mut was_refused) = (options.lane, 1, usize::MAX, false);
     while !open.is_empty() {
         pool.refresh_if_wanted();
-        let (mut chunks, mut sent) = (split(pool, core::mem::take(&mut open), options, attempt), JoinSet::new());
+        let rank = match (lane, core::mem::take(&mut was_refused)) {
+            (Lane::Lease, _) => Rank::Exempt,
+            (Lane::Ordinary, true) => Rank::Refused,
+            (Lane::Ordinary, false) => Rank::New,
+        };
+        let round = take_round(&mut open, pool.gate.batch_items_max());
+        if round.iter().all(|open| open.place < tried_from) {
+            attempt = 1;
+        }
+        let lowest = round.iter().map(|open| open.place).fold(tried_from, usize::min);
+        let (mut chunks, mut sent) = (split(pool, round, options, attempt).await, JoinSet::new());
         // A single chunk needs no task.
         let mut only = if chunks.len() == 1 { chunks.pop() } else { None };
         for chunk in chunks {
             let pool = pool.clone();
-            sent.spawn(async move { chunk.send(&pool, deadline).await });
+            sent.spawn(async move { chunk.send(&pool, lane, rank, deadline).await });
         }
-        let (mut longest, mut forgotten, mut highest_attempt) = (Duration::ZERO, Vec::new(), attempt);
+        let (mut longest, mut forgotten, mut is_paid) = (Duration::ZERO, Vec::new(), None);
         loop {
-            let (Chunk { places, items, attempt: latest, .. }, Attempt { answer, address, .. }) = match only.take() {
-                Some(chunk) => chunk.send(pool, deadline).await,
+            let (chunk, Attempt { answer, address, .. }) = match only.take() {
+                Some(chunk) => chunk.send(pool, lane, rank, deadline).await,
                 None => match sent.join_next().await {
                     Some(Ok(ended)) => ended,
                     Some(Err(_)) => continue,
                     None => break,
                 },
             };
-            highest_attempt = highest_attempt.max(latest);
-            for ((place, request), result) in places.iter().zip(&*items).zip(results_of(answer, items.len())) {
-                let is_read = matches!(request, DataRequest::Get { .. });
+            attempt = attempt.max(chunk.attempt);
+            let answers = results_of(answer, chunk.items.len());
+            let has_advanced = answers.iter().any(Result::is_ok);
+            for ((&place, request), result) in chunk.places.iter().zip(&*chunk.items).zip(answers) {
+                let (is_read, is_first) = (matches!(request, DataRequest::Get { .. }), place < tried_from);
                 let was_doubtful =
-                    attempt > 1 && matches!(&results[*place], Err(before) if before.changed() == Changed::Perhaps);
+                    !is_first && matches!(&results[place], Err(before) if before.changed() == Changed::Perhaps);
+                let again =
+                    |failed_at: &Option<_>| Open { place, request: request.clone(), failed_at: failed_at.clone() };
                 match &result {
                     Ok(outcome) => pool.notice_epoch(outcome.receipt().epoch),
                     Err(Error::Refused { refusal: Refusal::NotRemembered, .. }) if !was_doubtful => {
-                        forgotten.push((*place, request.clone()));
+                        forgotten.push((place, request.clone()));
+                        attempt = attempt.max(chunk.attempt + 1);
+                    }
+                    Err(Error::Refused { refusal: Refusal::ReplyFull, .. }) if has_advanced => {
+                        open.push(again(&chunk.failed_at));
                     }
                     Err(error) => {
                         let is_once = matches!(request, DataRequest::Change { .. });
                         let is_repeatable = options.is_repeatable || is_read || is_once;
-                        if let Some(after) = pool.retry_after(error, is_repeatable, latest, deadline) {
-                            open.push(Open { place: *place, request: request.clone(), failed_at: address.clone() });
+                        if let Some(after) = pool.retry_delay(error, is_repeatable, chunk.attempt, deadline)
+                            && pool.pay_retry(error, chunk.attempt, lane, &mut is_paid)
+                        {
                             longest = longest.max(after);
+                            if error.rate_delay().is_some() {
+                                was_refused = true;
+                                open.push(again(&chunk.failed_at));
+                            } else {
+                                attempt = attempt.max(chunk.attempt + 1);
+                                open.push(again(&address));
+                            }
                         }
                     }
                 }
-                let result = result.and_then(|outcome| admitted(*place, outcome, admit));
+                let result = result.and_then(|outcome| admitted(place, outcome.with_context_of_absence(), admit));
                 // Store the result even if the operation will be retried. A retry's result replaces it only if
                 // `says_more` finds the new one more informative.
-                if attempt == 1 || says_more(&result, &results[*place], is_read) {
-                    results[*place] = result;
+                if is_first || says_more(&result, &results[place], is_read) {
+                    results[place] = result;
                 }
             }
         }
@@ -167,7 +202,12 @@ async fn attempt_all(
         if !open.is_empty() && !longest.is_zero() {
             tokio::time::sleep(longest).await;
         }
-        attempt = highest_attempt + 1;
+        tried_from = lowest;
+        if !open.is_empty() && deadline <= Instant::now() {
+            // An operation that was tried keeps its result.
+            let untried = open.drain(..).filter(|open| open.place < tried_from);
+            untried.for_each(|open| results[open.place] = Err(pool.gate.refusal()));
+        }
     }
     changers.into_iter().for_each(|changer| pool.put_back_changer(changer));
     results
@@ -177,18 +217,36 @@ async fn attempt_all(
         .collect()
 }
 
+/// Takes the last `count` operations.
+fn take_round(open: &mut Vec<Open>, count: usize) -> Vec<Open> {
+    if open.len() <= count { core::mem::take(open) } else { open.split_off(open.len() - count) }
+}
+
 impl Chunk {
-    async fn send(mut self, pool: &Arc<Pool>, deadline: Instant) -> (Chunk, Attempt) {
+    async fn send(mut self, pool: &Arc<Pool>, lane: Lane, rank: Rank, deadline: Instant) -> (Chunk, Attempt) {
+        let pass = match pool.gate.enter(self.items.len(), rank, deadline).await {
+            Ok(pass) => pass,
+            Err(refusal) => return (self, Attempt::unsent(refusal)),
+        };
         let ask = match &*self.items {
             [request] => Ask::Data(request.clone()),
             items => Ask::Batch { kind: self.kind, options: *items[0].options(), items: self.items.clone() },
         };
         let attempt = if self.is_repeated {
-            Box::pin(pool.ask_change(&mut self.targets, &ask, &mut self.attempt, deadline)).await
+            Box::pin(pool.ask_change(&mut self.targets, &ask, lane, &mut self.attempt, deadline)).await
         } else {
-            pool.ask(&mut self.targets, &ask, deadline).await
+            pool.ask(&mut self.targets, &ask, lane, deadline).await
         };
+        attempt.report(pass);
         (self, attempt)
+    }
+}
+
+/// Lets other tasks run if the operation at `index` fills a frame. Preparing a large batch must not delay the renewal
+/// of a lock on the same thread.
+async fn yield_after_frame(index: usize) {
+    if (index + 1).is_multiple_of(BATCH_ITEMS_MAX) {
+        tokio::task::yield_now().await;
     }
 }
 
@@ -248,8 +306,8 @@ async fn look_again(
 
 /// Validates an operation and builds its request. In a register keyspace, a put or delete is sent as an atomic
 /// `Change`. With a causal context, it applies only if the key still has the context's version. Without one, it always
-/// applies.
-fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<DataRequest, BadInput> {
+/// applies. Returns `None` for a delete that has nothing to delete.
+fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Option<DataRequest>, BadInput> {
     options.check()?;
     let routing = pool.routing();
     let keyspace = routing.keyspace(&options.keyspace);
@@ -262,7 +320,8 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Da
     if ttl.is_some_and(|ttl| ttl.is_zero()) {
         return Err(BadInput::Ttl);
     }
-    let condition = |context: &Context| if context.is_empty() { Condition::Always } else { Condition::Unchanged };
+    let condition =
+        |context: &Context| if context.as_bytes().is_empty() { Condition::Always } else { Condition::Unchanged };
     let operation = match operation {
         Operation::Put { key, value, context, .. } if is_register => {
             Operation::Change { key, condition: condition(&context), action: Action::Put(value), context }
@@ -275,12 +334,13 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Da
     let key = operation.key();
     let key = ObjectKey::new(&options.keyspace, key).ok_or(BadInput::Key { bytes: key.len() })?;
     let options = RequestOptions { ttl, ..options.on_the_wire() };
-    Ok(match operation {
+    Ok(Some(match operation {
         Operation::Get { .. } => DataRequest::Get { key, options },
         Operation::Put { value, .. } if value.len() > VALUE_BYTES_MAX => {
             return Err(BadInput::Value { bytes: value.len() });
         }
         Operation::Put { value, context, .. } => DataRequest::Put { key, options, context: context.checked()?, value },
+        Operation::Delete { context, .. } if context.is_of_absent_key() => return Ok(None),
         Operation::Delete { context, .. } => DataRequest::Delete { key, options, context: context.checked()? },
         Operation::Change { condition, action, context, .. } => {
             let (context, since) = (context.checked()?, routing.epoch());
@@ -293,17 +353,17 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Da
             let (client, number) = pool.take_changer();
             DataRequest::Change { key, options, change: Box::new(Change { client, number, ..change }) }
         }
-    })
+    }))
 }
 
 /// Groups operations by target and kind into frames of bounded size.
-fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usize) -> Vec<Chunk> {
+async fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usize) -> Vec<Chunk> {
     let routing = pool.routing();
     let keyspace = routing.keyspace(&options.keyspace);
     let has_other_replicas = 1 < routing.nodes().len() && keyspace.is_none_or(|keyspace| 1 < keyspace.replicas);
-    let chunk = |kind, targets, places, items| {
+    let chunk = |kind, targets, places, items, failed_at| {
         let is_repeated = kind == BatchKind::Change && has_other_replicas;
-        Chunk { kind, targets, places, items, is_repeated, attempt }
+        Chunk { kind, targets, places, items, failed_at, is_repeated, attempt }
     };
     // A register stays with its coordinator while that answers, because two coordinators would compete for it.
     let keyspace = keyspace.filter(|keyspace| keyspace.policy != ConflictPolicy::Register);
@@ -321,10 +381,11 @@ fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usiz
         && let Some(only) = open.pop()
     {
         let (kind, targets) = (BatchKind::of(&only.request), targets_of(&only));
-        return vec![chunk(kind, targets, vec![only.place], [only.request].into())];
+        return vec![chunk(kind, targets, vec![only.place], [only.request].into(), only.failed_at)];
     }
     let mut groups = Groups::new();
-    for open in open {
+    for (index, open) in open.into_iter().enumerate() {
+        yield_after_frame(index).await;
         let targets = targets_of(&open);
         let group = (targets.first().cloned(), BatchKind::of(&open.request), open.request.options().ttl);
         groups.entry(group).or_insert_with(|| (targets, Vec::new())).1.push(open);
@@ -332,7 +393,7 @@ fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usiz
     let mut chunks = Vec::new();
     for ((_, kind, _), (targets, members)) in groups {
         let mut members = members.into_iter().peekable();
-        while members.peek().is_some() {
+        while let Some(failed_at) = members.peek().map(|first| first.failed_at.clone()) {
             let (mut places, mut items, mut bytes) = (Vec::new(), Vec::new(), 0);
             while let Some(open) = members.next_if(|next| {
                 items.is_empty()
@@ -342,7 +403,7 @@ fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usiz
                 places.push(open.place);
                 items.push(open.request);
             }
-            chunks.push(chunk(kind, targets.clone(), places, items.into()));
+            chunks.push(chunk(kind, targets.clone(), places, items.into(), failed_at));
         }
     }
     chunks

@@ -41,11 +41,12 @@ use tokio::time::{Instant, timeout_at};
 use crate::batch;
 use crate::cache::{CacheBounds, CacheLookup};
 use crate::connection::Ask;
+use crate::dial::address_of;
 use crate::error::{Error, wrong_kind};
 use crate::keys::{self, Keys, KeysWanted};
 use crate::limits::{ANSWER_GRACE, CONNECT_TIMEOUT};
 use crate::login::Login;
-use crate::options::Options;
+use crate::options::{Lane, Options};
 use crate::outcome::{Change, Get, Operation, Outcome, Written};
 use crate::pool::Pool;
 use crate::retry::RetryPolicy;
@@ -53,6 +54,12 @@ use crate::routing::{Routing, Target};
 use crate::watch::cached;
 
 /// A client of one cluster. Cheap to clone; clones share connections, topology and retry budget.
+///
+/// The client belongs to the cluster that answered first. A node of another cluster counts as down, at any address. If
+/// only such nodes answer, calls fail with [`Error::Rejected`], and the program must make a new client.
+///
+/// While its user exceeds a rate quota, the client slows all its calls down to that rate. A call then fails only if its
+/// timeout is too short, with an error for which [`Error::quota`] is set.
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: Arc<Pool>,
@@ -60,7 +67,8 @@ pub struct Client {
 
 impl Client {
     /// Connects to the first of `addresses` (`HOST:PORT`, any nodes of the cluster) that answers, and learns the
-    /// topology from it. An address that has not answered within 50 ms does not delay the next one.
+    /// topology from it. An address that has not answered within 50 ms does not delay the next one. The same holds for
+    /// the IP addresses of a name.
     ///
     /// # Errors
     /// `addresses` is empty, or no node answers. In that case the error is that of the last address.
@@ -73,7 +81,7 @@ impl Client {
     /// # Errors
     /// As [`Client::connect`].
     pub async fn connect_with<A: AsRef<str>>(policy: RetryPolicy, addresses: &[A]) -> Result<Client, Error> {
-        Client::open(Login::anonymous(), policy, addresses).await
+        Client::open(Login::anonymous(), None, policy, addresses).await
     }
 
     /// Like [`Client::connect`], but logs in as the user of `login`, with TLS if the login has a CA file. The login
@@ -106,17 +114,35 @@ impl Client {
     /// Later calls return [`Error::Rejected`] if the user is removed or the password changes. For a write that was not
     /// sent, the error then reports [`Changed::Nothing`](crate::Changed::Nothing).
     pub async fn connect_as<A: AsRef<str>>(login: Login, addresses: &[A]) -> Result<Client, Error> {
-        Client::open(login, RetryPolicy::until_timeout(), addresses).await
+        Client::open(login, None, RetryPolicy::until_timeout(), addresses).await
     }
 
-    async fn open<A: AsRef<str>>(login: Login, policy: RetryPolicy, addresses: &[A]) -> Result<Client, Error> {
-        let seeds = addresses.iter().map(|address| Arc::from(address.as_ref())).collect();
-        Ok(Client { pool: Arc::new(Pool::connect(login, seeds, None, policy).await?) })
+    /// Like [`Client::connect_as`], but uses only nodes of the cluster with this [`Routing::cluster_id`]. It keeps a
+    /// program with its cluster when it replaces a client, for example after a fork.
+    ///
+    /// # Errors
+    /// As [`Client::connect_as`]. Also [`Error::Rejected`] if only nodes of other clusters answer.
+    pub async fn connect_to_cluster<A: AsRef<str>>(
+        cluster_id: u64,
+        login: Login,
+        addresses: &[A],
+    ) -> Result<Client, Error> {
+        Client::open(login, Some(cluster_id), RetryPolicy::until_timeout(), addresses).await
+    }
+
+    async fn open<A: AsRef<str>>(
+        login: Login,
+        cluster: Option<u64>,
+        policy: RetryPolicy,
+        addresses: &[A],
+    ) -> Result<Client, Error> {
+        let seeds = addresses.iter().map(|address| address_of(address.as_ref())).collect();
+        Ok(Client { pool: Arc::new(Pool::connect(login, cluster, seeds, None, policy).await?) })
     }
 
     /// Connects like a sidecar: sends every request first to one node, whichever node owns the key. That node has the
     /// id `neighbour` and listens at `address`. Other nodes are tried if it refuses a request, is unreachable, or
-    /// has answered nothing for a second.
+    /// has answered nothing for a second. A refusal because of a quota is returned at once, and delays no other call.
     ///
     /// Use this in a program that runs next to one node and may be unable to reach the others.
     ///
@@ -131,7 +157,8 @@ impl Client {
     /// # Errors
     /// As [`Client::connect_as`].
     pub async fn connect_beside_as(login: Login, neighbour: NodeId, address: &str) -> Result<Client, Error> {
-        let pool = Pool::connect(login, vec![address.into()], Some(neighbour), RetryPolicy::until_timeout()).await?;
+        let pool = Pool::connect(login, None, vec![address_of(address)], Some(neighbour), RetryPolicy::until_timeout())
+            .await?;
         Ok(Client { pool: Arc::new(pool) })
     }
 
@@ -308,8 +335,8 @@ impl Client {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         let attempt = match address {
             Some(address) => {
-                let target = Target { address: address.into(), shard: None };
-                let connection = self.pool.connection_until(&target, deadline + ANSWER_GRACE).await?;
+                let target = Target { address: address_of(address), shard: None };
+                let connection = self.pool.connection_until(&target, Lane::Ordinary, deadline + ANSWER_GRACE).await?;
                 self.pool.send(&connection, Ask::Ping, Instant::now() + CONNECT_TIMEOUT).await
             }
             None => self.pool.ask_any_node(None, &Ask::Ping, deadline).await,

@@ -6,6 +6,7 @@
 
 use core::time::Duration;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rondo_protocol::key_list::KeyQuery;
@@ -13,18 +14,21 @@ use rondo_protocol::lateness::Awaited;
 use rondo_protocol::limits::{PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use rondo_protocol::now;
 use rondo_protocol::watch::FollowerQuery;
+use rondo_protocol::wire::client_message::batch_item_bytes;
 use rondo_protocol::wire::hello::EXPIRY_TIME_SINCE_VERSION;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{BatchKind, ErrorCode, WATCH_SINCE_VERSION};
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use crate::channel::Channel;
-use crate::error::{Error, wrong_kind};
+use crate::dial::{first_success, look_up};
+use crate::error::{Error, NotOpened, wrong_kind};
 use crate::limits::{
-    ANSWER_GRACE, CONNECT_TIMEOUT, IN_FLIGHT_MAX, QUEUED_PER_CONNECTION_MAX, SILENCE_MAX, WRITE_BYTES_MAX,
+    ANSWER_GRACE, CONNECT_TIMEOUT, IN_FLIGHT_MAX, QUEUED_BYTES_PER_CONNECTION_MAX, QUEUED_PER_CONNECTION_MAX,
+    SILENCE_MAX, SMALL_REQUEST_BYTES_MAX, WRITE_BYTES_MAX,
 };
 use crate::login::Login;
 use crate::metrics::{ClientMetrics, OpenConnection};
@@ -53,6 +57,15 @@ impl Ask {
             Ask::Watch(FollowerQuery::Changes(_)) => None,
         }
     }
+
+    /// The bytes of the keys, values and contexts that the request holds.
+    fn bytes(&self) -> usize {
+        match self {
+            Ask::Data(request) => batch_item_bytes(request),
+            Ask::Batch { items, .. } => items.iter().map(batch_item_bytes).sum(),
+            Ask::Keys(_) | Ask::Watch(_) | Ask::Ping | Ask::Topology => 0,
+        }
+    }
 }
 
 /// A request that is queued for sending on a connection, together with the caller that awaits the reply.
@@ -60,6 +73,8 @@ impl Ask {
 struct Command {
     ask: Ask,
     waiter: Waiter,
+    /// The share of a large request in the bytes of the queue.
+    _bytes: Option<OwnedSemaphorePermit>,
 }
 
 /// A caller that waits for an answer, and its deadline.
@@ -76,25 +91,24 @@ pub(crate) struct Connection {
     address: Arc<str>,
     /// The protocol version of the connection.
     version: u8,
-    cluster_id: u64,
     commands: mpsc::Sender<Command>,
+    /// One permit for each byte that the queue has left for large requests.
+    queue_bytes: Arc<Semaphore>,
 }
 
 impl Connection {
-    /// Opens a connection to `target` and logs in, within [`CONNECT_TIMEOUT`]. The connection reports its requests and
-    /// their answers to `health`.
+    /// Opens a connection to `target` and logs in. The node must belong to `cluster`, if that is given. The connection
+    /// reports its requests and their answers to `health`.
     pub(crate) async fn open(
         target: &Target,
         login: &Login,
+        cluster: Option<u64>,
         metrics: &ClientMetrics,
         health: Arc<NodeHealth>,
     ) -> Result<(Connection, Routing), Error> {
         let address = target.address.clone();
-        let opening = Opening::shake_hands(target, login);
-        let opened = match timeout(CONNECT_TIMEOUT, opening).await {
-            Ok(opened) => opened?,
-            Err(_) => return Err(unreachable(&address, "the connection handshake did not complete within 2 s")),
-        };
+        let (peers, login) = look_up(&address, login).await.map_err(|error| unreachable(&address, error))?;
+        let opened = Opening::with_any(&peers, target, &login, cluster).await?;
         let routing = opened
             .session
             .welcome()
@@ -103,7 +117,8 @@ impl Connection {
         let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, health, metrics.count_connection()).run());
-        Ok((Connection { address, version, cluster_id: routing.cluster_id(), commands }, routing))
+        let queue_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_PER_CONNECTION_MAX));
+        Ok((Connection { address, version, commands, queue_bytes }, routing))
     }
 
     /// Sends a request and waits for its reply. Waits slightly longer than `deadline` (by `ANSWER_GRACE`), so that the
@@ -138,8 +153,17 @@ impl Connection {
     async fn ask_any(&self, ask: Ask, deadline: Instant) -> Result<AnyAnswer, Error> {
         let asked_at = Instant::now();
         let (reply, answer) = oneshot::channel();
-        let command = Command { waiter: Waiter { deadline, awaited: ask.awaited(), reply }, ask };
-        match tokio::time::timeout_at(deadline, self.commands.send(command)).await {
+        let enqueue = async {
+            let bytes = ask.bytes().min(QUEUED_BYTES_PER_CONNECTION_MAX);
+            let _bytes = match SMALL_REQUEST_BYTES_MAX < bytes {
+                true => Arc::clone(&self.queue_bytes).acquire_many_owned(bytes as u32).await.ok(),
+                false => None,
+            };
+            self.commands
+                .send(Command { waiter: Waiter { deadline, awaited: ask.awaited(), reply }, ask, _bytes })
+                .await
+        };
+        match tokio::time::timeout_at(deadline, enqueue).await {
             Err(_) => return Err(Error::NotSent),
             Ok(Err(_)) => return Err(unreachable(&self.address, "the connection is closed")),
             Ok(Ok(())) => {}
@@ -154,11 +178,6 @@ impl Connection {
 
     pub(crate) fn address(&self) -> &Arc<str> {
         &self.address
-    }
-
-    /// The cluster of the node, which may differ from the client's if the address has been reused.
-    pub(crate) fn cluster_id(&self) -> u64 {
-        self.cluster_id
     }
 
     pub(crate) fn is_same(&self, other: &Connection) -> bool {
@@ -190,7 +209,30 @@ struct Opening {
 }
 
 impl Opening {
-    async fn shake_hands(target: &Target, login: &Login) -> Result<Opening, Error> {
+    /// Connects to the first of `peers`, the IP addresses of `target`, that completes a handshake for `cluster`.
+    async fn with_any(
+        peers: &[SocketAddr],
+        target: &Target,
+        login: &Login,
+        cluster: Option<u64>,
+    ) -> Result<Opening, Error> {
+        let attempt = |peer: SocketAddr| async move {
+            let Ok(opened) = timeout(CONNECT_TIMEOUT, Opening::shake_hands(peer, target, login)).await else {
+                return Err(unreachable(&target.address, "the connection handshake did not complete within 2 s"));
+            };
+            let opened = opened?;
+            if cluster.is_some() && cluster != opened.session.welcome().map(Routing::cluster_id) {
+                let reason = "the node belongs to another cluster than before: make a new client, and start feeds \
+                    without a cursor";
+                return Err(Error::node_refused(&target.address, reason));
+            }
+            Ok(opened)
+        };
+        let attempts = peers.iter().copied().map(attempt).collect();
+        first_success(attempts, |error| error.not_opened() == Some(NotOpened::LoginRefused)).await
+    }
+
+    async fn shake_hands(peer: SocketAddr, target: &Target, login: &Login) -> Result<Opening, Error> {
         let address = &target.address;
         let not_reached = |error: io::Error| match tls::explain(&error) {
             Some(reason) => Error::node_refused(address, reason),
@@ -200,7 +242,7 @@ impl Opening {
             let reason = "the user name or password is too long: was it set to a whole file or line by mistake?";
             return Err(Error::login_refused(address, reason));
         }
-        let stream = TcpStream::connect(&**address).await.map_err(not_reached)?;
+        let stream = TcpStream::connect(peer).await.map_err(not_reached)?;
         stream.set_nodelay(true).map_err(not_reached)?;
         let (own, peer) = (stream.local_addr().map_err(not_reached)?, stream.peer_addr().map_err(not_reached)?);
         if !login.may_be_sent(own.ip(), peer.ip()) {
@@ -346,7 +388,7 @@ impl Task {
         self.write()
     }
 
-    fn encode(&mut self, Command { ask, waiter }: Command, now: Instant) {
+    fn encode(&mut self, Command { ask, waiter, .. }: Command, now: Instant) {
         if waiter.reply.is_closed() {
             return;
         }
@@ -451,3 +493,6 @@ fn hand_over(waiter: Waiter, answer: AnyAnswer, address: &Arc<str>) {
     // The send fails if the caller has stopped waiting. The reply is then dropped.
     let _ = waiter.reply.send(answer);
 }
+
+#[cfg(test)]
+mod tests;

@@ -18,9 +18,11 @@ use tokio::time::Instant;
 
 use crate::connection::{Ask, Connection};
 use crate::error::{BadInput, Error, NotOpened};
+use crate::gate::Pass;
 use crate::limits::{BATCH_HEDGE_DELAY_MAX, NEIGHBOUR_SILENT_AFTER, NODE_SILENT_AFTER, NODE_SILENT_AFTER_GETS};
 use crate::mutex::lock;
 use crate::node_health::{Patience, Standing};
+use crate::options::Lane;
 use crate::pool::Pool;
 use crate::race::Race;
 use crate::routing::Target;
@@ -59,6 +61,7 @@ pub(crate) struct Attempt {
 struct Candidates<'a> {
     pool: &'a Arc<Pool>,
     targets: &'a mut [Target],
+    lane: Lane,
     tried: usize,
     patience: Patience,
     /// The most informative failure so far.
@@ -97,9 +100,15 @@ impl Pool {
 
     /// Sends `ask` to the first of `targets` that takes it. Moving on from an unreachable target does not count as a
     /// retry, because nothing was sent to it.
-    pub(crate) async fn ask(self: &Arc<Pool>, targets: &mut [Target], ask: &Ask, deadline: Instant) -> Attempt {
+    pub(crate) async fn ask(
+        self: &Arc<Pool>,
+        targets: &mut [Target],
+        ask: &Ask,
+        lane: Lane,
+        deadline: Instant,
+    ) -> Attempt {
         let now = Instant::now();
-        let mut candidates = Candidates::new(self, targets, deadline.saturating_duration_since(now));
+        let mut candidates = Candidates::new(self, targets, lane, deadline.saturating_duration_since(now));
         let items = match ask {
             Ask::Data(DataRequest::Get { .. }) | Ask::Ping | Ask::Topology => 1,
             Ask::Batch { kind: BatchKind::Get, items, .. } => items.len(),
@@ -114,8 +123,8 @@ impl Pool {
     }
 
     /// Connects to `target` if necessary, and sends `ask`.
-    async fn send_to(self: &Arc<Pool>, target: Target, ask: &Ask, deadline: Instant) -> Attempt {
-        match self.connection_until(&target, deadline).await {
+    async fn send_to(self: &Arc<Pool>, target: Target, ask: &Ask, lane: Lane, deadline: Instant) -> Attempt {
+        match self.connection_until(&target, lane, deadline).await {
             Ok(connection) => self.send(&connection, ask.clone(), deadline).await,
             Err(error) => Attempt::unsent(error),
         }
@@ -126,7 +135,7 @@ impl Pool {
         let mut targets = self.with_any_node(first.into_iter().collect());
         loop {
             self.order(&mut targets, Preference::default());
-            let attempt = self.ask(&mut targets, ask, deadline).await;
+            let attempt = self.ask(&mut targets, ask, Lane::Ordinary, deadline).await;
             targets.retain(|target| Some(&target.address) != attempt.address.as_ref());
             if attempt.answer.is_ok() || attempt.address.is_none() || targets.is_empty() || deadline <= Instant::now() {
                 return attempt;
@@ -160,8 +169,18 @@ fn sort(targets: &mut [Target], preference: Preference<'_>, standing: impl Fn(&T
 }
 
 impl Attempt {
-    fn unsent(error: Error) -> Attempt {
+    pub(crate) fn unsent(error: Error) -> Attempt {
         Attempt { answer: Err(error), address: None, round_trip: Duration::ZERO }
+    }
+
+    /// Reports the answers to the gate that has let the request pass.
+    pub(crate) fn report(&self, pass: Pass<'_>) {
+        let results = match &self.answer {
+            Ok(Answer::Data(result)) => core::slice::from_ref(result),
+            Ok(Answer::Batch(results)) => results,
+            Ok(Answer::Pong | Answer::Topology(_) | Answer::NotUnderstood(_)) | Err(_) => return,
+        };
+        pass.answered(results.iter().map(|result| result.as_ref().err()));
     }
 
     fn is_success(&self) -> bool {
@@ -180,17 +199,17 @@ impl Attempt {
 
 impl<'a> Candidates<'a> {
     /// `left` is the time until the deadline.
-    fn new(pool: &'a Arc<Pool>, targets: &'a mut [Target], left: Duration) -> Candidates<'a> {
+    fn new(pool: &'a Arc<Pool>, targets: &'a mut [Target], lane: Lane, left: Duration) -> Candidates<'a> {
         let mut patience = pool.patience();
         patience.silent_after = patience.silent_after.min(left / 2);
         let failure = Attempt::unsent(Error::BadInput(BadInput::NoAddress));
-        Candidates { pool, targets, tried: 0, patience, failure }
+        Candidates { pool, targets, lane, tried: 0, patience, failure }
     }
 
     /// Sends a read, and hedges it from `check_at` on. Returns `None` if it has failed.
     async fn read(&mut self, ask: &Ask, mut check_at: Instant, deadline: Instant) -> Option<Attempt> {
-        let pool = self.pool;
-        let send = |target| pool.send_to(target, ask, deadline);
+        let (pool, lane) = (self.pool, self.lane);
+        let send = |target| pool.send_to(target, ask, lane, deadline);
         let (mut race, mut pause, mut is_paid) = (Race::new(), self.patience.hedge_delay, false);
         loop {
             if race.is_empty() {
@@ -214,7 +233,7 @@ impl<'a> Candidates<'a> {
             }
             let now = Instant::now();
             let is_hopeless = race.running().all(|index| !self.standing(index, now).is_answering());
-            let may_pay = !is_paid && race.running().len() == 1 && !pool.has_neighbour();
+            let may_pay = !is_paid && race.running().len() == 1 && !pool.has_neighbour() && pool.gate.is_open();
             match self.find_answering(now) {
                 Some(index) if is_hopeless || may_pay && lock(&pool.get_times).policy.spend() => {
                     is_paid |= !is_hopeless;
@@ -244,8 +263,8 @@ impl<'a> Candidates<'a> {
 
     /// Returns the first connection that is open, and the index of its target. Returns `None` if there is none.
     async fn connect(&mut self, deadline: Instant) -> Option<(usize, Connection)> {
-        let pool = self.pool;
-        let connect = async |target: Target| pool.connection_until(&target, deadline).await;
+        let (pool, lane) = (self.pool, self.lane);
+        let connect = async |target: Target| pool.connection_until(&target, lane, deadline).await;
         let mut race = Race::new();
         loop {
             if race.is_empty() {

@@ -65,8 +65,8 @@ pub enum Error {
     },
     /// The server closed the connection with an error, or rejected the request.
     ///
-    /// This error is also returned if the node refuses the login, if the client refuses the node's certificate, or if a
-    /// node is too old for the request. In these three cases nothing was executed, and [`Error::changed`] is
+    /// This error is also returned if the node refuses the login, has a certificate that the client refuses, belongs to
+    /// another cluster, or is too old for the request. In these cases nothing was executed, and [`Error::changed`] is
     /// [`Changed::Nothing`].
     #[error("{address}{} {reason}", if is_entry_refused(reason) { ":" } else { " ended the connection:" })]
     Rejected {
@@ -236,6 +236,12 @@ impl Error {
     pub fn quota(&self) -> Option<QuotaRefusal> {
         let Error::Refused { refusal, retry_after } = self else { return None };
         QuotaRefusal::of(*refusal, *retry_after)
+    }
+
+    /// The delay of a rate refusal, or `None` for any other error.
+    pub(crate) fn rate_delay(&self) -> Option<Duration> {
+        let QuotaRefusal::Rate { after } = self.quota()? else { return None };
+        Some(after).filter(|after| *after <= QuotaRefusal::DELAY_MAX)
     }
 
     /// A short identifier of the kind of error, such as `no_answer`, for logs and metric labels.

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use crate::connection::Ask;
 use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Error, wrong_kind};
-use crate::options::Options;
+use crate::gate::Rank;
+use crate::options::{Lane, Options};
 use crate::outcome::{Get, Outcome};
 use crate::pool::Pool;
 use crate::session::Answer;
@@ -78,13 +79,15 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
     let query = KeyQuery { keyspace, options: options.on_the_wire(), cursor, prefix, keys_max };
     let deadline = Instant::now() + options.timeout;
     pool.deposit();
-    let (ask, mut attempt, mut failed_at) = (Ask::Keys(query), 1, None);
+    let (ask, mut attempt, mut failed_at, mut rank) = (Ask::Keys(query), 1, None, Rank::New);
     loop {
+        let pass = pool.gate.enter(1, rank, deadline).await?;
         pool.refresh_if_wanted();
         let mut targets = pool.targets(cursor.token());
         pool.order(&mut targets, Preference { failed_at: failed_at.as_ref(), ..Preference::default() });
-        let Attempt { answer, address, .. } = pool.ask(&mut targets, &ask, deadline).await;
-        failed_at = address;
+        let ended = pool.ask(&mut targets, &ask, Lane::Ordinary, deadline).await;
+        ended.report(pass);
+        let Attempt { answer, address, .. } = ended;
         let error = match answer {
             Ok(Answer::Data(Ok(Outcome::Get(Get { values, context, .. })))) => {
                 let next = core::str::from_utf8(context.as_bytes()).ok().and_then(|next| next.parse().ok());
@@ -93,8 +96,11 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
             Ok(Answer::Data(Err(error))) | Err(error) => error,
             Ok(_) => return Err(wrong_kind()),
         };
-        let Some(after) = pool.retry_after(&error, true, attempt, deadline) else { return Err(error) };
+        let Some(after) = pool.retry_after(&error, attempt, Lane::Ordinary, deadline) else { return Err(error) };
         tokio::time::sleep(after).await;
-        attempt += 1;
+        match error.rate_delay() {
+            Some(_) => rank = Rank::Refused,
+            None => (attempt, failed_at) = (attempt + 1, address),
+        }
     }
 }

@@ -6,13 +6,22 @@ use core::time::Duration;
 pub const IN_FLIGHT_MAX: usize = rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 /// Maximum number of requests queued in this process per connection. Further callers wait, at most until their timeout.
 pub const QUEUED_PER_CONNECTION_MAX: usize = 1024;
+/// Maximum bytes of large requests queued per connection. Further callers wait, at most until their timeout. It bounds
+/// the memory that timed-out requests occupy while a node does not read.
+pub const QUEUED_BYTES_PER_CONNECTION_MAX: usize = 16 * 1024 * 1024;
+/// A request of more bytes than this is large. Smaller ones are bounded by their number, which needs no further lock.
+pub const SMALL_REQUEST_BYTES_MAX: usize = QUEUED_BYTES_PER_CONNECTION_MAX / QUEUED_PER_CONNECTION_MAX;
 /// Maximum bytes of queued requests that are combined into one socket write. Further requests wait for the next write.
 pub const WRITE_BYTES_MAX: usize = 256 * 1024;
 /// Bytes requested per socket read.
 pub const READ_BYTES: usize = 64 * 1024;
 /// Bytes requested per socket read on a TLS connection. This fits three TLS records of maximum size.
 pub const SEALED_READ_BYTES: usize = 48 * 1024;
-/// Time to open a connection and finish the handshake.
+/// Time to resolve a name and to read the credentials. By default, a resolver tries each of three servers for 5 s.
+pub const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum bytes that are read of a CA file or a password file. A system's bundle has hundreds of certificates.
+pub const CREDENTIAL_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// Time to open a connection to one IP address and finish the handshake.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Extra time that the client waits for a reply after a request's timeout. The server sends its own error at the
 /// timeout, which says whether a write may have been applied. A local timeout cannot tell that.
@@ -78,6 +87,13 @@ pub const ATTEMPTS_MAX: usize = 16;
 /// A backoff that would pass the deadline shrinks to half of the remaining time, unless that is less than this. A write
 /// that is sent with less time might end as unknown instead of refused.
 pub const LAST_RETRY_TIME_MIN: Duration = Duration::from_millis(100);
+/// Longest pause of all requests after a rate refusal. The refusal's delay may be longer, but holds for one shard only.
+pub const GATE_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Fewest operations of a batch that are sent together while the client limits its requests. It is about what a quota
+/// of 50 a second admits in the shortest pause, so a refusal wastes little.
+pub const GATE_BATCH_ITEMS_MIN: usize = 2;
+/// Time without a rate refusal after which the client stops limiting its requests. It exceeds the longest delay.
+pub const GATE_OPENS_AFTER: Duration = Duration::from_millis(1500);
 /// Time without a reply after which a change of a register is also sent to another node, if its own is silent. By then
 /// a working node has answered, unless it is the only replica.
 pub const CHANGE_REPEAT_AFTER: Duration = rondo_protocol::limits::REGISTER_TRY_MAX.saturating_add(ANSWER_GRACE);
@@ -113,3 +129,4 @@ pub const LOCK_WAITER_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 pub const LOCK_QUEUE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 const _: () = assert!(rondo_protocol::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);
+const _: () = assert!(rondo_protocol::limits::FRAME_BODY_BYTES_MAX <= QUEUED_BYTES_PER_CONNECTION_MAX);

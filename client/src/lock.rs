@@ -16,19 +16,24 @@ mod fence;
 mod queue;
 mod waiter;
 
+use core::future::poll_fn;
+use core::pin::pin;
+use core::task::Poll;
 use core::time::Duration;
 use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
 use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::request::{Action, Condition};
+use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::client::Client;
+use crate::connection::unreachable;
 use crate::error::Error;
-use crate::limits::{LEASE_MARGIN, LEASE_MAX, LEASE_MIN, RENEWAL_RETRY_AFTER};
+use crate::limits::{ANSWER_GRACE, LEASE_MARGIN, LEASE_MAX, LEASE_MIN, RENEWAL_RETRY_AFTER};
 use crate::options::Options;
 use crate::outcome::Context;
 use crate::race::Race;
@@ -95,10 +100,11 @@ impl Client {
         }
     }
 
-    /// Like [`Client::lock`], but returns `None` if another client holds the lock throughout `wait`.
+    /// Like [`Client::lock`], but returns `None` if another client holds the lock throughout `wait`. It returns at
+    /// most 250 ms later, also while nodes hang. A `wait` of zero means [`Client::try_lock`].
     ///
     /// # Errors
-    /// As [`Client::lock`].
+    /// As [`Client::lock_until`].
     pub async fn lock_within(
         &self,
         name: impl AsRef<[u8]>,
@@ -115,11 +121,13 @@ impl Client {
         self.lock_until(name, lease, stop, options).await
     }
 
-    /// Like [`Client::lock`], but stops waiting when `stop` completes. It then tries once more, out of turn, and returns
-    /// `None` if another client holds the lock.
+    /// Like [`Client::lock`], but stops waiting when `stop` completes. It then tries once more, out of turn, and
+    /// returns `None` if another client holds the lock. The call waits 250 ms for that attempt, and
+    /// [`Options::timeout`] more if `stop` is complete from the start. After that, a background task removes what the
+    /// call has written.
     ///
     /// # Errors
-    /// As [`Client::lock`], or the error of the last attempt.
+    /// As [`Client::lock`], or the error of the last attempt. [`Error::Unreachable`] if no node has answered in time.
     pub async fn lock_until(
         &self,
         name: impl AsRef<[u8]>,
@@ -127,7 +135,29 @@ impl Client {
         stop: impl Future<Output = ()> + Send + 'static,
         options: &Options,
     ) -> Result<Option<Lock>, Error> {
-        Waiter::acquire(Lease::new(self, name.as_ref(), lease, options).await?, stop).await
+        options.check().map_err(Error::BadInput)?;
+        let mut stop = pin!(stop);
+        let is_stopped = poll_fn(|context| Poll::Ready(stop.as_mut().poll(context).is_ready())).await;
+        let (stops_when_dropped, stopped) = oneshot::channel();
+        let stops_when_dropped = (!is_stopped).then_some(stops_when_dropped);
+        let end = async {
+            if is_stopped {
+                sleep(options.timeout).await
+            } else {
+                stop.await
+            }
+            drop(stops_when_dropped);
+            sleep(ANSWER_GRACE).await;
+        };
+        let silence = unreachable(&"the cluster".into(), "no answer before the wait for the lock ended");
+        let (report, failure) = watch::channel(Some(silence));
+        let acquire =
+            async { Waiter::acquire(Lease::new(self, name.as_ref(), lease, options).await?, stopped, report).await };
+        tokio::select! {
+            biased;
+            outcome = acquire => outcome,
+            () = end => failure.borrow().clone().map_or(Ok(None), Err),
+        }
     }
 
     /// Like [`Client::lock`], but returns `None` if another client holds the lock. It takes a free lock out of turn.
@@ -167,11 +197,23 @@ impl Lock {
     /// another client can acquire the lock. There is no margin if another client deletes the lock's key.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut valid_until = self.valid_until.clone();
-        async move { while valid_until.changed().await.is_ok() {} }
+        async move {
+            loop {
+                let until = *valid_until.borrow_and_update();
+                // The program may block the runtime of the renewals, so the time is also watched here.
+                let is_renewed = match Handle::try_current() {
+                    Ok(_) => matches!(timeout_at(until, valid_until.changed()).await, Ok(Ok(()))),
+                    Err(_) => valid_until.changed().await.is_ok(),
+                };
+                if !is_renewed {
+                    return;
+                }
+            }
+        }
     }
 
-    /// Releases the lock. Returns false if the lock had already been lost. Dropping a lock releases it in the
-    /// background.
+    /// Releases the lock. Returns false if the lock had already been lost. Dropping a lock, or this future,
+    /// releases it in the background.
     ///
     /// # Errors
     /// See [`Error`]. The lock then expires with its lease.
@@ -183,7 +225,6 @@ impl Lock {
 
 impl Lease {
     async fn new(client: &Client, name: &[u8], duration: Duration, options: &Options) -> Result<Lease, Error> {
-        options.check().map_err(Error::BadInput)?;
         let unsuitable = |reason| Err(Error::unsuitable_keyspace(&options.keyspace, reason));
         if !(LEASE_MIN..=LEASE_MAX).contains(&duration) || name == FENCE_KEY.as_bytes() {
             return unsuitable(
@@ -217,9 +258,10 @@ impl Lease {
         Lock { fence, valid_until, releases_when_dropped, renewal }
     }
 
+    /// Sends a renewal or a release.
     async fn change(&self, condition: Condition, action: Action) -> Result<bool, Error> {
         let ttl = matches!(action, Action::Put(_)).then_some(self.duration);
-        Ok(self.client.change(&self.key, condition, action, &self.options.clone().ttl(ttl)).await?.is_made)
+        Ok(self.client.change(&self.key, condition, action, &self.options.of_lease().ttl(ttl)).await?.is_made)
     }
 
     /// Renews the lease. Returns the time until which the lock is certainly held, or `None` if the lock is lost.

@@ -2,6 +2,9 @@
 
 use core::fmt;
 use core::net::IpAddr;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{self, Path};
 use std::sync::Arc;
 
 use rondo_protocol::access::is_same_machine;
@@ -14,6 +17,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::version::TLS13;
 use rustls::{CipherSuite, ClientConfig, RootCertStore};
 
+use crate::limits::CREDENTIAL_FILE_BYTES_MAX;
 use crate::trust::CaFileVerifier;
 
 /// A user name and password, and the certificate authorities (CAs) that authenticate the nodes. Cheap to clone.
@@ -34,6 +38,8 @@ use crate::trust::CaFileVerifier;
 #[derive(Clone)]
 pub struct Login {
     user: Option<Arc<(String, String)>>,
+    /// Returns the current password, if it can change.
+    password: Option<Arc<dyn Fn() -> io::Result<String> + Send + Sync>>,
     tls: Option<Arc<ClientConfig>>,
     /// Returns the current CA file, if it can change.
     authorities: Option<Arc<dyn Fn() -> String + Send + Sync>>,
@@ -70,9 +76,29 @@ impl Login {
         Login { user: Some(Arc::new((user.into(), password.into()))), ..Login::anonymous() }
     }
 
+    /// Creates a login whose password can change while the client runs. The client calls `password` for each new
+    /// connection, on a thread of its own. If it fails or panics, that node counts as unreachable.
+    ///
+    /// ```
+    /// # fn ask_the_vault() -> std::io::Result<String> { Ok("secret".into()) }
+    /// let login = rondo_client::Login::with_password_from("shop", ask_the_vault);
+    /// ```
+    pub fn with_password_from(
+        user: impl Into<String>,
+        password: impl Fn() -> io::Result<String> + Send + Sync + 'static,
+    ) -> Login {
+        Login { password: Some(Arc::new(password)), ..Login::new(user, "") }
+    }
+
+    /// Like [`Login::with_password_from`], with the text of a regular file. Whitespace around it is ignored.
+    pub fn with_password_file(user: impl Into<String>, path: impl AsRef<Path>) -> Login {
+        let read = reader_of(path.as_ref());
+        Login::with_password_from(user, move || read().map(|text| text.trim().to_owned()))
+    }
+
     /// Creates a login without a user, for TLS to a cluster that allows anonymous clients.
     pub fn anonymous() -> Login {
-        Login { user: None, tls: None, authorities: None, client_name: CLIENT_NAME.into() }
+        Login { user: None, password: None, tls: None, authorities: None, client_name: CLIENT_NAME.into() }
     }
 
     /// Sets the name that identifies this program to operators, for example in the list of clients without a login in
@@ -136,7 +162,37 @@ impl Login {
         Login { authorities: Some(Arc::new(pem)), ..self }
     }
 
-    /// The user name and password; `None` if anonymous.
+    /// Like [`Login::follow_authorities`], with the content of the file at `path`.
+    ///
+    /// ```no_run
+    /// let login = rondo_client::Login::with_password_file("shop", "/run/secrets/shop");
+    /// let login = login.trust_pem(std::fs::read("ca.pem")?)?.follow_ca_file("ca.pem");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn follow_ca_file(self, path: impl AsRef<Path>) -> Login {
+        let read = reader_of(path.as_ref());
+        self.follow_authorities(move || read().unwrap_or_default())
+    }
+
+    /// Returns a login with the password and the CAs of this moment. A custom driver calls it for each connection.
+    ///
+    /// # Errors
+    /// The password cannot be read.
+    pub fn current(&self) -> io::Result<Login> {
+        let user = match (self.user(), &self.password) {
+            (Some((user, _)), Some(password)) => Some(Arc::new((user.to_owned(), password()?))),
+            _ => self.user.clone(),
+        };
+        Ok(Login { user, password: None, tls: self.tls(), authorities: None, client_name: self.client_name.clone() })
+    }
+
+    /// True if [`Login::current`] runs a callback.
+    pub(crate) fn can_change(&self) -> bool {
+        self.password.is_some() || self.authorities.is_some()
+    }
+
+    /// The user name and password; `None` if anonymous. A password that can change is empty: see [`Login::current`].
     pub fn user(&self) -> Option<(&str, &str)> {
         self.user.as_deref().map(|(user, password)| (user.as_str(), password.as_str()))
     }
@@ -159,6 +215,24 @@ impl Login {
     pub fn may_be_sent(&self, own: IpAddr, peer: IpAddr) -> bool {
         self.user.is_none() || self.tls.is_some() || is_same_machine(own, peer)
     }
+}
+
+/// Returns a function that reads the text file at `path`, also after the working directory has changed.
+fn reader_of(path: &Path) -> impl Fn() -> io::Result<String> + use<> {
+    let path = path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    move || read_text(&path).map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    // A pipe can be read only once, and opening it again may block.
+    if !path.metadata()?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut bytes = Vec::new();
+    File::open(path)?.take(CREDENTIAL_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&text::without_mark(&bytes)).into_owned();
+    // The file may be in the middle of its replacement.
+    if text.trim().is_empty() { Err(io::Error::other("it is empty")) } else { Ok(text) }
 }
 
 /// Describes the content of a file that has no certificate.

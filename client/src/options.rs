@@ -34,6 +34,15 @@ pub struct Options {
     pub(crate) keeps_expiry: bool,
     /// How many of the key's nodes the first attempt skips.
     pub(crate) skipped_nodes: usize,
+    pub(crate) lane: Lane,
+}
+
+/// Separates the requests that keep or free a lock from the program's load.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lane {
+    Ordinary,
+    /// These requests have connections of their own, do not wait at the gate, and need no retry budget.
+    Lease,
 }
 
 impl Default for Options {
@@ -51,6 +60,7 @@ impl Default for Options {
             is_ttl_absolute: false,
             keeps_expiry: false,
             skipped_nodes: 0,
+            lane: Lane::Ordinary,
         }
     }
 }
@@ -176,6 +186,11 @@ impl Options {
     pub fn keep_expiry(mut self, keeps_expiry: bool) -> Options {
         self.keeps_expiry = keeps_expiry;
         self
+    }
+
+    /// Returns the options of a request that renews or releases a lock.
+    pub(crate) fn of_lease(&self) -> Options {
+        Options { lane: Lane::Lease, ..self.clone() }
     }
 
     /// Returns the options of a write that replaces the state `found`.

@@ -12,8 +12,15 @@ use crate::error::{BadInput, Error};
 
 /// A causal context: opaque bytes that identify the versions that a client has seen. Pass it with the next put or
 /// delete of the same key. At most 16,448 bytes.
+///
+/// The default is no context: a delete without one deletes all values. The context of a key that was read as absent
+/// differs from it, also as bytes. A delete with that context deletes nothing, a put with it replaces no sibling, and
+/// both fail with [`Refusal::BadContext`] if a register has been written since.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Context(Bytes);
+
+/// The bytes of the context of a key that has no version at all. Nodes issue no such context, and never receive it.
+const ABSENT: &[u8] = &[0];
 
 impl Context {
     /// Restores a context from the bytes of [`Context::as_bytes`]. The cluster validates them when the context is used.
@@ -26,14 +33,21 @@ impl Context {
         &self.0
     }
 
-    /// True for the empty context, which covers no version.
+    /// True if the context covers no version: it is the default, or the key had none when it was read.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.is_empty() || self.is_of_absent_key()
+    }
+
+    pub(crate) fn is_of_absent_key(&self) -> bool {
+        self.0 == ABSENT
     }
 
     /// Returns the context's bytes for use in a request, or an error if they exceed `CONTEXT_BYTES_MAX`.
     pub(crate) fn checked(self) -> Result<Bytes, BadInput> {
-        if self.0.len() > CONTEXT_BYTES_MAX { Err(BadInput::Context { bytes: self.0.len() }) } else { Ok(self.0) }
+        if self.0.len() > CONTEXT_BYTES_MAX {
+            return Err(BadInput::Context { bytes: self.0.len() });
+        }
+        Ok(if self.is_of_absent_key() { Bytes::new() } else { self.0 })
     }
 }
 
@@ -209,6 +223,23 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Gives the read of a key without any version a context that differs from no context.
+    pub(crate) fn with_context_of_absence(mut self) -> Outcome {
+        if let Outcome::Get(get) = &mut self
+            && !get.is_found()
+            && get.context.is_empty()
+        {
+            get.context = Context::from_bytes(ABSENT);
+        }
+        self
+    }
+
+    /// The outcome of a delete with the context of an absent key, which needs no replica.
+    pub(crate) fn of_empty_delete(epoch: u64) -> Outcome {
+        let receipt = Receipt { epoch, ..Receipt::default() };
+        Outcome::Written(Written { context: Context::from_bytes(ABSENT), receipt, versions: 0 })
+    }
+
     /// Converts the outcome back to the kind of operation that the caller requested. In a register keyspace, a put or
     /// delete is sent as a `Change`; pass `is_change` as false for those. An applied `Change` then becomes `Written`.
     /// One that failed because of an outdated causal context becomes the error `BadContext`.

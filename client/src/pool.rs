@@ -1,4 +1,4 @@
-//! The state that all clones of a client share: connection pool, topology and retry budget.
+//! The state that all clones of a client share: connection pool, topology, retry budget and gate.
 
 use core::time::Duration;
 use std::collections::hash_map::RandomState;
@@ -15,18 +15,19 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::cache::Cache;
 use crate::connection::{Ask, Connection, unreachable};
+use crate::dial::first_success;
 use crate::dispatch::{Attempt, GetTimes};
-use crate::error::{BadInput, Error};
+use crate::error::Error;
+use crate::gate::Gate;
 use crate::limits::{
-    CONNECT_TIMEOUT, CONNECTIONS_MAX, NODE_SILENT_AFTER, REFRESH_INTERVAL_MIN, WATCH_CONNECTIONS_PER_SHARD_MAX,
-    WATCHES_PER_CONNECTION_MAX,
+    CONNECT_TIMEOUT, CONNECTIONS_MAX, REFRESH_INTERVAL_MIN, WATCH_CONNECTIONS_PER_SHARD_MAX, WATCHES_PER_CONNECTION_MAX,
 };
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
 use crate::mutex::lock;
 use crate::node_health::{NodeHealth, Outstanding, Patience, Standing};
+use crate::options::Lane;
 use crate::place::{ConnectionSlot, Place, SlotContent};
-use crate::race::Race;
 use crate::retry::{RetryBudget, RetryPolicy, fit_delay, is_refused_by_one_node};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
@@ -35,6 +36,7 @@ use crate::session::Answer;
 pub(crate) struct Pool {
     pub(crate) cache: Cache,
     pub(crate) metrics: ClientMetrics,
+    pub(crate) gate: Gate,
     policy: RetryPolicy,
     /// The login for all connections.
     login: Login,
@@ -44,6 +46,8 @@ pub(crate) struct Pool {
     /// The rack in which the program runs.
     rack: RwLock<Option<Box<str>>>,
     places: Mutex<AHashMap<Target, Place>>,
+    /// The connections of [`Lane::Lease`].
+    lease_places: Mutex<AHashMap<Target, Place>>,
     /// The dedicated connections for long polls (`CHANGES` requests) of watches and feeds, by node and shard. Each
     /// pending long poll holds a clone of its connection's `Place`, so the reference count shows the load.
     watch_places: Mutex<AHashMap<Target, Vec<Place>>>,
@@ -65,18 +69,21 @@ pub(crate) struct Pool {
 
 impl Pool {
     /// Creates a pool by connecting to the first address in `seeds` that answers. `neighbour` optionally names a node
-    /// to try first for every key. In that case, `seeds` must hold that node's address.
+    /// to try first for every key. In that case, `seeds` must hold that node's address. Nodes of other clusters
+    /// than `cluster` are passed over, if that is given.
     pub(crate) async fn connect(
         login: Login,
+        cluster: Option<u64>,
         seeds: Vec<Arc<str>>,
         neighbour: Option<NodeId>,
         policy: RetryPolicy,
     ) -> Result<Pool, Error> {
         let metrics = ClientMetrics::new();
-        let (target, health, connection, routing) = open_any(&seeds, &login, &metrics).await?;
+        let (target, health, connection, routing) = open_any(&seeds, &login, cluster, &metrics).await?;
         Ok(Pool {
             cache: Cache::default(),
             metrics,
+            gate: Gate::new(neighbour.is_none() && 1 < policy.attempts_max),
             policy,
             login,
             seeds,
@@ -84,6 +91,7 @@ impl Pool {
             rack: RwLock::default(),
             health: Mutex::new([(target.address.clone(), health)].into_iter().collect()),
             places: Mutex::new([(target, ConnectionSlot::holding(connection))].into_iter().collect()),
+            lease_places: Mutex::default(),
             watch_places: Mutex::default(),
             get_times: Mutex::default(),
             routing: RwLock::new(Arc::new(routing)),
@@ -147,6 +155,7 @@ impl Pool {
             // An idle connection from before the failure proves nothing, so it is replaced.
             let place = self.place(target);
             place.discard(|_| true);
+            lock(&self.lease_places).remove(target);
             let _ = place.get_or_open(|| self.open(target));
         }
         standing.unwrap_or(Standing::TIMELY)
@@ -167,13 +176,18 @@ impl Pool {
         Attempt { answer, address: is_sent.then(|| connection.address().clone()), round_trip: sent_at.elapsed() }
     }
 
-    /// The open connection to `target`, or a new one.
+    /// The open connection to `target` for the requests of `lane`, or a new one.
     pub(crate) async fn connection_until(
         self: &Arc<Pool>,
         target: &Target,
+        lane: Lane,
         deadline: Instant,
     ) -> Result<Connection, Error> {
-        self.connection_in(&self.place(target), target, deadline).await
+        let place = match lane {
+            Lane::Ordinary => self.place(target),
+            Lane::Lease => lock(&self.lease_places).entry(target.clone()).or_default().clone(),
+        };
+        self.connection_in(&place, target, deadline).await
     }
 
     /// Returns the connection stored in `place` if it is open. Otherwise waits for a new connection to `target`.
@@ -206,7 +220,8 @@ impl Pool {
         handshake.on_request(Awaited::Write, Instant::now());
         Ok(async move {
             let _handshake = handshake;
-            let opened = Connection::open(&target, &pool.login, &pool.metrics, Arc::clone(&health)).await;
+            let cluster = Some(pool.routing().cluster_id());
+            let opened = Connection::open(&target, &pool.login, cluster, &pool.metrics, Arc::clone(&health)).await;
             let (connection, routing) = opened.inspect_err(|error| {
                 health.on_not_opened(error, Instant::now());
                 pool.is_refresh_wanted.store(true, Ordering::Relaxed);
@@ -316,7 +331,7 @@ impl Pool {
                 Ok(routing) => return Ok(routing),
                 Err(error) => error,
             };
-            tokio::time::sleep(self.retry_after(&error, true, attempt, deadline).ok_or(error)?).await;
+            tokio::time::sleep(self.retry_after(&error, attempt, Lane::Ordinary, deadline).ok_or(error)?).await;
             attempt += 1;
         }
     }
@@ -334,8 +349,15 @@ impl Pool {
         lock(&self.budget).deposit();
     }
 
-    /// Returns the delay before a retry, or `None` if the policy, the deadline or the retry budget forbids one.
-    pub(crate) fn retry_after(
+    /// Returns the delay before the retry of one request, or `None` if the policy, the deadline or the retry budget
+    /// forbids one.
+    pub(crate) fn retry_after(&self, error: &Error, attempt: usize, lane: Lane, deadline: Instant) -> Option<Duration> {
+        let after = self.retry_delay(error, true, attempt, deadline)?;
+        self.pay_retry(error, attempt, lane, &mut None).then_some(after)
+    }
+
+    /// Returns the delay before a retry, or `None` if the policy or the deadline forbids one.
+    pub(crate) fn retry_delay(
         &self,
         error: &Error,
         is_repeatable: bool,
@@ -346,17 +368,26 @@ impl Pool {
         if self.has_neighbour() && error.quota().is_some() {
             return None;
         }
-        // Source of jitter: each `RandomState` has different keys.
-        let random = RandomState::new().hash_one(attempt);
-        let after = self.policy.retry_after(error, is_repeatable, attempt, random)?;
-        let after = fit_delay(after, error, deadline.saturating_duration_since(Instant::now()))?;
+        let after = match error.rate_delay() {
+            Some(asked) => (1 < self.policy.attempts_max).then_some(asked)?,
+            // Source of jitter: each `RandomState` has different keys.
+            None => self.policy.retry_after(error, is_repeatable, attempt, RandomState::new().hash_one(attempt))?,
+        };
+        fit_delay(after, error, deadline.saturating_duration_since(Instant::now()))
+    }
+
+    /// Returns whether the budget allows a retry. The operations of a batch that failed in the same round cost one
+    /// retry together: `is_paid` keeps the budget's answer for them.
+    pub(crate) fn pay_retry(&self, error: &Error, attempt: usize, lane: Lane, is_paid: &mut Option<bool>) -> bool {
         // One node that refuses everything gets a third of the requests of three, which is more than the budget allows.
-        let is_free = attempt == 1 && is_refused_by_one_node(error);
-        let may_retry = is_free || lock(&self.budget).withdraw(self.started_at.elapsed());
+        let is_first_evasion = attempt == 1 && is_refused_by_one_node(error);
+        let is_free = is_first_evasion || lane == Lane::Lease || error.rate_delay().is_some();
+        let may_retry =
+            is_free || *is_paid.get_or_insert_with(|| lock(&self.budget).withdraw(self.started_at.elapsed()));
         if may_retry {
             self.metrics.count_retry();
         }
-        may_retry.then_some(after)
+        may_retry
     }
 
     /// Grants a retry outside the budget, unless the policy allows no attempt after number `attempt`.
@@ -390,27 +421,16 @@ impl Pool {
 async fn open_any(
     seeds: &[Arc<str>],
     login: &Login,
+    cluster: Option<u64>,
     metrics: &ClientMetrics,
 ) -> Result<(Target, Arc<NodeHealth>, Connection, Routing), Error> {
-    let open = async |address: Arc<str>| {
+    let open = |address: Arc<str>| async move {
         let (target, health) = (Target { address, shard: None }, NodeHealth::new(Instant::now()));
-        let (connection, routing) = Connection::open(&target, login, metrics, Arc::clone(&health)).await?;
+        let (connection, routing) = Connection::open(&target, login, cluster, metrics, Arc::clone(&health)).await?;
         Ok((target, health, connection, routing))
     };
-    let (mut race, mut started, mut last) = (Race::new(), 0, Error::BadInput(BadInput::NoAddress));
-    loop {
-        if let Some(address) = seeds.get(started) {
-            race.start(started, open(address.clone()));
-            started += 1;
-        } else if race.is_empty() {
-            return Err(last);
-        }
-        match race.next((started < seeds.len()).then(|| Instant::now() + NODE_SILENT_AFTER)).await {
-            // After a rejection the next seed would either reject the login too, or succeed and hide that this node is
-            // misconfigured.
-            Some((_, result @ (Ok(_) | Err(Error::Rejected { .. })))) => return result,
-            Some((index, Err(error))) if index + 1 == seeds.len() => last = error,
-            Some(_) | None => {}
-        }
-    }
+    // After a rejection the next seed would either reject the login too, or succeed and hide that this node is
+    // misconfigured. But a node of another cluster may reject it too.
+    let attempts = seeds.iter().cloned().map(open).collect();
+    first_success(attempts, |error| cluster.is_none() && matches!(error, Error::Rejected { .. })).await
 }

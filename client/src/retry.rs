@@ -21,6 +21,8 @@ pub struct RetryPolicy {
     /// Upper limit of the backoff. Default: 1 s.
     pub backoff_max: Duration,
     /// Maximum number of attempts per request, including the first; 1 disables retries. Default: 16.
+    ///
+    /// An attempt that the user's quota refuses does not count. With 1, the call returns that refusal instead.
     pub attempts_max: usize,
 }
 
@@ -162,7 +164,8 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// Adds a fifth of a retry to the budget. Call it once for each new request, but not for retries.
+    /// Adds a fifth of a retry to the budget. Call it once for each new call, but not for retries. A batch counts as
+    /// one, here and in `withdraw`.
     pub fn deposit(&mut self) {
         self.add(DEPOSIT_MILLIS);
     }

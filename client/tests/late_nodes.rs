@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use rondo_client::retry::RetryPolicy;
-use rondo_client::{Action, Changed, Client, Condition, Error, KeysWanted, Operation, Options, Refusal};
+use rondo_client::{Action, Changed, Client, Condition, Error, KeysWanted, Login, Operation, Options, Refusal};
 use rondo_fake_server::{Behaviour, FakeServer};
 use rondo_protocol::ring::ObjectKey;
 use tokio::task::JoinSet;
 use tokio::time::{interval, timeout};
 
 /// Half of the timeout of [`patient`] calls. A call that waits for a silent node exceeds it.
-const SOON: Duration = Duration::from_secs(30);
+pub const SOON: Duration = Duration::from_secs(30);
 
-fn patient() -> Options {
+pub fn patient() -> Options {
     Options::new().timeout(2 * SOON)
 }
 
@@ -20,7 +20,7 @@ async fn connect(servers: &[FakeServer]) -> Client {
     Client::connect(&servers.iter().map(FakeServer::address).collect::<Vec<_>>()).await.expect("a server answers")
 }
 
-async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
+pub async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
     let mut ticks = interval(Duration::from_millis(5));
     let poll = async {
         while !condition().await {
@@ -168,9 +168,20 @@ async fn a_node_that_refuses_everything_does_not_use_up_the_retry_budget() {
     for refusal in [Refusal::NotEnoughReplicas, Refusal::EpochTooOld] {
         let (servers, client) = with_owner_first("default").await;
         servers[0].behave(Behaviour::Refusing(refusal));
-        let puts = vec![Operation::put("k", "v"); 2 * client.retry_budget().0 as usize];
-        assert!(client.batch(puts, &patient()).await.iter().all(Result::is_ok));
+        let (left, _) = client.retry_budget();
+        for _ in 0..200 {
+            client.put("k", "v", &patient()).await.expect("stored by another node");
+        }
+        assert!(left <= client.retry_budget().0);
     }
+}
+
+#[test]
+async fn a_batch_that_is_larger_than_the_retry_budget_survives_a_lost_connection() {
+    let (servers, client) = with_owner_first("default").await;
+    servers[0].behave(Behaviour::HangingUp);
+    let gets = vec![Operation::get("k"); 4 * client.retry_budget().0 as usize];
+    assert!(client.batch(gets, &patient()).await.iter().all(Result::is_ok));
 }
 
 #[test]
@@ -190,4 +201,13 @@ async fn an_endless_timeout_is_bad_input() {
     let servers = [FakeServer::start()];
     let error = connect(&servers).await.get("k", &Options::new().timeout(Duration::MAX)).await.expect_err("too long");
     assert!(matches!(error, Error::BadInput(_)), "{error}");
+}
+
+#[test]
+async fn a_client_for_a_named_cluster_uses_no_other() {
+    let servers = [FakeServer::start()];
+    let (own, addresses) = (connect(&servers).await.routing().cluster_id(), [servers[0].address()]);
+    Client::connect_to_cluster(own, Login::anonymous(), &addresses).await.expect("it is that cluster");
+    let error = Client::connect_to_cluster(own + 1, Login::anonymous(), &addresses).await.expect_err("it is not");
+    assert!(error.kind() == "rejected" && error.to_string().contains("another cluster"), "{error}");
 }

@@ -1,10 +1,15 @@
 //! Tests of logins and TLS.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
+use rondo_client::limits::CONNECT_TIMEOUT;
 use rondo_client::{Changed, Client, Error, Login, Operation, Options, Outcome, blocking};
 use rondo_fake_server::FakeServer;
 use tokio::time::timeout;
+
+use crate::late_nodes::{eventually, patient};
 
 fn options() -> Options {
     Options::new()
@@ -104,4 +109,65 @@ fn the_blocking_front_logs_in_too() {
     client.put("k", "v", &options()).expect("stored");
     let error = blocking::Client::connect_as(Login::new("shop", "wrong"), &[server.address()]).expect_err("refused");
     assert_eq!(error.changed(), Changed::Nothing);
+}
+
+#[test]
+async fn each_connection_reads_the_password_file_and_the_ca_file() {
+    let (server, other) = (FakeServer::start_closed("shop", "secret"), FakeServer::start_closed("shop", "secret"));
+    let files = ["password", "ca"].map(|name| format!("{}/{name}-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id()));
+    let save =
+        |texts: [&str; 2]| files.iter().zip(texts).for_each(|(file, text)| std::fs::write(file, text).expect("saved"));
+    save(["secret\r\n", server.ca_file()]);
+    let login = Login::with_password_file("shop", &files[0]).trust_pem(other.ca_file()).expect("a certificate");
+    let client = Client::connect_as(login.follow_ca_file(&files[1]), &[server.address()]).await.expect("let in");
+    for (texts, expected) in [
+        (["wrong", server.ca_file()], "login refused"),
+        (["secret", other.ca_file()], "not signed by"),
+        (["", server.ca_file()], "it is empty"),
+        (["secret", server.ca_file()], "Ok("),
+    ] {
+        save(texts);
+        server.disconnect_all();
+        eventually(async || format!("{:?}", client.ping(None).await).contains(expected)).await;
+    }
+    files.iter().for_each(|file| std::fs::remove_file(file).expect("it was saved"));
+}
+
+#[test]
+async fn a_password_callback_that_panics_fails_only_its_connection() {
+    let (server, calls) = (FakeServer::start_closed("shop", "secret"), AtomicUsize::new(0));
+    let login = Login::with_password_from("shop", move || {
+        assert!(!(1..=2).contains(&calls.fetch_add(1, Ordering::SeqCst)), "this panic is part of the test");
+        Ok("secret".to_owned())
+    });
+    let client = Client::connect_as(login, &[server.address()]).await.expect("let in");
+    server.disconnect_all();
+    client.get("k", &patient()).await.expect("a later connection is opened");
+}
+
+/// The name is resolved by the same thread as the callback runs on.
+#[test]
+async fn a_slow_look_up_blocks_no_other_task_and_leaves_time_to_connect() {
+    let (server, (answer, answered)) = (FakeServer::start_closed("shop", "secret"), mpsc::channel());
+    let answered = Mutex::new(answered);
+    let login = Login::with_password_from("shop", move || {
+        answered.lock().expect("no panic").recv().map_err(std::io::Error::other)
+    });
+    let answer_late = async {
+        tokio::time::sleep(CONNECT_TIMEOUT + CONNECT_TIMEOUT / 10).await;
+        answer.send("secret".to_owned()).expect("the callback waits");
+    };
+    let addresses = [server.address()];
+    tokio::join!(Client::connect_as(login, &addresses), answer_late).0.expect("let in");
+}
+
+#[test]
+async fn a_password_in_an_address_is_not_shown() {
+    let server = FakeServer::start();
+    for address in ["rondo://shop:secret@127.0.0.1:7600", "shop:secret@localhost", "localhost:7600?password=secret"] {
+        let error = Client::connect(&[address]).await.expect_err("it is not an address");
+        let client = Client::connect(&[address, &server.address()]).await.expect("the second address answers");
+        let shown = format!("{error} {error:?} {client:?} {:?}", client.ping(Some(address)).await);
+        assert!(shown.contains("HOST:PORT") && !shown.contains("secret"), "{shown}");
+    }
 }

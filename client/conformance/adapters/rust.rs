@@ -76,6 +76,11 @@ impl Command {
                 let change = client.change(key, Condition::Always, action, &options).await?;
                 self.add("sum", change.value.filter(|_| change.is_made).ok_or(Failure::of("conflict"))?);
             }
+            "append" if self.field("fail").is_some() => {
+                let fail = |_: &[Bytes]| -> Option<Bytes> { std::panic::resume_unwind(Box::new(())) };
+                let update = tokio::spawn(async move { client.update(key, &options, fail).await });
+                update.await.map_err(|_| Failure::of("callback"))??;
+            }
             "append" => {
                 let item = self.field("item").expect("an item");
                 let merge = |values: &[Bytes]| {
@@ -110,6 +115,11 @@ impl Command {
                 let wanted = wanted.part(self.number("part").unwrap_or(0), self.number("parts").unwrap_or(1));
                 self.keep(Handle::Feed(Box::new(client.feed(&wanted.from_now(self.field("now").is_some()), &options))));
             }
+            "lost" => {
+                let Some(Handle::Lock(lock)) = self.state().handles.remove(&self.text("as")) else { panic!("no lock") };
+                lock.lost().await;
+                self.keep(Handle::Lock(lock));
+            }
             "unlock" | "next" => return self.use_handle().await,
             other => panic!("{other} is not a command"),
         }
@@ -118,10 +128,14 @@ impl Command {
 
     async fn connect(&mut self) -> Result<(), Failure> {
         *self.state() = State::default();
-        let mut login =
-            self.field("user").map_or(Login::anonymous(), |_| Login::new(self.text("user"), self.text("password")));
+        let mut login = match (self.field("user"), self.field("password_file")) {
+            (None, _) => Login::anonymous(),
+            (Some(_), None) => Login::new(self.text("user"), self.text("password")),
+            (Some(_), Some(_)) => Login::with_password_file(self.text("user"), self.text("password_file")),
+        };
         if self.field("ca").is_some() {
             login = login.trust_pem(std::fs::read(self.text("ca")).expect("a file")).expect("a certificate");
+            login = login.follow_ca_file(self.text("ca"));
         }
         let addresses = Vec::from_iter(self.all("address").map(|address| address.escape_ascii().to_string()));
         let client = Client::connect_as(login, &addresses).await?;
@@ -171,6 +185,10 @@ impl Command {
         let mut handle = self.state().handles.remove(&self.text("as")).expect("a handle");
         while self.reply.is_empty() {
             let outcome = match handle {
+                Handle::Lock(lock) if self.field("cancelled").is_some() => {
+                    drop(lock.release());
+                    return Ok(());
+                }
                 Handle::Lock(lock) => {
                     return lock.release().await?.then_some(()).ok_or(Failure::of("lock_lost"));
                 }
@@ -216,13 +234,7 @@ impl Command {
     }
 
     fn add(&mut self, name: &str, value: impl AsRef<[u8]>) {
-        self.reply += &format!(" {name}=");
-        for byte in value.as_ref() {
-            match byte.is_ascii_alphanumeric() {
-                true => self.reply.push(char::from(*byte)),
-                false => write!(self.reply, "%{byte:02x}").expect("a string takes all"),
-            }
-        }
+        self.reply += &format!(" {name}={}", escape(value));
     }
 
     fn all(&self, name: &str) -> impl Iterator<Item = Bytes> {
@@ -255,12 +267,23 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let changed = if error.changed() == Changed::Perhaps { "perhaps" } else { "nothing" };
-        let mut fields = format!("kind={} changed={changed}", error.kind());
+        let mut fields = format!("kind={} changed={changed} message={}", error.kind(), escape(error.to_string()));
         if let Error::Refused { retry_after: Some(delay), .. } = error {
             fields += &format!(" retry_after={}", delay.as_millis());
         }
         Failure(fields)
     }
+}
+
+fn escape(value: impl AsRef<[u8]>) -> String {
+    let mut text = String::new();
+    for byte in value.as_ref() {
+        match byte.is_ascii_alphanumeric() {
+            true => text.push(char::from(*byte)),
+            false => write!(text, "%{byte:02x}").expect("a string takes all"),
+        }
+    }
+    text
 }
 
 fn unescape(text: &str) -> Bytes {

@@ -20,6 +20,7 @@ use super::{Attempt, Candidates};
 use crate::connection::Ask;
 use crate::error::{Changed, Error};
 use crate::limits::CHANGE_REPEAT_AFTER;
+use crate::options::Lane;
 use crate::pool::Pool;
 use crate::race::Race;
 use crate::routing::Target;
@@ -31,10 +32,11 @@ impl Pool {
         self: &Arc<Pool>,
         targets: &mut [Target],
         ask: &Ask,
+        lane: Lane,
         attempt: &mut usize,
         deadline: Instant,
     ) -> Attempt {
-        let mut candidates = Candidates::new(self, targets, deadline.saturating_duration_since(Instant::now()));
+        let mut candidates = Candidates::new(self, targets, lane, deadline.saturating_duration_since(Instant::now()));
         let first_attempt = *attempt;
         while let Some((first, _)) = candidates.connect(deadline).await {
             match candidates.change(first, ask, attempt, deadline).await {
@@ -50,7 +52,7 @@ impl Candidates<'_> {
     /// Begins with the target at the index `first`. Ends at the first outcome, or when no copy is unanswered.
     async fn change(&self, first: usize, ask: &Ask, attempt: &mut usize, deadline: Instant) -> Attempt {
         let (pool, began_at) = (self.pool, Instant::now());
-        let send = |index: usize| pool.send_to(self.targets[index].clone(), ask, deadline);
+        let send = |index: usize| pool.send_to(self.targets[index].clone(), ask, self.lane, deadline);
         let due_at = |now: Instant| now + CHANGE_REPEAT_AFTER.min(deadline.saturating_duration_since(now) / 2);
         let (mut race, mut latest, mut check_at) = (Race::new(), first, due_at(began_at));
         // `doubt` is the error of a copy that has failed, but may take effect.
@@ -66,7 +68,7 @@ impl Candidates<'_> {
                 };
                 doubt = errors.iter().copied().find(|error| error.changed() == Changed::Perhaps).cloned().or(doubt);
                 if index == latest {
-                    let delay = pool.retry_after(error, true, *attempt, deadline);
+                    let delay = pool.retry_after(error, *attempt, self.lane, deadline);
                     (check_at, is_granted) = (delay.map_or(deadline, |delay| Instant::now() + delay), true);
                 }
                 continue;

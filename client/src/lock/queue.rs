@@ -125,13 +125,14 @@ impl QueueEntry {
         if self.written.is_none() {
             return;
         }
+        let options = self.options.of_lease();
         let (tail, tail_options) = match self.predecessor_key().and(self.predecessor.clone()) {
-            Some(id) => (Action::Put(id), self.options.clone().ttl(LOCK_QUEUE_TTL)),
-            None => (Action::Delete, self.options.clone()),
+            Some(id) => (Action::Put(id), options.clone().ttl(LOCK_QUEUE_TTL)),
+            None => (Action::Delete, options.clone()),
         };
         // Errors are harmless: the key expires, and a tail without a key makes the next waiter the first.
         let _ = tokio::join!(
-            self.client.change(key_of(&self.id), Condition::Always, Action::Delete, &self.options),
+            self.client.change(key_of(&self.id), Condition::Always, Action::Delete, &options),
             self.client.change(&self.tail_key, Condition::Value(self.id.clone()), tail, &tail_options),
         );
     }

@@ -6,14 +6,13 @@
 //! any stage ──the wait ends──► one last attempt, out of turn
 //! ```
 //!
-//! The task outlives a cancelled caller, and never abandons a write. So it can remove all that it has written.
-
-use core::pin::Pin;
+//! The task outlives its caller, and never abandons a write. So it can remove all that it has written. It runs no code
+//! of the program, and each of its requests has a timeout.
 
 use bytes::Bytes;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Condition};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::queue::QueueEntry;
@@ -28,7 +27,9 @@ pub(super) struct Waiter {
     entry: Option<QueueEntry>,
     stage: Stage,
     /// Completes when the wait ends. `None` once it has.
-    stop: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    stop: Option<oneshot::Receiver<()>>,
+    /// The result for a caller that cannot await `reply`: the latest error, or `None` if another client is ahead.
+    failure: watch::Sender<Option<Error>>,
     reply: oneshot::Sender<Result<Option<Lock>, Error>>,
     /// True if the lock's key may have this waiter's name.
     may_hold: bool,
@@ -53,13 +54,15 @@ impl Waiter {
     /// Acquires the lock of `lease`. Returns `None` if another client still holds it when `stop` completes.
     pub(super) async fn acquire(
         lease: Lease,
-        stop: impl Future<Output = ()> + Send + 'static,
+        stop: oneshot::Receiver<()>,
+        failure: watch::Sender<Option<Error>>,
     ) -> Result<Option<Lock>, Error> {
         let (reply, outcome) = oneshot::channel();
         let waiter = Waiter {
             entry: QueueEntry::new(&lease),
             stage: Stage::Arriving,
-            stop: Some(Box::pin(stop)),
+            stop: Some(stop),
+            failure,
             reply,
             may_hold: false,
             backoff: Backoff::new(LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX),
@@ -72,7 +75,7 @@ impl Waiter {
 
     async fn run(mut self) {
         let outcome = self.wait().await;
-        let Waiter { lease, entry, reply, may_hold, .. } = self;
+        let Waiter { lease, entry, reply, may_hold, failure, .. } = self;
         let leave = async {
             if let Some(entry) = entry {
                 entry.leave().await;
@@ -83,6 +86,7 @@ impl Waiter {
             let _ = reply.send(Ok(Some(lease.into_lock(fence, valid_until))));
             return leave.await;
         }
+        failure.send_replace(outcome.as_ref().err().cloned());
         let release = async {
             if may_hold {
                 // After an error the key expires with its lease.
@@ -97,7 +101,11 @@ impl Waiter {
     async fn wait(&mut self) -> Result<Option<Grant>, Error> {
         let began = Instant::now();
         while self.unless_stopped(async {}).await.is_some() {
-            match self.step().await {
+            let outcome = self.step().await;
+            if !matches!(outcome, Ok(Some(_))) {
+                self.failure.send_replace(outcome.as_ref().err().cloned());
+            }
+            match outcome {
                 Ok(None) => {}
                 // A call that has never had an answer gives up when a holder would: after one lease.
                 Err(error)
@@ -194,7 +202,7 @@ impl Waiter {
             Ok(change) => change.is_made || change.value.as_ref() == Some(holder),
             Err(error) => self.may_hold || error.changed() == Changed::Perhaps || is_forgotten(error),
         };
-        if !put.map(|_| self.may_hold)? {
+        if !put.map(|_| self.may_hold)? || self.reply.is_closed() {
             return Ok(None);
         }
         let Some(fence) = fence::draw(&self.lease).await? else { return Ok(None) };
@@ -221,13 +229,13 @@ impl Waiter {
 
 /// Awaits `future`. Returns `None` as soon as the wait has ended or the caller is cancelled.
 async fn unless_stopped<T, R>(
-    stop: &mut Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    stop: &mut Option<oneshot::Receiver<()>>,
     reply: &mut oneshot::Sender<R>,
     future: impl Future<Output = T>,
 ) -> Option<T> {
     let output = tokio::select! {
         biased;
-        () = stop.as_mut()? => None,
+        _ = stop.as_mut()? => None,
         () = reply.closed() => None,
         output = future => Some(output),
     };

@@ -166,7 +166,7 @@ pub(crate) fn shards_in(routing: &Routing) -> impl Fn(NodeId) -> NonZeroU16 {
 
 /// Converts a read reply for a watched key into a `(key, get result)` pair. The returned key has no keyspace prefix.
 pub(crate) fn state_of(key: &ObjectKey, answer: DataAnswer) -> Result<(Bytes, Get), Error> {
-    match outcome_of(answer)? {
+    match outcome_of(answer)?.with_context_of_absence() {
         Outcome::Get(get) => Ok((key.routed().slice_ref(key.key()), get)),
         Outcome::Written(_) | Outcome::Change(_) => Err(wrong_kind()),
     }

@@ -32,16 +32,16 @@ pub(super) async fn read(client: &Client, key: &Bytes, options: &Options, until:
 /// Asks the next replica as soon as one fails or is silent.
 async fn read_majority(client: &Client, key: &Bytes, options: &Options) -> Option<Get> {
     let (pool, key) = (client.pool(), ObjectKey::new(&options.keyspace, key)?);
-    let (cluster_id, copies) = (pool.routing().cluster_id(), client.keyspace(options).await.ok()?.replicas);
+    let copies = client.keyspace(options).await.ok()?.replicas;
     let mut targets = pool.targets(key.token());
     targets.truncate(usize::from(copies) + usize::from(pool.has_neighbour()));
     let (mut race, mut started) = (Race::new(), 0);
     while started < targets.len() || !race.is_empty() {
         if let Some(target) = targets.get(started) {
-            race.start(started, ask(pool, (cluster_id, target), FollowerQuery::Read(key.clone()), options.timeout));
+            race.start(started, ask(pool, target, FollowerQuery::Read(key.clone()), options.timeout));
             started += 1;
         }
-        let next_at = (started < targets.len()).then(|| Instant::now() + NODE_SILENT_AFTER);
+        let next_at = (started < targets.len() && pool.gate.is_open()).then(|| Instant::now() + NODE_SILENT_AFTER);
         if let Some((_, Ok(WatchReply::Read(read)))) = race.next(next_at).await {
             return state_of(&key, read.answer).ok().map(|(_, get)| get);
         }

@@ -18,6 +18,8 @@ use tokio::time::Instant;
 use super::memory::{Permits, ValueMemory};
 use crate::connection::unreachable;
 use crate::error::Error;
+use crate::gate::Rank;
+use crate::options::Lane;
 use crate::pool::Pool;
 use crate::routing::{Routing, Target};
 use crate::session::WatchReply;
@@ -44,10 +46,9 @@ pub(super) fn spawn(
 ) {
     let target = pool.address_of(routing, to.node).map(|address| Target { address, shard: Some(to.shard) });
     let (pool, epoch, is_read) = (Arc::clone(pool), routing.epoch(), matches!(query, FollowerQuery::Read(_)));
-    let cluster_id = routing.cluster_id();
     tokio::spawn(async move {
         let mut outcome = match &target {
-            Some(target) => ask(&pool, (cluster_id, target), query, timeout).await,
+            Some(target) => ask(&pool, target, query, timeout).await,
             None => Err(unreachable(&format!("node {}", to.node).into(), "the node's address is not known yet")),
         };
         match &outcome {
@@ -77,23 +78,37 @@ fn admit(outcome: &mut Result<WatchReply, Error>, memory: ValueMemory) -> Option
     permit
 }
 
-/// Sends `query` to `target`, unless that is a node of another cluster than `cluster_id`.
+/// Sends `query` to `target`. A read waits for the user's quota.
 pub(super) async fn ask(
     pool: &Arc<Pool>,
-    (cluster_id, target): (u64, &Target),
+    target: &Target,
     query: FollowerQuery,
     timeout: Duration,
 ) -> Result<WatchReply, Error> {
+    let (deadline, mut rank) = (Instant::now() + timeout, Rank::New);
+    if matches!(query, FollowerQuery::Changes(_)) {
+        return send(pool, target, query, deadline).await;
+    }
+    loop {
+        let pass = pool.gate.enter(1, rank, deadline).await?;
+        let outcome = send(pool, target, query.clone(), deadline).await;
+        let error = outcome.as_ref().err();
+        pass.answered(matches!(error, None | Some(Error::Refused { .. })).then_some(error));
+        let refusal = error.filter(|error| error.rate_delay().is_some());
+        let Some(delay) = refusal.and_then(|error| pool.retry_after(error, 1, Lane::Ordinary, deadline)) else {
+            return outcome;
+        };
+        tokio::time::sleep(delay).await;
+        rank = Rank::Refused;
+    }
+}
+
+async fn send(pool: &Arc<Pool>, target: &Target, query: FollowerQuery, deadline: Instant) -> Result<WatchReply, Error> {
     let (place, wait) = match &query {
         FollowerQuery::Changes(query) => (pool.watch_place(target), query.wait),
         FollowerQuery::Read(_) => (pool.place(target), Duration::ZERO),
     };
-    let deadline = Instant::now() + timeout;
     let connection = pool.connection_in(&place, target, deadline).await?;
-    if connection.cluster_id() != cluster_id {
-        let reason = "the node belongs to another cluster than before: connect again, and start feeds without a cursor";
-        return Err(Error::node_refused(&target.address, reason));
-    }
     let outcome = connection.ask_watch(query, deadline + wait).await;
     // Discard the connection if a long poll timed out on it. The connection's own liveness check would never fire,
     // because each new long poll postpones it.
