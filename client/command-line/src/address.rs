@@ -44,6 +44,10 @@ pub fn host_and_port(typed: &str, default_port: u16) -> Result<String, String> {
         }
         Some(_) => return Err("use HOST:PORT, or a URL that starts with http://".to_owned()),
     };
+    // The messages below quote parts of the address.
+    if address.contains(['@', '?']) || typed.contains('@') {
+        return Err("an address has no login: use HOST:PORT, and set RONDO_USER and RONDO_PASSWORD".to_owned());
+    }
     let colons = address.matches(':').count();
     let (host, port) = match address.rsplit_once(':') {
         // An IPv6 address without a port: all colons belong to the host.
@@ -92,6 +96,13 @@ mod tests {
             ("http://[::1]:7602/", "[::1]:7602"),
         ] {
             assert_eq!(host_and_port(typed, 7600).as_deref(), Ok(meant), "{typed:?}");
+        }
+    }
+
+    #[test]
+    fn a_password_in_an_address_is_not_quoted() {
+        for typed in ["me:secret@n1", "http://me:secret@n1:7602", "http://me:secret/x@n1", "n1:7600?password=secret"] {
+            assert!(!host_and_port(typed, 7600).expect_err(typed).contains("secret"), "{typed}");
         }
     }
 

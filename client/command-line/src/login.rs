@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::Path;
 
 use rondo_client::Login;
+use rondo_client::limits::CREDENTIAL_FILE_BYTES_MAX;
 
 use crate::{TextReader, expand_home};
 
@@ -14,12 +15,9 @@ const PASSWORD: &str = "RONDO_PASSWORD";
 const CA_FILE: &str = "RONDO_CACERT";
 /// Advice for the user when a node requires a login.
 pub const LOGIN_REMEDY: &str = "set RONDO_USER and RONDO_PASSWORD, and for TLS RONDO_CACERT to the path of the file that `rondo cluster ca` prints";
-/// Maximum size of a CA file, in bytes. A cluster has at most two CA certificates of less than 1 KiB each, but
-/// corporate and system bundles contain hundreds of certificates.
-const CA_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Builds a login from `RONDO_USER`, `RONDO_PASSWORD` and `RONDO_CACERT` (the path of the CA file). Returns `None` if
-/// none is set. An empty variable counts as unset.
+/// none is set. An empty variable counts as unset. The CA file is read again for each connection.
 ///
 /// # Errors
 /// One variable is missing, or the CA file cannot be used. The message says which and what to do.
@@ -46,11 +44,14 @@ fn login_of(variable: impl Fn(&str) -> Result<Option<String>, String>) -> Result
     let Some(path) = ca_file else { return Ok(Some(login)) };
     let unfit = |error: String| format!("{CA_FILE}={path}: {error}");
     let path_of_home = expand_home(Path::new(&path)).map_err(unfit)?;
-    let file = File::open(path_of_home).map_err(|error| unfit(error.to_string()))?;
+    let file = File::open(&path_of_home).map_err(|error| unfit(error.to_string()))?;
     let mut pem = Vec::new();
     // Read through `TextReader` to accept UTF-16 too. PowerShell writes UTF-16 when output is redirected to a file.
-    TextReader::new(file).take(CA_FILE_BYTES_MAX).read_to_end(&mut pem).map_err(|error| unfit(error.to_string()))?;
-    login.trust_pem(pem).map(Some).map_err(|error| unfit(error.to_string()))
+    TextReader::new(file)
+        .take(CREDENTIAL_FILE_BYTES_MAX)
+        .read_to_end(&mut pem)
+        .map_err(|error| unfit(error.to_string()))?;
+    login.trust_pem(pem).map(|login| Some(login.follow_ca_file(path_of_home))).map_err(|error| unfit(error.to_string()))
 }
 
 #[cfg(test)]
