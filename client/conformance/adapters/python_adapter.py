@@ -3,8 +3,10 @@
 import os
 import sys
 import threading
+import time
 from collections.abc import Iterator
-from typing import Any
+from contextlib import ExitStack, suppress
+from typing import Any, NoReturn
 from urllib.parse import quote, unquote_to_bytes
 
 import rondo
@@ -15,6 +17,10 @@ clients: list[rondo.Client] = []
 locks: dict[str, rondo.Lock] = {}
 followers: dict[str, Iterator[rondo.FeedEvent]] = {}
 printing = threading.Lock()
+
+
+class CallbackError(Exception):
+    pass
 
 
 class Command:
@@ -41,6 +47,7 @@ class Command:
             *addresses,
             user=self.text("user"),
             password=self.text("password"),
+            password_file=self.text("password_file"),
             ca_file=self.text("ca"),
             rack=self.text("rack"),
         )
@@ -74,6 +81,8 @@ class Command:
                     yield "value", change.value
             case "add":
                 yield "sum", client.add(key, int(self.text("amount")))
+            case "append" if "fail" in self.fields:
+                client.update(key, fail)
             case "append":
                 item = self.fields["item"]
                 client.update(key, lambda values: b" ".join(sorted(set(b" ".join(values + item).split()))), **expiry)
@@ -85,8 +94,15 @@ class Command:
                 lock = client.lock(key, lease=self.seconds("lease") or 0, wait=self.seconds("wait"))
                 locks[self.text("as")] = lock.__enter__()
                 yield "fence", lock.fence
+            case "unlock" if "cancelled" in self.fields:
+                with suppress(KeyboardInterrupt), ExitStack() as stack:
+                    stack.push(locks.pop(self.text("as")))
+                    raise KeyboardInterrupt
             case "unlock":
                 locks.pop(self.text("as")).release()
+            case "lost":
+                while locks[self.text("as")].held:
+                    time.sleep(0.01)
             case "watch":
                 followers[self.text("as")] = client.watch(*self.fields["key"])
             case "feed":
@@ -119,6 +135,10 @@ class Command:
                 yield "result", "stored"
 
 
+def fail(_values: list[bytes]) -> NoReturn:
+    raise CallbackError
+
+
 def fields_of(entry: rondo.Entry) -> Fields:
     yield from (("value", value) for value in entry.values)
     yield "context", entry.context
@@ -130,6 +150,8 @@ def serve(number: str, name: str, *words: str) -> None:
     command = Command(list(words))
     try:
         status, fields = "ok", list(command.connect() if name == "connect" else command.run(name))
+    except CallbackError:
+        status, fields = "error", [("kind", "callback"), ("changed", "nothing")]
     except rondo.RondoError as error:
         kinds: dict[type, str] = {rondo.LockTimeoutError: "lock_held", rondo.LockLostError: "lock_lost"}
         changed = "perhaps" if isinstance(error, rondo.OutcomeUnknownError) else "nothing"

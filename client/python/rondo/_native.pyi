@@ -21,7 +21,14 @@ class Completions:
     def take(self) -> list[tuple[Any, object]]: ...
 
 class Connections:
-    def __init__(self, addresses: list[str], user: tuple[str, str] | None, ca: bytes | None, rack: str) -> None: ...
+    def __init__(
+        self,
+        addresses: list[str],
+        user: tuple[str, str] | None,
+        user_and_file: tuple[str, str] | None,
+        ca: tuple[bytes, str] | None,
+        rack: str,
+    ) -> None: ...
     def close(self) -> None: ...
 
 class Update:

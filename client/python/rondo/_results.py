@@ -17,7 +17,7 @@ class Entry:
     values: list[bytes]
     """Empty if the key is absent; several values are siblings."""
     context: bytes
-    """Pass it to `put` or `delete` to replace exactly these values."""
+    """Pass it to `put` or `delete` to replace exactly these values, which are none if the key is absent."""
     expires_at: datetime | None
     """When the first of the values expires."""
 

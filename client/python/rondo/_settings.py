@@ -36,6 +36,7 @@ class Settings:
         timeout: Seconds = 5,
         user: str | None = None,
         password: str | None = None,
+        password_file: str | os.PathLike[str] | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         rack: str | None = None,
     ) -> None:
@@ -50,12 +51,16 @@ class Settings:
             timeout: For each call, including connecting and retries; at most 60 s.
             user: Default: `RONDO_USER`.
             password: Default: `RONDO_PASSWORD`.
-            ca_file: Enables TLS, with the file that `rondo cluster ca` prints. Default: `RONDO_CACERT`.
+            password_file: Replaces `password`. It is read for each new connection, so the password can change.
+            ca_file: Enables TLS, with the file that `rondo cluster ca` prints. It is also read for each new connection.
+                Default: `RONDO_CACERT`.
             rack: The `rack` of the nodes in this program's zone. A get asks a replica there first, unless that is late.
         """
         ca_file = ca_file or _variable("RONDO_CACERT")
-        ca = Path(ca_file).expanduser().read_bytes() if ca_file else None
-        self._connections = _native.Connections(_complete(addresses), _login(user, password), ca, rack or "")
+        ca = (Path(ca_file).expanduser().read_bytes(), os.path.expanduser(ca_file)) if ca_file else None
+        login = None if password_file else _login(user, password)
+        file_login = _file_login(user, password, password_file) if password_file else None
+        self._connections = _native.Connections(_complete(addresses), login, file_login, ca, rack or "")
         self._set(
             _Options(
                 keyspace=keyspace,
@@ -131,8 +136,8 @@ def _complete(addresses: tuple[str, ...]) -> list[str]:
     if not all(isinstance(address, str) for address in addresses):
         raise TypeError('addresses are separate strings: Client("n1:7600", "n2:7600"), or Client(*addresses)')
     typed = ",".join(addresses) or _variable("RONDO_ADDR") or "127.0.0.1"
-    if "://" in typed:
-        raise error_of("bad_input", "an address is HOST or HOST:PORT, not a URL")
+    if any(mark in typed for mark in ("://", "@", "?")):
+        raise error_of("bad_input", "an address is HOST or HOST:PORT, not a URL, and has no login")
     names = [name.strip() for name in typed.split(",") if name.strip()]
     return [name if ":" in name.rpartition("]")[2] else f"{name}:{_DEFAULT_PORT}" for name in names]
 
@@ -144,3 +149,13 @@ def _login(user: str | None, password: str | None) -> tuple[str, str] | None:
     if user or password:
         raise error_of("bad_input", "a login needs both a user and a password")
     return None
+
+
+def _file_login(user: str | None, password: str | None, file: str | os.PathLike[str]) -> tuple[str, str]:
+    user, path = user or _variable("RONDO_USER"), os.path.expanduser(file)
+    if password or not user:
+        raise error_of("bad_input", "password_file needs a user, and excludes password")
+    # The path is not shown, because it may be a password in the wrong argument.
+    if not os.path.isfile(path):
+        raise error_of("bad_input", "password_file does not name a regular file")
+    return (user, path)

@@ -7,6 +7,7 @@
 //! A forked child inherits the sockets and the epoll instance of its parent, but not its threads. The child starts its
 //! own engine and leaks the inherited one, because dropping it would unregister the parent's sockets.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -33,6 +34,8 @@ pub struct Connections {
     login: Login,
     /// Empty if the program has not named its rack.
     rack: String,
+    /// The cluster that answered first. The engines after a fork or a `close` use no other.
+    cluster: Arc<OnceLock<u64>>,
     /// The engine, once started. The mutex is locked only while the GIL is held, so a fork never copies it in the
     /// locked state.
     engine: Mutex<Option<ProcessLocal<Arc<Engine>>>>,
@@ -56,6 +59,7 @@ pub struct Connector {
     addresses: Vec<String>,
     login: Login,
     rack: String,
+    cluster: Arc<OnceLock<u64>>,
     client: OnceLock<Client>,
     /// Receives the result of the latest attempt to connect.
     attempt: Mutex<Option<ConnectResult>>,
@@ -80,16 +84,24 @@ impl Connections {
         py: Python<'_>,
         addresses: Vec<String>,
         user: Option<(String, String)>,
-        ca: Option<&[u8]>,
+        user_and_file: Option<(String, PathBuf)>,
+        ca: Option<(Vec<u8>, PathBuf)>,
         rack: String,
     ) -> PyResult<Self> {
-        let login = user.map_or_else(Login::anonymous, |(user, password)| Login::new(user, password));
+        let login = match (user, user_and_file) {
+            (Some((user, password)), _) => Login::new(user, password),
+            (None, Some((user, file))) => Login::with_password_file(user, file),
+            (None, None) => Login::anonymous(),
+        };
         let login = login.client_name(concat!("rondo-kv/", env!("CARGO_PKG_VERSION")));
         let login = match ca {
-            Some(pem) => login.trust_pem(pem).map_err(|error| invalid_argument(py, format!("ca_file: {error}")))?,
+            Some((pem, file)) => {
+                let login = login.trust_pem(pem).map_err(|error| invalid_argument(py, format!("ca_file: {error}")))?;
+                login.follow_ca_file(file)
+            }
             None => login,
         };
-        Ok(Connections { addresses, login, rack, engine: Mutex::new(None) })
+        Ok(Connections { addresses, login, rack, cluster: Arc::default(), engine: Mutex::new(None) })
     }
 
     /// Releases the engine (runtime and connections). Calls in progress and held locks keep it alive until they finish.
@@ -108,6 +120,7 @@ impl Connections {
             addresses: self.addresses.clone(),
             login: self.login.clone(),
             rack: self.rack.clone(),
+            cluster: Arc::clone(&self.cluster),
             client: OnceLock::new(),
             attempt: Mutex::default(),
         };
@@ -200,6 +213,7 @@ impl Connector {
         let ended = tokio::time::timeout(timeout, attempt.wait_for(Option::is_some)).await;
         let client = ended.ok().and_then(|ended| ended.ok()?.clone()).ok_or_else(|| self.silence())??;
         client.set_rack(&self.rack);
+        self.cluster.get_or_init(|| client.routing().cluster_id());
         Ok(self.client.get_or_init(|| client))
     }
 
@@ -211,11 +225,22 @@ impl Connector {
     /// Returns the latest attempt to connect, or starts one if that has failed.
     fn attempt(&self) -> ConnectResult {
         let mut attempt = lock(&self.attempt);
-        if let Some(attempt) = attempt.as_ref().filter(|attempt| !matches!(*attempt.borrow(), Some(Err(_)))) {
+        // The task has dropped its sender without a result if it has panicked.
+        let is_usable = |attempt: &&ConnectResult| {
+            let is_running = attempt.has_changed().is_ok();
+            attempt.borrow().as_ref().map_or(is_running, Result::is_ok)
+        };
+        if let Some(attempt) = attempt.as_ref().filter(is_usable) {
             return attempt.clone();
         }
         let ((sender, result), login, addresses) = (watch::channel(None), self.login.clone(), self.addresses.clone());
-        tokio::spawn(async move { drop(sender.send_replace(Some(Client::connect_as(login, &addresses).await))) });
+        let cluster = self.cluster.get().copied();
+        tokio::spawn(async move {
+            sender.send_replace(Some(match cluster {
+                Some(cluster) => Client::connect_to_cluster(cluster, login, &addresses).await,
+                None => Client::connect_as(login, &addresses).await,
+            }));
+        });
         attempt.insert(result).clone()
     }
 }

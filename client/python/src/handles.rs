@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyList;
+use rondo_client::Error;
 
 use crate::call::Call;
 use crate::engine::{Demand, Engine, ProcessLocal, lock};
@@ -60,12 +61,17 @@ impl Lock {
         lock(&self.held).get().is_some_and(|(lock, _)| lock.is_held())
     }
 
-    /// Returns a call that releases the lock, or `None` if the lock is already released or belongs to another process.
+    /// Starts to release the lock, and returns a call that waits for that. Returns `None` if the lock is already
+    /// released or belongs to another process. The release continues if the call is cancelled or the client closed.
     fn release(&self) -> Option<Call> {
         let (held, demand) = lock(&self.held).take()?;
-        Some(Call::new(Arc::clone(demand.engine()), async move {
+        let engine = Arc::clone(demand.engine());
+        let release = engine.runtime.spawn(async move {
             let _demand = demand;
-            held.release().await.map(Reply::Flag).map_err(Failure::of_write)
+            held.release().await
+        });
+        Some(Call::new(engine, async move {
+            release.await.unwrap_or(Err(Error::NotSent)).map(Reply::Flag).map_err(Failure::of_write)
         }))
     }
 }

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyBytes, PyString};
+use rondo_client::limits::ANSWER_GRACE;
 use rondo_client::{
     Action, BadInput, Bytes, Client, Condition, Context, Error, FeedCursor, FeedWanted, KeysWanted, Level, Operation,
     Options, Outcome, QuorumKind,
 };
 
 use crate::call::Call;
-use crate::engine::Connections;
+use crate::engine::{Connections, Connector};
 use crate::following::Source;
 use crate::reply::{Failure, Reply, invalid_argument};
 
@@ -175,9 +176,21 @@ impl Keyspace {
     fn lock(&self, name: Data<'_, '_>, lease: f64, wait: f64) -> PyResult<Call> {
         let (lease, wait) = (duration_of(name.py(), lease)?, duration_of(name.py(), wait)?);
         let (name, options) = (bytes_of(name)?, self.writes.clone());
-        self.call(Failure::of_write, async move |client, _| {
-            client.lock_within(&name, lease, wait, &options).await.map(Reply::Lock)
-        })
+        if wait.is_zero() {
+            return self.call(Failure::of_write, async move |client, _| {
+                client.try_lock(&name, lease, &options).await.map(Reply::Lock)
+            });
+        }
+        // The wait includes connecting.
+        let (engine, timeout) = (self.connections.get().engine()?, self.timeout);
+        let connector = Arc::clone(&engine.connector);
+        Ok(Call::new(engine, async move {
+            let (began, limit) = (Instant::now(), wait.saturating_add(ANSWER_GRACE));
+            let (client, _) = client_within(&connector, timeout, limit).await.map_err(Failure::of_read)?;
+            // A wait of zero would allow the attempt a whole timeout.
+            let wait = wait.saturating_sub(began.elapsed()).max(Duration::from_millis(1));
+            client.lock_within(&name, lease, wait, &options).await.map(Reply::Lock).map_err(Failure::of_write)
+        }))
     }
 
     fn watch(&self, keys: Data<'_, '_>) -> PyResult<Call> {
@@ -253,23 +266,24 @@ impl Keyspace {
         let engine = self.connections.get().engine()?;
         let (connector, timeout) = (Arc::clone(&engine.connector), self.timeout);
         Ok(Call::new(engine, async move {
-            if timeout.is_zero() || TIMEOUT_MAX < timeout {
-                return Err(Failure::of_read(Error::BadInput(BadInput::Timeout { timeout })));
-            }
-            let (client, left) = match connector.connected() {
-                Some(client) => (client, timeout),
-                None => {
-                    let began = Instant::now();
-                    let client = connector.connect(timeout).await.map_err(Failure::of_read)?;
-                    (client, timeout.saturating_sub(began.elapsed()))
-                }
-            };
-            if left.is_zero() {
-                return Err(Failure::of_read(Error::NotSent));
-            }
-            request(client.clone(), left).await.map_err(failure_of)
+            let (client, left) = client_within(&connector, timeout, timeout).await.map_err(Failure::of_read)?;
+            request(client, left).await.map_err(failure_of)
         }))
     }
+}
+
+/// Returns the client, and the part of `timeout` that is left. If it must connect, that also ends after `limit`.
+async fn client_within(connector: &Connector, timeout: Duration, limit: Duration) -> Result<(Client, Duration), Error> {
+    if timeout.is_zero() || TIMEOUT_MAX < timeout {
+        return Err(Error::BadInput(BadInput::Timeout { timeout }));
+    }
+    if let Some(client) = connector.connected() {
+        return Ok((client.clone(), timeout));
+    }
+    let began = Instant::now();
+    let client = connector.connect(timeout.min(limit)).await?;
+    let left = timeout.checked_sub(began.elapsed()).filter(|left| !left.is_zero());
+    Ok((client.clone(), left.ok_or(Error::NotSent)?))
 }
 
 fn operation_of((kind, key, value, ttl, context): Step<'_>) -> PyResult<Operation> {

@@ -85,8 +85,8 @@ class Cluster:
 
 
 @contextmanager
-def started(directory, nodes):
-    base = free_base_port()
+def started(directory, nodes, base=None):
+    base = base or free_base_port()
     command = [PROGRAM, "dev", f"--nodes={nodes}", f"--base-port={base}"]
     with open(directory / "printed", "w") as out, subprocess.Popen(command, cwd=directory, stdout=out) as dev:
         try:
