@@ -6,7 +6,7 @@ import java.util.regex.Pattern;
 /** A host and a port. The host is resolved anew for each connection. */
 record Address(String host, int port) {
     private static final Pattern FORM = Pattern.compile(
-            "(?:\\[([^\\]]+)]|([^\\s:/,\\[]+))(?::(\\d{1,5}))?|([0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*)");
+            "(?:\\[([^\\]@]+)]|([^\\s:/,@\\[]+))(?::(\\d{1,5}))?|([0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*)");
 
     /** Returns null unless the text is HOST or HOST:PORT. */
     static Address parse(String text) {

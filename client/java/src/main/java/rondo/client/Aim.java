@@ -54,7 +54,11 @@ record Aim(List<Peer> route, int vnode, boolean isExact) {
         return new Aim(ranked.stream().map(Ranked::peer).toList(), vnode, false);
     }
 
-    Connection connectionAt(Peer peer, Opcode opcode) {
-        return peer.connection(isExact ? vnode : peer.shardOf(vnode), opcode == Opcode.CHANGES);
+    Connection connectionAt(Peer peer, Request<?> request) {
+        int shard = isExact ? vnode : peer.shardOf(vnode);
+        if (request.isUrgent()) {
+            return peer.urgentConnection(shard);
+        }
+        return request.opcode() == Opcode.CHANGES ? peer.pollConnection(shard) : peer.connection(shard);
     }
 }

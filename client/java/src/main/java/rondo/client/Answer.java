@@ -19,6 +19,9 @@ record Answer(int status, long detail, Receipt receipt, Version version, List<by
     static final int UNKNOWN = 5;
     static final int CHANGED = 6;
     static final int CONFLICT = 7;
+    /** The answer to a delete whose version covers no value. */
+    static final Answer NOTHING_DELETED = new Answer(STORED, 0, Receipt.NONE, Version.ABSENT, List.of(), null);
+    static final Answer OVER_QUOTA = failed(RondoException.overQuota());
 
     static Answer failed(RondoException error) {
         return new Answer(REFUSED, 0, null, Version.NONE, List.of(), error);
@@ -31,7 +34,8 @@ record Answer(int status, long detail, Receipt receipt, Version version, List<by
         Receipt receipt = Receipt.decode(in);
         long contextBytes = in.u32();
         int count = in.count(4);
-        Version version = new Version(in.bytes(contextBytes));
+        boolean isAbsent = contextBytes == 0 && count == 0 && (status == NOT_FOUND || status == CONFLICT);
+        Version version = isAbsent ? Version.ABSENT : new Version(in.bytes(contextBytes));
         List<byte[]> values = new ArrayList<>(count);
         while (values.size() < count) {
             values.add(in.sized());
@@ -72,6 +76,14 @@ record Answer(int status, long detail, Receipt receipt, Version version, List<by
     /** Returns the first value, or null. */
     byte[] value() {
         return values.isEmpty() ? null : values.get(0);
+    }
+
+    long valueBytes() {
+        long bytes = 0;
+        for (int i = 0; i < values.size(); i++) {
+            bytes += values.get(i).length;
+        }
+        return bytes;
     }
 
     <V> Entry<V> entry(Codec<V> codec) {

@@ -120,7 +120,8 @@ final class ChangeRace {
         if (copy.number == copies) {
             RondoException error =
                     errors.stream().filter(RondoException::isRetryable).findFirst().orElse(errors.get(0));
-            long delay = cluster.retryDelay(error, true, attemptsBefore + copies, request.deadline());
+            long delay = cluster.retryDelay(error, true, attemptsBefore + copies, request.deadline(),
+                    request.isUrgent());
             isGranted = delay != RetryPolicy.NEVER;
             checkAt(isGranted ? now() + delay : request.deadline());
         }

@@ -4,7 +4,8 @@ import java.time.Duration;
 
 /**
  * Lets a program count what a client does. The methods must not block. They run one at a time, on the client's I/O
- * thread or on a thread that is in a blocking call.
+ * thread or on a thread that is in a blocking call. If one throws, the client logs that and continues. For events in
+ * the caller's context, see {@link CallHook}.
  */
 public interface ClientListener {
     /**

@@ -14,26 +14,13 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.Executor;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
-import javax.net.ssl.SSLContext;
 import rondo.client.Request.Reply;
 import rondo.client.Topology.KeyspaceInfo;
 
 /** What all calls of a client share: topology, nodes and budgets. Only the loop's runner may use that state. */
-final class Cluster {
-    static final System.Logger LOG = System.getLogger("rondo.client");
-
-    /** The login is USER:PASSWORD or empty. The rack may be empty. TLS and the listener may be null. */
-    record Settings(
-            byte[] login, SSLContext tls, ClientListener listener, Executor callbacks, int attempts, String rack) {}
-
+final class Cluster implements EventLoop.Host {
     /**
      * The nodes to try for a vnode.
      *
@@ -42,73 +29,42 @@ final class Cluster {
      */
     private record Routes(List<Peer> plain, List<Peer> near, int nearIndex) {}
 
-    private record OpenCall(CompletableFuture<?> future, boolean mayWrite) {}
-
+    // Any thread may use these.
     final Settings settings;
-    final EventLoop loop = new EventLoop(this::hasCalls, this::onStopped);
-    /** For name resolution, and for asynchronous waiters of locks. */
-    final ExecutorService blocking = Executors.newCachedThreadPool(task -> {
-        Thread thread = new Thread(task, "rondo-blocking");
-        thread.setDaemon(true);
-        return thread;
-    });
-    final HedgePolicy hedging = new HedgePolicy();
-    final RetryPolicy retries;
-    final Set<Connection> connections = new HashSet<>();
-    /** Idle ids for changes of registers. They are reused, because a register remembers only 64. */
-    final Deque<Operation.Changer> changers = new ArrayDeque<>();
-    volatile boolean isClosed;
+    final Calls calls;
+    final Workers workers = new Workers();
+    final Leases leases = new Leases();
+    final EventLoop loop = new EventLoop(this, workers);
     /** The lowest limits of all nodes, because a retry may go to any. */
     volatile NodeLimits limits;
+
+    final HedgePolicy hedging = new HedgePolicy();
+    final RetryPolicy retries;
     Topology topology;
+    /** The number of the cluster that has answered first. The client uses no node of another one. */
     long id;
 
-    private final List<Peer> seeds = new ArrayList<>();
-    private final Map<Address, Peer> peers = new HashMap<>();
-    private final Map<Integer, Routes> routes = new HashMap<>();
-    /** The calls in progress, which fail when the client closes. Their numbers hash faster than their futures. */
-    private final Map<Long, OpenCall> calls = new ConcurrentHashMap<>();
-    private final AtomicLong callsAdmitted = new AtomicLong();
+    // A recovery replaces these.
+    QuotaGate gate;
+    Set<Connection> connections;
+    /** Idle ids for changes of registers. They are reused, because a register remembers only 64. */
+    Deque<Operation.Changer> changers;
+    private List<Peer> seeds;
+    private Map<Address, Peer> peers;
+    private Map<Integer, Routes> routes;
     private boolean isRefreshing;
     private boolean isRefreshWanted;
     private Peer refreshFrom;
 
     Cluster(Settings settings, Set<Address> addresses) {
         this.settings = settings;
-        retries = new RetryPolicy(settings.attempts, now());
-        for (Address address : addresses) {
-            seeds.add(new Peer(this, address, true));
-        }
-        seeds.forEach(seed -> peers.put(seed.address, seed));
+        calls = new Calls(settings.memoryBytes());
+        retries = new RetryPolicy(settings.attempts(), now());
+        reset(List.copyOf(addresses));
     }
 
     static RondoException closed() {
         return new RondoException(ErrorKind.CLOSED, "the client is closed");
-    }
-
-    /** Runs {@code begin} on the loop. The future completes there, so no code of the program may depend on it. */
-    <T> CompletableFuture<T> call(boolean mayWrite, Consumer<CompletableFuture<T>> begin) {
-        CompletableFuture<T> future = admit(mayWrite, null);
-        if (!future.isDone()) {
-            loop.submit(() -> begin.accept(future));
-        }
-        return future;
-    }
-
-    /** Like {@link #call}, but waits for the result. An interrupt cancels the call. */
-    <T> T callAndWait(boolean mayWrite, Consumer<CompletableFuture<T>> begin)
-            throws ExecutionException, InterruptedException {
-        CompletableFuture<Void> signal = new CompletableFuture<>();
-        CompletableFuture<T> future = admit(mayWrite, signal);
-        try {
-            if (!future.isDone()) {
-                loop.submitOrRun(() -> begin.accept(future), future);
-                signal.get();
-            }
-            return future.get();
-        } finally {
-            future.cancel(false);
-        }
     }
 
     /** Waits for the first seed. Each attempt to connect ends by itself after its timeout. */
@@ -130,9 +86,9 @@ final class Cluster {
         if (topology != null && (clusterId != id || !learnt.supersedes(topology))) {
             return clusterId == id;
         }
-        if (topology == null && !settings.rack.isEmpty()
-                && learnt.members.stream().noneMatch(member -> member.rack().equals(settings.rack))) {
-            LOG.log(Level.WARNING, "no node is in the client's rack " + settings.rack);
+        if (topology == null && !settings.rack().isEmpty()
+                && learnt.members.stream().noneMatch(member -> member.rack().equals(settings.rack()))) {
+            Log.warn("no node is in the client's rack " + settings.rack(), null);
         }
         id = clusterId;
         adopt(learnt);
@@ -152,8 +108,8 @@ final class Cluster {
             }
         }
         peers.values().removeIf(peer -> peer.isRetired);
-        LOG.log(Level.DEBUG,
-                () -> "the topology has epoch " + learnt.epoch + " and " + learnt.members.size() + " nodes");
+        Log.write(Level.DEBUG,
+                "the topology has epoch " + learnt.epoch + " and " + learnt.members.size() + " nodes", null);
     }
 
     void learnLimits(NodeLimits stated) {
@@ -226,7 +182,7 @@ final class Cluster {
                 caller.accept(topology.keyspaces.get(name));
                 return;
             }
-            long delay = error == null ? RetryPolicy.NEVER : retryDelay(error, true, attempt, deadline);
+            long delay = error == null ? RetryPolicy.NEVER : retryDelay(error, true, attempt, deadline, false);
             if (delay != RetryPolicy.NEVER) {
                 loop.schedule(now() + delay, () -> lookUp(name, attempt + 1, deadline, caller, onError));
             } else {
@@ -235,9 +191,11 @@ final class Cluster {
         });
     }
 
-    /** Returns the delay before the next attempt, or {@link RetryPolicy#NEVER}. */
-    long retryDelay(RondoException error, boolean isRepeatable, int attempt, long deadline) {
-        long delay = retries.delay(error, isRepeatable, attempt, now(), deadline);
+    /** Returns the delay before the next attempt, or {@link RetryPolicy#NEVER}. A paid one is outside the budget. */
+    long retryDelay(RondoException error, boolean isRepeatable, int attempt, long deadline, boolean isPaid) {
+        long delay = isPaid
+                ? retries.paidDelay(error, isRepeatable, attempt, now(), deadline)
+                : retries.delay(error, isRepeatable, attempt, now(), deadline);
         if (delay != RetryPolicy.NEVER) {
             report(listener -> listener.onRetry(error));
         }
@@ -246,37 +204,59 @@ final class Cluster {
 
     void report(Consumer<ClientListener> event) {
         try {
-            if (settings.listener != null) {
-                event.accept(settings.listener);
+            if (settings.listener() != null) {
+                event.accept(settings.listener());
             }
-        } catch (RuntimeException error) {
-            LOG.log(Level.WARNING, "the client's listener has failed", error);
+        } catch (Throwable thrown) {
+            // The stack of a borrower may be too full for the program's logger.
+            loop.submit(() -> Log.warn("the client's listener has failed", thrown));
         }
     }
 
-    /** Counts a call as in progress until its future completes, and then sends {@code signal} unless that is null. */
-    private <T> CompletableFuture<T> admit(boolean mayWrite, CompletableFuture<Void> signal) {
-        if (calls.size() >= Limits.CALLS_MAX) {
-            String reason = "the client has " + Limits.CALLS_MAX + " calls in progress: wait for some to complete";
-            return CompletableFuture.failedFuture(new RondoException(ErrorKind.NOT_SENT, reason));
-        }
-        CompletableFuture<T> future = new CompletableFuture<>();
-        Long number = callsAdmitted.incrementAndGet();
-        calls.put(number, new OpenCall(future, mayWrite));
-        future.whenComplete((value, error) -> {
-            calls.remove(number);
-            if (signal != null) {
-                loop.signal(signal);
-            }
-        });
-        if (isClosed) {
-            future.completeExceptionally(closed());
-        }
-        return future;
+    @Override
+    public boolean hasCalls() {
+        return calls.active > 0 || calls.hasAbandoned;
     }
 
-    private boolean hasCalls() {
-        return !calls.isEmpty();
+    @Override
+    public void afterTurn() {
+        if (calls.hasAbandoned) {
+            calls.endAbandoned();
+        }
+    }
+
+    @Override
+    public void recover(Throwable failure) {
+        List<Connection> lost = List.copyOf(connections);
+        reset(seeds.stream().map(seed -> seed.address).toList());
+        String reason = "the client has closed its connections after " + failure.getClass().getName();
+        calls.abortActive(RondoException.of(ErrorKind.CONNECTION_LOST, reason));
+        lost.stream().filter(Connection::isOpen)
+                .forEach(connection -> report(listener -> listener.onConnection(connection.peer.name, false)));
+        Log.warn(reason, failure);
+    }
+
+    @Override
+    public void onStopped() {
+        calls.close();
+        leases.close();
+        List.copyOf(connections).forEach(connection -> connection.fail(closed().withOutcomeUnknown(true)));
+        workers.close();
+    }
+
+    private void reset(List<Address> addresses) {
+        gate = new QuotaGate(loop);
+        connections = new HashSet<>();
+        changers = new ArrayDeque<>();
+        peers = new HashMap<>();
+        routes = new HashMap<>();
+        seeds = addresses.stream().map(address -> new Peer(this, address, true)).toList();
+        seeds.forEach(seed -> peers.put(seed.address, seed));
+        isRefreshing = false;
+        refreshFrom = null;
+        if (topology != null) {
+            adopt(topology);
+        }
     }
 
     private void refreshAmong(List<Peer> route, long deadline, Consumer<RondoException> caller) {
@@ -284,8 +264,8 @@ final class Cluster {
                 new Request<>(Opcode.TOPOLOGY, new byte[0], deadline, 1, (body, at) -> new Topology(body));
         Race.start(this, request, Aim.ordered(route, 0, Aim.Preference.after(null), hedging), () -> false, reply -> {
             if (reply.error() == null) {
-                learn(reply.connection().clusterId, reply.value());
-            } else if (route.remove(reply.peer()) && !route.isEmpty() && now() < deadline && !isClosed) {
+                learn(id, reply.value());
+            } else if (route.remove(reply.peer()) && !route.isEmpty() && now() < deadline && !calls.isClosed) {
                 refreshAmong(route, deadline, caller);
                 return;
             }
@@ -296,8 +276,8 @@ final class Cluster {
     private Routes routesOf(int vnode) {
         List<Peer> plain = route(vnode);
         List<Topology.Member> list = topology.preferenceList(vnode).stream().map(topology.members::get).toList();
-        int index = list.stream().map(Topology.Member::rack).toList().indexOf(settings.rack);
-        if (settings.rack.isEmpty() || index < 0 || peerOf(list.get(index)) == null) {
+        int index = list.stream().map(Topology.Member::rack).toList().indexOf(settings.rack());
+        if (settings.rack().isEmpty() || index < 0 || peerOf(list.get(index)) == null) {
             return new Routes(plain, plain, 0);
         }
         Set<Peer> near = new LinkedHashSet<>(List.of(peerOf(list.get(index))));
@@ -315,14 +295,5 @@ final class Cluster {
         route.addAll(seeds);
         route.remove(null);
         return new ArrayList<>(route);
-    }
-
-    private void onStopped() {
-        isClosed = true;
-        calls.values().forEach(call -> call.future.completeExceptionally(closed().withOutcomeUnknown(call.mayWrite)));
-        while (!connections.isEmpty()) {
-            connections.iterator().next().fail(closed().withOutcomeUnknown(true));
-        }
-        blocking.shutdown();
     }
 }

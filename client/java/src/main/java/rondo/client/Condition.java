@@ -1,5 +1,6 @@
 package rondo.client;
 
+import java.util.Arrays;
 import java.util.Objects;
 
 /**
@@ -45,5 +46,18 @@ public final class Condition<V> {
      */
     public static <V> Condition<V> version(Version version) {
         return new Condition<>(Operation.IF_UNCHANGED, null, version);
+    }
+
+    /**
+     * {@return whether the condition holds for a state, as a test double needs to know}
+     *
+     * @param current its value is compared with {@link Objects#deepEquals}, and its version byte by byte
+     */
+    public boolean holdsFor(Entry<V> current) {
+        return switch (code) {
+            case Operation.IF_ABSENT -> current.values().isEmpty();
+            case Operation.IF_VALUE -> Objects.deepEquals(expected, current.value().orElse(null));
+            default -> Arrays.equals(version.bytes, current.version().bytes);
+        };
     }
 }

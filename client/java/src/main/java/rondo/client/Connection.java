@@ -3,14 +3,8 @@ package rondo.client;
 import static rondo.client.EventLoop.now;
 
 import java.io.IOException;
-import java.net.InetAddress;
-import java.net.InetSocketAddress;
-import java.net.StandardSocketOptions;
-import java.net.UnknownHostException;
 import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
-import java.nio.channels.SocketChannel;
-import java.security.cert.CertificateException;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -23,40 +17,35 @@ import rondo.client.Request.Reply;
  * Pipelines requests to one shard.
  *
  * <pre>
- * resolving ──► connecting ──► greeting ──HELLO_REPLY──► open ──► closed
+ * dialing ──HELLO_REPLY──► open ──► closed
  * </pre>
  *
  * A request stays unanswered until its reply arrives or the connection fails, also if its caller has left.
  */
-final class Connection {
-    private static final int VERSION_MAX = 5;
-    private static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.3.0");
-    // Codes of ERROR frames.
-    private static final int DAMAGED = 2;
-    private static final int TOO_MANY_CONNECTIONS = 8;
-    private static final int STOPPING = 9;
+final class Connection implements EventLoop.Handler {
+    static final int VERSION_MAX = 5;
+    static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.3.0");
 
     final Peer peer;
-    long clusterId;
+    final int shard;
     NodeLimits limits = NodeLimits.BEFORE_HELLO;
     /** Why the connection is closed, or null. */
     RondoException error;
 
     private final Cluster cluster;
-    private final int shard;
     private final Encoder in = new Encoder();
     private final Encoder out = new Encoder();
     private final Map<Integer, Unanswered<?>> unanswered = new HashMap<>();
     /** They run once, when the connection can take a request or has failed. */
     private final Set<Runnable> waiting = new LinkedHashSet<>();
-    private SocketChannel socket;
+    /** Null once the connection is open. */
+    private Dial dial;
     private SelectionKey key;
     private Transport transport;
     /** The protocol version; 0 until the connection is open. */
     private int version;
     private int lastId;
     private boolean isFlushDue;
-    private long connectBy = now() + Limits.CONNECT_TIMEOUT;
     private long heardAt;
     /** {@link Long#MAX_VALUE} unless the node has stopped answering. */
     private long closeAt = Long.MAX_VALUE;
@@ -99,11 +88,30 @@ final class Connection {
 
     void open() {
         peer.health.onRequest(Opcode.HELLO, now());
-        cluster.loop.schedule(now() + Limits.SILENCE_MAX / 4, this::tick);
-        cluster.blocking.execute(() -> {
-            InetSocketAddress resolved = new InetSocketAddress(peer.address.host(), peer.address.port());
-            cluster.loop.submit(() -> connect(resolved));
-        });
+        dial = new Dial(cluster, this);
+        dial.start();
+    }
+
+    /** Takes over the socket of a successful handshake. */
+    void onOpened(Handshake handshake, Handshake.Hello hello) {
+        dial = null;
+        key = handshake.key;
+        key.attach(this);
+        transport = handshake.transport;
+        in.bytes(handshake.in.toArray());
+        version = hello.version();
+        limits = hello.limits();
+        clock = hello.clock();
+        heardAt = now();
+        clockAt = heardAt;
+        pingedAt = heardAt;
+        cluster.loop.schedule(heardAt + Limits.SILENCE_MAX / 4, this::tick);
+        peer.onOpened(hello.shards(), limits);
+        try {
+            handleFrames();
+        } catch (Decoder.Malformed cause) {
+            lose(cause);
+        }
     }
 
     boolean isOpen() {
@@ -114,16 +122,8 @@ final class Connection {
         return isOpen() && unanswered.size() < limits.unanswered() && out.size < Limits.UNWRITTEN_BYTES_MAX;
     }
 
-    /** Returns why this node must not get a request, or null. */
-    String objection(Request<?> request) {
-        Opcode opcode = request.opcode();
-        if (version < request.since()) {
-            return "this node is too old for the request: upgrade it";
-        }
-        if ((opcode == Opcode.CHANGES || opcode == Opcode.WATCH_GET) && clusterId != cluster.id) {
-            return "the node belongs to another cluster: connect again, and start feeds without a cursor";
-        }
-        return null;
+    boolean supports(Request<?> request) {
+        return request.since() <= version;
     }
 
     int load() {
@@ -165,24 +165,16 @@ final class Connection {
         }), reply -> {});
     }
 
-    void onReady() {
-        long began = now();
+    @Override
+    public void onReady() {
         try {
-            if (error != null || transport == null && !finishConnect()) {
-                return;
+            if (error == null) {
+                transport.read(in);
+                handleFrames();
             }
-            transport.read(in);
-            int at = 0;
-            for (Frames.Frame frame; error == null && (frame = Frames.next(in, at, limits)) != null; at = frame.end()) {
-                onFrame(frame);
-            }
-            in.discard(at);
-            flush();
         } catch (IOException | Decoder.Malformed cause) {
             lose(cause);
         }
-        // A cold JVM needs long for its side of a TLS handshake. That is not the node's fault.
-        connectBy += now() - began;
     }
 
     /** Closes the connection, and gives the error to all its requests. */
@@ -191,12 +183,10 @@ final class Connection {
             return;
         }
         error = reason.withOutcomeUnknown(false);
-        try {
-            if (socket != null) {
-                socket.close();
-            }
-        } catch (IOException ignored) {
-            // The connection has failed already.
+        if (dial != null) {
+            dial.abandon();
+        } else {
+            Transport.close(transport.socket);
         }
         peer.onClosed(this, version != 0);
         RondoException ofWrites = reason.withOutcomeUnknown(reason.isOutcomeUnknown());
@@ -207,43 +197,13 @@ final class Connection {
         wakeWaiting();
     }
 
-    private void connect(InetSocketAddress resolved) {
-        try {
-            if (error != null) {
-                return;
-            }
-            if (resolved.isUnresolved()) {
-                throw new UnknownHostException("the host name is unknown");
-            }
-            socket = SocketChannel.open().setOption(StandardSocketOptions.TCP_NODELAY, true);
-            key = socket.configureBlocking(false).register(cluster.loop.selector, SelectionKey.OP_CONNECT, this);
-            if (socket.connect(resolved)) {
-                onReady();
-            }
-        } catch (IOException | UnsupportedOperationException | IllegalArgumentException cause) {
-            lose(cause);
+    private void handleFrames() throws Decoder.Malformed {
+        int at = 0;
+        for (Frames.Frame frame; error == null && (frame = Frames.next(in, at, limits)) != null; at = frame.end()) {
+            onFrame(frame);
         }
-    }
-
-    private boolean finishConnect() throws IOException {
-        if (!socket.finishConnect()) {
-            return false;
-        }
-        byte[] login = cluster.settings.login();
-        InetAddress remote = socket.socket().getInetAddress();
-        if (cluster.settings.tls() != null) {
-            transport = new Transport.Tls(socket, cluster.settings.tls(), peer.address);
-        } else if (login.length == 0 || remote.isLoopbackAddress()
-                || remote.equals(socket.socket().getLocalAddress())) {
-            transport = new Transport(socket);
-        } else {
-            fail(failure(ErrorKind.REJECTED, "the password is not sent to another machine without TLS: use caFile()"));
-            return false;
-        }
-        Encoder hello = new Encoder().u8(1).u8(VERSION_MAX).u16(shard).u8(Math.min(login.length, 1));
-        hello.u8(CLIENT_NAME.length).u16(login.length).bytes(CLIENT_NAME).bytes(login);
-        Frames.append(out, Opcode.HELLO, 0, 0, hello.toArray());
-        return true;
+        in.discard(at);
+        flush();
     }
 
     private void flush() {
@@ -261,10 +221,6 @@ final class Connection {
                 at = slice.position();
             } while (!isFull && !slice.hasRemaining() && at < out.size);
         } catch (IOException cause) {
-            if (version == 0) {
-                lose(cause);
-                return;
-            }
             // Reading ends the connection, after the replies and the ERROR frame that may still be unread.
             cluster.loop.schedule(now() + Limits.ANSWER_GRACE, () -> lose(cause));
             at = out.size;
@@ -284,57 +240,24 @@ final class Connection {
     }
 
     private void onFrame(Frames.Frame frame) throws Decoder.Malformed {
-        Decoder body = frame.body();
         RondoException rejection = null;
         if (frame.opcode() == Opcode.ERROR) {
-            int code = body.u16();
-            boolean closes = (body.u16() & 1) != 0;
-            String message = body.text(body.u16());
-            if (version == 0) {
-                boolean isTransient = code == DAMAGED || code == TOO_MANY_CONNECTIONS || code == STOPPING;
-                fail(failure(
-                        isTransient ? ErrorKind.UNREACHABLE : ErrorKind.REJECTED, "connection refused: " + message));
-            } else if (code == STOPPING) {
+            NodeError reported = NodeError.decode(frame.body());
+            if (reported.isStopping()) {
                 fail(RondoException.refusal(ErrorKind.STOPPING, peer.name, 0));
-            } else if (closes) {
-                fail(failure(ErrorKind.REJECTED, "the node ended the connection: " + message).withOutcomeUnknown(true));
+            } else if (reported.closes()) {
+                fail(rejection("the node ended the connection: " + reported.message()).withOutcomeUnknown(true));
             }
-            rejection = failure(ErrorKind.REJECTED, "refused: " + message);
+            rejection = rejection("refused: " + reported.message());
         }
         if (error != null) {
             return;
         }
         heardAt = now();
         closeAt = Long.MAX_VALUE;
-        if (version == 0) {
-            Decoder.require(frame.opcode() == Opcode.HELLO.reply, "the first reply is not HELLO_REPLY");
-            onHello(body);
-            return;
-        }
         Unanswered<?> request = unanswered.get(frame.id());
         Decoder.require(request != null, "a reply matches no request");
         onReply(request, frame, rejection);
-    }
-
-    private void onHello(Decoder body) throws Decoder.Malformed {
-        int agreed = body.u8();
-        body.skip(3);
-        int shards = body.u16();
-        body.skip(6);
-        clusterId = body.u64();
-        clock = body.u64();
-        limits = NodeLimits.decode(body);
-        body.text();
-        Decoder.require(1 <= agreed && agreed <= VERSION_MAX, "the node has chosen an unknown version");
-        // Another cluster may have taken over the address of a member. A seed is the program's own choice.
-        if (!cluster.learn(clusterId, new Topology(body)) && !peer.isSeed) {
-            fail(failure(ErrorKind.UNREACHABLE, "the node belongs to another cluster"));
-            return;
-        }
-        version = agreed;
-        clockAt = heardAt;
-        pingedAt = heardAt;
-        peer.onOpened(shards, limits);
     }
 
     /** A malformed reply leaves the request unanswered, so that it fails with the connection. */
@@ -362,9 +285,7 @@ final class Connection {
 
     private void tick() {
         long now = now();
-        if (version == 0 && connectBy <= now) {
-            lose(new IOException("no handshake within 2 s"));
-        } else if (isOpen() && peer.isRetired && load() == 0) {
+        if (isOpen() && peer.isRetired && load() == 0) {
             lose(new IOException("the address has left the topology"));
         } else if (now - heardAt > Limits.SILENCE_MAX && hasStopped(now)) {
             lose(new IOException("the node has stopped answering"));
@@ -393,17 +314,12 @@ final class Connection {
 
     private void lose(Exception cause) {
         ErrorKind kind = cause instanceof Decoder.Malformed ? ErrorKind.PROTOCOL : ErrorKind.CONNECTION_LOST;
-        String reason = "the connection ended before the reply";
-        if (version == 0) {
-            boolean isUntrusted = cause.getCause() instanceof CertificateException;
-            kind = isUntrusted ? ErrorKind.REJECTED : ErrorKind.UNREACHABLE;
-            reason = isUntrusted ? "cannot verify the node with the CA file" : "cannot connect";
-        }
-        fail(new RondoException(kind, peer.name + ": " + reason, cause).withOutcomeUnknown(true));
+        String reason = peer.name + ": the connection ended before the reply";
+        fail(new RondoException(kind, reason, cause).withOutcomeUnknown(true));
     }
 
-    private RondoException failure(ErrorKind kind, String reason) {
-        return new RondoException(kind, peer.name + ": " + reason);
+    private RondoException rejection(String reason) {
+        return new RondoException(ErrorKind.REJECTED, peer.name + ": " + reason);
     }
 
     private long clockAt(long time) {

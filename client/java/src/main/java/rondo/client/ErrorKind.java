@@ -7,7 +7,7 @@ public enum ErrorKind {
     // The refusals are in the order of their codes on the wire.
     /** Too few replicas are reachable. */
     NOT_ENOUGH_REPLICAS(Retry.FREE, "too few replicas are reachable; try later, or lower the consistency level"),
-    /** The node is busy. */
+    /** The node is busy, or the user is over its quota. */
     BUSY(Retry.LATER, "the node is busy; try later"),
     /** The request timed out before any work was done. */
     DEADLINE_PASSED(Retry.LATER, "the request timed out before any work was done; use a longer timeout"),
@@ -57,11 +57,11 @@ public enum ErrorKind {
     CONNECTION_LOST(Retry.ELSEWHERE, null),
     /** No node accepted a connection. */
     UNREACHABLE(Retry.ELSEWHERE, null),
-    /** The request timed out before it was sent, or the client has too many calls in progress. */
+    /** The request timed out before it was sent, or the client is at its limit of calls or of memory. */
     NOT_SENT(Retry.LATER, null),
     /** A node sent bytes that break the protocol. */
     PROTOCOL(Retry.NEVER, null),
-    /** Login, certificate, version, keyspace or cursor do not fit the call. */
+    /** Login, certificate, cluster, version, keyspace or cursor do not fit the call. */
     REJECTED(Retry.NEVER, null),
     /** An argument is invalid. */
     BAD_INPUT(Retry.NEVER, null),

@@ -159,6 +159,13 @@ final class FeedFollower extends Follower {
         return true;
     }
 
+    @Override
+    void onRecovery() {
+        states.clear();
+        statesBytes = 0;
+        surveyAt = 0;
+    }
+
     /** The client's topology is older than the cursor: it is outdated, or the cluster was restored. */
     private void survey(long now) {
         if (!isDue(surveyAt, now)) {

@@ -45,6 +45,14 @@ abstract class Follower {
     /** The earliest time at which the current turn has found something to be due. */
     private long wake;
     private EventLoop.Timer timer;
+    /** The era of the loop in which the streams have begun. */
+    private int era;
+    /** True if a recovery of the loop has ended the requests of the streams. */
+    private boolean hasLostStreams;
+    /** The bytes of the states that were accepted since the consumer last had no event. */
+    private long eventBytes;
+    /** The bytes of a large recent state. It decays with smaller ones. */
+    private long stateBytes;
 
     /** The sequence of long polls to one shard. */
     static class Stream {
@@ -98,6 +106,9 @@ abstract class Follower {
             if (count == 0 || retryAt <= now) {
                 retryAt = now + RetryPolicy.doubled(Limits.BACKOFF_FIRST, count++, Limits.BACKOFF_MAX);
             }
+            if (latest.isRateRefusal()) {
+                retryAt = Math.max(retryAt, now + latest.retryAfter().toNanos());
+            }
         }
     }
 
@@ -112,9 +123,18 @@ abstract class Follower {
     /** Returns false to reject a state, which is then read again. */
     abstract boolean onState(ByteBuffer key, State state);
 
+    /** Forgets what a failed turn of the loop may have recorded without its event. */
+    void onRecovery() {}
+
     /** Completes the future with the next event. */
     final void demand(CompletableFuture<FeedEvent<byte[], byte[]>> future) {
         demand = future;
+        if (era != cluster.loop.era) {
+            era = cluster.loop.era;
+            isTurnDue = false;
+            hasLostStreams = true;
+            onRecovery();
+        }
         if (hasKeyspace || fatal != null) {
             turnSoon();
             return;
@@ -138,7 +158,7 @@ abstract class Follower {
     final boolean reroute() {
         Topology old = routed;
         int oldCopies = copies;
-        if (old == cluster.topology) {
+        if (old == cluster.topology && !hasLostStreams) {
             return false;
         }
         Topology.KeyspaceInfo info = cluster.topology.keyspaces.get(options.keyspace());
@@ -148,7 +168,9 @@ abstract class Follower {
         }
         routed = cluster.topology;
         copies = Math.min(info.replicas(), routed.preferenceList(0).size());
-        return old == null || oldCopies != copies || !routed.hasSameRing(old);
+        boolean isStale = hasLostStreams || old == null || oldCopies != copies || !routed.hasSameRing(old);
+        hasLostStreams = false;
+        return isStale;
     }
 
     /** Drops the streams that match, with their notices and reads. */
@@ -234,6 +256,7 @@ abstract class Follower {
         RondoException stalled = null;
         wake = Long.MAX_VALUE;
         if (events.isEmpty() && fatal == null) {
+            eventBytes = 0;
             stalled = turn(now);
             startReads(now, false);
             startReads(now, true);
@@ -244,6 +267,9 @@ abstract class Follower {
             demand.completeExceptionally(fatal);
         } else if (stalled != null && now - stalledAt >= options.timeout()) {
             stalledAt = now;
+            if (stalled.isOtherCluster() && streams.stream().anyMatch(stream -> !stream.isFailing())) {
+                stalled = new RondoException(ErrorKind.UNREACHABLE, "too few replicas answer", stalled);
+            }
             fatal = stalled.isRetryable() ? null : stalled;
             if (streams.stream().anyMatch(Stream::isEpochRefused)) {
                 Survey.start(cluster, hasMajority -> turnSoon());
@@ -256,16 +282,20 @@ abstract class Follower {
 
     /** Replicas whose requests fail come last. */
     private void startReads(long now, boolean ofFailing) {
+        long fitting = Limits.EVENT_BYTES_MAX / Math.max(stateBytes * streams.size(), 1);
+        long readsMax = Math.max(Math.min(fitting, Limits.READS_PER_SHARD_MAX), 1);
+        // A read that waits for the quota is not slow, and its replacement would wait longer.
+        long patience = cluster.gate.window.isActive(now) ? Limits.QUOTA_MEMORY : 0;
         for (Stream stream : streams) {
             if (stream.unread.isEmpty()) {
                 stream.readFailures.count = 0;
             }
             var notices = stream.unread.entrySet().iterator();
-            while (stream.isFailing() == ofFailing && stream.reads < Limits.READS_PER_SHARD_MAX && notices.hasNext()) {
+            while (stream.isFailing() == ofFailing && stream.reads < readsMax && notices.hasNext()) {
                 var notice = notices.next();
                 KeyRead old = reading.get(notice.getKey());
                 if (isDue(notice.getValue().retryAt, now)
-                        && (old == null || old.stream != stream && isDue(old.slowAt, now))) {
+                        && (old == null || old.stream != stream && isDue(old.slowAt + patience, now))) {
                     startRead(stream, notice.getKey(), old == null ? 0 : old.replaced + 1, now);
                 }
             }
@@ -281,6 +311,10 @@ abstract class Follower {
         start(stream, new Request<>(Opcode.WATCH_GET, body, now + options.timeout(), 0, Follower::state), reply -> {
             stream.reads--;
             boolean isCurrent = reading.remove(key, read);
+            if (reply.error() == null && isCurrent && !hasSpaceFor(reply.value())) {
+                // The notice stays, so the key is read again.
+                return;
+            }
             if (reply.error() != null || isCurrent && !onState(key, reply.value())) {
                 stream.readFailures.add(
                         reply.error() != null ? reply.error() : RondoException.refusal(ErrorKind.CLOCK_SKEW));
@@ -299,6 +333,16 @@ abstract class Follower {
         });
     }
 
+    private boolean hasSpaceFor(State state) {
+        long bytes = state.answer.valueBytes();
+        stateBytes = Math.max(bytes, stateBytes - stateBytes / 8);
+        if (eventBytes >= Limits.EVENT_BYTES_MAX) {
+            return false;
+        }
+        eventBytes += bytes;
+        return true;
+    }
+
     /** Sends a request to exactly the shard of a stream. The reply is never handled within a turn. */
     private <T> void start(Stream stream, Request<T> request, Consumer<Reply<T>> onReply) {
         Topology.Member member = routed.members.get(stream.member);
@@ -307,7 +351,7 @@ abstract class Follower {
             if (stream.isDropped) {
                 return;
             }
-            if (reply.error() != null) {
+            if (reply.error() != null && !reply.error().isRateRefusal()) {
                 cluster.refreshSoon(reply.error().kind() == ErrorKind.EPOCH_TOO_OLD ? peer : null);
             }
             onReply.accept(reply);
@@ -316,8 +360,13 @@ abstract class Follower {
         if (peer == null) {
             String reason = "the address of node " + member.name() + " is not known yet";
             caller.accept(new Reply<>(null, null, new RondoException(ErrorKind.UNREACHABLE, reason)));
+            return;
+        }
+        Aim aim = new Aim(List.of(peer), stream.shard, true);
+        if (request.isPaced()) {
+            new PacedRead<>(cluster, request, () -> aim, () -> stream.isDropped, caller).start();
         } else {
-            Race.start(cluster, request, new Aim(List.of(peer), stream.shard, true), () -> stream.isDropped, caller);
+            Race.start(cluster, request, aim, () -> stream.isDropped, caller);
         }
     }
 

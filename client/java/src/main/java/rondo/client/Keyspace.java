@@ -20,7 +20,7 @@ import java.util.stream.Stream;
  * @param <K> the type of keys
  * @param <V> the type of values
  */
-public final class Keyspace<K, V> {
+public final class Keyspace<K, V> implements KeyspaceOperations<K, V> {
     private final Requests<K, V> requests;
 
     Keyspace(Requests<K, V> requests) {
@@ -58,15 +58,12 @@ public final class Keyspace<K, V> {
     /**
      * Limits each call with all its retries. No node starts work on a request afterwards.
      *
-     * @param timeout at most a minute; the default is 5 s
+     * @param timeout at most a minute; the default is that of the client
      * @return a keyspace with this option
      */
     public Keyspace<K, V> withTimeout(Duration timeout) {
-        long nanos = Options.nanos(timeout);
-        check(0 < nanos && nanos <= Limits.TIMEOUT_MAX, "the timeout must be above 0 and at most 60 s, not %s",
-                timeout);
         Options old = requests.options();
-        return with(old.read(), old.write(), old.quorum(), nanos);
+        return with(old.read(), old.write(), old.quorum(), Options.timeoutOf(timeout));
     }
 
     /**
@@ -102,140 +99,66 @@ public final class Keyspace<K, V> {
         return new Keyspace<>(requests.with(requests.options().repeatable()));
     }
 
-    /**
-     * Reads a key.
-     *
-     * @param key 1 to 4,096 bytes
-     * @return its state, without values if it is absent
-     */
+    @Override
     public Entry<V> get(K key) {
         return requests.get(key).await();
     }
 
-    /**
-     * Stores a value. In a keyspace of siblings it adds a sibling.
-     *
-     * @param key 1 to 4,096 bytes
-     * @param value at most 1 MiB
-     * @return the result
-     */
+    @Override
     public Written put(K key, V value) {
         return requests.put(key, value, Version.NONE).await();
     }
 
-    /**
-     * Stores a value in place of those that were read.
-     *
-     * @param key 1 to 4,096 bytes
-     * @param value at most 1 MiB
-     * @param replaced that of a read; if a register has changed since, the put fails with {@link ErrorKind#BAD_CONTEXT}
-     * @return the result
-     */
+    @Override
     public Written put(K key, V value, Version replaced) {
         return requests.put(key, value, replaced).await();
     }
 
-    /**
-     * Deletes a key. An absent key is not an error.
-     *
-     * @param key 1 to 4,096 bytes
-     * @return the result
-     */
+    @Override
     public Written delete(K key) {
         return requests.delete(key, Version.NONE).await();
     }
 
-    /**
-     * Deletes only the values that were read.
-     *
-     * @param key 1 to 4,096 bytes
-     * @param replaced that of a read
-     * @return the result
-     */
+    @Override
     public Written delete(K key, Version replaced) {
         return requests.delete(key, replaced).await();
     }
 
-    /**
-     * Atomically stores a value in a register if a condition holds. The change is applied at most once.
-     *
-     * @param key 1 to 4,096 bytes
-     * @param value at most 1 MiB
-     * @param condition what the register must hold
-     * @return whether it was applied
-     */
+    @Override
     public Change<V> putIf(K key, V value, Condition<V> condition) {
         return requests.putIf(key, value, condition).await();
     }
 
-    /**
-     * Atomically deletes a register if a condition holds.
-     *
-     * @param key 1 to 4,096 bytes
-     * @param condition what the register must hold
-     * @return whether it was deleted
-     */
+    @Override
     public Change<V> deleteIf(K key, Condition<V> condition) {
         return requests.deleteIf(key, condition).await();
     }
 
-    /**
-     * Adds to the decimal number in a register at most once. An absent key counts as 0, and only then does a TTL apply.
-     * It fails with {@link ErrorKind#CONFLICT} if the value or the sum is not a {@code long}.
-     *
-     * @param key 1 to 4,096 bytes
-     * @param amount may be negative
-     * @return the sum
-     */
+    @Override
     public long add(K key, long amount) {
         return requests.add(key, amount).await();
     }
 
-    /**
-     * Runs operations concurrently. Each succeeds or fails by itself, and they take effect in any order.
-     *
-     * @param ops any number
-     * @return a result for each operation, in the same order
-     */
+    @Override
     public List<Result<V>> batch(List<Op<K, V>> ops) {
         return requests.batch(ops).await();
     }
 
-    /**
-     * Reads one page of a listing.
-     *
-     * @param prefix what the keys begin with
-     * @param cursor 0, or {@link KeyPage#next}
-     * @return the page
-     */
+    @Override
     public KeyPage<K> keyPage(K prefix, long cursor) {
         return requests.page(prefix, cursor).await();
     }
 
-    /**
-     * Lists keys, page by page as the stream is consumed. A key that exists throughout is returned exactly once. The
-     * nodes read all keys of the keyspace.
-     *
-     * @param prefix what the keys begin with
-     * @return the keys, in no particular order
-     */
+    @Override
     public Stream<K> keys(K prefix) {
         UnaryOperator<KeyPage<K>> next = page -> page.next() == 0 ? null : keyPage(prefix, page.next());
         return Stream.iterate(keyPage(prefix, 0), Objects::nonNull, next)
                 .flatMap(page -> page.keys().stream());
     }
 
-    /**
-     * Replaces the values of a key, and loses no concurrent write. For a register, {@code merge} runs again if another
-     * client was faster; at the timeout the update then fails with {@link ErrorKind#BUSY}. In a last-write-wins
-     * keyspace it fails with {@link ErrorKind#REJECTED}.
-     *
-     * @param key 1 to 4,096 bytes
-     * @param merge gets no value if the key is absent, and several if it has siblings; an empty result deletes the key
-     * @return what was written
-     */
+    @Override
     public Optional<V> update(K key, Function<List<V>, Optional<V>> merge) {
-        return Update.merging(requests, key, merge).await();
+        return requests.update(key, merge).await();
     }
 
     /**
@@ -251,16 +174,16 @@ public final class Keyspace<K, V> {
     }
 
     /**
-     * Like {@link #lock}, but waits only for a time.
+     * Like {@link #lock}, but waits only for a time. It returns at most 250 ms after that time or an interrupt, also
+     * while nodes hang; its clean-up then continues in the background. If it has seen no holder by then, it fails.
      *
      * @param name the key of the lock
      * @param lease 2 s to one day; the lock expires that long after this process has died
-     * @param wait zero takes a free lock out of turn
+     * @param wait zero takes a free lock out of turn, and gives each request the keyspace's timeout
      * @return the lock, unless another client still holds it
      */
     public Optional<Lock> tryLock(K name, Duration lease, Duration wait) {
-        return Optional.ofNullable(
-                new Lease(requests, requests.key(name), Options.nanos(lease)).acquire(Options.nanos(wait)));
+        return requests.tryLock(name, lease, wait).await();
     }
 
     /**

@@ -7,8 +7,8 @@ import java.util.HexFormat;
 import java.util.function.Function;
 
 /**
- * Takes, renews and releases the key of a lock ("Locks" in docs/spec/wire.md). Its requests ignore interrupts, because
- * an abandoned write could take effect after the clean-up.
+ * Takes, renews and releases the key of a lock ("Locks" in docs/spec/wire.md). An interrupt prevents further
+ * requests, but a write that has begun is awaited, because it could otherwise take effect after the clean-up.
  */
 final class Lease {
     /** The counter from which all locks of a keyspace draw their fencing numbers. */
@@ -18,12 +18,16 @@ final class Lease {
     final byte[] name;
     final long duration;
     /** True if the key may have this holder's name. */
-    boolean mayHold;
+    volatile boolean mayHold;
+    /** When another client was last seen to hold the lock or to wait for it. */
+    volatile long holderSeenAt;
+    /** Limits the deadlines of the requests that acquire the lock. */
+    long requestsEndBy = Long.MAX_VALUE;
     private final byte[] holder = Codec.utf8("pid " + ProcessHandle.current().pid() + " " + randomId());
 
     Lease(Requests<?, ?> keyspace, byte[] name, long duration) {
         Options plain = Options.of(keyspace.options().keyspace(), keyspace.options().timeout());
-        this.requests = new Requests<>(keyspace.cluster(), plain, Codec.BYTES, Codec.BYTES);
+        this.requests = new Requests<>(keyspace.cluster(), Admission.CONTINUED, plain, Codec.BYTES, Codec.BYTES);
         this.name = name;
         this.duration = duration;
         requests.cluster().limits.checkKey(name);
@@ -37,22 +41,11 @@ final class Lease {
         return HexFormat.of().toHexDigits(Call.RANDOM.nextLong()) + HexFormat.of().toHexDigits(Call.RANDOM.nextLong());
     }
 
-    /** Returns null if another client holds the lock throughout {@code wait}. */
-    Lock acquire(long wait) {
-        Topology.KeyspaceInfo info = requests.info(requests.deadline()).await();
+    void checkKeyspace() {
+        Topology.KeyspaceInfo info = requests.info(deadline()).await();
         if (!info.hasRegisters() || info.ttlMax() != 0) {
             throw new RondoException(ErrorKind.REJECTED, "locks need a keyspace of registers without ttl-max: "
                     + "create one with `rondo keyspace create NAME --policy register`");
-        }
-        Lock lock = null;
-        try {
-            lock = wait <= 0 ? attempt() : new LockWaiter(this).await(wait);
-            return lock;
-        } finally {
-            if (lock == null && mayHold) {
-                // After an error the key expires with its lease.
-                tryTo(release(), 0);
-            }
         }
     }
 
@@ -61,19 +54,38 @@ final class Lease {
      * number was drawn. Returns null if another client holds the lock.
      */
     Lock attempt() {
+        boolean hasTried = mayHold;
+        mayHold = true;
         Answer taken = tryTo(Operation.replace(name, null, holder), duration);
         mayHold = taken.error() != null
-                ? mayHold || taken.error().isOutcomeUnknown()
+                ? hasTried || taken.error().isOutcomeUnknown()
                 : taken.status() == Answer.CHANGED || Arrays.equals(taken.value(), holder);
         taken.orThrow();
+        holderSeenAt = mayHold ? 0 : now();
         Answer key = mayHold ? get(name) : null;
         if (key == null || !Arrays.equals(key.value(), holder)) {
             return null;
         }
         long fence = drawFence(key.detail() * 1000 - duration / 1000);
         long validUntil = now() + usable();
-        boolean isRenewed = tryTo(renewal(), duration).orThrow().status() == Answer.CHANGED;
+        boolean isRenewed = tryTo(urgent(), renewal(), duration).orThrow().status() == Answer.CHANGED;
         return isRenewed ? Lock.start(this, fence, validUntil) : null;
+    }
+
+    /** Undoes what the attempts have left behind. After an error, the keys expire. The waiter may be null. */
+    void cleanUp(boolean isAcquired, LockWaiter waiter) {
+        requestsEndBy = Long.MAX_VALUE;
+        if (!isAcquired && mayHold) {
+            tryTo(urgent(), release(), 0);
+        }
+        if (waiter != null) {
+            waiter.leave();
+        }
+    }
+
+    /** For renewals and releases. */
+    Requests<byte[], byte[]> urgent() {
+        return requests.with(Admission.URGENT);
     }
 
     long usable() {
@@ -94,12 +106,23 @@ final class Lease {
 
     /** Returns a failure as an answer. */
     Answer tryTo(Operation operation, long ttl) {
+        return tryTo(requests, operation, ttl);
+    }
+
+    private Answer tryTo(Requests<?, ?> by, Operation operation, long ttl) {
+        if (Thread.currentThread().isInterrupted()) {
+            return Answer.failed(Pending.interrupted());
+        }
         try {
-            var withTtl = requests.with(requests.options().withTtl(ttl));
-            return withTtl.one(operation, requests.deadline(), Function.identity()).awaitUninterruptibly();
+            var call = by.with(by.options().withTtl(ttl)).one(operation, deadline(), Function.identity());
+            return operation.kind.isWrite() ? call.awaitUninterruptibly() : call.await();
         } catch (RondoException error) {
             return Answer.failed(error);
         }
+    }
+
+    private long deadline() {
+        return Math.min(requests.deadline(), requestsEndBy);
     }
 
     /**

@@ -16,8 +16,26 @@ final class Limits {
 
     /** Calls in progress per client. Further ones fail at once, because asynchronous callers do not wait. */
     static final int CALLS_MAX = 1 << 16;
-    /** Tasks that the I/O thread runs before it looks at its sockets again. */
+    /** The default of the bytes that calls may hold: a third of the heap, which leaves the rest to the program. */
+    static final long MEMORY_BYTES_DEFAULT = Math.min(Runtime.getRuntime().maxMemory() / 3, 2L << 30);
+    /** The lowest limit that a program may set. A quarter of it holds the largest put with its frame. */
+    static final long MEMORY_BYTES_MIN = 16 << 20;
+    /** Bytes of the objects of one operation, besides its key and values. */
+    static final int OPERATION_BYTES = 512;
+    /** Operations and bytes of a batch that one task starts. They take a few milliseconds. */
+    static final int SLICE_OPERATIONS_MAX = 4096;
+    static final int SLICE_BYTES_MAX = 8 << 20;
+    /** Ids of changes that are kept for reuse. A larger batch of changes draws new ones. */
+    static final int IDLE_CHANGERS_MAX = 4096;
+    /** Tasks that the I/O thread runs, and their time, before it looks at its sockets and urgent tasks again. */
     static final int TASKS_PER_TURN_MAX = 1024;
+    static final long TASKS_TIME_PER_TURN_MAX = 10 * MILLISECOND;
+    /** The I/O thread pauses after a failure, so that a lasting one, such as a full heap, does not occupy a core. */
+    static final long RECOVERY_PAUSE = 10 * MILLISECOND;
+    /** Calls of a small method that must fit on the stack before an executor is used: 4 to 16 KiB. */
+    static final int STACK_PROBE_FRAMES = 256;
+    /** How often a draining close looks at the calls. Polling spares each call a check for a waiting close. */
+    static final long DRAIN_CHECK_INTERVAL = 2 * MILLISECOND;
     /** How often the I/O thread checks whether its loop is still borrowed. It stays vacant for up to twice that. */
     static final long VACANCY_CHECK_INTERVAL = 2 * MILLISECOND;
     /** Largest HELLO_REPLY, and the most that a node may state as a limit. They bound the memory for one reply. */
@@ -30,8 +48,16 @@ final class Limits {
     static final int UNWRITTEN_BYTES_MAX = 1 << 20;
     /** Bytes per read or write of a socket, and the largest buffer that an idle connection keeps. */
     static final int BUFFER_BYTES = 64 << 10;
-    /** Time for name resolution, TCP, TLS and HELLO together. */
+    /** Time for TCP, TLS and HELLO together, at each address of a name. */
     static final long CONNECT_TIMEOUT = 2 * SECOND;
+    /** Time for a name, a CA file and a login, or for a dialer. A resolver needs 5 s for each server that is down. */
+    static final long LOOKUP_TIMEOUT = 20 * SECOND;
+    /** The next address of a name is tried when the previous one has failed or taken this long. */
+    static final long ADDRESS_STAGGER = 50 * MILLISECOND;
+    /** Addresses of one name that are tried. Each needs a socket while it is silent. */
+    static final int ADDRESSES_MAX = 256;
+    /** Bytes of a CA file. A system's bundle has a few hundred KiB. */
+    static final int CA_FILE_BYTES_MAX = 4 << 20;
     /** A reply is awaited this long after the deadline, because the node's own timeout reply says more. */
     static final long ANSWER_GRACE = 250 * MILLISECOND;
     /** A connection is closed when a reply is this late and nothing has arrived for this long. */
@@ -65,6 +91,19 @@ final class Limits {
     static final long CONFLICT_BACKOFF_FIRST = 2 * MILLISECOND;
     static final long CONFLICT_BACKOFF_MAX = 64 * MILLISECOND;
 
+    // Quotas, as in "Rules for clients" of docs/spec/wire.md.
+    /** A busy node with a delay between these refuses because of a rate. */
+    static final long RATE_DELAY_MIN = 50 * MILLISECOND;
+    static final long RATE_DELAY_MAX = SECOND;
+    /** Longest pause of all calls. A longer delay may be due only to the size of the refused request. */
+    static final long QUOTA_PAUSE_MAX = 100 * MILLISECOND;
+    /** The client paces itself for this long after a rate refusal. It exceeds the longest delay. */
+    static final long QUOTA_MEMORY = 1500 * MILLISECOND;
+    /** Items that a frame may have however little space the window has, so that a batch stays a batch. */
+    static final int QUOTA_FRAME_ITEMS_MIN = 2;
+    /** The retry of a renewal is this far ahead of the other calls, which use other connections. */
+    static final long QUOTA_URGENT_LEAD = 10 * MILLISECOND;
+
     // Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.
     static final long HEDGE_DELAY_MIN = 2 * MILLISECOND;
     static final long HEDGE_DELAY_MAX = 8 * MILLISECOND;
@@ -87,11 +126,19 @@ final class Limits {
     static final long LOCK_QUEUE_TTL = 24 * 3600 * SECOND;
     /** Longest pause of a waiter after a failure, or between polls of a key that cannot be watched. */
     static final long LOCK_PAUSE_MAX = 250 * MILLISECOND;
+    /** Time for the last attempt after a wait has ended. It is below the grace, so that its error is reported. */
+    static final long LOCK_LAST_ATTEMPT = 200 * MILLISECOND;
+    /** A holder that was seen within this time counts as current. A waiter looks at each of its renewals. */
+    static final long LOCK_HOLDER_SEEN_WITHIN = LOCK_WAITER_RENEWAL + SECOND;
+    /** Waits for locks and their clean-ups per client. Each has a thread. */
+    static final int LOCK_WAITERS_MAX = 1 << 14;
 
     /** How long a shard holds a long poll without a change. */
     static final long POLL_WAIT = 10 * SECOND;
-    /** Reads in flight per shard. With values of 1 MiB this bounds the memory of undelivered events. */
+    /** Reads in flight per shard of a subscription. There are fewer while values are large. */
     static final int READS_PER_SHARD_MAX = 16;
+    /** Bytes of a subscription's undelivered events. Further states are dropped, and read again later. */
+    static final int EVENT_BYTES_MAX = 16 << 20;
     /** A read that takes this long is replaced by one at another replica. The time doubles with each replacement. */
     static final long READ_SLOW_AFTER = 250 * MILLISECOND;
     /** A value that expires later is read again after this time, because the clocks drift apart. */

@@ -4,7 +4,9 @@ import static rondo.client.EventLoop.now;
 
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 
 /**
  * A held lock. The client renews its lease until it is released or lost.
@@ -19,8 +21,8 @@ public final class Lock implements AutoCloseable {
     private final AtomicBoolean isReleased = new AtomicBoolean();
     private volatile long validUntil;
     /** Completes when the lock is released or lost, or the client closes. */
-    private CompletableFuture<Void> holding;
-    private EventLoop.Timer timer;
+    private final CompletableFuture<Void> holding = new CompletableFuture<>();
+    private volatile Future<?> timer;
 
     private Lock(Lease lease, long fence, long validUntil) {
         this.lease = lease;
@@ -31,7 +33,9 @@ public final class Lock implements AutoCloseable {
 
     static Lock start(Lease lease, long fence, long validUntil) {
         Lock lock = new Lock(lease, fence, validUntil);
-        lock.holding = lock.cluster.call(false, holding -> lock.keep(holding, 0));
+        lock.keepAt(lock.renewalDue(), 0);
+        lock.cluster.leases.addHolding(lock.holding);
+        lock.holding.thenRun(() -> lock.timer.cancel(false));
         return lock;
     }
 
@@ -47,37 +51,58 @@ public final class Lock implements AutoCloseable {
 
     /**
      * {@return a future that completes when the lock is lost or released} Unless another client deletes the lock's key,
-     * a loss is reported a second before another client can acquire it.
+     * a loss is reported a second before another client can acquire it. Each future completes on a thread of its own,
+     * and not on the client's executor, so no other callback delays it.
      */
     public CompletableFuture<Void> ended() {
         CompletableFuture<Void> ended = new CompletableFuture<>();
-        holding.whenComplete((none, error) -> Pending.onCallbacks(cluster, () -> ended.complete(null)));
+        holding.thenRun(() -> cluster.workers.run(() -> ended.complete(null)));
         return ended;
     }
 
     /**
-     * Releases the lock. Further calls do nothing.
+     * Releases the lock, also on an interrupted thread. Further calls do nothing.
      *
      * @throws RondoException {@link ErrorKind#LOCK_LOST} if the lease may have ended before. After any other error the
      *     lock expires with its lease.
      */
     @Override
     public void close() {
+        Workers.probeStack();
         if (!isReleased.getAndSet(true)) {
-            release().awaitUninterruptibly();
+            lease.requests.hooked("unlock", release()).await();
         }
     }
 
     /** {@return the completion of {@link #close}, without blocking} */
     public CompletableFuture<Void> closeAsync() {
-        return isReleased.getAndSet(true) ? CompletableFuture.completedFuture(null) : release().async();
+        Workers.probeStack();
+        if (isReleased.getAndSet(true)) {
+            return CompletableFuture.completedFuture(null);
+        }
+        // The program gets a future of its own, so that cancelling it does not stop the release.
+        CompletableFuture<Void> future = new CompletableFuture<>();
+        cluster.calls.track(future);
+        lease.requests.hooked("unlock", release()).async().whenComplete((none, error) -> {
+            if (error == null) {
+                future.complete(null);
+            } else {
+                future.completeExceptionally(error);
+            }
+        });
+        return future;
+    }
+
+    void releaseInBackground() {
+        if (!isReleased.getAndSet(true)) {
+            release().submit();
+        }
     }
 
     private Pending<?, Void> release() {
         boolean wasHeld = isHeld();
         holding.complete(null);
-        cluster.loop.submit(() -> cluster.loop.cancel(timer));
-        return lease.requests.one(lease.release(), lease.requests.deadline(), answer -> {
+        return lease.urgent().one(lease.release(), lease.requests.deadline(), answer -> {
             if (!wasHeld || answer.orThrow().status() != Answer.CHANGED) {
                 throw new RondoException(ErrorKind.LOCK_LOST, "the lease of the lock ended before it was released");
             }
@@ -89,27 +114,42 @@ public final class Lock implements AutoCloseable {
      * Renews the lease after a third of its usable time. After each further sixth without a success, it sends another
      * renewal to the next node.
      */
-    private void keep(CompletableFuture<Void> held, int skipped) {
+    private void keep(int skipped) {
         long now = now();
-        long renewAt = validUntil - lease.usable() * 2 / 3;
-        if (held.isDone() || validUntil <= now) {
-            held.complete(null);
-        } else if (now < renewAt) {
-            timer = cluster.loop.schedule(renewAt, () -> keep(held, 0));
+        if (holding.isDone() || validUntil <= now) {
+            holding.complete(null);
+        } else if (now < renewalDue()) {
+            keepAt(renewalDue(), 0);
         } else {
-            Operation renewal = lease.renewal();
-            renewal.skipped = skipped;
-            Options options = lease.requests.options().withTtl(lease.duration);
-            var call = Call.of(cluster, options, List.of(renewal), lease.requests.deadline(), answers -> answers);
-            cluster.call(true, call.begin()).thenAccept(answers -> {
-                if (answers.get(0).status() == Answer.CONFLICT) {
-                    held.complete(null);
-                } else if (answers.get(0).status() == Answer.CHANGED && now() < validUntil) {
-                    validUntil = Math.max(validUntil, now + lease.usable());
-                }
-            });
-            timer = cluster.loop.schedule(
-                    Math.min(now + lease.usable() / 6, validUntil), () -> keep(held, skipped + 1));
+            // The timer comes first, so that the loss is reported even if the renewal throws.
+            keepAt(Math.min(now + lease.usable() / 6, validUntil), skipped + 1);
+            renew(now, skipped);
         }
+    }
+
+    /** Synchronized, so that {@link #timer} is the latest one even if it fires at once. */
+    private synchronized void keepAt(long time, int skipped) {
+        timer = cluster.leases.schedule(time, () -> keep(skipped));
+        if (holding.isDone()) {
+            timer.cancel(false);
+        }
+    }
+
+    private long renewalDue() {
+        return validUntil - lease.usable() * 2 / 3;
+    }
+
+    private void renew(long now, int skipped) {
+        Operation renewal = lease.renewal();
+        renewal.skipped = skipped;
+        var requests = lease.urgent().with(lease.requests.options().withTtl(lease.duration));
+        long deadline = Math.min(requests.deadline(), validUntil);
+        Call.of(requests, List.of(renewal), deadline, Function.identity()).submit().thenAccept(answers -> {
+            if (answers.get(0).status() == Answer.CONFLICT) {
+                holding.complete(null);
+            } else if (answers.get(0).status() == Answer.CHANGED && now() < validUntil) {
+                validUntil = Math.max(validUntil, now + lease.usable());
+            }
+        });
     }
 }

@@ -33,35 +33,31 @@ final class LockWaiter {
         tail = key.length <= lease.requests.cluster().limits.keyBytes() ? key : null;
     }
 
-    /** Returns null if another client still holds the lock after {@code wait}. */
-    Lock await(long wait) {
+    /** Returns null if another client still holds the lock at the end. {@link #leave} must follow. */
+    Lock await(long end) {
         long began = now();
-        giveUpAt = began + Math.min(wait, Long.MAX_VALUE / 2);
-        try {
-            while (now() < giveUpAt) {
-                if (Thread.currentThread().isInterrupted()) {
-                    throw Pending.interrupted();
-                }
-                try {
-                    Lock lock = step();
-                    if (lock != null) {
-                        return lock;
-                    }
-                } catch (RondoException error) {
-                    boolean isTransient =
-                            error.isRetryable() || error.isOutcomeUnknown() || error.kind() == ErrorKind.NOT_REMEMBERED;
-                    // A call that has never had an answer gives up when a holder would.
-                    if (!isTransient || error.kind() == ErrorKind.CLOSED
-                            || !hasArrived && now() - began >= lease.duration) {
-                        throw error;
-                    }
-                    pause();
-                }
+        giveUpAt = end;
+        while (now() < giveUpAt) {
+            if (Thread.currentThread().isInterrupted()) {
+                throw Pending.interrupted();
             }
-            return lease.attempt();
-        } finally {
-            leave();
+            try {
+                Lock lock = step();
+                if (lock != null) {
+                    return lock;
+                }
+            } catch (RondoException error) {
+                boolean isTransient =
+                        error.isRetryable() || error.isOutcomeUnknown() || error.kind() == ErrorKind.NOT_REMEMBERED;
+                // A call that has never had an answer gives up when a holder would.
+                if (!isTransient || error.kind() == ErrorKind.CLOSED
+                        || !hasArrived && now() - began >= lease.duration) {
+                    throw error;
+                }
+                pause();
+            }
         }
+        return lease.attempt();
     }
 
     private Lock step() {
@@ -125,6 +121,7 @@ final class LockWaiter {
         if (value == null) {
             return true;
         }
+        lease.holderSeenAt = now();
         var follower = new WatchFollower(
                 lease.requests.cluster(), lease.requests.options(), List.of(key), Limits.LOCK_WAITER_RENEWAL);
         try (var watch = new Subscription<>(follower, event -> ((KeyState<byte[], byte[]>) event).entry())) {
@@ -145,7 +142,7 @@ final class LockWaiter {
     }
 
     /** Wakes the successor. Errors are harmless: the key expires, and a tail without a key is skipped. */
-    private void leave() {
+    void leave() {
         if (tail != null && renewAt != 0) {
             lease.tryTo(Operation.write(keyOf(id), null, Version.NONE), 0);
             lease.tryTo(Operation.replace(tail, id, hasPredecessor() ? ahead : null), Limits.LOCK_QUEUE_TTL);

@@ -1,6 +1,7 @@
 package rondo.client;
 
 import java.util.Objects;
+import java.util.Optional;
 
 /**
  * An operation of a batch.
@@ -55,5 +56,20 @@ public final class Op<K, V> {
      */
     public static <K, V> Op<K, V> delete(K key, Version replaced) {
         return new Op<>(key, null, Objects.requireNonNull(replaced));
+    }
+
+    /** {@return the key} */
+    public K key() {
+        return key;
+    }
+
+    /** {@return the value of a put} It is empty for a get or delete. */
+    public Optional<V> value() {
+        return Optional.ofNullable(value);
+    }
+
+    /** {@return the version of a put or delete} It is empty for a get. */
+    public Optional<Version> replaced() {
+        return Optional.ofNullable(version);
     }
 }

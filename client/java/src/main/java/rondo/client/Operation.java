@@ -44,7 +44,7 @@ final class Operation {
         this.key = key;
         this.value = value;
         this.version = version;
-        this.condition = version.bytes.length > 0 ? IF_UNCHANGED : ALWAYS;
+        this.condition = version.bytes.length > 0 || version == Version.ABSENT ? IF_UNCHANGED : ALWAYS;
     }
 
     static Operation get(byte[] key) {
@@ -81,6 +81,18 @@ final class Operation {
         NodeLimits.checkSize("value", value, limits.valueBytes());
         NodeLimits.checkSize("value", expected, limits.valueBytes());
         NodeLimits.checkSize("version", version.bytes, limits.contextBytes());
+    }
+
+    /** Estimates the memory that it needs while it is in progress. Its frame has a second copy of the fields. */
+    long memoryBytes() {
+        long fields = (long) key.length + version.bytes.length + (value == null ? 0 : value.length)
+                + (expected == null ? 0 : expected.length);
+        return Limits.OPERATION_BYTES + 2 * fields;
+    }
+
+    /** Whether an attempt has failed that may have written. */
+    boolean isDoubtful() {
+        return result != null && result.error().isOutcomeUnknown();
     }
 
     String label() {

@@ -30,6 +30,13 @@ record Options(String keyspace, Level read, Level write, int quorum, long timeou
         return TimeUnit.NANOSECONDS.convert(duration);
     }
 
+    static long timeoutOf(Duration timeout) {
+        long nanos = nanos(timeout);
+        check(0 < nanos && nanos <= Limits.TIMEOUT_MAX, "the timeout must be above 0 and at most 60 s, not %s",
+                timeout);
+        return nanos;
+    }
+
     Options withTtl(long nanos) {
         return new Options(keyspace, read, write, quorum, timeout, nanos, isRepeatable, keepsExpiry, expiresAt);
     }

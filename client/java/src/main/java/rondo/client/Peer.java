@@ -2,12 +2,19 @@ package rondo.client;
 
 import static rondo.client.EventLoop.now;
 
-import java.lang.System.Logger.Level;
+import java.net.InetAddress;
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
+import java.util.function.BiConsumer;
 
 /** The connections to one address. */
 final class Peer {
+    // The lanes of a shard's connections. Those above 0 carry long polls.
+    private static final int URGENT_LANE = -1;
+    private static final int REQUEST_LANE = 0;
+
     final Address address;
     final String name;
     final boolean isSeed;
@@ -18,13 +25,17 @@ final class Peer {
     NodeLimits limits;
     /** Set when the address leaves the topology. Its connections close once they are idle. */
     boolean isRetired;
+    /** The address of the name at which the last connection was opened, or null. */
+    InetAddress reachedAt;
 
     private final Cluster cluster;
-    /** By lane and shard. Lane 0 carries requests, and the others carry long polls. */
+    /** By lane and shard. */
     private final Map<Integer, Connection> connections = new HashMap<>();
     /** A connection that was rejected. It stands in for new ones until {@link #rejectedUntil}. */
     private Connection rejected;
     private long rejectedUntil;
+    /** The connections that wait for the look-up in progress. */
+    private final List<BiConsumer<Access.Details, Throwable>> lookingUp = new ArrayList<>();
 
     Peer(Cluster cluster, Address address, boolean isSeed) {
         this.cluster = cluster;
@@ -38,29 +49,44 @@ final class Peer {
     }
 
     /** Returns a connection that is open, is being opened, or was just rejected. */
-    Connection connection(int shard, boolean isForPoll) {
-        for (int lane = isForPoll ? 1 : 0; ; lane++) {
-            Connection connection = connections.get(lane << 16 | shard);
-            if (connection == null) {
-                if (now() < rejectedUntil) {
-                    return rejected;
-                }
-                connection = new Connection(cluster, this, shard);
-                connections.put(lane << 16 | shard, connection);
-                cluster.connections.add(connection);
-                connection.open();
-            }
-            if (lane == 0 || lane == Limits.POLL_CONNECTIONS_MAX
-                    || connection.load() < connection.limits.polls()) {
+    Connection connection(int shard) {
+        return connection(REQUEST_LANE, shard);
+    }
+
+    Connection pollConnection(int shard) {
+        for (int lane = 1; ; lane++) {
+            Connection connection = connection(lane, shard);
+            if (lane == Limits.POLL_CONNECTIONS_MAX || connection.load() < connection.limits.polls()) {
                 return connection;
             }
         }
     }
 
+    /** Returns a connection on which no other request is ahead. Until that is open, the ordinary one stands in. */
+    Connection urgentConnection(int shard) {
+        Connection own = connection(URGENT_LANE, shard);
+        Connection ordinary = connections.get(REQUEST_LANE << 16 | shard);
+        return own.isOpen() || ordinary == null || !ordinary.canSend() ? own : ordinary;
+    }
+
+    /** Gets addresses, login and authorities. Connections that open together share one look-up and its thread. */
+    void lookUp(BiConsumer<Access.Details, Throwable> caller) {
+        lookingUp.add(caller);
+        if (lookingUp.size() > 1) {
+            return;
+        }
+        Access access = cluster.settings.access();
+        new Lookup<Access.Details>(cluster.loop, (details, thrown) -> {
+            var callers = List.copyOf(lookingUp);
+            lookingUp.clear();
+            callers.forEach(waiting -> waiting.accept(details, thrown));
+        }, late -> {}).start(cluster.workers, "the look-up of name and login", () -> access.lookUp(address));
+    }
+
     /** Checks in the background whether a node that is down has returned, if that is due. */
     void probe(long now) {
         if (health.takeProbe(now)) {
-            Connection connection = connection(0, false);
+            Connection connection = connection(0);
             if (connection.canSend()) {
                 connection.ping();
             }
@@ -70,6 +96,7 @@ final class Peer {
     void onOpened(int shardsOfNode, NodeLimits stated) {
         shards = shardsOfNode;
         limits = stated;
+        rejected = null;
         cluster.learnLimits(stated);
         health.onAnswer(Opcode.HELLO, now());
         cluster.report(listener -> listener.onConnection(name, true));
@@ -82,15 +109,31 @@ final class Peer {
         if (wasOpen) {
             cluster.report(listener -> listener.onConnection(name, false));
         } else if (connection.error.kind() == ErrorKind.REJECTED) {
+            isNews |= rejected == null;
             rejected = connection;
             rejectedUntil = now() + Limits.RECONNECT_INTERVAL;
         }
-        if (!isRetired && !cluster.isClosed) {
+        if (!isRetired && !cluster.calls.isClosed) {
             if (isNews) {
-                Cluster.LOG.log(Level.WARNING, connection.error.getMessage());
+                Log.warn(connection.error.getMessage(), null);
             }
             // The node may have left, or may come back at another address.
             cluster.refreshSoon(null);
         }
+    }
+
+    private Connection connection(int lane, int shard) {
+        Connection connection = connections.get(lane << 16 | shard);
+        if (connection != null) {
+            return connection;
+        }
+        if (rejected != null && now() < rejectedUntil) {
+            return rejected;
+        }
+        connection = new Connection(cluster, this, shard);
+        connections.put(lane << 16 | shard, connection);
+        cluster.connections.add(connection);
+        connection.open();
+        return connection;
     }
 }

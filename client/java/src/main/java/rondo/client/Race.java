@@ -32,6 +32,10 @@ final class Race<T> {
     /** The most informative failure so far. */
     private Reply<T> failure;
     private boolean isPaid;
+    private boolean hasSent;
+    private boolean isFinished;
+    /** The generation of the quota's window in which the request has passed the gate. */
+    private final long generation;
 
     private final class Entrant implements Runnable {
         final Connection connection;
@@ -66,6 +70,7 @@ final class Race<T> {
         long now = now();
         long half = (request.deadline() - now) / 2;
         silence = Math.min(cluster.hedging.silence(), half);
+        generation = cluster.gate.window.generation;
         pause = cluster.hedging.delay;
         long hedgeDelay = Math.min(pause * request.reads(), Limits.BATCH_HEDGE_DELAY_MAX);
         checkAt = now + (isRead() ? Math.min(hedgeDelay, half) : silence);
@@ -79,24 +84,27 @@ final class Race<T> {
 
     /** Enters nodes until one is in progress, and sets the timer. Moving on is not a retry while nothing was sent. */
     void proceed() {
-        while (entrants.isEmpty()) {
+        while (entrants.isEmpty() && !isFinished) {
             int index = 0;
             if (failure != null) {
                 boolean isOver = failure.connection() != null || failure.error().kind() == ErrorKind.NOT_SENT;
                 index = isOver ? -1 : untried(true);
                 // After a refused login, nodes that do not answer would only delay the error.
-                if (index < 0 && !isOver && failure.error().kind() != ErrorKind.REJECTED) {
+                boolean isRefused = failure.error().kind() == ErrorKind.REJECTED && !failure.error().isOtherCluster();
+                if (index < 0 && !isOver && !isRefused) {
                     index = untried(false);
                 }
             }
-            if (index < 0 || cluster.isClosed) {
+            if (index < 0 || cluster.calls.isClosed) {
                 finish(failure != null ? failure : new Reply<>(null, null, Cluster.closed()));
                 return;
             }
             enter(index);
         }
-        cluster.loop.cancel(timer);
-        timer = cluster.loop.schedule(mayHedge() ? checkAt : end(), this::onTimer);
+        if (!isFinished) {
+            cluster.loop.cancel(timer);
+            timer = cluster.loop.schedule(mayHedge() ? checkAt : end(), this::onTimer);
+        }
     }
 
     private void onTimer() {
@@ -107,7 +115,8 @@ final class Race<T> {
         }
         boolean isHopeless = !isRead() || entrants.stream().noneMatch(entrant -> isAnswering(entrant.connection.peer));
         int index = untried(true);
-        if (index >= 0 && (isHopeless || !isPaid && entrants.size() == 1 && cluster.hedging.spend())) {
+        boolean mayPay = !isPaid && entrants.size() == 1 && !cluster.gate.window.isActive(now);
+        if (index >= 0 && (isHopeless || mayPay && cluster.hedging.spend())) {
             isPaid |= !isHopeless;
             if (isRead()) {
                 cluster.report(listener -> listener.onHedge(aim.route().get(index).name));
@@ -139,7 +148,7 @@ final class Race<T> {
 
     private void enter(int index) {
         tried.set(index);
-        Entrant entrant = new Entrant(aim.connectionAt(aim.route().get(index), request.opcode()));
+        Entrant entrant = new Entrant(aim.connectionAt(aim.route().get(index), request));
         entrants.add(entrant);
         if (entrant.connection.error != null || entrant.connection.canSend()) {
             send(entrant);
@@ -156,12 +165,15 @@ final class Race<T> {
             boolean isPlain = kind == ErrorKind.REJECTED || kind == ErrorKind.UNREACHABLE || kind == ErrorKind.CLOSED;
             RondoException error = connection.error;
             fail(null, isPlain ? error : new RondoException(ErrorKind.UNREACHABLE, "cannot send", error));
-        } else if (connection.objection(request) != null) {
-            String reason = connection.peer.name + ": " + connection.objection(request);
+        } else if (!connection.supports(request)) {
+            String reason = connection.peer.name + ": this node is too old for the request: upgrade it";
             fail(null, new RondoException(ErrorKind.REJECTED, reason));
         } else if (request.deadline() <= now() || isCancelled.getAsBoolean()) {
             fail(null, new RondoException(ErrorKind.NOT_SENT, "the request timed out before it was sent"));
+        } else if (!hasSent && request.isPaced() && generation != cluster.gate.window.generation) {
+            finish(new Reply<>(null, null, QuotaGate.RECALLED));
         } else {
+            hasSent = true;
             if (!isRead()) {
                 withdrawAll();
             }
@@ -187,7 +199,7 @@ final class Race<T> {
         finish(reply);
     }
 
-    /** Keeps the more informative failure: a refusal, a request without a reply, a rejection, no connection. */
+    /** Keeps the more informative failure: a refusal, a request without a reply, a node that has not taken it, none. */
     private void fail(Connection connection, RondoException error) {
         Reply<T> reply = new Reply<>(connection, null, error);
         if (failure == null || weight(failure) <= weight(reply)) {
@@ -197,7 +209,10 @@ final class Race<T> {
 
     private static int weight(Reply<?> reply) {
         ErrorKind kind = reply.error().kind();
-        return reply.connection() != null ? (kind.refusal != null ? 3 : 2) : kind == ErrorKind.REJECTED ? 1 : 0;
+        if (reply.connection() != null) {
+            return kind.refusal != null ? 3 : 2;
+        }
+        return kind == ErrorKind.REJECTED || kind == ErrorKind.NOT_SENT ? 1 : 0;
     }
 
     private void finish(Reply<T> reply) {
@@ -207,6 +222,7 @@ final class Race<T> {
 
     /** Ends the race without a call of its caller. */
     void abandon() {
+        isFinished = true;
         cluster.loop.cancel(timer);
         withdrawAll();
     }

@@ -4,8 +4,18 @@ package rondo.client;
  * A frame to send, and how to decode its successful reply.
  *
  * @param reads the number of keys of a request that may be hedged, and 0 for any other
+ * @param isUrgent true for the renewal or release of a lock
  */
-record Request<T>(Opcode opcode, byte[] body, long deadline, int reads, Parser<T> parser) {
+record Request<T>(Opcode opcode, byte[] body, long deadline, int reads, Parser<T> parser, boolean isUrgent) {
+    Request(Opcode opcode, byte[] body, long deadline, int reads, Parser<T> parser) {
+        this(opcode, body, deadline, reads, parser, false);
+    }
+
+    /** True if it is sent only when the {@link QuotaGate} allows. */
+    boolean isPaced() {
+        return opcode.hasOptions() && !isUrgent;
+    }
+
     /** The first protocol version that has the request with its options. */
     int since() {
         return opcode.isWrite() && body[2] == Options.EXPIRY_TIME ? 4 : opcode.since;

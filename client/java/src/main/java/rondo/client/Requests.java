@@ -3,44 +3,57 @@ package rondo.client;
 import static rondo.client.EventLoop.now;
 
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
-import java.util.concurrent.CompletableFuture;
+import java.util.Optional;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import rondo.client.Topology.KeyspaceInfo;
 
 /** Prepares the calls that {@link Keyspace} awaits and {@link AsyncKeyspace} returns as futures. */
-record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> values) {
+record Requests<K, V>(Cluster cluster, Admission admission, Options options, Codec<K> keys, Codec<V> values) {
     Requests<K, V> with(Options other) {
-        return new Requests<>(cluster, other, keys, values);
+        return new Requests<>(cluster, admission, other, keys, values);
     }
 
-    Pending<?, Entry<V>> get(K key) {
-        return one(Operation.get(key(key)), deadline(), answer -> answer.entry(values));
+    Requests<K, V> with(Admission other) {
+        return new Requests<>(cluster, other, options, keys, values);
     }
 
-    Pending<?, Written> put(K key, V value, Version replaced) {
-        return one(Operation.write(key(key), value(value), replaced), deadline(), Answer::written);
+    Task<Entry<V>> get(K key) {
+        return hooked("get", one(Operation.get(key(key)), deadline(), answer -> answer.entry(values)));
     }
 
-    Pending<?, Written> delete(K key, Version replaced) {
-        return one(Operation.write(key(key), null, replaced), deadline(), Answer::written);
+    Task<Written> put(K key, V value, Version replaced) {
+        return hooked("put", one(Operation.write(key(key), value(value), replaced), deadline(), Answer::written));
+    }
+
+    Task<Written> delete(K key, Version replaced) {
+        return hooked("delete", one(Operation.write(key(key), null, replaced), deadline(), Answer::written));
     }
 
     Task<Change<V>> putIf(K key, V value, Condition<V> condition) {
-        if (options.keepsExpiry() && condition.code != Operation.IF_ABSENT) {
-            return Update.keepingExpiry(this, key, value, condition);
-        }
-        return change(key, value(value), condition);
+        boolean mustRead = options.keepsExpiry() && condition.code != Operation.IF_ABSENT;
+        return hooked("put_if",
+                mustRead ? Update.keepingExpiry(this, key, value, condition) : change(key, value(value), condition));
     }
 
-    Pending<?, Change<V>> deleteIf(K key, Condition<V> condition) {
-        return change(key, null, condition);
+    Task<Change<V>> deleteIf(K key, Condition<V> condition) {
+        return hooked("delete_if", change(key, null, condition));
     }
 
-    Pending<?, Long> add(K key, long amount) {
-        return one(Operation.add(key(key), amount), deadline(), answer -> {
+    Task<Optional<V>> update(K key, Function<List<V>, Optional<V>> merge) {
+        return hooked("update", Update.merging(this, key, merge));
+    }
+
+    Task<Optional<Lock>> tryLock(K name, Duration lease, Duration wait) {
+        return hooked("lock", new Acquisition(new Lease(this, key(name), Options.nanos(lease)), Options.nanos(wait)));
+    }
+
+    Task<Long> add(K key, long amount) {
+        return hooked("add", one(Operation.add(key(key), amount), deadline(), answer -> {
             if (answer.orThrow().status() == Answer.CONFLICT) {
                 throw new RondoException(ErrorKind.CONFLICT, "the value is not a 64-bit integer, or the sum overflows");
             }
@@ -49,31 +62,32 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
                 throw new RondoException(ErrorKind.PROTOCOL, "the node sent no sum").withOutcomeUnknown(true);
             }
             return sum;
-        });
+        }));
     }
 
-    Pending<?, List<Result<V>>> batch(List<Op<K, V>> ops) {
+    Task<List<Result<V>>> batch(List<Op<K, V>> ops) {
         List<Operation> operations = ops.stream()
                 .map(op -> op.version == null
                         ? Operation.get(key(op.key))
                         : Operation.write(key(op.key), op.value == null ? null : value(op.value), op.version))
                 .toList();
-        return Call.of(cluster, options, operations, deadline(), answers -> {
+        Task<List<Result<V>>> batch = Call.of(this, operations, deadline(), answers -> {
             List<Result<V>> results = new ArrayList<>(answers.size());
             for (Answer answer : answers) {
                 try {
                     boolean isGet = operations.get(results.size()).kind == Opcode.GET;
-                    results.add(isGet ? new Result<>(answer.entry(values), null, null)
-                                      : new Result<>(null, answer.written(), null));
+                    results.add(isGet ? Result.of(answer.entry(values)) : Result.of(answer.written()));
                 } catch (RondoException error) {
-                    results.add(new Result<>(null, null, error));
+                    results.add(Result.failed(error));
                 }
             }
             return results;
         });
+        return hooked("batch", operations.size(), batch,
+                results -> results.stream().flatMap(result -> result.error().stream()).findFirst().orElse(null));
     }
 
-    Pending<?, KeyPage<K>> page(K prefix, long cursor) {
+    Task<KeyPage<K>> page(K prefix, long cursor) {
         byte[] name = Codec.utf8(options.keyspace());
         NodeLimits.checkSize("prefix", key(prefix), cluster.limits.keyBytes());
         RondoException.check(cursor >= 0, "%d is not the cursor of a page", cursor);
@@ -88,21 +102,26 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
             }
             return new KeyPage<>(page, next);
         });
-        return new Pending<KeyPage<byte[]>, KeyPage<K>>(cluster, false, future -> {
+        return hooked("keys", new Pending<KeyPage<byte[]>, KeyPage<K>>(cluster, admission, call -> {
             cluster.retries.onCall();
             // A cursor is the top 63 bits of a token.
-            attempt(request, cursor << 1, null, 1, future);
-        }, page -> new KeyPage<>(page.keys().stream().map(keys.decode()).toList(), page.next()));
+            attempt(request, cursor << 1, null, 1, call);
+        }, page -> new KeyPage<>(page.keys().stream().map(keys.decode()).toList(), page.next())));
     }
 
     Pending<?, KeyspaceInfo> info(long deadline) {
-        return new Pending<KeyspaceInfo, KeyspaceInfo>(cluster, false, future -> {
+        return new Pending<KeyspaceInfo, KeyspaceInfo>(cluster, admission, future -> {
             cluster.withKeyspace(options.keyspace(), deadline, future::complete, future::completeExceptionally);
         }, Function.identity());
     }
 
     <T> Pending<?, T> one(Operation operation, long deadline, Function<Answer, T> convert) {
-        return Call.of(cluster, options, List.of(operation), deadline, answers -> convert.apply(answers.get(0)));
+        return Call.of(this, List.of(operation), deadline, answers -> convert.apply(answers.get(0)));
+    }
+
+    /** Has the program's hook, if there is one, observe a task. */
+    <T> Task<T> hooked(String operation, Task<T> task) {
+        return hooked(operation, 1, task, result -> null);
     }
 
     long deadline() {
@@ -126,22 +145,40 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
         }
     }
 
+    private <T> Task<T> hooked(String operation, int items, Task<T> task, Function<T, Throwable> errorOf) {
+        CallHook<?> hook = cluster.settings.hook();
+        if (hook == null) {
+            return task;
+        }
+        var info = new CallHook.CallInfo(operation, options.keyspace(), items);
+        return new HookedTask<>(cluster.calls, hook, info, task, errorOf);
+    }
+
     private Pending<?, Change<V>> change(K key, byte[] value, Condition<V> condition) {
         byte[] expected = condition.expected == null ? null : value(condition.expected);
         Operation change = Operation.change(key(key), value, condition.code, expected, condition.version);
         return one(change, deadline(), answer -> answer.change(values));
     }
 
-    private <T> void attempt(Request<T> request, long token, Peer failedAt, int attempt, CompletableFuture<T> future) {
-        Race.start(cluster, request, cluster.aimAt(token, Aim.Preference.after(failedAt)), future::isDone, reply -> {
-            long delay = reply.error() == null || future.isDone()
+    private void attempt(
+            Request<KeyPage<byte[]>> request, long token, Peer failedAt, int attempt, OpenCall<KeyPage<byte[]>> call) {
+        Supplier<Aim> aim = () -> cluster.aimAt(token, Aim.Preference.after(failedAt));
+        new PacedRead<>(cluster, request, aim, call::isDone, reply -> {
+            // A rate refusal comes here only if there is no time for its delay.
+            long delay = reply.error() == null || reply.error().isRateRefusal() || call.isDone()
                     ? RetryPolicy.NEVER
-                    : cluster.retryDelay(reply.error(), true, attempt, request.deadline());
-            if (delay == RetryPolicy.NEVER) {
-                Cluster.complete(future, reply);
+                    : cluster.retryDelay(reply.error(), true, attempt, request.deadline(), false);
+            if (delay != RetryPolicy.NEVER) {
+                cluster.loop.schedule(now() + delay, () -> attempt(request, token, reply.peer(), attempt + 1, call));
+            } else if (reply.error() == null && !call.keepReply(bytesOf(reply.value()))) {
+                call.completeExceptionally(cluster.calls.outOfMemory());
             } else {
-                cluster.loop.schedule(now() + delay, () -> attempt(request, token, reply.peer(), attempt + 1, future));
+                Cluster.complete(call, reply);
             }
-        });
+        }).start();
+    }
+
+    private static long bytesOf(KeyPage<byte[]> page) {
+        return page.keys().stream().mapToLong(key -> key.length).sum();
     }
 }

@@ -1,5 +1,6 @@
 package rondo.client;
 
+import java.util.Objects;
 import java.util.Optional;
 
 /**
@@ -12,10 +13,40 @@ public final class Result<V> {
     private final Written written;
     private final RondoException error;
 
-    Result(Entry<V> entry, Written written, RondoException error) {
+    private Result(Entry<V> entry, Written written, RondoException error) {
         this.entry = entry;
         this.written = written;
         this.error = error;
+    }
+
+    /**
+     * {@return the outcome of a successful get, for a test double}
+     *
+     * @param <V> the type of values
+     * @param entry what was read
+     */
+    public static <V> Result<V> of(Entry<V> entry) {
+        return new Result<>(Objects.requireNonNull(entry), null, null);
+    }
+
+    /**
+     * {@return the outcome of a successful put or delete, for a test double}
+     *
+     * @param <V> the type of values
+     * @param written what was written
+     */
+    public static <V> Result<V> of(Written written) {
+        return new Result<>(null, Objects.requireNonNull(written), null);
+    }
+
+    /**
+     * {@return the outcome of a failed operation, for a test double}
+     *
+     * @param <V> the type of values
+     * @param error why it has failed
+     */
+    public static <V> Result<V> failed(RondoException error) {
+        return new Result<>(null, null, Objects.requireNonNull(error));
     }
 
     /** {@return why the operation has failed, if it has} */

@@ -30,6 +30,17 @@ final class RetryPolicy {
 
     /** Returns the delay before the next attempt, or {@link #NEVER}. Attempts count from 1. */
     long delay(RondoException error, boolean isRepeatable, int attempt, long now, long deadline) {
+        long delay = paidDelay(error, isRepeatable, attempt, now, deadline);
+        boolean isFree = error.isRateRefusal() || error.kind().retry == Retry.FREE && attempt == 1;
+        return delay == NEVER || isFree || withdraw(now) ? delay : NEVER;
+    }
+
+    /** Like {@link #delay}, for a retry that takes nothing from the budget. */
+    long paidDelay(RondoException error, boolean isRepeatable, int attempt, long now, long deadline) {
+        if (error.isRateRefusal()) {
+            long asked = error.retryAfter().toNanos();
+            return attemptsMax > 1 && asked < deadline - now ? asked : NEVER;
+        }
         Retry retry = error.kind().retry;
         if (retry == Retry.NEVER || error.isOutcomeUnknown() && !isRepeatable || attempt >= attemptsMax) {
             return NEVER;
@@ -44,8 +55,7 @@ final class RetryPolicy {
                 return NEVER;
             }
         }
-        boolean isFree = retry == Retry.FREE && attempt == 1;
-        return isFree || withdraw(now) ? delay : NEVER;
+        return delay;
     }
 
     private boolean withdraw(long now) {

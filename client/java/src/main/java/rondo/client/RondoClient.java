@@ -2,28 +2,32 @@ package rondo.client;
 
 import static rondo.client.RondoException.check;
 
-import java.io.IOException;
-import java.io.InputStream;
-import java.nio.file.Files;
+import java.lang.invoke.MethodHandles;
+import java.net.InetAddress;
 import java.nio.file.Path;
-import java.security.GeneralSecurityException;
-import java.security.KeyStore;
-import java.security.cert.Certificate;
-import java.security.cert.CertificateFactory;
+import java.time.Duration;
 import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ForkJoinPool;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.TrustManagerFactory;
 
 /**
  * The connections to one cluster. Create one per process, and share it among threads.
  *
  * <p>The client knows the ring, and sends each request to the shard that owns its key. It pipelines the requests of all
  * threads, passes over late nodes, and retries where that is safe. Its threads are daemons.
+ *
+ * <p>It belongs to the cluster that answers first. A node of another cluster counts as down, at whichever address. If
+ * only such nodes answer, calls fail with {@link ErrorKind#REJECTED}.
+ *
+ * <p>While the user is over its quota, the client paces all calls. They fail only if their timeout is too short, with
+ * {@link ErrorKind#BUSY}.
  *
  * <pre>{@code
  * try (RondoClient client = RondoClient.builder("n1:7600", "n2:7600").connect()) {
@@ -48,6 +52,32 @@ public final class RondoClient implements AutoCloseable {
     }
 
     /**
+     * {@return the settings that a URL names}
+     *
+     * <p>The form is {@code rondo://[USER[:PASSWORD]@]HOST[:PORT][,...][?cacert=FILE&rack=NAME&timeout=5s]}. A user
+     * without a password has that in {@code RONDO_PASSWORD}. {@code cacert} enables TLS. So does the scheme
+     * {@code rondos}, which without {@code cacert} trusts the JVM's default authorities.
+     *
+     * @param url with {@code / ? # @ %} in its parts percent-encoded
+     * @throws RondoException {@link ErrorKind#BAD_INPUT}, also for an unknown parameter; it never quotes the password
+     */
+    public static Builder fromUrl(String url) {
+        return Configuration.ofUrl(url, System.getenv());
+    }
+
+    /**
+     * {@return the settings that rondo's commands take from the environment}
+     *
+     * <p>These are {@code RONDO_ADDR} (comma-separated; the default is 127.0.0.1:7600), {@code RONDO_USER},
+     * {@code RONDO_PASSWORD} and {@code RONDO_CACERT}. An empty variable counts as unset.
+     *
+     * @throws RondoException {@link ErrorKind#BAD_INPUT} for an invalid variable, or half of a login
+     */
+    public static Builder fromEnvironment() {
+        return Configuration.ofEnvironment(System.getenv());
+    }
+
+    /**
      * {@return a keyspace whose keys and values are text} Nothing is sent.
      *
      * @param name that of the keyspace
@@ -66,13 +96,14 @@ public final class RondoClient implements AutoCloseable {
      * @param values converts the values
      */
     public <K, V> Keyspace<K, V> keyspace(String name, Codec<K> keys, Codec<V> values) {
-        return new Keyspace<>(new Requests<>(cluster, Options.of(name, Limits.TIMEOUT_DEFAULT), keys, values));
+        Options options = Options.of(name, cluster.settings.timeout());
+        return new Keyspace<>(new Requests<>(cluster, Admission.NEW, options, keys, values));
     }
 
     /** Asks a node for the topology, and so checks that the cluster is reachable. */
     public void ping() {
-        long deadline = EventLoop.now() + Limits.TIMEOUT_DEFAULT;
-        new Pending<Void, Void>(cluster, false, future -> {
+        long deadline = EventLoop.now() + cluster.settings.timeout();
+        new Pending<Void, Void>(cluster, Admission.NEW, future -> {
             cluster.refresh(null, deadline, error -> Cluster.complete(future, new Request.Reply<>(null, null, error)));
         }, Function.identity()).await();
     }
@@ -93,21 +124,63 @@ public final class RondoClient implements AutoCloseable {
         }
     }
 
+    /**
+     * Lets the calls in progress finish, and then closes the client. Meanwhile new calls and waits for events fail with
+     * {@link ErrorKind#CLOSED}, and waits for locks end with it. Held locks are renewed and may be released; they are
+     * not released for the program, which may still rely on them.
+     *
+     * @param grace how long to wait; an interrupt ends the wait too
+     * @return true if all calls have ended and their futures are complete, and false if the close has failed some
+     */
+    public boolean close(Duration grace) {
+        Pending.checkThread(cluster);
+        long deadline = EventLoop.now() + Math.min(Math.max(Options.nanos(grace), 0), Long.MAX_VALUE / 2);
+        cluster.calls.refuseNewCalls();
+        cluster.leases.endWaits();
+        try {
+            return cluster.calls.awaitDrained(deadline);
+        } catch (InterruptedException interruption) {
+            Thread.currentThread().interrupt();
+            return false;
+        } finally {
+            close();
+        }
+    }
+
+    /** A class whose initializer fails stays unusable, so that must not happen on a caller's nearly full stack. */
+    private static void initializeClasses() {
+        try {
+            for (Class<?> type : List.of(Answer.class, Call.class, Codec.class, Health.State.class, Lease.class,
+                    Level.class, Log.class, OpenCall.class, QuotaGate.class, Xxh3.class)) {
+                MethodHandles.lookup().ensureInitialized(type);
+            }
+        } catch (IllegalAccessException impossible) {
+            throw new AssertionError("the classes are in this package", impossible);
+        }
+    }
+
     /** The settings of a client. An invalid one throws a {@link RondoException} with {@link ErrorKind#BAD_INPUT}. */
     public static final class Builder {
         private final Set<Address> addresses = new LinkedHashSet<>();
-        private byte[] login = {};
-        private SSLContext tls;
+        private Callable<Credentials> login;
+        private Supplier<SSLContext> tls;
+        private Dialer dialer;
+        private Access.Resolver resolver = InetAddress::getAllByName;
+        private CallHook<?> hook;
         private ClientListener listener;
         private Executor callbacks = ForkJoinPool.commonPool();
         private int attempts = Integer.MAX_VALUE;
         private String rack = "";
+        private long timeout = Limits.TIMEOUT_DEFAULT;
+        private long memoryBytes = Limits.MEMORY_BYTES_DEFAULT;
 
         private Builder(String[] texts) {
             check(texts.length > 0, "the client needs the address of at least one node", null);
-            for (String text : texts) {
-                check(Address.parse(text) != null, "an address is one HOST or HOST:PORT, not \"%s\"", text);
-                addresses.add(Address.parse(text));
+            for (int i = 0; i < texts.length; i++) {
+                // The error does not quote the text, which may be a part of a URL with a password.
+                Address address = Address.parse(texts[i]);
+                check(address != null, "address %d is not one HOST or HOST:PORT; fromUrl() takes a URL", i + 1);
+                addresses.add(address);
             }
         }
 
@@ -119,36 +192,33 @@ public final class RondoClient implements AutoCloseable {
          * @return this builder
          */
         public Builder login(String user, String password) {
-            boolean isUser = !user.isEmpty() && !user.contains(":") && Codec.utf8(user).length <= Limits.USER_BYTES_MAX;
-            check(isUser, "a user has 1 to 64 bytes without a colon", null);
-            check(Codec.utf8(password).length <= Limits.PASSWORD_BYTES_MAX, "a password has at most 256 bytes", null);
-            login = Codec.utf8(user + ":" + password);
+            Credentials credentials = Credentials.of(user, password);
+            return login(() -> credentials);
+        }
+
+        /**
+         * Like {@link #login(String, String)}, but asks for each new connection, so a changed password needs no new
+         * client. Connections to one node that open together share an answer.
+         *
+         * @param source runs on threads of the client, and may block for 20 s. If it throws, the connection fails with
+         *     {@link ErrorKind#UNREACHABLE}; the error has its stack trace but not its message, which may have secrets
+         * @return this builder
+         */
+        public Builder login(Callable<Credentials> source) {
+            login = Objects.requireNonNull(source);
             return this;
         }
 
         /**
-         * Enables TLS, and trusts only the authorities in a file.
+         * Enables TLS, and trusts only the authorities in a file. It is read again for new connections. While it is
+         * missing or unusable then, its previous content applies.
          *
          * @param file what {@code rondo cluster ca} prints
          * @return this builder
          */
         public Builder caFile(Path file) {
-            String advice = "cannot use the CA file " + file + ", which `rondo cluster ca` prints";
-            try (InputStream pem = Files.newInputStream(file)) {
-                KeyStore authorities = KeyStore.getInstance(KeyStore.getDefaultType());
-                authorities.load(null, null);
-                for (Certificate certificate : CertificateFactory.getInstance("X.509").generateCertificates(pem)) {
-                    authorities.setCertificateEntry("authority " + authorities.size(), certificate);
-                }
-                check(authorities.size() > 0, "%s: it has no certificate", advice);
-                TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-                trust.init(authorities);
-                SSLContext context = SSLContext.getInstance("TLSv1.3");
-                context.init(null, trust.getTrustManagers(), null);
-                return tls(context);
-            } catch (IOException | GeneralSecurityException cause) {
-                throw new RondoException(ErrorKind.BAD_INPUT, advice, cause);
-            }
+            tls = new CaFile(file)::current;
+            return this;
         }
 
         /**
@@ -160,7 +230,61 @@ public final class RondoClient implements AutoCloseable {
         public Builder tls(SSLContext context) {
             // An unusable context fails here, and not on the I/O thread.
             context.createSSLEngine().setEnabledProtocols(new String[] {"TLSv1.3"});
-            tls = context;
+            tls = () -> context;
+            return this;
+        }
+
+        /**
+         * Replaces how connections are opened. By default the client tries all addresses of a name.
+         *
+         * @param opener may block
+         * @return this builder
+         */
+        public Builder dialer(Dialer opener) {
+            dialer = Objects.requireNonNull(opener);
+            return this;
+        }
+
+        /** Lets tests replace the system's resolver. */
+        Builder resolver(Access.Resolver replacement) {
+            resolver = replacement;
+            return this;
+        }
+
+        /**
+         * Sets the timeout of {@link RondoClient#ping}, and of keyspaces without {@link Keyspace#withTimeout}.
+         *
+         * @param limit at most a minute; the default is 5 s
+         * @return this builder
+         */
+        public Builder timeout(Duration limit) {
+            timeout = Options.timeoutOf(limit);
+            return this;
+        }
+
+        /**
+         * Limits the memory for requests in progress and for replies that wait for the executor. While half of it is
+         * used, blocking calls wait until their timeout, and asynchronous ones fail at once. While all is used,
+         * asynchronous reads fail instead of keeping their replies. The error is {@link ErrorKind#NOT_SENT}, and
+         * nothing has changed. A call of any size counts for at most a quarter.
+         *
+         * @param bytes at least 16 MiB; the default is a third of the heap, and at most 2 GiB
+         * @return this builder
+         */
+        public Builder memoryLimit(long bytes) {
+            check(bytes >= Limits.MEMORY_BYTES_MIN, "the memory limit must be at least 16 MiB, not %d bytes", bytes);
+            memoryBytes = bytes;
+            return this;
+        }
+
+        /**
+         * Installs the receiver of the start and the end of each call.
+         *
+         * @param receiver runs in the caller's context
+         * @return this builder
+         */
+        public Builder hook(CallHook<?> receiver) {
+            hook = Objects.requireNonNull(receiver);
             return this;
         }
 
@@ -188,7 +312,8 @@ public final class RondoClient implements AutoCloseable {
         }
 
         /**
-         * Sets where the futures of {@link AsyncKeyspace} complete. The default is the common fork-join pool.
+         * Sets where the futures of {@link AsyncKeyspace} complete. The default is the common fork-join pool, which has
+         * one thread on two cores. Callbacks that block need another executor, or they delay all futures.
          *
          * @param executor must not block the thread that submits a task
          * @return this builder
@@ -199,7 +324,8 @@ public final class RondoClient implements AutoCloseable {
         }
 
         /**
-         * Limits the attempts of each request. By default only the timeout and the retry budget limit them.
+         * Limits the attempts of each request. By default only the timeout and the retry budget limit them. An attempt
+         * that a quota refuses does not count.
          *
          * @param count 1 disables retries
          * @return this builder
@@ -218,13 +344,15 @@ public final class RondoClient implements AutoCloseable {
          *     login or certificate is refused
          */
         public RondoClient connect() {
-            Cluster.Settings settings = new Cluster.Settings(login, tls, listener, callbacks, attempts, rack);
+            initializeClasses();
+            Access access = new Access(login, tls, dialer, resolver);
+            Settings settings = new Settings(access, listener, hook, callbacks, attempts, rack, timeout, memoryBytes);
             Cluster cluster = new Cluster(settings, addresses);
             RondoClient client = new RondoClient(cluster);
             cluster.loop.thread.start();
             try {
-                return new Pending<Void, RondoClient>(cluster, false, cluster::connect, none -> client).await();
-            } catch (RondoException error) {
+                return new Pending<Void, RondoClient>(cluster, Admission.NEW, cluster::connect, none -> client).await();
+            } catch (RuntimeException | Error error) {
                 client.close();
                 throw error;
             }

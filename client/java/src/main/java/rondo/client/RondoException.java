@@ -1,8 +1,13 @@
 package rondo.client;
 
 import java.time.Duration;
+import java.util.Objects;
 
-/** A failed call. {@link #isOutcomeUnknown} says whether a write may have happened. */
+/**
+ * A failed call. {@link #isOutcomeUnknown} says whether a write may have happened.
+ *
+ * <p>A test double of {@link KeyspaceOperations} creates one with {@link #of} or {@link #outcomeUnknown}.
+ */
 public final class RondoException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
@@ -15,12 +20,21 @@ public final class RondoException extends RuntimeException {
     /** The delay that the node asked for, in nanoseconds. */
     private final long retryAfter;
 
+    /** The cause of the error at an address where a node of another cluster answers. */
+    static final class OtherCluster extends Exception {
+        private static final long serialVersionUID = 1;
+
+        OtherCluster() {
+            super("make a new client to use that cluster, and start its feeds without a cursor", null, false, false);
+        }
+    }
+
     RondoException(ErrorKind kind, String reason) {
         this(kind, reason, null, false, 0);
     }
 
     RondoException(ErrorKind kind, String reason, Throwable cause) {
-        this(kind, reason + ": " + cause.getMessage(), cause, false, 0);
+        this(kind, reason + ": " + Objects.requireNonNullElse(cause.getMessage(), cause.toString()), cause, false, 0);
     }
 
     private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter) {
@@ -29,6 +43,31 @@ public final class RondoException extends RuntimeException {
         this.reason = reason;
         this.isOutcomeUnknown = isOutcomeUnknown;
         this.retryAfter = retryAfter;
+    }
+
+    /**
+     * {@return the error of a call that has changed nothing}
+     *
+     * @param kind the kind of failure
+     * @param message the reason
+     */
+    public static RondoException of(ErrorKind kind, String message) {
+        return new RondoException(Objects.requireNonNull(kind), Objects.requireNonNull(message));
+    }
+
+    /**
+     * {@return the error of a write that may have happened}
+     *
+     * @param kind usually {@link ErrorKind#UNKNOWN}, {@link ErrorKind#NO_ANSWER} or {@link ErrorKind#CONNECTION_LOST}
+     * @param message the reason
+     */
+    public static RondoException outcomeUnknown(ErrorKind kind, String message) {
+        return of(kind, message).withOutcomeUnknown(true);
+    }
+
+    /** The error of a call that has waited for its quota, and that no node has refused. */
+    static RondoException overQuota() {
+        return new RondoException(ErrorKind.BUSY, "not sent: " + reasonOf(ErrorKind.BUSY, Limits.RATE_DELAY_MIN));
     }
 
     static RondoException refusal(ErrorKind kind) {
@@ -45,7 +84,7 @@ public final class RondoException extends RuntimeException {
         if (kind == ErrorKind.BUSY && isLasting) {
             return "the user is suspended; an admin ends that with `rondo user resume`";
         }
-        if (kind == ErrorKind.BUSY && 50 * Limits.MILLISECOND <= retryAfter) {
+        if (kind == ErrorKind.BUSY && Limits.RATE_DELAY_MIN <= retryAfter) {
             return "the user has exceeded its quota, which `rondo quota list` shows; try later";
         }
         if (kind == ErrorKind.DISK_FULL && isLasting) {
@@ -78,6 +117,29 @@ public final class RondoException extends RuntimeException {
     /** {@return the delay that the node asked for before a retry, or zero} */
     public Duration retryAfter() {
         return Duration.ofNanos(retryAfter);
+    }
+
+    /**
+     * {@return a copy of this error with another {@link #retryAfter}}
+     *
+     * @param delay not negative
+     */
+    public RondoException withRetryAfter(Duration delay) {
+        check(!delay.isNegative(), "a delay must not be negative, not %s", delay);
+        return new RondoException(kind, reason, getCause(), isOutcomeUnknown, Options.nanos(delay));
+    }
+
+    boolean isRateRefusal() {
+        return kind == ErrorKind.BUSY && Limits.RATE_DELAY_MIN <= retryAfter && retryAfter <= Limits.RATE_DELAY_MAX;
+    }
+
+    /** True if an attempt came too late to say anything about the request. */
+    boolean isOutOfTime() {
+        return kind == ErrorKind.NOT_SENT || kind == ErrorKind.DEADLINE_PASSED;
+    }
+
+    boolean isOtherCluster() {
+        return getCause() instanceof OtherCluster;
     }
 
     /** Returns a copy, which has the stack trace of the current thread. */

@@ -9,7 +9,8 @@ import java.util.concurrent.TimeoutException;
 import java.util.function.Function;
 
 /**
- * The events of a watch or a feed, for one consumer. It sends no further requests while an event is not taken.
+ * The events of a watch or a feed, for one consumer. It sends no further requests while an event is not taken, and
+ * keeps about 16 MiB of events at most.
  *
  * <p>While too few replicas answer, a wait fails with a {@linkplain RondoException#isRetryable retryable} error, once
  * per timeout of the keyspace. The next wait continues without a gap, as it does after a timeout, an interrupt or a
@@ -102,7 +103,8 @@ public final class Subscription<E> implements AutoCloseable {
             throw stillPromised();
         }
         if (asked == null) {
-            asked = follower.cluster.call(false, follower::demand);
+            asked = new Pending<FeedEvent<byte[], byte[]>, E>(
+                    follower.cluster, Admission.EVENT, follower::demand, convert).submit();
         }
         return asked;
     }

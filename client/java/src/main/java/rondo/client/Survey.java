@@ -35,7 +35,7 @@ final class Survey {
         var request = new Request<>(Opcode.TOPOLOGY, new byte[0], deadline, 0, (body, at) -> new Topology(body));
         open++;
         Race.start(cluster, request, new Aim(List.of(peer), 0, true), () -> false, reply -> {
-            if (reply.error() == null && reply.connection().clusterId == cluster.id) {
+            if (reply.error() == null) {
                 answers++;
                 latest = latest == null || reply.value().supersedes(latest) ? reply.value() : latest;
             }

@@ -7,4 +7,7 @@ interface Task<T> {
     T await();
 
     CompletableFuture<T> async();
+
+    /** Frees a result that the program will not get, because it has cancelled its future. */
+    default void discard(T result) {}
 }

@@ -3,6 +3,7 @@ package rondo.client;
 import java.io.EOFException;
 import java.io.IOException;
 import java.nio.ByteBuffer;
+import java.nio.channels.Channel;
 import java.nio.channels.SocketChannel;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLEngine;
@@ -16,6 +17,14 @@ class Transport {
 
     Transport(SocketChannel socket) {
         this.socket = socket;
+    }
+
+    static void close(Channel channel) {
+        try {
+            channel.close();
+        } catch (IOException ignored) {
+            // The client does not need the channel anymore.
+        }
     }
 
     /** Appends what has arrived. */

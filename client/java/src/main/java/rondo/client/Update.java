@@ -35,7 +35,7 @@ final class Update<R> implements Task<R> {
     private Update(
             Requests<?, ?> requests, byte[] key, Consumer<KeyspaceInfo> check, Function<Answer, Step<R>> decide) {
         // A repetition has the same version, so at worst it stores the value twice, as two siblings.
-        this.requests = requests.with(requests.options().repeatable());
+        this.requests = requests.with(requests.options().repeatable()).with(Admission.CONTINUED);
         this.key = key;
         this.check = check;
         this.decide = decide;
@@ -49,7 +49,7 @@ final class Update<R> implements Task<R> {
             Optional<V> merged = merge.apply(distinct.stream().map(requests.values().decode()).toList());
             byte[] value = merged.map(requests::value).orElse(null);
             if (value == null && distinct.isEmpty()) {
-                // Without a version, a delete would remove values that were written since the read.
+                // There is nothing to delete.
                 return new Step<>(null, same -> merged);
             }
             return new Step<>(
@@ -79,12 +79,18 @@ final class Update<R> implements Task<R> {
 
     @Override
     public R await() {
-        begin(requests.info(deadline).await());
-        for (; ; pause().await()) {
-            R result = write(read().await()).await();
-            if (result != null) {
-                return result;
+        CompletableFuture<Void> end = new CompletableFuture<>();
+        requests.cluster().calls.admitTask(end);
+        try {
+            begin(requests.info(deadline).await());
+            for (; ; pause().await()) {
+                R result = write(read().await()).await();
+                if (result != null) {
+                    return result;
+                }
             }
+        } finally {
+            end.complete(null);
         }
     }
 
@@ -92,6 +98,7 @@ final class Update<R> implements Task<R> {
     @Override
     public CompletableFuture<R> async() {
         CompletableFuture<R> future = new CompletableFuture<>();
+        requests.cluster().calls.admitTask(future);
         repeatAfter(requests.info(deadline).async().thenAccept(this::begin), future);
         return future;
     }
@@ -132,7 +139,8 @@ final class Update<R> implements Task<R> {
     private Pending<?, R> write(Answer read) {
         Step<R> step = decide.apply(read);
         if (step.write == null) {
-            return new Pending<Answer, R>(requests.cluster(), false, future -> future.complete(read), step.result);
+            return new Pending<Answer, R>(
+                    requests.cluster(), Admission.CONTINUED, future -> future.complete(read), step.result);
         }
         return requests.with(requests.options().replacing(read))
                 .one(step.write.apply(isRegister), deadline, step.result.compose(Answer::orThrow));
@@ -145,7 +153,7 @@ final class Update<R> implements Task<R> {
             throw new RondoException(ErrorKind.BUSY, "other clients keep changing the key");
         }
         Cluster cluster = requests.cluster();
-        return new Pending<Void, Void>(
-                cluster, false, future -> cluster.loop.schedule(until, () -> future.complete(null)), none -> none);
+        return new Pending<Void, Void>(cluster, Admission.CONTINUED,
+                future -> cluster.loop.schedule(until, () -> future.complete(null)), none -> none);
     }
 }
