@@ -1,5 +1,7 @@
 package rondo.client;
 
+import static rondo.client.AllTests.MINUTE;
+import static rondo.client.AllTests.connect;
 import static rondo.client.AllTests.eventually;
 import static rondo.client.AllTests.expect;
 import static rondo.client.AllTests.expectError;
@@ -23,8 +25,6 @@ import java.util.stream.IntStream;
 
 /** Covers what is particular to Java. The conformance suite covers the protocol. */
 final class NodeTests {
-    private static final Duration MINUTE = Duration.ofMinutes(1);
-
     private final String address;
 
     NodeTests(String address) {
@@ -215,18 +215,5 @@ final class NodeTests {
 
     private static Keyspace<String, String> registers(RondoClient client) {
         return client.keyspace("registers").withTimeout(MINUTE);
-    }
-
-    /** On a busy machine a handshake can exceed its timeout. */
-    private static RondoClient connect(RondoClient.Builder builder) {
-        for (int attempt = 1; ; attempt++) {
-            try {
-                return builder.connect();
-            } catch (RondoException error) {
-                if (attempt == 30 || !error.isRetryable()) {
-                    throw error;
-                }
-            }
-        }
     }
 }
