@@ -5,6 +5,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.URLDecoder;
 import java.net.URLEncoder;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -24,10 +25,15 @@ public final class Adapter {
     private static final Map<String, Lock> LOCKS = new ConcurrentHashMap<>();
     private static final Map<String, Subscription<? extends FeedEvent<String, String>>> FOLLOWERS =
             new ConcurrentHashMap<>();
+    private static final String LOCK_HELD = "error kind=lock_held changed=nothing message=held";
     private static volatile RondoClient client;
 
     private final Map<String, List<String>> in = new HashMap<>();
     private final StringBuilder out = new StringBuilder();
+
+    private static final class CallbackFailure extends RuntimeException {
+        private static final long serialVersionUID = 1;
+    }
 
     private Adapter(String[] words) {
         for (String word : Arrays.asList(words).subList(2, words.length)) {
@@ -52,7 +58,7 @@ public final class Adapter {
                 connect();
                 return "ok feature=keep_expiry feature=limits feature=listing feature=refresh";
             }
-            return run(command, keyspace(), field("key")) ? "ok" + out : "error kind=lock_held changed=nothing";
+            return run(command, keyspace(), field("key")) ? "ok" + out : LOCK_HELD;
         } catch (RondoException error) {
             add("kind", error.kind().label());
             add("changed", error.isOutcomeUnknown() ? "perhaps" : "nothing");
@@ -61,6 +67,8 @@ public final class Adapter {
             }
             add("message", error.getMessage());
             return "error" + out;
+        } catch (CallbackFailure failure) {
+            return "error kind=callback changed=nothing message=callback";
         }
     }
 
@@ -77,7 +85,13 @@ public final class Adapter {
             case "watch" -> FOLLOWERS.put(field("as"), keys.watch(in.get("key")));
             case "feed" -> FOLLOWERS.put(field("as"), keys.feed(field("prefix"), feedOptions()));
             case "next" -> next(FOLLOWERS.get(field("as")));
-            case "unlock" -> LOCKS.remove(field("as")).close();
+            case "lost" -> LOCKS.get(field("as")).ended().join();
+            case "unlock" -> {
+                if (has("cancelled")) {
+                    Thread.currentThread().interrupt();
+                }
+                LOCKS.remove(field("as")).close();
+            }
             case "cas" -> {
                 Condition<String> condition = has("expected") ? Condition.value(field("expected")) : Condition.absent();
                 Change<String> change =
@@ -86,6 +100,9 @@ public final class Adapter {
                 change.current().ifPresent(value -> add("value", value));
             }
             case "append" -> keys.update(key, values -> {
+                if (has("fail")) {
+                    throw new CallbackFailure();
+                }
                 TreeSet<String> items = new TreeSet<>(List.of(field("item")));
                 values.forEach(value -> items.addAll(List.of(value.split(" "))));
                 return Optional.of(String.join(" ", items));
@@ -106,7 +123,12 @@ public final class Adapter {
             client.close();
         }
         RondoClient.Builder builder = RondoClient.builder(in.get("address").toArray(String[]::new)).rack(field("rack"));
-        builder = has("user") ? builder.login(field("user"), field("password")) : builder;
+        if (has("password_file")) {
+            Path file = Path.of(field("password_file"));
+            builder.login(() -> Credentials.of(field("user"), Files.readString(file).strip()));
+        } else if (has("user")) {
+            builder.login(field("user"), field("password"));
+        }
         client = (has("ca") ? builder.caFile(Path.of(field("ca"))) : builder).connect();
     }
 
