@@ -38,7 +38,8 @@ fn a_damaged_object_is_named_and_becomes_a_wound_once_until_it_is_written_again(
 
     let found = check_store(directory.path(), &Wounds::default());
     assert_eq!((found.objects, found.damaged), (1000, 1), "{}", said(&found));
-    assert!(said(&found).contains("key key-5"), "{}", said(&found));
+    assert!(said(&found).contains(&format!("token {:032x}", token(5))), "{}", said(&found));
+    assert!(!said(&found).contains("key-5"), "the text reaches the log");
     let [wound] = &found.wounds[..] else { panic!("{:?}", found.wounds) };
     assert_eq!((wound.from, wound.to, wound.upto, wound.keys), (token(5), token(5), Lsn(6), Some(1)));
     let mut known = Wounds::default();

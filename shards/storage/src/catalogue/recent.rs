@@ -47,6 +47,16 @@ pub(super) struct RecentChange {
     pub(super) level: u8,
     /// The change of the size of the whole keyspace.
     pub(super) bytes: i64,
+    /// The terms of `bytes` that count only until a time, because their keys are deleted or expire then.
+    ending: Vec<(u64, i64)>,
+}
+
+impl RecentChange {
+    /// The change of the size of the keys that are neither deleted nor expired at `now`.
+    pub(super) fn live_bytes(&self, now: u64) -> i64 {
+        let ended = self.ending.iter().filter(|(end, _)| *end <= now);
+        ended.fold(self.bytes, |live, (_, bytes)| live.saturating_sub(*bytes))
+    }
 }
 
 impl KeyName {
@@ -123,6 +133,7 @@ impl RecentKeys {
                     if needed <= rank {
                         let bytes = version.bytes().cast_signed().saturating_mul(times << needed);
                         change.bytes = change.bytes.saturating_add(bytes);
+                        change.ending.extend((version.purge_at != 0).then_some((version.purge_at, bytes)));
                     }
                 }
             }

@@ -32,6 +32,8 @@ pub struct KeyspaceCount {
     pub expiring: u64,
     /// Bytes of the keys and their newest objects, tombstones included.
     pub bytes: u64,
+    /// The part of `bytes` that belongs to `keys`.
+    pub live_bytes: u64,
     /// True if the counts are estimated from a sample.
     pub is_estimate: bool,
 }
@@ -44,6 +46,7 @@ impl KeyspaceCount {
             keys: self.keys.saturating_add(other.keys),
             expiring: self.expiring.saturating_add(other.expiring),
             bytes: self.bytes.saturating_add(other.bytes),
+            live_bytes: self.live_bytes.saturating_add(other.live_bytes),
             is_estimate: self.is_estimate || other.is_estimate,
         }
     }
@@ -53,21 +56,26 @@ impl KeyspaceCount {
 /// counts of the stored keys (`samples`).
 pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64) -> BTreeMap<Vec<u8>, KeyspaceCount> {
     let stored = samples.keyspaces.iter_mut().map(|(keyspace, sample)| {
-        let bytes = sample.bytes();
+        let bytes = [sample.bytes(), sample.sizes.estimate_live(sample.counted_levels(), now)];
         (keyspace, &mut sample.tally, sample.counted_level, bytes)
     });
-    let recent = recent.iter_mut().map(|(keyspace, change)| (keyspace, &mut change.tally, change.level, change.bytes));
-    let mut sums = BTreeMap::<Vec<u8>, (NameSums, i64, bool)>::new();
+    let recent = recent.iter_mut().map(|(keyspace, change)| {
+        let bytes = [change.bytes, change.live_bytes(now)];
+        (keyspace, &mut change.tally, change.level, bytes)
+    });
+    let mut sums = BTreeMap::<Vec<u8>, (NameSums, [i64; 2], bool)>::new();
     for (keyspace, tally, level, more_bytes) in stored.chain(recent) {
         tally.expire(now);
         let (sum, bytes, is_estimate) = sums.entry(keyspace.clone()).or_default();
-        (*sum, *bytes) = (sum.plus(tally.estimate(level), 1), bytes.saturating_add(more_bytes));
+        *sum = sum.plus(tally.estimate(level), 1);
+        *bytes = [0, 1].map(|index| bytes[index].saturating_add(more_bytes[index]));
         *is_estimate |= 0 < level;
     }
-    let count = |(sums, bytes, is_estimate): (NameSums, i64, bool)| {
+    let count = |(sums, [bytes, live_bytes], is_estimate): (NameSums, [i64; 2], bool)| {
         // Clamp at zero, because the memtable's changes are estimates and can make a sum negative.
-        let [lasting, expiring, bytes] = [sums.lasting, sums.expiring, bytes].map(|sum| sum.max(0).cast_unsigned());
-        KeyspaceCount { keys: lasting + expiring, expiring, bytes, is_estimate }
+        let [lasting, expiring, bytes, live_bytes] =
+            [sums.lasting, sums.expiring, bytes, live_bytes].map(|sum| sum.max(0).cast_unsigned());
+        KeyspaceCount { keys: lasting + expiring, expiring, bytes, live_bytes, is_estimate }
     };
     sums.into_iter().map(|(keyspace, sums)| (keyspace, count(sums))).collect()
 }

@@ -44,11 +44,16 @@ pub(super) struct SizeTally {
     /// The number of names with each token. It tells without a read of the engine whether a key outside the sample
     /// replaces one that was kept for its size.
     tokens: BTreeMap<u128, i64>,
+    /// The bytes of the keys that expire after `now`, by their expiry time and their cell.
+    expiries: BTreeMap<(u64, (u8, u64)), i64>,
+    now: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Cell {
     bytes: i64,
+    /// The part of `bytes` that is neither deleted nor expired.
+    live_bytes: i64,
     /// The space that the names take in the catalogue, in bytes.
     space: i64,
 }
@@ -56,8 +61,18 @@ struct Cell {
 impl SizeTally {
     /// Adds a key if `times` is 1, or subtracts it if `times` is -1.
     pub(super) fn count(&mut self, name: &KeyName, times: i64) {
-        let cell = self.cells.entry((rank_of(name.token), 1 << name.bytes().max(1).ilog2())).or_default();
-        cell.bytes += times * name.bytes().cast_signed();
+        let (place, bytes) =
+            ((rank_of(name.token), 1 << name.bytes().max(1).ilog2()), times * name.bytes().cast_signed());
+        let (cell, is_expiring) = (self.cells.entry(place).or_default(), self.now < name.purge_at);
+        cell.bytes += bytes;
+        cell.live_bytes += if name.purge_at == 0 || is_expiring { bytes } else { 0 };
+        if is_expiring {
+            let expiring = self.expiries.entry((name.purge_at, place)).or_default();
+            *expiring += bytes;
+            if *expiring == 0 {
+                self.expiries.remove(&(name.purge_at, place));
+            }
+        }
         cell.space += times * (CATALOGUE_NAME_BYTES + name.routed.len() as u64).cast_signed();
         let names = self.tokens.entry(name.token).or_default();
         *names += times;
@@ -73,6 +88,17 @@ impl SizeTally {
     /// Estimates the bytes of the whole keyspace. All keys that `levels` keep must have been counted.
     pub(super) fn estimate(&self, levels: Levels) -> i64 {
         self.sampled_cells(levels).map(|(rank, cell)| cell.bytes.saturating_mul(1 << rank)).fold(0, i64::saturating_add)
+    }
+
+    /// Like [`SizeTally::estimate`], without the keys that are deleted, or have expired by `now`.
+    pub(super) fn estimate_live(&mut self, levels: Levels, now: u64) -> i64 {
+        self.now = self.now.max(now);
+        while let Some(next) = self.expiries.first_entry().filter(|next| next.key().0 <= self.now) {
+            let ((_, place), bytes) = next.remove_entry();
+            self.cells.entry(place).or_default().live_bytes -= bytes;
+        }
+        let cells = self.sampled_cells(levels);
+        cells.map(|(rank, cell)| cell.live_bytes.saturating_mul(1 << rank)).fold(0, i64::saturating_add)
     }
 
     /// The space in the catalogue of the names that `levels` keep, in bytes.

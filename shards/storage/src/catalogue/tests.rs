@@ -152,7 +152,10 @@ fn a_small_keyspace_is_listed_and_counted_without_reading_a_large_one() {
     let report = settle(&store);
     assert_eq!((listed(&store, "small"), listed(&store, "none")), (Some(stored(&runs, "small")), Some(Vec::new())));
     assert_eq!((listed(&store, "large"), runs.take_scanned()), (None, 0));
-    assert_eq!(count(&report, "small"), KeyspaceCount { keys: 30, expiring: 0, bytes: 30 * 25, is_estimate: false });
+    assert_eq!(
+        count(&report, "small"),
+        KeyspaceCount { keys: 30, expiring: 0, bytes: 30 * 25, live_bytes: 30 * 25, is_estimate: false }
+    );
     let large = count(&report, "large");
     assert!(large.is_estimate && (16_000..24_000).contains(&large.keys), "{large:?}");
     assert!(report.names <= 30 + 256 && home.changes() < 2000, "{} names, {} changes", report.names, home.changes());
@@ -239,7 +242,13 @@ fn keys_of_the_memtable_count_before_their_checkpoint() {
     }
     let mut recent = RecentKeys::default();
     assert!(memory.sample_recent(&mut recent));
-    let expected = KeyspaceCount { keys: 13, expiring: 0, bytes: 7 * 21 + 6 * 28, is_estimate: false };
+    let expected = KeyspaceCount {
+        keys: 13,
+        expiring: 0,
+        bytes: 7 * 21 + 6 * 28,
+        live_bytes: 7 * 21 + 6 * 28,
+        is_estimate: false,
+    };
     assert_eq!(count(&store.step(0, Some(recent)), "a"), expected);
     memory.committed(Lsn(9));
     store.checkpoint(&memory.freeze().expect("a table"))().expect("written");

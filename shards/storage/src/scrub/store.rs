@@ -150,8 +150,10 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
                 continue;
             }
             let (token, routed) = split_stored_key(key).unwrap_or((token_at(key), &[]));
-            let (offset, key) = (entry.spot.offset, routed.escape_ascii());
-            found.note(format!("{file} at byte {offset}: token {token:032x}, key {key}"), what);
+            // The log and users who may not read the key see this text.
+            let (offset, keyspace) =
+                (entry.spot.offset, crate::keys::keyspace_of(routed).unwrap_or_default().escape_ascii());
+            found.note(format!("{file} at byte {offset}: token {token:032x}, keyspace {keyspace}"), what);
             let what = "a stored object is damaged";
             found.wounds.push(Wound::of_store(TokenRange::new(token, token), entry.lsn, Some(1), what, unix_seconds()));
         }
