@@ -105,6 +105,23 @@ impl Tally {
     }
 }
 
+impl Hottest {
+    /// The sum of two counts of different requests.
+    #[must_use]
+    pub fn and(mut self, other: Hottest) -> Hottest {
+        self.requests_per_second += other.requests_per_second;
+        for hot in other.keys {
+            match self.keys.iter_mut().find(|known| known.key == hot.key) {
+                Some(known) => known.requests_per_second += hot.requests_per_second,
+                None => self.keys.push(hot),
+            }
+        }
+        self.keys.sort_by(|one, other| other.requests_per_second.total_cmp(&one.requests_per_second));
+        self.keys.truncate(KEYS_MAX);
+        self
+    }
+}
+
 impl HotKeys {
     /// Creates an empty sketch. `salt` seeds the sampling, and must differ between starts.
     pub fn new(salt: u64) -> HotKeys {

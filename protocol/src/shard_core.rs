@@ -441,6 +441,11 @@ impl ShardCore {
         self.state.repair.set_below_reserve(is_below);
     }
 
+    /// The number of replica groups that have moved away, and whose objects this shard still stores.
+    pub fn former_copies(&self) -> usize {
+        self.state.repair.former_copies()
+    }
+
     /// True if the ring change waits for disk space on this shard.
     pub fn is_move_paused(&self) -> bool {
         self.state.repair.is_move_paused(self.view())

@@ -1,4 +1,4 @@
-//! Decodes small text files in the encodings that editors and shells use when saving them.
+//! Text from people and for them: decodes small files as editors save them, and makes text safe for a terminal.
 
 use std::borrow::Cow;
 
@@ -14,9 +14,36 @@ pub fn without_mark(file: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(String::from_utf16_lossy(&units).into_bytes())
 }
 
+/// Escapes the characters that could control a terminal, reorder a line or hide in it. Line feeds and tabs stay.
+pub fn for_terminal(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_hidden) {
+        return Cow::Borrowed(text);
+    }
+    let shown = |character: char| {
+        if is_hidden(character) { character.escape_unicode().collect() } else { String::from(character) }
+    };
+    Cow::Owned(text.chars().map(shown).collect())
+}
+
+fn is_hidden(character: char) -> bool {
+    match character {
+        ' '..='~' | '\n' | '\t' => false,
+        // Behind a letter, a combining mark is not escaped.
+        _ => String::from_iter(['a', character]).escape_debug().count() != 2,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_visible_text_reaches_a_terminal() {
+        for text in ["a \"b\" \\ 'c'\n\td", "grün e\u{301} हिन्दी 鍵 … █"] {
+            assert_eq!(for_terminal(text), text);
+        }
+        assert_eq!(for_terminal("\x1b[2J\r\u{9b}\u{202e}\u{200b}"), r"\u{1b}[2J\u{d}\u{9b}\u{202e}\u{200b}");
+    }
 
     #[test]
     fn a_text_is_the_same_in_each_encoding() {

@@ -57,6 +57,12 @@ numbered! {
         FutureVersions = 23,
         /// The node does not fetch the keys that a ring change gives it, for lack of disk space.
         MovePaused = 24,
+        /// Puts are refused, because their keyspace has reached its quota.
+        KeyspaceFull = 25,
+        /// More than one request in a hundred is refused for the state of the cluster, or has an unknown outcome.
+        RequestsFail = 26,
+        /// A user's quota or suspension refuses or delays requests. This is no fault of the cluster.
+        Throttled = 27,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -87,6 +93,9 @@ impl Trouble {
             Trouble::RewritePaused => "rewrite-paused",
             Trouble::FutureVersions => "future-versions",
             Trouble::MovePaused => "move-paused",
+            Trouble::KeyspaceFull => "keyspace-full",
+            Trouble::RequestsFail => "requests-fail",
+            Trouble::Throttled => "throttled",
             Trouble::Unknown => "unknown",
         }
     }
@@ -115,6 +124,9 @@ impl Trouble {
             | Trouble::MergeBacklog
             | Trouble::RewritePaused
             | Trouble::MovePaused
+            | Trouble::KeyspaceFull
+            | Trouble::RequestsFail
+            | Trouble::Throttled
             | Trouble::CertificateExpired
             | Trouble::ClusterKeyApart => false,
         }
@@ -141,6 +153,14 @@ impl Troubles {
     #[must_use]
     pub fn and(self, others: Troubles) -> Troubles {
         Troubles(self.0 | others.0)
+    }
+
+    /// The set for a program of version 0.3.0 or earlier, which would take the troubles of requests for faults of the node.
+    #[must_use]
+    pub fn without_those_of_requests(self) -> Troubles {
+        let of_requests: Troubles =
+            [Trouble::KeyspaceFull, Trouble::RequestsFail, Trouble::Throttled].into_iter().collect();
+        Troubles(self.0 & !of_requests.0)
     }
 
     /// Iterates over the troubles in the set, from most to least severe.

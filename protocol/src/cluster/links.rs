@@ -128,6 +128,8 @@ struct Node {
     life: Option<u64>,
     clock: RemoteClock,
     client_addr: Option<Arc<str>>,
+    /// The protocol version of the latest link to the node.
+    version: Option<PeerVersion>,
     /// True if the node has refused a dial without TLS; see [`Links::has_refused_plain`].
     has_refused: bool,
 }
@@ -167,6 +169,7 @@ impl Links {
                 life: None,
                 clock: RemoteClock::default(),
                 client_addr: None,
+                version: None,
                 has_refused: false,
             };
             self.nodes.entry(node.id).or_insert(unknown);

@@ -168,6 +168,10 @@ impl RepairState {
             && !self.begun_before.iter().copied().any(is_running)
     }
 
+    pub(crate) fn former_copies(&self) -> usize {
+        self.hints.former_copies()
+    }
+
     /// Returns `stats` with the current values of the gauges of repair.
     pub(crate) fn with_gauges(&self, stats: Stats) -> Stats {
         let Tally { pairs, behind, put_off, asked, cursors, .. } = self.scheduler.tally();

@@ -74,7 +74,12 @@ pub enum DataReply {
     },
     /// The result of a successful `Edit` request, which applies a function to a register (a linearizable key). This
     /// reply is used only inside a node, and has no wire encoding.
-    Edited { receipt: Receipt, answer: Bytes },
+    Edited {
+        receipt: Receipt,
+        answer: Bytes,
+        /// The size of the value that the edit has written, or 0.
+        written_bytes: u32,
+    },
     /// The result of a `WatchGet` request, which reads a watched key. The inner `reply` is `Found` or `NotFound`.
     Watched { identity: StateIdentity, reply: Box<DataReply> },
     /// One shard's contribution to a page of a key listing ([`crate::key_list::KeyPage`]). It holds keys from that

@@ -37,6 +37,11 @@ impl Links {
         Some((node.shards, node.client_addr.as_deref()))
     }
 
+    /// The protocol version that `node` had at its latest handshake with this shard.
+    pub fn last_version(&self, node: NodeId) -> Option<crate::wire::PeerVersion> {
+        self.nodes.get(&node)?.version
+    }
+
     /// True if every shard of `node` that this shard communicates with is up. A shard is up if its link works, or if it
     /// needs no link and no failure is known.
     pub fn is_up(&self, node: NodeId) -> bool {

@@ -53,7 +53,8 @@ enum Outcome {
     /// The write succeeded. Holds the version that it created and, for an increment, the resulting number.
     Changed(Ballot, Option<i64>),
     Conflict,
-    Edited(Bytes),
+    /// The edit's answer, and the size of the value that it has written.
+    Edited(Bytes, u32),
 }
 
 /// How applying a request has affected the register's value.
@@ -138,13 +139,16 @@ impl RegisterRequest {
                 Some(made) => {
                     let answer = answers.iter().find(|(tried, _)| *tried == made);
                     let (_, answer) = answer.ok_or(Rejection::NotRemembered)?;
-                    (Outcome::Edited(answer.clone()), Effect::Nothing)
+                    (Outcome::Edited(answer.clone(), value_bytes(record)), Effect::Nothing)
                 }
                 None if EDIT_ANSWERS_BYTES_MAX < answers_bytes(answers) => return Err(Rejection::NotRemembered),
                 None => {
                     let Edited { answer, is_written } = record.edit(ballot, now.wall, &**edit)?;
                     answers.push((ballot, answer.clone()));
-                    (Outcome::Edited(answer), if is_written { Effect::Written } else { Effect::Looked })
+                    match is_written {
+                        true => (Outcome::Edited(answer, value_bytes(record)), Effect::Written),
+                        false => (Outcome::Edited(answer, 0), Effect::Looked),
+                    }
                 }
             },
         };
@@ -179,7 +183,9 @@ impl RegisterRequest {
                     RegisterRecord { written: *written, value, accepted: record.accepted, ..RegisterRecord::default() };
                 DataReply::Changed { receipt, token_low, object: told.encode() }
             }
-            Outcome::Edited(answer) => DataReply::Edited { receipt, answer: answer.clone() },
+            Outcome::Edited(answer, written_bytes) => {
+                DataReply::Edited { receipt, answer: answer.clone(), written_bytes: *written_bytes }
+            }
         };
         match &self.purpose {
             Purpose::Settle(pull) => settled(*pull, key, Ok(()), cx),
@@ -246,4 +252,8 @@ pub(super) fn settled(pull: Option<Ticket>, key: &ObjectKey, outcome: Result<(),
         None if outcome.is_err() => compare_with_all(key, cx),
         None => {}
     }
+}
+
+fn value_bytes(record: &RegisterRecord) -> u32 {
+    record.value.as_ref().map_or(0, |value| value.len() as u32)
 }

@@ -80,6 +80,10 @@ impl Hints {
         self.bytes
     }
 
+    pub(crate) fn former_copies(&self) -> usize {
+        self.held.values().filter(|held| held.is_former_copy).count()
+    }
+
     /// True if there are certainly no hints.
     pub(crate) fn is_empty(&self) -> bool {
         self.held.is_empty() && self.count == Count::Done
