@@ -215,7 +215,7 @@ fn waiters_get_the_lock_in_their_order_although_some_give_up() {
         }
         drop(patience);
         impatient.into_iter().for_each(|thread| thread.join().expect("no panic"));
-        assert_eq!(count_keys(client, "rondo:waiter:"), 6);
+        assert!(eventually(|| count_keys(client, "rondo:waiter:") == 6), "a waiter leaves in the background");
         drop(holder);
         let _again = client.lock("job", LEASE, registers).expect("it is acquired");
         order.lock().expect("no panic").push(9);

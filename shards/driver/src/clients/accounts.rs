@@ -15,7 +15,7 @@ use super::stats::usage::{Meter, Usage};
 use crate::cluster::quotas::QuotaShares;
 
 /// The index of a user's account. The default is that of the clients without a login.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct AccountIndex(u16);
 
 #[derive(Debug)]
@@ -47,11 +47,16 @@ impl Account {
         Account { name: name.into(), meter, limiter: None, is_suspended: false }
     }
 
-    /// The number of requests that the user may start now, or else why it may start none.
-    pub(super) fn allowance(&mut self, now: Instant) -> Result<usize, QuotaRefusal> {
+    pub(super) fn is_suspended(&self) -> bool {
+        self.is_suspended
+    }
+
+    /// The number of requests that the user may start now, or else why it may start none. `gets` are the unanswered gets
+    /// ahead of them on their connection.
+    pub(super) fn allowance(&mut self, gets: usize, now: Instant) -> Result<usize, QuotaRefusal> {
         match &mut self.limiter {
             _ if self.is_suspended => Err(QuotaRefusal::Suspended),
-            Some(limiter) => limiter.allowance(now),
+            Some(limiter) => limiter.allowance(gets, now),
             None => Ok(usize::MAX),
         }
     }
@@ -131,24 +136,24 @@ impl Accounts {
         self.all.iter_mut()
     }
 
-    /// Checks a request against the quotas of its user and its keyspace.
-    pub(super) fn check(
-        &mut self,
-        index: AccountIndex,
-        request: &DataRequest,
-        now: Instant,
-    ) -> Result<(), QuotaRefusal> {
-        self.get_mut(index).allowance(now)?;
+    /// Checks a request against the suspension of its user and the size of its keyspace.
+    pub(super) fn check(&self, index: AccountIndex, request: &DataRequest) -> Result<(), QuotaRefusal> {
+        if self.get(index).is_suspended {
+            return Err(QuotaRefusal::Suspended);
+        }
         let is_full = self.full_keyspaces.iter().any(|name| name.as_bytes() == request.key().keyspace());
         if is_full && request.may_add() { Err(QuotaRefusal::KeyspaceFull) } else { Ok(()) }
     }
 
-    /// The demand of each user with a rate limit that has any.
-    pub(super) fn take_demand(&mut self, now: Instant) -> BTreeMap<u64, QuotaDemand> {
-        let demand = |account: &mut Account| {
-            Some((quota_id(&account.name), account.limiter.as_mut()?.take_demand(account.meter.total, now)))
+    /// The demand of each user with a rate limit that has any. `waiting` has the account of each connection that waits
+    /// for its quota.
+    pub(super) fn take_demand(&mut self, waiting: &[AccountIndex], now: Instant) -> BTreeMap<u64, QuotaDemand> {
+        let demand = |(index, account): (u16, &mut Account)| {
+            let limiter = account.limiter.as_mut()?;
+            let waiting = waiting.iter().filter(|waiter| waiter.0 == index).count();
+            Some((quota_id(&account.name), limiter.take_demand(account.meter.total, waiting, now)))
         };
-        self.all.iter_mut().filter_map(demand).filter(|(_, demand)| *demand != [0; 2]).collect()
+        (0..).zip(&mut self.all).filter_map(demand).filter(|(_, demand)| *demand != [0; 2]).collect()
     }
 
     pub(super) fn set_shares(&mut self, shares: QuotaShares, now: Instant) {

@@ -10,6 +10,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::wire::BatchKind;
+use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
 
@@ -79,6 +80,8 @@ pub(super) struct Call {
     pub(super) key: Option<ObjectKey>,
     /// Bytes of the keys and values in the frame and in its answers.
     pub(super) moved_bytes: usize,
+    /// The bytes of the Redis commands behind this request, if these were charged already.
+    pub(super) prepaid: Option<u32>,
     /// The timestamps of the processing stages of this frame's most recently answered request.
     pub(super) timings: RequestTimings,
     /// The number of bytes that this client frame keeps in memory until it is answered.
@@ -98,6 +101,9 @@ pub(super) struct Finished {
     pub(super) request_id: u32,
     pub(super) keyspace: KeyspacePlace,
     pub(super) token: Token,
+    /// `None` if a quota has refused the request.
+    pub(super) key: Option<ObjectKey>,
+    pub(super) arrived: Instant,
     pub(super) answers: CallAnswers,
 }
 
@@ -129,6 +135,7 @@ impl Call {
             token,
             key,
             moved_bytes,
+            prepaid: None,
             timings,
             bytes,
             batch,
@@ -164,13 +171,15 @@ pub(super) struct Batch {
     replies: Vec<Option<DataReply>>,
     /// The keys of the gets that have started.
     keys: Vec<Option<ObjectKey>>,
+    /// The decision of the user's rate limit, which holds for all items.
+    pub(super) admission: Option<Result<(), QuotaRefusal>>,
     missing: usize,
     found_bytes: usize,
 }
 
 impl Batch {
     pub(super) fn new(items: usize) -> Batch {
-        Batch { replies: (0..items).map(|_| None).collect(), keys: Vec::new(), missing: items, found_bytes: 0 }
+        Batch { replies: (0..items).map(|_| None).collect(), missing: items, ..Batch::default() }
     }
 
     /// Stores the answer to one batch item, and returns how many bytes of memory the answer takes. An answer that would
@@ -186,6 +195,10 @@ impl Batch {
         self.missing -= 1;
         self.found_bytes += bytes;
         bytes
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.replies.len()
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -213,6 +226,14 @@ pub(super) fn found_bytes(reply: &DataReply) -> usize {
         | DataReply::Refused { .. }
         | DataReply::Unknown { .. } => 0,
     }
+}
+
+/// The bytes that `reply` adds to the `moved` ones of its request: its payload, and the rest of a value that the request
+/// has written again.
+#[inline]
+pub(super) fn added_bytes(reply: &DataReply, moved: usize) -> usize {
+    let written = if let DataReply::Edited { written_bytes, .. } = reply { *written_bytes as usize } else { 0 };
+    found_bytes(reply) + written.saturating_sub(moved)
 }
 
 pub(super) fn refused(refusal: Refusal) -> DataReply {

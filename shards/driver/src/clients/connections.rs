@@ -75,6 +75,8 @@ pub(super) struct Connections {
     pub(super) accounts: Accounts,
     /// Bytes of requests and replies, by key.
     pub(super) hot_bytes: HotKeys,
+    /// The Redis commands that were joined into another one's request, which the core counts once.
+    pub(super) hot_joined: HotKeys,
     pub(super) activity: Activity,
     /// The time from which a request counts as over the threshold for the log.
     pub(super) slow_after: Duration,
@@ -131,6 +133,7 @@ impl Connections {
             closed: VecDeque::new(),
             accounts: Accounts::default(),
             hot_bytes: HotKeys::of_bytes(0x9e37_79b9_7f4a_7c15 ^ u64::from(shard.0) << 1),
+            hot_joined: HotKeys::new(0x7f4a_7c15_9e37_79b9 ^ u64::from(shard.0) << 1),
             activity: Activity::default(),
             counters: ClientCounters::default(),
         }

@@ -87,7 +87,8 @@ impl Connections {
         let mut count_max = self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun);
         if self.accounts.has_quotas() {
             // The ordinary path refuses the gets beyond a quota.
-            count_max = count_max.min(self.accounts.get_mut(connection.account).allowance(now.instant).unwrap_or(0));
+            let allowance = self.accounts.get_mut(connection.account).allowance(connection.gets, now.instant);
+            count_max = count_max.min(allowance.unwrap_or(0));
         }
         let count = codec.decode(&incoming, &mut keys, &mut gets[..count_max]);
         if 1 < count {
@@ -164,6 +165,9 @@ impl Connections {
         connection.incoming = incoming;
         connection.charge(&mut self.accounts, (charged + answered).into(), charged_bytes as u64);
         if encoded != 0 {
+            if let Some(limiter) = &mut self.accounts.get_mut(connection.account).limiter {
+                limiter.note_found(charged_bytes as u64 / u64::from(charged + answered));
+            }
             self.unflushed += encoded;
             if awaits_other_shard && !had_replies {
                 self.hold_replies(client);

@@ -6,8 +6,11 @@
 //! - Below it, a shard gets its demand and a part of the rest. Its bucket saves up to a second of the whole quota, which
 //!   admits a new load until the other shards have heard of it.
 //!
-//! A request is admitted while the balance is positive, and may overdraw it. So a value that exceeds a second's bytes
-//! is not refused for ever.
+//! A request is admitted while the balance is positive, and may overdraw it. So a batch or a value that exceeds a
+//! second's quota is admitted whole. The debt counts as demand, so that the shard repays it with most of the quota.
+//!
+//! The items of a batch that exceed the balance are a *loan*. Further batches wait until it is repaid, but single requests
+//! get a part of the rate meanwhile, because the renewal of a lock may be among them.
 
 use core::time::Duration;
 
@@ -23,6 +26,10 @@ const SAVED_WHEN_OVER: f64 = 0.2;
 const BURST: Duration = Duration::from_millis(800);
 /// The part of an unused quota that goes to the shards with demand. All shards share the rest.
 const SPARE_BY_DEMAND: f64 = 0.75;
+/// The part of the rate that repays a loan.
+const REPAID: f64 = 0.75;
+/// The weight of one reply in the expected size of the next.
+const FOUND_WEIGHT: f64 = 0.25;
 /// The units of a [`QuotaDemand`] in a request or a byte a second.
 const DEMAND_UNITS: f64 = 1000.0;
 
@@ -38,11 +45,9 @@ pub(super) struct Limiter {
     measured: (Usage, Instant),
     /// The mean bytes of an admitted request with its reply.
     request_bytes: f64,
-    /// The mean bytes that a get has found. A get is charged that much in advance, or a pipeline would be admitted
-    /// before its first reply is counted.
+    /// The expected bytes of the reply to a get. Without them a whole pipeline would be admitted before its first reply
+    /// is charged.
     found_bytes: f64,
-    /// The gets that were answered since the last measurement, and their bytes.
-    found: (u64, u64),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,7 +57,14 @@ struct Bucket {
     rate: f64,
     depth: f64,
     balance: f64,
+    loan: f64,
     over_since: Option<Instant>,
+}
+
+impl Bucket {
+    fn debt(&self) -> f64 {
+        (-self.balance).max(0.0)
+    }
 }
 
 impl Limiter {
@@ -65,7 +77,6 @@ impl Limiter {
             measured: (usage, now),
             request_bytes: 0.0,
             found_bytes: 0.0,
-            found: (0, 0),
         }
     }
 
@@ -75,21 +86,44 @@ impl Limiter {
         for (bucket, quota) in self.buckets.iter_mut().zip([quota.requests_per_second, quota.bytes_per_second]) {
             let quota = quota as f64;
             if bucket.quota != quota {
-                *bucket = Bucket { quota, rate: quota / self.shards, depth: quota, balance: quota, over_since: None };
+                *bucket =
+                    Bucket { quota, rate: quota / self.shards, depth: quota, balance: quota, ..Bucket::default() };
             }
         }
     }
 
-    /// The number of requests that are admitted now. If it is 0, returns the refusal instead.
-    pub(super) fn allowance(&mut self, now: Instant) -> Result<usize, QuotaRefusal> {
+    /// The number of requests that are admitted now. If it is 0, returns the refusal instead. `gets` are the unanswered
+    /// gets ahead of the request on its connection.
+    pub(super) fn allowance(&mut self, gets: usize, now: Instant) -> Result<usize, QuotaRefusal> {
         self.refill(now);
-        let limited = || self.buckets.iter().zip([1.0, self.found_bytes]).filter(|(bucket, _)| bucket.quota != 0.0);
-        let overdrawn = limited().filter(|(bucket, _)| bucket.balance <= 0.0);
-        if let Some(seconds) = overdrawn.map(|(bucket, _)| -bucket.balance / bucket.rate).reduce(f64::max) {
-            let after = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
-            return Err(QuotaRefusal::Rate { after: after.clamp(QuotaRefusal::DELAY_MIN, QuotaRefusal::DELAY_MAX) });
+        let costs = [(1.0, 0.0), (self.found_bytes, self.found_bytes * gets as f64)];
+        let limited = || self.buckets.iter().zip(costs).filter(|(bucket, _)| bucket.quota != 0.0);
+        // Expected replies may turn out small, so the delay is for the debt alone.
+        let overdrawn = limited().filter(|(bucket, (_, expected))| bucket.balance <= *expected);
+        if let Some(seconds) = overdrawn.map(|(bucket, _)| bucket.debt() / bucket.rate).reduce(f64::max) {
+            return Err(refusal_for(seconds));
         }
-        Ok(limited().map(|(bucket, cost)| (bucket.balance / cost).ceil() as usize).min().unwrap_or(usize::MAX))
+        let counts = limited().map(|(bucket, (cost, expected))| ((bucket.balance - expected) / cost).ceil() as usize);
+        Ok(counts.min().unwrap_or(usize::MAX))
+    }
+
+    /// Admits all `items` of a batch or none, and charges them.
+    pub(super) fn admit_batch(&mut self, items: usize, gets: usize, now: Instant) -> Result<(), QuotaRefusal> {
+        self.allowance(gets, now)?;
+        let bucket = &mut self.buckets[0];
+        if 0.0 < bucket.loan {
+            return Err(refusal_for(bucket.loan / bucket.rate));
+        }
+        if bucket.quota != 0.0 {
+            let paid = bucket.balance.min(items as f64);
+            (bucket.balance, bucket.loan) = (bucket.balance - paid, items as f64 - paid);
+        }
+        Ok(())
+    }
+
+    /// Takes back the charge for an item that [`Limiter::admit_batch`] has charged already.
+    pub(super) fn refund_item(&mut self) {
+        self.buckets[0].balance += 1.0;
     }
 
     pub(super) fn charge(&mut self, requests: u64, bytes: u64) {
@@ -97,32 +131,30 @@ impl Limiter {
         self.buckets[1].balance -= bytes as f64;
     }
 
-    /// Charges the expected reply to a get.
-    pub(super) fn on_get(&mut self) {
-        self.buckets[1].balance -= self.found_bytes;
+    /// Notes the size of the reply to a get.
+    pub(super) fn note_found(&mut self, bytes: u64) {
+        self.found_bytes += FOUND_WEIGHT * (bytes as f64 - self.found_bytes);
     }
 
-    /// Takes back the advance for a get, whose `bytes` are charged instead.
-    pub(super) fn on_get_answered(&mut self, bytes: u64) {
-        self.buckets[1].balance += self.found_bytes;
-        self.found = (self.found.0 + 1, self.found.1 + bytes);
-    }
-
-    /// Measures the demand, given the user's total usage on this shard.
-    pub(super) fn take_demand(&mut self, total: Usage, now: Instant) -> QuotaDemand {
+    /// Measures the demand, given the user's total usage on this shard. `waiting` is the number of connections that
+    /// wait for the quota.
+    pub(super) fn take_demand(&mut self, total: Usage, waiting: usize, now: Instant) -> QuotaDemand {
         let (before, since) = core::mem::replace(&mut self.measured, (total, now));
         let (usage, seconds) = (total.since(before), (now - since).as_secs_f64().max(0.001));
         if usage.admitted() != 0 {
             self.request_bytes = usage.bytes as f64 / usage.admitted() as f64;
         }
-        if let (gets @ 1.., bytes) = core::mem::take(&mut self.found) {
-            self.found_bytes = bytes as f64 / gets as f64;
-        }
-        let bytes = usage.bytes as f64 + usage.over_quota as f64 * self.request_bytes.max(1.0);
-        for (demand, count) in self.demand.iter_mut().zip([usage.requests as f64, bytes]) {
+        // A client that waits sends nothing more. It counts like one that paces itself, and sends twice its share.
+        let unsent = if waiting == 0 && usage.delayed == 0 { 0 } else { usage.admitted() + waiting as u64 };
+        let bytes = usage.bytes as f64 + (usage.over_quota + unsent) as f64 * self.request_bytes.max(1.0);
+        for (demand, count) in self.demand.iter_mut().zip([(usage.requests + unsent) as f64, bytes]) {
             *demand = (*demand + count / seconds) / 2.0;
         }
-        self.demand.map(|demand| (demand * DEMAND_UNITS) as u64)
+        self.refill(now);
+        [0, 1].map(|index| {
+            let bucket = self.buckets[index];
+            (self.demand[index].max((bucket.debt() + bucket.loan).min(bucket.quota)) * DEMAND_UNITS) as u64
+        })
     }
 
     /// Sets the rates, given the demand at this shard and in the whole cluster.
@@ -147,9 +179,18 @@ impl Limiter {
     fn refill(&mut self, now: Instant) {
         let seconds = (now - core::mem::replace(&mut self.refilled_at, now)).as_secs_f64();
         for bucket in &mut self.buckets {
-            bucket.balance = (bucket.balance + bucket.rate * seconds).min(bucket.depth);
+            let gained = bucket.rate * seconds;
+            // While it has a loan, a bucket saves for one request alone.
+            let repaid = bucket.loan.min((REPAID * gained).max(bucket.balance + gained - 1.0));
+            bucket.loan -= repaid;
+            bucket.balance = (bucket.balance + gained - repaid).min(bucket.depth);
         }
     }
+}
+
+fn refusal_for(seconds: f64) -> QuotaRefusal {
+    let after = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+    QuotaRefusal::Rate { after: after.clamp(QuotaRefusal::DELAY_MIN, QuotaRefusal::DELAY_MAX) }
 }
 
 #[cfg(test)]
@@ -168,16 +209,17 @@ mod tests {
             let now = Instant::from_millis(millis);
             for (shard, (limiter, usage)) in shards.iter_mut().enumerate() {
                 for _ in 0..load(shard, millis) {
-                    let is_admitted = u64::from(limiter.allowance(now).is_ok());
+                    let is_admitted = u64::from(limiter.allowance(0, now).is_ok());
                     limiter.charge(is_admitted, is_admitted * bytes);
                     let over_quota = 1 - is_admitted;
-                    *usage =
-                        usage.and(Usage { requests: 1, bytes: is_admitted * bytes, refused: over_quota, over_quota });
+                    let bytes = is_admitted * bytes;
+                    *usage = usage.and(Usage { requests: 1, bytes, refused: over_quota, over_quota, delayed: 0 });
                     seconds[millis as usize / 1000] += is_admitted;
                 }
             }
             if millis % 100 == 99 {
-                let own: Vec<_> = shards.iter_mut().map(|(limiter, usage)| limiter.take_demand(*usage, now)).collect();
+                let own: Vec<_> =
+                    shards.iter_mut().map(|(limiter, usage)| limiter.take_demand(*usage, 0, now)).collect();
                 let all = [0, 1].map(|index| own.iter().map(|demand| demand[index]).sum());
                 shards.iter_mut().zip(own).for_each(|((limiter, _), own)| limiter.set_share((own, all), now));
             }
@@ -206,6 +248,40 @@ mod tests {
     fn a_flood_that_moves_from_shard_to_shard_finds_no_savings() {
         let seconds = admitted((1000, 0), 1, |shard, millis| if shard as u64 == millis / 1000 { 10 } else { 0 });
         assert_near(&seconds, 1000);
+    }
+
+    #[test]
+    fn a_large_reply_delays_for_its_own_bytes_at_the_rate_of_the_whole_quota() {
+        let (mut limiter, mut usage) = (Limiter::new(Usage::default(), Instant(0)), Usage::default());
+        limiter.set_quota(&UserQuota { bytes_per_second: 100_000, ..UserQuota::default() }, 24);
+        limiter.charge(1, 600_000);
+        limiter.note_found(600_000);
+        (usage.requests, usage.bytes) = (1, 600_000);
+        let is_admitted = |now: &Instant| {
+            // The other shards serve a tenth of the quota.
+            let own = limiter.take_demand(usage, 0, *now);
+            limiter.set_share((own, [own[0], own[1] + 10_000_000]), *now);
+            limiter.allowance(0, *now).is_ok()
+        };
+        let admitted_at =
+            (1..1000).map(|step| Instant::from_millis(100 * step)).find(is_admitted).expect("it is repaid");
+        assert!((5..7).contains(&(admitted_at - Instant(0)).as_secs()), "{admitted_at:?}");
+        assert_eq!(limiter.allowance(1, admitted_at), Err(QuotaRefusal::Rate { after: QuotaRefusal::DELAY_MIN }));
+        (0..40).for_each(|_| limiter.note_found(10));
+        assert!(limiter.allowance(20, admitted_at + Duration::from_millis(500)).is_ok());
+    }
+
+    #[test]
+    fn a_large_batch_delays_other_batches_and_leaves_single_requests_a_share() {
+        let mut limiter = Limiter::new(Usage::default(), Instant(0));
+        limiter.set_quota(&UserQuota { requests_per_second: 50, ..UserQuota::default() }, 1);
+        assert_eq!(limiter.admit_batch(1050, 0, Instant(0)), Ok(()));
+        for second in 1..=20 {
+            let now = Instant::from_millis(1000 * second);
+            assert!(limiter.allowance(0, now).is_ok() && limiter.admit_batch(2, 0, now).is_err(), "second {second}");
+            limiter.charge(1, 0);
+        }
+        assert_eq!(limiter.admit_batch(1050, 0, Instant::from_millis(21_000)), Ok(()));
     }
 
     #[test]

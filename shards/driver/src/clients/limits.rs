@@ -169,3 +169,12 @@ pub const CONNECTION_BYTES_IDLE: usize = 2 * 1024;
 
 const _: () = assert!(FRAME_BODY_BYTES_MAX <= WRITES_BYTES_MAX);
 const _: () = assert!(READ_AHEAD_BYTES_MAX + 2 * CONNECTION_BYTES_MAX < PRESSURE_BYTES);
+
+/// The longest time that a Redis command waits for its user's quota. The client then gets `TRYAGAIN`. No request of
+/// another protocol may have a later deadline.
+pub const REDIS_QUOTA_WAIT_MAX: Duration = rondo_protocol::limits::REQUEST_TIMEOUT_MAX;
+
+/// The seconds for which a refusal because of a quota is reported as a trouble. Clients retry after 10 s at the latest.
+pub const QUOTA_TROUBLE_SECONDS: usize = 10;
+/// The seconds over which the share of failed requests is taken. They are few, so that the verdict follows a recovery.
+pub const FAILURE_TROUBLE_SECONDS: usize = 3;

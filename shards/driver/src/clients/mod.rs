@@ -71,7 +71,7 @@ pub(crate) use redis::database_keyspace;
 pub use redis::{Inquiry, RedisGreeting, RefusedLogin, ScriptCall};
 pub use requests::busy;
 pub use rondo_redis::{ClusterNodes, CommandStats, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
-pub use stats::activity::{ClientCensus, ClientSecond, ListedConnection};
+pub use stats::activity::{ClientCensus, ClientSecond, ListedConnection, Setbacks};
 pub use stats::answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};
 pub use stats::counters::ClientCounters;
 pub use stats::slow::{SlowRequest, SlowRequests};

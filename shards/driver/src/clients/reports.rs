@@ -8,6 +8,7 @@ use std::sync::Arc;
 use rondo_protocol::hot_keys::Hottest;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::trouble::Troubles;
 use rondo_redis::CommandStats;
 
 use super::Clients;
@@ -32,6 +33,7 @@ impl Clients {
             .map(|(usage, name)| (Arc::clone(name), usage))
             .collect();
         let usage = users.iter().fold(Usage::default(), |sum, (_, usage)| sum.and(*usage));
+        let setbacks = connections.activity.take_setbacks(&connections.answers, &users);
         users.sort_by_key(|(_, usage)| Reverse(usage.admitted()));
         users.truncate(USERS_OF_SECOND_MAX);
         users.shrink_to_fit();
@@ -43,12 +45,22 @@ impl Clients {
         });
         let latency = connections.activity.take_latency(connections.answers.latency());
         let slow = core::mem::take(&mut connections.slow);
-        connections.activity.push(ClientSecond { begun, ended: now, latency, slow, usage, users, busiest })
+        connections.activity.push(ClientSecond { begun, ended: now, latency, slow, usage, setbacks, users, busiest })
+    }
+
+    /// The troubles that the requests of the last seconds have met.
+    pub fn troubles(&self) -> Troubles {
+        self.connections.activity.troubles()
     }
 
     /// The keys with most bytes in the requests and replies of this shard's clients.
     pub fn heaviest_keys(&self, now: Instant) -> Hottest {
         self.connections.hot_bytes.hottest(now)
+    }
+
+    /// Adds the Redis commands that were joined into other requests to the core's `hottest` keys.
+    pub fn with_joined(&self, hottest: Hottest, now: Instant) -> Hottest {
+        hottest.and(self.connections.hot_joined.hottest(now))
     }
 
     /// The totals of each user, for the metrics. Their number is bounded.

@@ -14,7 +14,7 @@ use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{BatchRequest, DecodeError, ErrorCode, ErrorReply, KEYS_SINCE_VERSION, Opcode};
 
 use super::binary::{Command, Received, Reply};
-use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind, found_bytes, refused};
+use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind, added_bytes, found_bytes, refused};
 use super::codec::Codec;
 use super::connection::RestOfBatch;
 use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, REQUESTS_BYTES_MAX, WRITES_BYTES_MAX};
@@ -123,9 +123,6 @@ impl Connections {
             Ok(request) => self.dispatch(client, call, item, request, now).map(ClientWork::Request),
             Err(refusal) => {
                 connection.charge(&mut self.accounts, 1, 0);
-                let limiter = self.accounts.get_mut(connection.account).limiter.as_mut();
-                let is_get = self.calls.get(call).is_some_and(|call| call.asked == RequestKind::Get);
-                limiter.filter(|_| is_get).into_iter().for_each(|limiter| limiter.on_get());
                 let origin = self.count_request(client, call, item);
                 self.answer(origin, refused(refusal), RequestTimings::at_once(now), now);
                 None
@@ -227,11 +224,11 @@ impl Connections {
                 connection.note_found(bytes);
                 self.fair_share.on_get(&connection.share_use, timings, now);
                 let limiter = self.accounts.get_mut(connection.account).limiter.as_mut();
-                limiter.into_iter().for_each(|limiter| limiter.on_get_answered(bytes as u64));
+                limiter.into_iter().for_each(|limiter| limiter.note_found(bytes as u64));
             }
             if matches!(reply, DataReply::Refused { .. }) {
-                connection.count_refusal(&mut self.accounts, is_over_quota);
-            } else if bytes != 0 {
+                connection.count_refusal(&mut self.accounts, is_over_quota, call.prepaid.is_some());
+            } else if let bytes @ 1.. = added_bytes(&reply, call.prepaid.unwrap_or(0) as usize) {
                 connection.charge(&mut self.accounts, 0, bytes as u64);
                 call.moved_bytes += bytes;
                 call.key_of(item).into_iter().for_each(|key| self.hot_bytes.count_bytes(key.borrowed(), bytes, now));
@@ -291,8 +288,8 @@ impl Connections {
     /// Stops tracking a Redis client's fully answered request or batch. Returns the answers, so that the caller can
     /// build the Redis replies.
     fn hand_over(&mut self, call: Ticket, answers: CallAnswers, now: Instant) -> Option<Finished> {
-        let Call { client, request_id, keyspace, token, .. } = self.end_call(call, now)?;
-        Some(Finished { client, request_id, keyspace, token, answers })
+        let Call { client, request_id, keyspace, token, key, arrived, .. } = self.end_call(call, now)?;
+        Some(Finished { client, request_id, keyspace, token, key, arrived, answers })
     }
 
     #[inline]

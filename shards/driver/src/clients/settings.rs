@@ -92,7 +92,8 @@ impl Clients {
         let is_due = self.connections.accounts.has_quotas() && QUOTA_INTERVAL <= now - self.demand_taken_at;
         is_due.then(|| {
             self.demand_taken_at = now;
-            self.connections.accounts.take_demand(now)
+            let waiting = self.redis.accounts_waiting(&self.connections);
+            self.connections.accounts.take_demand(&waiting, now)
         })
     }
 

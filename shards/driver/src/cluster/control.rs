@@ -22,7 +22,7 @@ use rondo_protocol::topology::{
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, NodeState};
 use rondo_protocol::wire::peer::PeerMessage;
-use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, RejectReason};
+use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, PeerVersion, RejectReason};
 
 use super::admission::{JoinCheck, JoinRefusal, ProbedVersion};
 use super::introduction::Introduction;
@@ -248,7 +248,12 @@ impl Control {
 
 fn post(cx: &mut ControlContext<'_>, letters: Letters) {
     let epoch = cx.core.epoch();
-    for (node, gossip) in letters {
+    for (node, mut gossip) in letters {
+        if cx.peers.links().last_version(node).is_some_and(|version| version < PeerVersion::Six) {
+            for details in gossip.news.iter_mut().filter_map(|news| news.state.details.as_mut()) {
+                details.troubles = details.troubles.without_those_of_requests();
+            }
+        }
         cx.peers.send_to_control(node, epoch, PeerMessage::Gossip { gossip }, cx.now.instant);
     }
 }

@@ -54,6 +54,7 @@ impl NodeStatus {
         links: &Links,
     ) -> ServerHello {
         let view = core.view();
+        let known = |all: Troubles| if version < 5 { all.without_those_of_requests() } else { all };
         ServerHello {
             version,
             node: view.me,
@@ -65,10 +66,10 @@ impl NodeStatus {
             limits: Limits::OURS,
             topology: self.topology(introduction, view, links),
             admin: introduction.admin.clone(),
-            troubles: self.troubles,
+            troubles: known(self.troubles),
             extras: Some(HelloExtras {
                 program: introduction.program.to_owned(),
-                troubles_of_others: self.troubles_of_others,
+                troubles_of_others: known(self.troubles_of_others),
                 backup: self.backup_age,
                 clock: Some(core.clock_report(now)),
                 moving: view.next.as_ref().map(|_| self.move_progress),

@@ -3,15 +3,25 @@
 use core::num::NonZeroU16;
 
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::ring::{ObjectKey, ReplicaGroup, Token, VNode};
+use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, Token, VNode};
 use rondo_protocol::view::{ClusterView, Keyspace};
 use rondo_storage::{Wound, Wounds};
 
 /// The number of virtual nodes that this node stores of a keyspace with `copies` replicas.
-pub(crate) fn vnodes_held(view: &ClusterView, copies: u8) -> u64 {
+fn vnodes_held(view: &ClusterView, copies: u8) -> u64 {
     let is_own =
         |vnode: &VNode| view.ring.preference_list(*vnode).iter().take(copies.into()).any(|node| *node == view.me);
     vnodes(view).filter(is_own).count() as u64
+}
+
+/// The numbers of virtual nodes that this node keeps of the keyspaces with `copies`: in the current ring, and in the next
+/// one alone.
+pub(crate) fn vnodes_kept(view: &ClusterView, copies: Copies) -> (u64, u64) {
+    let kept = vnodes(view).map(|vnode| ReplicaGroup { vnode, copies }).filter(|group| view.is_replica(*group));
+    kept.fold((0, 0), |(present, coming), group| match view.is_present(group) {
+        true => (present + 1, coming),
+        false => (present, coming + 1),
+    })
 }
 
 /// Estimates the cluster-wide key count of a keyspace from this node's count `own`, assuming that keys are spread

@@ -29,7 +29,7 @@ use rondo_protocol::wire::quota::{QuotaDemand, QuotaReport, UserDemand, quota_id
 use rondo_storage::catalogue::CatalogueReport;
 
 use super::peer_links::{CONTROL, PeerLinks};
-use super::placement::vnodes_held;
+use super::placement::vnodes_kept;
 use crate::limits::{QUOTA_INTERVAL, QUOTA_INTERVAL_PER_NODE, QUOTA_INTERVALS_KEPT};
 
 /// One shard's measurements for the quotas.
@@ -38,8 +38,10 @@ pub struct ShardUse {
     pub shard: ShardIndex,
     /// The demand of each user that has any, by [`quota_id`].
     users: BTreeMap<u64, QuotaDemand>,
-    /// The bytes that the shard stores of each keyspace with a quota. Empty while the shard lacks data.
+    /// The live bytes that the shard stores of each keyspace with a quota. Empty while the shard lacks data.
     keyspaces: BTreeMap<u64, u64>,
+    /// The virtual nodes that have moved away, and whose keys the shard still stores.
+    former_vnodes: u64,
 }
 
 impl ShardUse {
@@ -52,10 +54,10 @@ impl ShardUse {
     ) -> ShardUse {
         let is_counted = catalogue.is_complete && core.wounded_vnodes().next().is_none();
         let stored = |quota: &KeyspaceQuota| {
-            (quota_id(&quota.name), catalogue.keyspaces.get(quota.name.as_bytes()).map_or(0, |count| count.bytes))
+            (quota_id(&quota.name), catalogue.keyspaces.get(quota.name.as_bytes()).map_or(0, |count| count.live_bytes))
         };
         let keyspaces = core.view().quotas.keyspaces.iter().filter(|_| is_counted).map(stored).collect();
-        ShardUse { shard, users, keyspaces }
+        ShardUse { shard, users, keyspaces, former_vnodes: core.former_copies() as u64 }
     }
 }
 
@@ -141,17 +143,22 @@ impl QuotaExchange {
     }
 
     /// Extrapolates the size of each keyspace with a quota from this node's part, if it has one and has counted it.
+    ///
+    /// Around a move, the part includes an unknown share of the virtual nodes that come or go. That gives only bounds, so
+    /// the former size stays as long as it is within them.
     fn estimate_sizes(&self, shard_count: NonZeroU16, view: &ClusterView) -> Vec<(u64, u64)> {
-        let shards = &self.shards;
-        if shards.len() < shard_count.get().into() || view.quotas.keyspaces.is_empty() {
+        let shards = || self.shards.values().map(|(_, used)| used);
+        if self.shards.len() < shard_count.get().into() || view.quotas.keyspaces.is_empty() {
             return Vec::new();
         }
+        let (former, all) = (shards().map(|used| used.former_vnodes).sum::<u64>(), view.ring.bits().count() as u64);
         let mut held_by_copies = BTreeMap::new();
         let estimate = |quota: &KeyspaceQuota| {
-            let (id, copies) = (quota_id(&quota.name), view.copies_of(view.keyspace(quota.name.as_bytes())?));
-            let stored = shards.values().map(|(_, used)| used.keyspaces.get(&id)).sum::<Option<u64>>()?;
-            let held = *held_by_copies.entry(copies).or_insert_with(|| vnodes_held(view, copies));
-            Some((id, stored.saturating_mul(view.ring.bits().count() as u64).checked_div(held)?))
+            let (id, (_, copies)) = (quota_id(&quota.name), view.place(quota.name.as_bytes())?);
+            let stored = shards().map(|used| used.keyspaces.get(&id)).sum::<Option<u64>>()?.saturating_mul(all);
+            let (present, coming) = *held_by_copies.entry(copies).or_insert_with(|| vnodes_kept(view, copies));
+            let (most, least) = (stored.checked_div(present)?, stored / (present + coming + former).min(all));
+            Some((id, self.sizes.get(&id).map_or(least, |size| least.max(most.min(*size)))))
         };
         view.quotas.keyspaces.iter().filter_map(estimate).collect()
     }

@@ -132,6 +132,9 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::MergeBacklog
         | Trouble::RewritePaused
         | Trouble::MovePaused
+        | Trouble::KeyspaceFull
+        | Trouble::RequestsFail
+        | Trouble::Throttled
         | Trouble::FutureVersions
         | Trouble::NoQuorum
         | Trouble::DiskSlow

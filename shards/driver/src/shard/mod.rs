@@ -54,6 +54,7 @@ use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::shard_core::Boot;
 use rondo_protocol::topology::DurableState;
+use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{Effects, Event, ShardCore};
@@ -132,6 +133,7 @@ pub struct Shard {
     control: Option<Control>,
     calls: Calls,
     quotas: QuotaExchange,
+    request_troubles: Troubles,
     rate: Rate,
     status: NodeStatus,
 
@@ -205,6 +207,7 @@ impl Shard {
             catalogue: CatalogueJobs::default(),
             calls: Calls::new(introduction.life),
             quotas: QuotaExchange::default(),
+            request_troubles: Troubles::default(),
             sibling_keys,
             link_delays: LinkDelays::default(),
             introduction,

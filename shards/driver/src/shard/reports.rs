@@ -41,7 +41,19 @@ impl Shard {
         // If the disk has a problem of its own to report, drop the protocol core's `DiskFailing`. It is less precise:
         // the core also reports a hung disk that way.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
-        core.filter(is_told).chain(disk).chain(store).chain(backlog).chain(paused).chain(lost).collect()
+        core.filter(is_told)
+            .chain(disk)
+            .chain(store)
+            .chain(backlog)
+            .chain(paused)
+            .chain(lost)
+            .chain(self.request_troubles.iter())
+            .collect()
+    }
+
+    /// Sets the troubles that the shard's clients have met, and returns the former ones.
+    pub fn set_request_troubles(&mut self, troubles: Troubles) -> Troubles {
+        core::mem::replace(&mut self.request_troubles, troubles)
     }
 
     /// Returns this shard's state report, to be passed to [`Shard::on_shard_state`] on the node's first shard.

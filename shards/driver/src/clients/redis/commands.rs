@@ -4,10 +4,10 @@
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::Now;
 use rondo_protocol::view::ClusterView;
-use rondo_redis::{Arguments, CommandIndex, Step};
+use rondo_redis::{Arguments, CommandIndex, Step, WatchState};
 
 use super::keyspaces::{Resolved, is_allowed, keyspace_of, moment_of};
-use super::texts::error_of;
+use super::quota::QuotaDecision;
 use super::{Held, RedisClient};
 use crate::clients::limits::TURN_REQUESTS_MAX;
 use crate::clients::{ClientWork, LocalReads};
@@ -91,6 +91,10 @@ impl RedisClient<'_> {
         if !self.state.replies.is_empty() && self.state.session.waits_for_all(&arguments) {
             return self.hold(Held::Arguments(arguments));
         }
+        if let Some(error) = self.refusal_if_suspended(&arguments) {
+            self.fail(&error);
+            return BEGUN;
+        }
         let mut reply = core::mem::take(&mut self.shared.reply);
         let step = self.handle(&arguments, now, own.view(), &mut reply);
         self.state.input.parser.reuse(arguments);
@@ -157,6 +161,19 @@ impl RedisClient<'_> {
         if self.must_wait(&step) {
             return self.hold(Held::Step(step));
         }
+        if matches!(step, Step::Keys(_) | Step::Watch(_) | Step::Script(_) | Step::Execute(_)) {
+            match self.ask_quota() {
+                QuotaDecision::Admitted => {}
+                QuotaDecision::Waits => return self.hold(Held::Step(step)),
+                QuotaDecision::Refused(error) => {
+                    if matches!(step, Step::Watch(_)) {
+                        *self.state.session.watch() = WatchState::Failed;
+                    }
+                    self.fail(&error);
+                    return BEGUN;
+                }
+            }
+        }
         let keyspace = match self.resolve_keyspace(&step, view) {
             Resolved::Keyspace(keyspace) => keyspace,
             Resolved::Refused => return BEGUN,
@@ -172,13 +189,6 @@ impl RedisClient<'_> {
             (Step::List(list), Some(keyspace)) => self.begin_listing(list, keyspace, now),
             (Step::Keys(_) | Step::Watch(_) | Step::List(_), None) => unreachable!("these steps need a keyspace"),
             (Step::Flush(flushed), keyspace) => self.begin_flush(flushed, keyspace, view),
-            (Step::Script(task), None) => match self.connections.admit_other(self.state.client, self.now) {
-                Ok(()) => return self.begin_script(task, None),
-                Err(refusal) => {
-                    self.fail_running_transaction();
-                    self.fail(&error_of(&refusal.reply(), false).unwrap_or_default());
-                }
-            },
             (Step::Script(task), keyspace) => return self.begin_script(task, keyspace),
             (Step::Inquire(topic), _) => return self.begin_inquiry(topic),
             (Step::Execute(transaction), keyspace) => return self.begin_transaction(transaction, keyspace, now, view),

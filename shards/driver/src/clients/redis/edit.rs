@@ -99,6 +99,22 @@ impl Edit for JoinedEdit {
     }
 }
 
+impl TransactionEdit {
+    pub(super) fn operations(&self) -> usize {
+        operations_in(&self.queued)
+    }
+}
+
+/// The number of requests that a transaction on one key counts as.
+pub(super) fn operations_in(queued: &[Queued]) -> usize {
+    let operations = |queued: &Queued| match queued {
+        Queued::Answered(_) => 0,
+        Queued::Keys(request) => request.items().len(),
+        Queued::Script(_) => 1,
+    };
+    queued.iter().map(operations).sum::<usize>().max(1)
+}
+
 impl Edit for TransactionEdit {
     fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes) {
         let (mut state, mut out) = (state_of(&held), Vec::new());

@@ -1,6 +1,6 @@
 //! Holds and schedules the Redis connections of a shard, along with the state that they share.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
 use rondo_protocol::now::{Instant, Now};
@@ -39,6 +39,8 @@ pub(super) struct SharedState {
     pub(super) awaited: Vec<String>,
     /// Connections that wait for request capacity, to be woken at the next tick.
     pub(super) without_room: Vec<Ticket>,
+    /// Connections that wait for their user's quota, by the start of their wait and their ticket.
+    pub(super) over_quota: BTreeMap<(Instant, u64), Ticket>,
     /// Connections that still have commands to run although the client has disconnected. Each is woken on every timer
     /// tick, and whenever one of its requests is answered.
     detached: Vec<Ticket>,
@@ -116,12 +118,13 @@ impl RedisFront {
     }
 
     pub(in crate::clients) fn needs_ticks(&self) -> bool {
-        !self.shared.without_room.is_empty() || !self.shared.detached.is_empty()
+        !self.shared.without_room.is_empty() || !self.shared.detached.is_empty() || !self.shared.over_quota.is_empty()
     }
 
-    /// Wakes the connections whose client has disconnected, and those that wait for request capacity. No other event
-    /// would wake them.
+    /// Wakes the connections whose client has disconnected, and those that wait for request capacity or a quota. No
+    /// other event would wake them.
     pub(in crate::clients) fn tick(&mut self, connections: &mut Connections, now: Instant) {
+        self.wake_for_quotas(connections, now);
         for client in core::mem::take(&mut self.shared.without_room) {
             self.wake(connections, client, now, |redis| redis.state.awaits_tick = false);
         }

@@ -26,15 +26,17 @@ use super::lanes::{KeyAction, KeyOperation, Lane, Sent};
 use super::replies::{ReplyAddress, append_read};
 use super::texts::{READ_IN_DOUBT, SEQUENCE_FAILED, append_error, error_of};
 use super::{RedisClient, RedisConnection};
-use crate::clients::calls::{Call, CallAnswers, Finished, RequestKind};
+use crate::clients::calls::{Call, CallAnswers, Finished, RequestKind, found_bytes};
 use crate::clients::limits::{JOINED_OPERATIONS_MAX, JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX};
-use crate::clients::{ClientWork, busy};
+use crate::clients::{Answered, ClientWork, Connections, busy};
 
 /// The number of Redis reads and the number of Redis writes that were completed by the answer to one combined request.
 #[derive(Clone, Copy, Debug, Default)]
 struct Ended {
     reads: u32,
     writes: u32,
+    /// The bytes of the replies to the reads.
+    read_bytes: usize,
 }
 
 impl RedisClient<'_> {
@@ -58,12 +60,13 @@ impl RedisClient<'_> {
             self.state.lanes.mark_sent(sent);
             let keyspace = self.connections.answers.place_of(request.key().keyspace());
             if has_room {
-                let call =
-                    self.connections.register(Call::new((client, number), kind, (keyspace, token), bytes, self.now))?;
+                let call = Call::new((client, number), kind, (keyspace, token), bytes, self.now);
+                let call = self.connections.register(Call { prepaid: Some(bytes as u32), ..call })?;
                 return self.connections.dispatch_with_retry(client, (call, 0), request, self.now);
             }
             self.connections.answers.count(keyspace, kind, &busy());
-            self.connections.count_unadmitted(client);
+            let Connections { all, accounts, .. } = &mut *self.connections;
+            all.get_mut(client)?.count_refusal(accounts, false, true);
             self.send(|state, out| _ = state.settle(token, &busy(), out));
             self.state.is_woken = true;
         }
@@ -73,7 +76,7 @@ impl RedisClient<'_> {
     /// Handles the answers to a completed request or batch of this Redis connection, and replies to the commands that
     /// they finish.
     pub(in crate::clients) fn answer(&mut self, finished: &Finished) {
-        let Finished { request_id, keyspace, token, answers, .. } = finished;
+        let Finished { request_id, keyspace, token, key, arrived, answers, .. } = finished;
         let is_of_task = self.state.task.as_ref().is_some_and(|task| task.number == *request_id);
         let (CallAnswers::One(answer), false) = (answers, is_of_task) else { return self.answer_task(answers) };
         self.state.note_written(answer);
@@ -81,14 +84,22 @@ impl RedisClient<'_> {
         self.send(|state, out| ended = state.settle(*token, answer, out));
         // Count each of the combined reads and writes in the metrics. Subtract one, because the request that carried
         // them was already counted.
-        let Ended { reads, writes } = ended;
+        let Ended { reads, writes, read_bytes } = ended;
         let (reads, writes) = if writes == 0 { (reads.saturating_sub(1), 0) } else { (reads, writes - 1) };
+        let Some(key) = key.as_ref().filter(|_| reads + writes != 0) else { return };
         for (kind, count) in [(RequestKind::Get, reads), (RequestKind::Put, writes)] {
             (0..count).for_each(|_| self.connections.answers.count(*keyspace, kind, answer));
+            self.connections.answered.extend((count != 0).then_some(Answered {
+                keyspace: *keyspace,
+                kind,
+                arrived: *arrived,
+                count,
+            }));
         }
-        if let (1.., Some(connection)) = (reads + writes, self.connections.all.get_mut(self.state.client)) {
-            connection.charge(&mut self.connections.accounts, (reads + writes).into(), 0);
-        }
+        let bytes = read_bytes.saturating_sub(found_bytes(answer));
+        self.charge(0, bytes);
+        self.connections.hot_bytes.count_bytes(key.borrowed(), bytes, self.now);
+        self.connections.hot_joined.count_bytes(key.borrowed(), (reads + writes) as usize, self.now);
     }
 
     /// Handles a request that cannot start because the shard is out of request memory. Schedules the connection to
@@ -214,7 +225,7 @@ impl RedisConnection {
                 *existed = Some(matches!(answer, DataReply::Found { .. }))
             }
             (KeyAction::Read { .. } | KeyAction::Watch, _) => {
-                ended.reads = self.answer_reads(&mut lane, &sent, answer, out)
+                (ended.reads, ended.read_bytes) = self.answer_reads(&mut lane, &sent, answer, out)
             }
             (_, DataReply::Edited { answer, .. }) if sent.operations == 1 => {
                 self.answer_next(&mut lane, answer, &mut ended, out)
@@ -232,13 +243,14 @@ impl RedisConnection {
     fn answer_next(&mut self, lane: &mut Lane, reply: &[u8], ended: &mut Ended, out: &mut Vec<u8>) {
         let Some(operation) = lane.pop() else { return };
         *if operation.is_read() { &mut ended.reads } else { &mut ended.writes } += 1;
+        ended.read_bytes += if operation.is_read() { reply.len() } else { 0 };
         self.complete(operation.address, out, |out| out.extend_from_slice(reply));
     }
 
     /// Replies to the reads at the front of a lane (per-key queue), using the answer to one get. Returns the number of
-    /// reads answered.
-    fn answer_reads(&mut self, lane: &mut Lane, sent: &Sent, answer: &DataReply, out: &mut Vec<u8>) -> u32 {
-        let (protocol, value_bytes) = (self.session.protocol(), crate::clients::calls::found_bytes(answer));
+    /// reads answered, and the bytes of their replies.
+    fn answer_reads(&mut self, lane: &mut Lane, sent: &Sent, answer: &DataReply, out: &mut Vec<u8>) -> (u32, usize) {
+        let (protocol, value_bytes) = (self.session.protocol(), found_bytes(answer));
         let (mut count, mut reply_bytes) = (0, 0);
         while count < sent.operations
             && reply_bytes < JOINED_REPLY_BYTES_MAX
@@ -254,7 +266,7 @@ impl RedisConnection {
                 None => Reply::new(out, protocol).ok(),
             });
         }
-        count as u32
+        (count as u32, reply_bytes)
     }
 
     /// Replies with `error` to the first `count` operations of a lane (per-key queue), whose request was refused or has

@@ -101,7 +101,7 @@ impl RedisClient<'_> {
                     return self.hold(Held::Step(Step::Keys(KeyRequest::One(name, command))));
                 }
                 let address = self.state.replies.push();
-                self.state.lanes.push(binding.operation(address, key, command));
+                self.enqueue(binding.operation(address, key, command));
                 BEGUN
             }
             KeyRequest::Many(items, joined) => {
@@ -157,7 +157,7 @@ impl RedisClient<'_> {
             if is_in_sequence && self.state.sequence.has_failed {
                 self.send(|state, out| _ = state.complete(address, out, |out| append_error(SEQUENCE_FAILED, out)));
             } else {
-                self.state.lanes.push(pending.binding.operation(address, key, item.1));
+                self.enqueue(pending.binding.operation(address, key, item.1));
             }
         }
         BEGUN
@@ -174,7 +174,7 @@ impl RedisClient<'_> {
         };
         self.state.watch_epoch = epoch;
         let address = self.state.replies.push();
-        self.state.lanes.push(KeyOperation::new(address, object_key(&name, key), KeyAction::Watch, None));
+        self.enqueue(KeyOperation::new(address, object_key(&name, key), KeyAction::Watch, None));
     }
 
     /// True if the connection is running a transaction command by command, and one of the commands has failed or has an

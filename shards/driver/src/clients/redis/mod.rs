@@ -4,7 +4,7 @@
 //! bytes ─► Parser ─► Session ─┬─► a reply ───────────────────────────────────────┬─► ReplyQueue ─► outgoing
 //!                             ├─► operations ─► lane of the key ─► one request ──┤
 //!                             ├─► a task: a script, a list of keys, a flush ─────╯
-//!                             ╰─► held: waits for earlier commands, or for a keyspace
+//!                             ╰─► held: waits for earlier commands, a keyspace, or its quota
 //! ```
 //! # The rule of order
 //!
@@ -44,6 +44,7 @@ mod lanes;
 mod lists;
 mod login;
 mod monitoring;
+mod quota;
 mod replies;
 mod script_call;
 mod scripts;
@@ -99,6 +100,8 @@ struct RedisConnection {
     keyspace_until: Option<Instant>,
     /// When the connection's next request stops waiting for the shard's request memory to free up.
     room_until: Option<Instant>,
+    /// Since when the connection's next command, or the next step of its task, waits for the user's quota.
+    quota_since: Option<Instant>,
     /// True if the connection is queued to be woken at the next tick.
     awaits_tick: bool,
     /// True if the connection should retry a blocked command or request, because an event may have unblocked it.
@@ -148,6 +151,7 @@ impl RedisConnection {
             watch_epoch: 0,
             keyspace_until: None,
             room_until: None,
+            quota_since: None,
             awaits_tick: false,
             is_woken: false,
             is_sending: false,
@@ -183,10 +187,12 @@ impl RedisConnection {
         let wish = match (follow_up, &self.held) {
             (Some(FollowUp::Script(_)), _) => Wish::UrgentTurn,
             _ if self.input.is_refused() && has_input => Wish::UrgentTurn,
-            (Some(FollowUp::Requests(_)), _) => Wish::Turn,
+            (Some(FollowUp::Requests(_)), _) if self.quota_since.is_none() || self.is_woken => Wish::Turn,
             _ if self.may_send(connection) && (self.room_until.is_none() || self.is_woken) => Wish::Turn,
             (None, Some(_)) if self.is_woken => Wish::Turn,
-            (None, Some(_)) => Wish::Wait,
+            // Reading notices a client that gives up.
+            _ if self.quota_since.is_some() && !has_input => Wish::Input,
+            (Some(FollowUp::Requests(_)), _) | (None, Some(_)) => Wish::Wait,
             (None, None) if !self.may_begin() => Wish::Wait,
             (None, None) if has_input || self.transaction.is_some() || self.input.owes_errors() => Wish::Turn,
             (None, None) => Wish::Input,

@@ -32,7 +32,7 @@ use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_redis::{CommandError, KeyState, Lifetimes, Moment, Reply, ScriptKey, ScriptTask, Step};
 
 use super::commands::{BEGUN, Progress};
-use super::edit::{MADE, ReplaceEdit, version_in};
+use super::edit::{MADE, ReplaceEdit, operations_in, version_in};
 use super::keys::object_key;
 use super::keyspaces::lifetimes_of;
 use super::replies::state_of;
@@ -41,7 +41,7 @@ use super::tasks::{FollowUp, Task, TaskKind};
 use super::texts::{error_of, needs_register};
 use super::turns::{ScriptPlace, ScriptTurn, WaitingScript};
 use super::{Held, RedisClient, RedisConnection, RedisFront};
-use crate::clients::calls::RequestKind;
+use crate::clients::calls::{Call, RequestKind};
 use crate::clients::{ClientWork, Connections};
 
 /// The error for a script that runs out of time because other clients changed its key during every attempt.
@@ -105,6 +105,9 @@ impl RedisClient<'_> {
             }
             self.state.lanes.occupy(key.token());
         }
+        let requests =
+            if let ScriptTask::Transaction(transaction) = &*task { operations_in(&transaction.queued) } else { 1 };
+        self.charge(requests, key.as_ref().map_or(0, |key| key.routed().len()));
         let write_error = keyspace.and_then(|keyspace| match keyspace.policy {
             _ if task.is_read_only() => Some(CommandError::READ_ONLY_SCRIPT),
             ConflictPolicy::Register => None,
@@ -152,7 +155,8 @@ impl RedisClient<'_> {
             }
         };
         let call = self.call_for(core::slice::from_ref(&request))?;
-        let call = self.connections.register(call)?;
+        // The script counts once, however often it reads and tries to write. The answers add their bytes.
+        let call = self.connections.register(Call { prepaid: Some(0), ..call })?;
         // Use the script's start time as the arrival time, so that all its requests share one timeout.
         self.connections.dispatch_with_retry(self.state.client, (call, 0), request, begun)
     }

@@ -8,6 +8,7 @@ use rondo_protocol::wire::request::DataRequest;
 use super::RedisClient;
 use super::flush::Flush;
 use super::lists::Listing;
+use super::quota::QuotaDecision;
 use super::replies::ReplyAddress;
 use super::scripts::{RunningScript, ScriptStep};
 use super::texts::{append_error, error_of};
@@ -69,11 +70,15 @@ impl RedisClient<'_> {
             // Scripts bypass the connection's request limits. Otherwise a client that stops reading replies could stall
             // its script, and with it other clients' scripts on the same key.
             Some(FollowUp::Script(step)) => return self.take_script_step(step, now),
-            Some(FollowUp::Requests(requests)) => {
-                if let Some(call) = self.call_for(&requests) {
-                    self.connections.begin_batch(call, requests.into_iter().map(Ok).collect());
+            Some(FollowUp::Requests(requests)) => match self.ask_quota() {
+                QuotaDecision::Admitted => {
+                    if let Some(call) = self.call_for(&requests) {
+                        self.connections.begin_batch(call, requests.into_iter().map(Ok).collect());
+                    }
                 }
-            }
+                QuotaDecision::Waits => self.state.task.as_mut()?.next = Some(FollowUp::Requests(requests)),
+                QuotaDecision::Refused(error) => self.fail_task(&error),
+            },
             None => {}
         }
         let has_item = self.connection().rest.is_some() && self.has_room();

@@ -5,6 +5,7 @@ mod cluster;
 mod lists;
 mod order;
 mod pipelines;
+mod quotas;
 mod scripts;
 mod transactions;
 mod turns;
@@ -234,8 +235,10 @@ impl World {
             DataRequest::Edit { edit, .. } => {
                 let (after, answer) = edit.apply(self.now.wall, register.clone());
                 let version = if after.is_written { version } else { register.version };
+                let written_bytes =
+                    after.value.as_ref().filter(|_| after.is_written).map_or(0, |value| value.len() as u32);
                 *register = Register { version, is_written: false, ..after };
-                DataReply::Edited { receipt, answer }
+                DataReply::Edited { receipt, answer, written_bytes }
             }
             DataRequest::Put { value, .. } => {
                 *register = Register { value: Some(value.clone()), version, ..Register::default() };

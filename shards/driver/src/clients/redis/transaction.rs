@@ -105,7 +105,7 @@ impl RedisClient<'_> {
             protocol: self.state.session.protocol(),
         };
         let address = self.state.replies.push();
-        self.state.lanes.push(KeyOperation::new(address, object_key, KeyAction::Transaction(Arc::new(edit)), None));
+        self.enqueue(KeyOperation::new(address, object_key, KeyAction::Transaction(Arc::new(edit)), None));
         BEGUN
     }
 

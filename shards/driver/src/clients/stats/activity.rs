@@ -4,11 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use rondo_protocol::now::Instant;
+use rondo_protocol::trouble::{Trouble, Troubles};
 
+use super::answers::{KeyspaceAnswers, ReplyCounters};
 use super::slow::SlowRequests;
 use super::usage::{Meter, Usage};
 use crate::clients::label::ClientLabel;
-use crate::clients::limits::SECONDS_KEPT;
+use crate::clients::limits::{FAILURE_TROUBLE_SECONDS, QUOTA_TROUBLE_SECONDS, SECONDS_KEPT};
 use crate::histogram::Histogram;
 
 /// The requests of a shard's clients in about one second.
@@ -20,6 +22,7 @@ pub struct ClientSecond {
     pub latency: Histogram,
     pub slow: SlowRequests,
     pub usage: Usage,
+    pub setbacks: Setbacks,
     /// The users with most admitted requests.
     pub users: Vec<(Arc<str>, Usage)>,
     /// The connection with most admitted requests, and its user.
@@ -32,9 +35,62 @@ pub(in crate::clients) struct Activity {
     seconds: VecDeque<Arc<ClientSecond>>,
     /// The latencies up to the end of the last second.
     latency: Histogram,
+    /// The failed requests up to then, and the refusals of each full keyspace.
+    failed: u64,
+    full_refusals: Vec<u64>,
+}
+
+/// The requests of a second that were not served, or not at once.
+#[derive(Clone, Debug, Default)]
+pub struct Setbacks {
+    /// Refused for the state of the cluster, or with an unknown outcome.
+    pub failed: u64,
+    /// The keyspace whose quota has refused most writes, and their number.
+    pub full_keyspace: Option<(Arc<str>, u64)>,
+    /// The user whose rate or suspension has refused or delayed most requests, and their number.
+    pub throttled_user: Option<(Arc<str>, u64)>,
 }
 
 impl Activity {
+    /// Returns the setbacks since the last call. `users` are their requests in that time.
+    pub(in crate::clients) fn take_setbacks(
+        &mut self,
+        answers: &ReplyCounters,
+        users: &[(Arc<str>, Usage)],
+    ) -> Setbacks {
+        let failed: u64 = answers.keyspaces().iter().map(KeyspaceAnswers::failed).sum();
+        self.full_refusals.resize(answers.keyspaces().len(), 0);
+        let gained = |(answers, before): (&'_ KeyspaceAnswers, &mut u64)| {
+            let count = answers.full_refusals - core::mem::replace(before, answers.full_refusals);
+            (count != 0).then(|| (Arc::clone(&answers.name), count))
+        };
+        let full: Vec<_> = answers.keyspaces().iter().zip(&mut self.full_refusals).filter_map(gained).collect();
+        // A user's refusals include those of full keyspaces.
+        let of_keyspaces: u64 = full.iter().map(|(_, count)| count).sum();
+        let is_throttled = of_keyspaces < users.iter().map(|(_, usage)| usage.held_back()).sum();
+        let user = users.iter().max_by_key(|(_, usage)| usage.held_back()).filter(|_| is_throttled);
+        Setbacks {
+            failed: failed - core::mem::replace(&mut self.failed, failed),
+            full_keyspace: full.into_iter().max_by_key(|(_, count)| *count),
+            throttled_user: user.map(|(name, usage)| (Arc::clone(name), usage.held_back())),
+        }
+    }
+
+    /// The troubles that the clients have met in the last seconds.
+    pub(in crate::clients) fn troubles(&self) -> Troubles {
+        let recent = || self.latest_first().take(QUOTA_TROUBLE_SECONDS).map(|second| &second.setbacks);
+        let latest = || self.latest_first().take(FAILURE_TROUBLE_SECONDS);
+        let (failed, all) = latest()
+            .fold((0, 0), |(failed, all), second| (failed + second.setbacks.failed, all + second.usage.admitted()));
+        let troubles = [
+            recent().any(|setbacks| setbacks.full_keyspace.is_some()).then_some(Trouble::KeyspaceFull),
+            // A single failure is no pattern.
+            (1 < failed && all < 100 * failed).then_some(Trouble::RequestsFail),
+            recent().any(|setbacks| setbacks.throttled_user.is_some()).then_some(Trouble::Throttled),
+        ];
+        troubles.into_iter().flatten().collect()
+    }
+
     /// Returns the latencies that `total` has gained since the last call.
     pub(in crate::clients) fn take_latency(&mut self, total: Histogram) -> Histogram {
         total.since(&core::mem::replace(&mut self.latency, total))

@@ -77,6 +77,8 @@ pub struct KeyspaceAnswers {
     pub requests: [[u64; AnswerOutcome::ALL.len()]; RequestKind::ALL.len()],
     /// Requests that did not reach their quorum.
     pub quorum_failures: u64,
+    /// Writes that were refused because the keyspace had reached its quota.
+    pub full_refusals: u64,
     /// Time from reading a frame to sending its reply, by [`RequestKind`]. A batch counts for the keyspace of its first key.
     pub latency: [Histogram; RequestKind::ALL.len()],
 }
@@ -87,8 +89,15 @@ impl KeyspaceAnswers {
             name: name.into(),
             requests: Default::default(),
             quorum_failures: 0,
+            full_refusals: 0,
             latency: Default::default(),
         }
+    }
+
+    /// The requests that the cluster has refused for its state, or whose outcome is unknown.
+    pub(in crate::clients) fn failed(&self) -> u64 {
+        let of = |counts: &[u64; 4]| counts[AnswerOutcome::Refused as usize] + counts[AnswerOutcome::Unknown as usize];
+        self.requests.iter().map(of).sum()
     }
 }
 
@@ -146,7 +155,9 @@ impl ReplyCounters {
         let outcome = AnswerOutcome::of(reply);
         answers.requests[asked as usize][outcome as usize] += 1;
         answers.quorum_failures += u64::from(outcome == AnswerOutcome::Unknown);
-        if let (DataReply::Refused { refusal, .. }, None) = (reply, QuotaRefusal::in_reply(reply)) {
+        let over_quota = QuotaRefusal::in_reply(reply);
+        answers.full_refusals += u64::from(over_quota == Some(QuotaRefusal::KeyspaceFull));
+        if let (DataReply::Refused { refusal, .. }, None) = (reply, over_quota) {
             answers.quorum_failures += u64::from(*refusal == Refusal::NotEnoughReplicas);
             self.count_refusal(*refusal);
         }

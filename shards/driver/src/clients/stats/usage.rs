@@ -13,6 +13,8 @@ pub struct Usage {
     pub refused: u64,
     /// Those of `refused` that a quota or a suspension has refused.
     pub over_quota: u64,
+    /// Commands of Redis clients that have waited for a quota.
+    pub delayed: u64,
 }
 
 /// Recent rates a second. The last second has half of the weight.
@@ -39,6 +41,7 @@ impl Usage {
             bytes: self.bytes + other.bytes,
             refused: self.refused + other.refused,
             over_quota: self.over_quota + other.over_quota,
+            delayed: self.delayed + other.delayed,
         }
     }
 
@@ -48,7 +51,13 @@ impl Usage {
             bytes: self.bytes - before.bytes,
             refused: self.refused - before.refused,
             over_quota: self.over_quota - before.over_quota,
+            delayed: self.delayed - before.delayed,
         }
+    }
+
+    /// The requests that a quota has refused or delayed.
+    pub fn held_back(self) -> u64 {
+        self.over_quota + self.delayed
     }
 
     /// The requests that no quota has refused.
