@@ -86,6 +86,7 @@ impl Reactor {
             node,
             client_addr: client_addr.flatten().map(str::to_owned),
             shards,
+            version: links.last_version(node),
             is_up: links.is_up(node),
             phi: links.phi(node),
         }

@@ -40,7 +40,7 @@ impl Node {
         let ask = |shard| {
             self.ask(shard, move |reactor| ShardPast {
                 seconds: reactor.seconds.after(from),
-                hottest: reactor.driver.core().hot_keys().hottest(reactor.now.instant),
+                hottest: reactor.hottest(),
             })
         };
         let answers: Vec<_> = self.mesh.shards().map(ask).collect();

@@ -40,6 +40,7 @@ impl Node {
             let (disk, housekeeping_disk) = (start_disk("disk")?, start_disk("manifest")?);
             let reactor = ReactorParts {
                 index: shard,
+                log_times: disk.times(),
                 local: Arc::clone(&self.local),
                 watches: self.watches.clone(),
                 mesh: self.mesh.again(),

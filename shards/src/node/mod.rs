@@ -165,7 +165,7 @@ impl Node {
     /// Returns each shard's most requested keys of the last minute, in shard order. Returns `None` if a shard does not
     /// answer in time.
     pub fn hottest_keys(&self) -> Option<Vec<Hottest>> {
-        self.ask_each(|reactor| reactor.driver.core().hot_keys().hottest(reactor.now.instant))
+        self.ask_each(|reactor| reactor.hottest())
     }
 
     /// Reports damaged data to a shard, which treats the data as unreadable from then on, also after restarts.

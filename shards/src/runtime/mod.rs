@@ -6,6 +6,7 @@
 
 mod alarm;
 mod device_reader;
+mod device_times;
 mod event_loop;
 mod executor;
 mod io_uring_probe;
@@ -31,6 +32,7 @@ mod timers;
 use core::time::Duration;
 
 pub(crate) use device_reader::{DeviceReader, QueueFull};
+pub(crate) use device_times::DeviceTimes;
 pub(crate) use event_loop::{spawn as spawn_detached, yield_if_needed};
 pub(crate) use executor::Executor;
 pub(crate) use listener::Listener;

@@ -22,6 +22,7 @@ use flume::Sender;
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::{DataFile, Disk, DiskFile, Keyring, use_direct_io};
 
+use super::device_times::DeviceTimes;
 use super::page_buffer::{PageBuffer, Spare};
 
 /// Capacity of the disk thread's job queue. It is small because one task writes the log and awaits each job.
@@ -36,6 +37,7 @@ pub(crate) struct ThreadDisk {
     keyring: Keyring,
     jobs: Sender<Job>,
     spare: Spare,
+    times: Arc<DeviceTimes>,
 }
 
 #[derive(Debug)]
@@ -48,12 +50,18 @@ impl ThreadDisk {
     /// Starts the disk thread, named `name`, for the existing directory `root`.
     pub(crate) fn start(root: &Path, keyring: Keyring, name: &str) -> io::Result<ThreadDisk> {
         let (jobs, waiting) = flume::bounded::<Job>(JOBS_MAX);
+        let times = Arc::<DeviceTimes>::default();
+        let timed = Arc::clone(&times);
         let work = move || {
             super::go_before_others();
-            waiting.into_iter().for_each(|job| job());
+            timed.run_all(waiting.into_iter());
         };
         thread::Builder::new().name(name.to_owned()).spawn(work)?;
-        Ok(ThreadDisk { root: Arc::from(root), keyring, jobs, spare: Spare::default() })
+        Ok(ThreadDisk { root: Arc::from(root), keyring, jobs, spare: Spare::default(), times })
+    }
+
+    pub(crate) fn times(&self) -> Arc<DeviceTimes> {
+        Arc::clone(&self.times)
     }
 
     async fn at<T: Send + 'static>(

@@ -56,9 +56,10 @@ impl AnonymousClients {
     }
 
     fn enter(&self, address: IpAddr, name: &str, now: Instant) -> Connected {
-        // Replace control characters, because the name is printed in operators' terminals.
+        // The name is printed in operators' terminals, also by the programs of earlier versions.
         let printable = |character: char| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character };
-        let name = name.chars().take(ANONYMOUS_NAME_CHARACTERS_MAX).map(printable).collect();
+        let name: String = name.chars().take(ANONYMOUS_NAME_CHARACTERS_MAX).map(printable).collect();
+        let name = rondo_protocol::text::for_terminal(&name).into_owned();
         let source = Source { address: address.to_canonical(), name };
         let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if clients.len() == ANONYMOUS_CLIENTS_MAX && !clients.contains_key(&source) {

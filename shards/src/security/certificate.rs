@@ -161,11 +161,12 @@ impl ServerCertificate {
         certificate.map(|certificate| warnings_of(&certificate.cert, host, unix_seconds())).unwrap_or_default()
     }
 
-    /// Reloads the operator's certificate files, if any are configured. After an error the current certificate stays in
-    /// use.
+    /// Reloads the operator's certificate files, if any are configured, and returns true if the certificate has changed.
+    /// After an error the current certificate stays in use.
     pub fn reload(&self) -> Result<bool, CertificateError> {
-        let files = self.issued.lock().operators.as_ref().map(|(files, _)| files.clone());
-        files.map_or(Ok(false), |files| self.use_files(files).map(|()| true))
+        let Some((files, before)) = self.issued.lock().operators.clone() else { return Ok(false) };
+        self.use_files(files)?;
+        Ok(self.issued.lock().operators.as_ref().is_some_and(|(_, now)| now.cert != before.cert))
     }
 
     /// Sets the certificate authority that signs this node's certificate, and reissues the certificate if the authority
@@ -379,6 +380,7 @@ mod tests {
         assert_eq!(shown(), one.certificate);
         write(&other, &other);
         assert!(own.reload().expect("they fit"));
+        assert!(!own.reload().expect("they fit"), "the certificate is the same");
         assert_eq!(shown(), other.certificate);
     }
 }

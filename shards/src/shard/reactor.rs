@@ -34,7 +34,7 @@ use crate::node::call_queue::IncomingCall;
 use crate::node::local_node::LocalNode;
 use crate::node::scripts::ScriptThread;
 use crate::node::topology::TopologyTask;
-use crate::runtime::{DeviceReader, Notify};
+use crate::runtime::{DeviceReader, DeviceTimes, Notify};
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::FreeSpace;
 use crate::shard::load::Load;
@@ -86,6 +86,7 @@ pub(crate) struct Reactor {
     pub(crate) catch_up: CatchUp,
     pub(crate) losses: Losses,
     pub(crate) load: Load,
+    pub(crate) log_times: Arc<DeviceTimes>,
     pub(crate) seconds: Seconds,
     pub(crate) tuning: Tuning,
     /// Threads that wait for a key inspection, which reports what each replica stores for a key. The protocol's limit
@@ -120,6 +121,7 @@ pub(crate) struct Reactor {
 #[derive(Debug)]
 pub(crate) struct ReactorParts {
     pub(crate) index: ShardIndex,
+    pub(crate) log_times: Arc<DeviceTimes>,
     pub(crate) local: Arc<LocalNode>,
     /// The shared status of every shard of the node.
     pub(crate) watches: Vec<Arc<ShardWatch>>,
@@ -228,6 +230,7 @@ impl Reactor {
             catch_up: CatchUp::default(),
             losses: Losses::default(),
             load: Load::new(),
+            log_times: parts.log_times,
             inspections: WaitingThreads::default(),
             changes: WaitingThreads::default(),
             calls: WaitingThreads::default(),

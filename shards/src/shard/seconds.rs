@@ -27,6 +27,7 @@ pub struct ShardWork {
     pub running: Duration,
     /// The time in which it was ready to run, while another thread had its core.
     pub waiting: Duration,
+    /// A sample of the writes to the log, and their time without the waits for a core.
     pub commits: u64,
     pub commit_time: Duration,
     pub log_bytes: u64,

@@ -1,9 +1,10 @@
-//! Logs the slowest requests of a second, if they have reached the threshold. No line has a key.
+//! Logs the slowest requests of a second, if they have reached the threshold, and the start of refusals. No line has a key.
 
 use core::time::Duration;
 
-use rondo_driver::clients::{SlowRequest, SlowRequests};
+use rondo_driver::clients::{Setbacks, SlowRequest, SlowRequests};
 use rondo_protocol::node::ShardIndex;
+use rondo_protocol::trouble::Trouble;
 
 pub(crate) fn log(shard: ShardIndex, requests: &SlowRequests, threshold: Duration) {
     let (shard, mut others) = (shard.0, requests.over_threshold);
@@ -30,5 +31,29 @@ pub(crate) fn log(shard: ShardIndex, requests: &SlowRequests, threshold: Duratio
     }
     if 0 < others {
         tracing::warn!(shard, others, "other requests were slow too, but too many to log each");
+    }
+}
+
+/// Logs the troubles of requests that have `begun` with the second of these `setbacks`.
+pub(crate) fn log_setbacks(shard: ShardIndex, setbacks: &Setbacks, begun: impl Iterator<Item = Trouble>) {
+    let shard = shard.0;
+    for trouble in begun {
+        match (trouble, &setbacks.full_keyspace, &setbacks.throttled_user) {
+            (Trouble::KeyspaceFull, Some((keyspace, _)), _) => {
+                tracing::warn!(
+                    shard,
+                    keyspace = &**keyspace,
+                    "puts are refused, because the keyspace has reached its quota"
+                );
+            }
+            (Trouble::Throttled, _, Some((user, _))) => {
+                tracing::info!(
+                    shard,
+                    user = &**user,
+                    "a quota or a suspension delays or refuses the requests of a user"
+                );
+            }
+            _ => tracing::warn!(shard, failed = setbacks.failed, "requests fail; `rondo status` names the cause"),
+        }
     }
 }

@@ -162,17 +162,30 @@ impl Reactor {
         }
         let clients = self.clients.end_second(now);
         slow_requests::log(self.index, &clients.slow, self.tuning.slow_after);
+        let troubles = self.clients.troubles();
+        let former = self.driver.set_request_troubles(troubles);
+        slow_requests::log_setbacks(
+            self.index,
+            &clients.setbacks,
+            troubles.iter().filter(|new| !former.contains(*new)),
+        );
         let late_peers = self.driver.take_link_delays(now).into_iter().collect();
         self.seconds.end(clients, late_peers, self.total_work());
     }
 
+    /// The keys with most requests.
+    pub(crate) fn hottest(&self) -> rondo_protocol::hot_keys::Hottest {
+        self.clients.with_joined(self.driver.core().hot_keys().hottest(self.now.instant), self.now.instant)
+    }
+
     fn total_work(&self) -> ShardWork {
         let ([running, waiting], store) = (self.load.times().unwrap_or_default(), self.driver.counters());
+        let (commits, commit_time) = self.log_times.totals();
         ShardWork {
             running,
             waiting,
-            commits: self.counters.commit_latency.count(),
-            commit_time: self.counters.commit_latency.sum(),
+            commits,
+            commit_time,
             log_bytes: store.wal_bytes,
             reads: store.timed_reads,
             read_time: Duration::from_micros(store.read_micros),

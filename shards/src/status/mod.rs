@@ -175,6 +175,8 @@ pub struct PeerStatus {
     pub admin_addr: Option<String>,
     /// The peer's number of shards, once known.
     pub shards: Option<NonZeroU16>,
+    /// The peer protocol version of the latest link, if there has been one since this node started.
+    pub version: Option<rondo_protocol::wire::PeerVersion>,
     /// True if at least one local shard has a link to the peer.
     pub is_up: bool,
     /// The number of local shards that have a link to the peer.

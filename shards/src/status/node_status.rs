@@ -114,6 +114,7 @@ fn peer_status(entry: &RingNode, reports: &[Arc<ShardReport>]) -> PeerStatus {
             .and_then(|member| member.said.as_ref()?.1.details.as_ref()?.admin_addr.as_deref())
             .map(str::to_owned),
         shards: said().find_map(|peer| peer.shards),
+        version: said().find_map(|peer| peer.version),
         is_up: shards_linked > 0,
         shards_linked,
         // One decimal is precise enough for display.

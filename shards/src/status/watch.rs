@@ -92,6 +92,7 @@ pub struct PeerReport {
     pub client_addr: Option<String>,
     /// The peer's number of shards, once known.
     pub shards: Option<NonZeroU16>,
+    pub version: Option<rondo_protocol::wire::PeerVersion>,
     pub is_up: bool,
     /// The suspicion level of the failure detector.
     pub phi: f64,
