@@ -28,23 +28,29 @@ async function inTurn(request) {
   }
 }
 
-/** One sentence for each reason why members are missing from a report. */
-function describeUnanswered(unanswered) {
-  const reasons = [...new Set(unanswered.map(({ why }) => why))];
-  const nodesOf = (reason) => unanswered.filter(({ why }) => why === reason).map(({ node }) => node);
-  return reasons.map((reason) => `Incomplete without ${nodesOf(reason).join(", ")}: ${reason.replace(/\.$/, "")}.`).join(" ");
+/** The members that are missing from the latest answer of each report. */
+const unansweredOf = new Map();
+
+/** Names each member that is missing from any report once, with one sentence for each reason. */
+function showUnanswered(name, unanswered) {
+  unansweredOf.set(name, unanswered);
+  // Nodes up to 0.3.0 name the request by a number.
+  const whyOf = new Map([...unansweredOf.values()].flat().map(({ node, why }) => [node, why.replace(/ \(kind \d+\)|\.$/g, "")]));
+  const nodesOf = (reason) => [...whyOf.keys()].filter((node) => whyOf.get(node) === reason).sort();
+  const sentences = [...new Set(whyOf.values())].map((reason) => `The reports are incomplete without ${nodesOf(reason).join(", ")}: ${reason}.`);
+  sayWithCode(part("incomplete"), legible(sentences.join(" ")));
 }
 
 /**
  * Fetches `path` while the tab is visible, with a pause of `seconds` after each answer, and passes the report to `draw`,
- * or null if the request failed. The elements with `data-gap="NAME"` say what is missing from the report.
+ * or null if the request failed. The elements with `data-gap="NAME"` say why there is no report.
  *
  * With `withoutRight`, a refusal for lack of rights ends the polling, and that text is shown.
  */
 async function poll(path, seconds, name, draw, withoutRight) {
   const showGap = (text, kind) => {
     for (const note of document.querySelectorAll(`[data-gap=${name}]`)) {
-      say(note, legible(text));
+      sayWithCode(note, legible(text));
       mark(note, "class", kind);
     }
   };
@@ -53,7 +59,8 @@ async function poll(path, seconds, name, draw, withoutRight) {
     while (document.hidden) await new Promise((resume) => document.addEventListener("visibilitychange", resume, { once: true }));
     try {
       const report = await inTurn(() => ask(path, REPORT_WITHIN));
-      showGap(describeUnanswered(report.unanswered ?? []), "warning");
+      showGap("", "note");
+      showUnanswered(name, report.unanswered ?? []);
       draw(report);
     } catch (error) {
       if (withoutRight && [401, 403].includes(error.httpStatus)) return showGap(withoutRight, "note");

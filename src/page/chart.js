@@ -81,7 +81,7 @@ function drawLatency(figure, { p50, p99, p999 }, place) {
   const powers = Array.from({ length: last - first }, (_, step) => last - step);
   plot(figure, p50.length, layers, powers.map((power) => [height(10 ** power), duration(10 ** power)]));
   const parts = [["p50", p50], ["p99", p99], ["p99.9", p999]];
-  say(figure.querySelector(".reading"), parts.map(([name, of]) => `${name} ${duration(of[place])}`).join(" · "));
+  say(figure.querySelector(".reading"), parts.map(([name, of]) => `${name} ${percentile(of[place])}`).join(" · "));
 }
 
 /** Labels round times under each chart. */

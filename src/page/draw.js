@@ -7,6 +7,14 @@ function say(element, text) {
   if (element.textContent !== String(text)) element.textContent = text;
 }
 
+/** Shows a sentence of the node, with the parts between backticks as code. */
+function sayWithCode(element, text) {
+  if (element.dataset.said === text) return;
+  element.dataset.said = text;
+  const code = (words) => Object.assign(document.createElement("code"), { textContent: words });
+  element.replaceChildren(...text.split(/`([^`]+)`/).map((words, index) => (index % 2 ? code(words) : words)).filter(Boolean));
+}
+
 /** Gives `element` an attribute, or takes it away where `value` is null. */
 function mark(element, name, value) {
   if (value == null) element.removeAttribute(name);
@@ -34,6 +42,8 @@ function fillBar(bar, share) {
 }
 
 const count = (number) => Math.round(number).toLocaleString("en");
+/** A rate, which is never rounded to 0. */
+const rate = (number) => (0 < number && number < 9.95 ? (number < 0.1 ? "<0.1" : number.toFixed(1)) : count(number));
 const percent = (share) => `${Math.round(100 * share)} %`;
 const plural = (number, one) => `${count(number)} ${one}${number === 1 ? "" : "s"}`;
 
@@ -43,6 +53,9 @@ function duration(micros) {
   const [number, unit] = micros < 1e3 ? [micros, "µs"] : micros < 1e6 ? [micros / 1e3, "ms"] : [micros / 1e6, "s"];
   return `${number < 10 ? number.toFixed(1) : Math.round(number)} ${unit}`;
 }
+
+/** The histograms end at one second, so a percentile of that value is only a lower bound. */
+const percentile = (micros) => (1e6 <= micros ? "> 1 s" : duration(micros));
 
 function bytes(number) {
   const unit = Math.min(Math.floor(Math.log2(Math.max(number, 1)) / 10), 4);

@@ -27,15 +27,15 @@ function drawRanking(name, items, measure) {
 
 function drawHotKeys({ by_requests, by_bytes }) {
   const rateIn = (unit) => ({ per_second, share }) => [share, `${unit(per_second)}/s · ${percent(share)}`];
-  drawRanking("hot-keys", by_requests, rateIn(count));
-  drawRanking("heavy-keys", by_bytes, rateIn(bytes));
+  drawRanking("hot-keys", by_requests, rateIn(rate));
+  drawRanking("heavy-keys", by_bytes, rateIn((number) => bytes(Math.max(number, 1))));
 }
 
 function drawBigKeys({ is_running, share_done, searched_unix_ms, unreadable, by_size, by_siblings }) {
   const progress = is_running ? `, running, ${percent(share_done)} done` : share_done < 1 ? `, stopped at ${percent(share_done)}` : "";
   const skipped = unreadable ? `; it skipped ${count(unreadable)} damaged keys or ranges` : "";
   const search = `Search of ${moment(searched_unix_ms)}${progress}${skipped}.`;
-  say(part("searched"), searched_unix_ms == null ? "No search yet: `rondo bigkeys` starts one." : search);
+  sayWithCode(part("searched"), searched_unix_ms == null ? "No search yet: `rondo bigkeys` starts one." : search);
   drawRanking("large-keys", by_size, (item) => [item.bytes / by_size[0].bytes, bytes(item.bytes)]);
   drawRanking("sibling-keys", by_siblings, (item) => [item.siblings / by_siblings[0].siblings, `${count(item.siblings)} · ${bytes(item.bytes)}`]);
 }

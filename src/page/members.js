@@ -19,7 +19,7 @@ function describeUse(use) {
   if (!use) return { p99: "–", cpu: "–", core: "", memory: "–", bound: "", disk: "–", free: "", full: "", keeps: "–" };
   const core = percent(use.busiest_core_share);
   return {
-    p99: duration(use.p99_micros),
+    p99: percentile(use.p99_micros),
     cpu: percent(use.cpu_share),
     core: core === percent(use.cpu_share) ? "" : `busiest core ${core}`,
     memory: bytes(use.memory_bytes),

@@ -27,7 +27,7 @@ function draw() {
   if (!overview || silentSince != null) return;
   const { name, rack, epoch, uptime_seconds, version, commit } = overview;
   say(part("node"), `${name} in ${rack} · epoch ${epoch} · up ${span(uptime_seconds)} · ${version}+${commit}`);
-  say(part("backup"), overview.backup.text ?? "");
+  sayWithCode(part("backup"), overview.backup.text ?? "");
   const members = joinMembers(overview.members, load?.members ?? []);
   drawSpread(members);
   drawMembers(members);

@@ -9,7 +9,7 @@ use crate::admin_api::tests::documented_answer;
 const READ: &[(&str, &str, &str)] = &[
     ("/overview", "", "name rack epoch uptime_seconds version commit summary backup members history"),
     ("/overview", "", "keyspaces cores healing events"),
-    ("/overview", "/summary", "is_well text remedy moving is_only_moving"),
+    ("/overview", "/summary", "is_well text remedy moving is_only_moving others"),
     ("/overview", "/summary/moving", "done_percent"),
     ("/overview", "/backup", "text"),
     ("/overview", "/members/0", "name rack state is_out_of_reach requests_per_second in_flight clock_ahead_millis"),
@@ -25,7 +25,7 @@ const READ: &[(&str, &str, &str)] = &[
     ("/cluster/load", "/members/0", "memory_bytes memory_bound_bytes disk_bytes disk_free_bytes disk_full_in_seconds"),
     ("/cluster/load", "/history", "interval_seconds ended_unix_ms reads writes failed read_micros write_micros"),
     ("/cluster/load", "/unanswered/0", "node why"),
-    ("/cluster/slow", "", "window_seconds objective_micros requests late cause slowest unanswered"),
+    ("/cluster/slow", "", "window_seconds objective_micros requests late cause other_causes slowest unanswered"),
     ("/cluster/slow", "/cause", "kind text remedy"),
     ("/cluster/slow", "/slowest/0", "unix_ms node shard operation user address protocol key bytes took_micros"),
     ("/cluster/slow", "/slowest/0", "queue_micros disk_micros replicas_micros reply_micros"),
@@ -55,8 +55,8 @@ const READ: &[(&str, &str, &str)] = &[
 ];
 
 /// The lowercase properties that the scripts read from the browser and from their own objects.
-const NOT_FROM_THE_NODE: &str = "body children compare content error hidden left length message ok onclick \
-                                 prefix status style target title top width";
+const NOT_FROM_THE_NODE: &str = "body children compare content dataset error hidden left length message ok onclick \
+                                 prefix said status style target title top width";
 
 #[test]
 fn every_field_that_the_page_reads_is_documented() {

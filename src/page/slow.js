@@ -2,10 +2,10 @@
 
 const SLOW_REQUESTS_SHOWN = 8;
 
-function drawSlow({ window_seconds, objective_micros, requests, late, cause, slowest }) {
+function drawSlow({ window_seconds, objective_micros, requests, late, cause, other_causes, slowest }) {
   const tally = `${count(late)} of ${plural(requests, "request")} took longer than ${duration(objective_micros)}`;
   say(part("late"), `${tally} in the last ${span(window_seconds)}`);
-  say(part("cause"), legible(cause.text));
+  sayWithCode(part("cause"), legible([cause, ...other_causes].map(({ text }) => text).join(" ")));
   keyRows(part("slow-rows"), "slow-row", slowest.slice(0, SLOW_REQUESTS_SHOWN), (row, request) => {
     const waits = Object.entries({
       queue: request.queue_micros,

@@ -1,21 +1,22 @@
 // The sentences at the top: the cluster's status, an imbalance, and the cause of slow requests.
 
-function drawSummary({ is_well, text, remedy, moving, is_only_moving }, nodeName, imbalance, cause) {
+function drawSummary({ is_well, text, remedy, moving, is_only_moving, others = [] }, nodeName, imbalance, cause) {
   const blamed = cause?.kind === "none" ? null : cause;
   const isFine = is_well || is_only_moving;
   const isCalm = isFine && !imbalance && !blamed;
   mark(part("summary"), "class", is_only_moving ? "moving" : isCalm ? "well" : isFine ? "strained" : "unwell");
   mark(part("moved"), "hidden", moving ? null : "");
   if (moving) fillBar(part("moved"), moving.done_percent / 100);
-  say(part("sentence"), text);
-  say(part("remedy"), remedy ?? "");
-  say(part("imbalance"), imbalance ?? "");
-  say(part("blame"), legible(blamed?.text ?? ""));
-  say(part("blame-remedy"), legible(blamed?.remedy ?? ""));
+  sayWithCode(part("sentence"), text);
+  sayWithCode(part("remedy"), remedy ?? "");
+  rows(part("others"), "other-problem", others, (row, other) => sayWithCode(row, `${other.text} ${other.remedy}`));
+  sayWithCode(part("imbalance"), imbalance ?? "");
+  sayWithCode(part("blame"), legible(blamed?.text ?? ""));
+  sayWithCode(part("blame-remedy"), legible(blamed?.remedy ?? ""));
   document.title = `${isCalm ? "" : "▲ "}${nodeName ? `${nodeName} · ` : ""}rondo`;
 
   // A screen reader announces the sentences only when more than a number has changed.
-  const all = [text, imbalance, blamed?.text].filter(Boolean).join(" ");
+  const all = [text, imbalance, blamed?.text].filter(Boolean).join(" ").replaceAll("`", "");
   const words = (sentences) => sentences.replace(/(?<![\w-])[\d.,]+/g, "");
   if (words(part("spoken").textContent) !== words(all)) say(part("spoken"), all);
 }
