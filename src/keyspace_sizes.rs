@@ -63,6 +63,7 @@ fn in_cluster(here: KeyspaceCount, stored_vnodes: u64, vnodes: u64) -> Option<Ke
         keys: scale(here.keys)?,
         expiring: scale(here.expiring)?,
         bytes: scale(here.bytes)?,
+        live_bytes: scale(here.live_bytes)?,
         is_estimate,
     })
 }
@@ -73,11 +74,11 @@ mod tests {
 
     #[test]
     fn a_node_with_a_part_of_the_ring_estimates_the_whole() {
-        let here = KeyspaceCount { keys: 30, expiring: 3, bytes: 900, is_estimate: false };
+        let here = KeyspaceCount { keys: 30, expiring: 3, bytes: 900, live_bytes: 600, is_estimate: false };
         assert_eq!(in_cluster(here, 64, 64), Some(here));
         assert_eq!(
             in_cluster(here, 48, 64),
-            Some(KeyspaceCount { keys: 40, expiring: 4, bytes: 1200, is_estimate: true })
+            Some(KeyspaceCount { keys: 40, expiring: 4, bytes: 1200, live_bytes: 800, is_estimate: true })
         );
         assert_eq!(in_cluster(here, 0, 64), None);
     }

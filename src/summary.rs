@@ -1,6 +1,6 @@
 //! Summarises the state of the cluster in one sentence, with a remedy.
 //!
-//! The sentence names the worst problem and counts the others. `rondo status`, `/status` and the admin web page all
+//! The sentence names the worst problem and counts the others, which follow it in a list. `rondo status`, `/status` and the admin web page all
 //! show the same sentence.
 //!
 //! This module does no I/O: the caller provides what the nodes have reported.
@@ -42,6 +42,15 @@ pub(crate) struct Summary {
     /// True if a move is all that is pending.
     #[serde(default)]
     pub(crate) is_only_moving: bool,
+    /// The further problems, the worst first. Nodes up to 0.3.0 omit them.
+    #[serde(default)]
+    pub(crate) others: Vec<Problem>,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Problem {
+    pub(crate) text: String,
+    pub(crate) remedy: String,
 }
 
 /// A member of the cluster with its status report. The report is `None` if the member does not answer.
@@ -93,6 +102,7 @@ impl Summary {
             troubles.entry(Trouble::Behind).or_default().retain(|id| wounded.contains(id));
         }
         troubles.retain(|_, ids| !ids.is_empty());
+        let (failing, throttled) = (troubles.remove(&Trouble::RequestsFail), troubles.remove(&Trouble::Throttled));
         let mut refusing = troubles.remove(&Trouble::NoQuorum);
         // A member does not count replicas with a far clock, so a wrong clock is the cause to name.
         if ring.vnodes_below_quorum == 0 && refusing.is_some() {
@@ -126,18 +136,28 @@ impl Summary {
             said.push(describe(trouble, &names(&ids), &facts));
         }
         said.extend(partition.map(describe_partition));
-        let others = match said.len() {
+        // Any other problem explains failed requests.
+        said.extend(
+            failing.filter(|_| said.is_empty()).map(|ids| describe(Trouble::RequestsFail, &names(&ids), &facts)),
+        );
+        let count = match said.len() {
             0 | 1 => String::new(),
             2 => " There is 1 other problem.".to_owned(),
             all => format!(" There are {} other problems.", all - 1),
         };
-        let (is_fine, moving) = (said.is_empty(), ring.moving);
-        let (text, remedy) = match (said.into_iter().next(), moving) {
-            (Some((text, remedy)), _) => (text + &others, Some(remedy)),
+        let (is_fine, moving, mut said) = (said.is_empty(), ring.moving, said.into_iter());
+        // A quota that does its work needs no operator, so it does not count as a problem.
+        let mut throttled = throttled.map(|ids| describe(Trouble::Throttled, &names(&ids), &facts));
+        let (text, remedy) = match (said.next(), moving) {
+            (Some((text, remedy)), _) => (text + &count, Some(remedy)),
             (None, Some(moving)) => (format!("Keys are moving: {}.", moving.in_words()), Some(MOVE_REMEDY.to_owned())),
-            (None, None) => (all_is_well(members.len(), ring.keyless), None),
+            (None, None) => match throttled.take() {
+                Some((text, remedy)) => (format!("The nodes are healthy. {text} {remedy}"), None),
+                None => (all_is_well(members.len(), ring.keyless), None),
+            },
         };
-        Summary { is_well: remedy.is_none(), text, remedy, moving, is_only_moving: is_fine && moving.is_some() }
+        let others = said.chain(throttled).map(|(text, remedy)| Problem { text, remedy }).collect();
+        Summary { is_well: remedy.is_none(), text, remedy, moving, is_only_moving: is_fine && moving.is_some(), others }
     }
 }
 
@@ -294,6 +314,18 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
                  keys, and a node that loses its disk may be unable to rejoin."),
             "List all keys in every node's `cluster-key-file`, the new key first, and restart the nodes one at a time. \
              Then remove the old key.".into(),
+        ),
+        Trouble::KeyspaceFull => (
+            format!("A keyspace has reached its quota, and puts to it are refused at {list}."),
+            "`rondo quota list` names it. Delete keys, or raise the limit with `rondo quota set`.".into(),
+        ),
+        Trouble::RequestsFail => (
+            format!("Requests fail at {list}."),
+            "`rondo slow` names the likeliest cause, and `rondo clients` the users who are refused.".into(),
+        ),
+        Trouble::Throttled => (
+            format!("A quota or a suspension delays or refuses requests at {list}."),
+            "`rondo slow` names the user.".into(),
         ),
         Trouble::Unknown => (
             format!("{list} reports a problem that this version of rondo does not know."),

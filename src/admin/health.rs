@@ -165,6 +165,9 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::DataLost
         | Trouble::CertificateExpired
         | Trouble::ClusterKeyApart
+        | Trouble::KeyspaceFull
+        | Trouble::RequestsFail
+        | Trouble::Throttled
         | Trouble::Unknown => false,
     }
 }

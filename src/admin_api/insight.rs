@@ -58,6 +58,9 @@ pub(crate) struct SlowReport {
     pub(crate) requests: u64,
     pub(crate) late: u64,
     pub(crate) cause: LikeliestCause,
+    /// Nodes up to 0.3.0 omit them.
+    #[serde(default)]
+    pub(crate) other_causes: Vec<LikeliestCause>,
     pub(crate) slowest: Vec<SlowEntry>,
     pub(crate) unanswered: Vec<Unanswered>,
 }

@@ -1,8 +1,9 @@
-//! Names the likeliest cause of slow requests, from the [`Evidence`] of all members. It does no I/O.
+//! Names the causes of slow and refused requests, from the [`Evidence`] of all members. It does no I/O.
 //!
 //! One cause has many symptoms: a flood saturates cores, a saturated core delays its messages, and delayed messages look
 //! like a bad link. So [`RULES`] go from the causes that only one thing can explain to the general ones, and the first
-//! rule that applies wins. A rule about a disk or a link ignores saturated members for the same reason.
+//! rule that applies names the likeliest. The rules about links and reads ignore members whose cores explain the delay.
+//! The time of a write is measured without the waits for a core.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,6 +19,8 @@ use crate::admin_api::insight::{LikeliestCause, ShownKey, Unanswered};
 const SATURATED: f64 = 0.85;
 /// A shard that runs for less than this share of the time is not busy with work of its own.
 const WORKING: f64 = 0.2;
+/// A shard that waits for its core for less than this share of the time is not delayed by it.
+const CROWDED: f64 = 0.02;
 /// A disk is slow if it takes this many times as long as the median of the others.
 const DISK_OUTLIER: u64 = 3;
 /// A link is lossy if it stalls in this share of the seconds. One hiccup of a machine makes one or two stalls.
@@ -32,19 +35,21 @@ const RATE_MIN: f64 = 100.0;
 /// A rule, and whether it applies also while the objective is met and no core is saturated.
 type Rule = (fn(&Findings<'_>) -> Option<LikeliestCause>, bool);
 
-const RULES: [Rule; 12] = [
+const RULES: [Rule; 14] = [
     (silent_member, false),
     (huge_value, false),
-    (core_taken, false),
     (slow_disk, true),
     (lossy_link, true),
+    (core_taken, false),
     (hot_key, false),
     (flooding_user, false),
     (flooding_client, false),
     (saturated_core, false),
     (unreachable_member, false),
     (background_job, false),
-    (longest_wait, false),
+    (full_keyspace, true),
+    (throttled_user, true),
+    (failing_requests, true),
 ];
 
 pub(super) struct Findings<'a> {
@@ -59,12 +64,19 @@ pub(super) fn is_missed(requests: u64, late: u64) -> bool {
     1 < late && requests < 100 * late
 }
 
-pub(super) fn diagnose(findings: &Findings<'_>) -> LikeliestCause {
+/// Returns the likeliest cause, and all others that hold.
+pub(super) fn diagnose(findings: &Findings<'_>) -> (LikeliestCause, Vec<LikeliestCause>) {
     let (requests, late) = (findings.sum(|node| node.requests), findings.sum(|node| node.late));
     let (objective, is_missed) = (format!("{:?}", findings.period.objective()), is_missed(requests, late));
-    let is_strained = is_missed || findings.cores().any(|(_, core)| core.is_saturated() && WORKING <= core.running);
-    let mut rules = RULES.iter().filter(|(_, applies_always)| is_strained || *applies_always);
-    let cause = rules.find_map(|(rule, _)| rule(findings));
+    let is_strained = is_missed || findings.cores().any(|(_, core)| core.is_saturated() && core.is_working());
+    let rules = RULES.iter().filter(|(_, applies_always)| is_strained || *applies_always);
+    let mut causes: Vec<_> = rules.filter_map(|(rule, _)| rule(findings)).collect();
+    causes.dedup_by(|one, other| one.text == other.text);
+    // Refusals do not explain a missed objective.
+    if is_strained && causes.first().is_none_or(|first| ["quota", "failures"].contains(&first.kind.as_str())) {
+        causes.splice(..0, longest_wait(findings));
+    }
+    let mut causes = causes.into_iter();
     let percent = percent(share(late as f64, requests as f64));
     let state = match (is_missed, findings.period.ago) {
         (false, _) if requests == 0 => "There are no requests".to_owned(),
@@ -79,14 +91,15 @@ pub(super) fn diagnose(findings: &Findings<'_>) -> LikeliestCause {
             )
         }
     };
-    match cause {
+    let likeliest = match causes.next() {
         Some(cause) => LikeliestCause {
             text: format!("{state}{} {}.", if is_missed { ":" } else { ", but" }, cause.text),
             ..cause
         },
         None if findings.unanswered.is_empty() => blame("none", [], format!("Nothing is slow. {state}."), None),
         None => blame("none", [], format!("{state} on the members that answer."), None),
-    }
+    };
+    (likeliest, causes.map(|cause| LikeliestCause { text: format!("Also, {}.", cause.text), ..cause }).collect())
 }
 
 impl CoreEvidence {
@@ -96,6 +109,16 @@ impl CoreEvidence {
 
     fn is_saturated(&self) -> bool {
         SATURATED <= self.demand()
+    }
+
+    /// True if the shard is busy with work of its own. Beside other processes it gets less time for the same work.
+    fn is_working(&self) -> bool {
+        WORKING <= self.running || 0.5 <= self.demand() && WORKING / 2.0 <= self.running
+    }
+
+    /// True if the shard waits much longer for its core than it runs, however little it has to do.
+    fn is_crowded(&self) -> bool {
+        0.4 <= self.waiting || CROWDED <= self.waiting && 2.0 * self.running <= self.waiting
     }
 }
 
@@ -112,13 +135,14 @@ impl Findings<'_> {
         self.cores().max_by(|(_, one), (_, other)| one.demand().total_cmp(&other.demand()))
     }
 
+    /// True if a shard of `node` is saturated with its own work, so that messages queue up.
     fn is_saturated(&self, node: &str) -> bool {
-        self.cores().any(|(name, core)| name == node && core.is_saturated())
+        self.cores().any(|(name, core)| name == node && core.is_saturated() && core.waiting < core.running)
     }
 
     /// True if the amount of requests can be the cause: a core is busy with them.
     fn is_loaded(&self) -> bool {
-        let is_busy = |(_, core): (_, &CoreEvidence)| WORKING <= core.running && 0.5 <= core.demand();
+        let is_busy = |(_, core): (_, &CoreEvidence)| core.is_working() && 0.5 <= core.demand();
         self.cores().any(is_busy)
     }
 
@@ -128,15 +152,18 @@ impl Findings<'_> {
 
     /// The user who sends most requests, with their number, if it stands out among several.
     fn dominant_user(&self) -> Option<(&String, u64)> {
-        let mut users = BTreeMap::new();
-        for (user, requests) in self.nodes.iter().flat_map(|(_, node)| &node.users) {
-            *users.entry(user).or_default() += requests;
+        let mut users = self.nodes.iter().flat_map(|(_, node)| node.users.keys());
+        let has_several = users.next().is_some_and(|first| users.any(|other| other != first));
+        self.largest(|node| &node.users).filter(|(_, requests)| has_several && self.is_flood(*requests))
+    }
+
+    /// The name with the largest sum of the counts `of` all members.
+    fn largest(&self, of: fn(&Evidence) -> &BTreeMap<String, u64>) -> Option<(&String, u64)> {
+        let mut sums = BTreeMap::new();
+        for (name, count) in self.nodes.iter().flat_map(|(_, node)| of(node)) {
+            *sums.entry(name).or_default() += count;
         }
-        let has_several = 1 < users.len();
-        users
-            .into_iter()
-            .max_by_key(|(_, requests)| *requests)
-            .filter(|(_, requests)| has_several && self.is_flood(*requests))
+        sums.into_iter().max_by_key(|(_, sum)| *sum)
     }
 
     fn is_flood(&self, requests: u64) -> bool {
@@ -177,14 +204,14 @@ fn huge_value(findings: &Findings<'_>) -> Option<LikeliestCause> {
 
 fn core_taken(findings: &Findings<'_>) -> Option<LikeliestCause> {
     // If any shard is really busy, it may be the one that takes the core: shards of several nodes can share a machine.
-    if findings.is_loaded() {
+    if findings.cores().any(|(_, core)| WORKING <= core.running && 0.5 <= core.demand()) {
         return None;
     }
     let (node, core) = findings.cores().max_by(|(_, one), (_, other)| one.waiting.total_cmp(&other.waiting))?;
     let (shard, waiting) = (core.shard, percent(core.waiting));
     let text =
         format!("shard {shard} of {node} waits for its core {waiting} of the time, because other processes use it");
-    (0.4 <= core.waiting).then(|| blame("core", [node], text, Some(shared_core_remedy(node))))
+    core.is_crowded().then(|| blame("core", [node], text, Some(shared_core_remedy(node))))
 }
 
 fn slow_disk(findings: &Findings<'_>) -> Option<LikeliestCause> {
@@ -194,7 +221,7 @@ fn slow_disk(findings: &Findings<'_>) -> Option<LikeliestCause> {
         times.sort_by_key(|(micros, ..)| *micros);
         let ((micros, name, node), others) = times.split_last()?;
         let usual = others.get(others.len().checked_sub(1)? / 2)?.0;
-        if *micros < (DISK_OUTLIER * usual).max(findings.period.objective_micros / 2) || findings.is_saturated(name) {
+        if *micros < (DISK_OUTLIER * usual).max(findings.period.objective_micros / 2) {
             return None;
         }
         let text =
@@ -206,7 +233,12 @@ fn slow_disk(findings: &Findings<'_>) -> Option<LikeliestCause> {
             None => blame("disk", [*name], text, Some(format!("Check the device of {name}, and what else uses it."))),
         })
     };
-    outlier("write", |node| node.commit_micros).or_else(|| outlier("read", |node| node.read_micros))
+    outlier("write", |node| node.commit_micros).or_else(|| outlier("read", read_micros))
+}
+
+/// The time of a read, unless it includes long waits for a core.
+fn read_micros(node: &Evidence) -> Option<u64> {
+    node.read_micros.filter(|_| !node.cores.iter().any(|core| core.is_saturated() || core.is_crowded()))
 }
 
 fn lossy_link(findings: &Findings<'_>) -> Option<LikeliestCause> {
@@ -230,7 +262,7 @@ fn lossy_link(findings: &Findings<'_>) -> Option<LikeliestCause> {
 }
 
 fn hot_key(findings: &Findings<'_>) -> Option<LikeliestCause> {
-    let busy = findings.cores().filter(|(_, core)| WORKING <= core.running);
+    let busy = findings.cores().filter(|(_, core)| core.is_working());
     let hottest = busy.filter_map(|(node, core)| Some((node, core.shard, core.hottest.as_ref()?)));
     let (node, shard, (key, rate, part)) = hottest.max_by(|(.., one), (.., other)| one.1.total_cmp(&other.1))?;
     let text = format!("{} is hot: it gets {} of the requests of shard {shard} of {node}", named(key), percent(*part));
@@ -295,12 +327,34 @@ fn background_job(findings: &Findings<'_>) -> Option<LikeliestCause> {
     Some(blame("job", [node], format!("{job} runs on {node}"), Some(JOB_REMEDY.to_owned())))
 }
 
+fn full_keyspace(findings: &Findings<'_>) -> Option<LikeliestCause> {
+    let (keyspace, count) = findings.largest(|node| &node.full_keyspaces)?;
+    let text = format!("keyspace {keyspace} has reached its quota, and has refused {} writes", HumanCount(count));
+    let remedy = format!("Delete keys, or raise the limit: `rondo quota set --keyspace {keyspace} --size SIZE`.");
+    Some(blame("quota", [], text, Some(remedy)))
+}
+
+fn throttled_user(findings: &Findings<'_>) -> Option<LikeliestCause> {
+    let (user, count) = findings.largest(|node| &node.throttled_users)?;
+    let text = format!("the quota or suspension of user {user} has delayed or refused {} requests", HumanCount(count));
+    let remedy = "`rondo quota list` shows the limit, and `rondo clients` the user's connections.".to_owned();
+    Some(LikeliestCause { user: Some(user.clone()), ..blame("quota", [], text, Some(remedy)) })
+}
+
+fn failing_requests(findings: &Findings<'_>) -> Option<LikeliestCause> {
+    let (failed, all) = (findings.sum(|node| node.failed), findings.sum(|node| node.admitted));
+    let (node, _) = findings.nodes.iter().max_by_key(|(_, node)| node.failed).filter(|_| is_missed(all, failed))?;
+    let text = format!("{} of {} requests have failed, most of them on {node}", HumanCount(failed), HumanCount(all));
+    let remedy = "`rondo status` names a fault of the cluster, and the metric rondo_refusals_total the reasons.";
+    Some(blame("failures", [node], text, Some(remedy.to_owned())))
+}
+
 fn longest_wait(findings: &Findings<'_>) -> Option<LikeliestCause> {
     let waits = [0, 1, 2].map(|index| findings.sum(|node| node.sample.waits[index]));
     let (node, evidence) = findings.nodes.iter().max_by_key(|(_, node)| node.late)?;
     let disk = evidence
         .commit_micros
-        .max(evidence.read_micros)
+        .max(read_micros(evidence))
         .filter(|micros| findings.period.objective_micros / 2 <= *micros);
     if let Some(micros) = disk.filter(|_| waits[0] <= waits[1] + waits[2]) {
         let written = HumanBytes(evidence.log_bytes_per_second);

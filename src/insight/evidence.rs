@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rondo_protocol::hot_keys::WINDOW;
@@ -38,6 +39,11 @@ pub(super) struct Evidence {
     /// The admitted requests of the busiest users, and of all.
     pub(super) users: BTreeMap<String, u64>,
     pub(super) admitted: u64,
+    /// The requests that the cluster has refused for its state, or whose outcome is unknown.
+    pub(super) failed: u64,
+    /// The writes that each full keyspace has refused, and the requests of each user that a quota has held back.
+    pub(super) full_keyspaces: BTreeMap<String, u64>,
+    pub(super) throttled_users: BTreeMap<String, u64>,
     pub(super) client: Option<ClientEvidence>,
     /// The background work of the period, as the subject of a sentence.
     pub(super) jobs: Vec<String>,
@@ -123,6 +129,9 @@ pub(super) fn of_node(insight: &Insight, node: &Node, period: Period) -> Evidenc
         stalled_peers: stalled_peers(&status, &seconds, period),
         users,
         admitted: all().map(|second| second.clients.usage.admitted()).sum(),
+        failed: all().map(|second| second.clients.setbacks.failed).sum(),
+        full_keyspaces: sums_by_name(all().filter_map(|second| second.clients.setbacks.full_keyspace.as_ref())),
+        throttled_users: sums_by_name(all().filter_map(|second| second.clients.setbacks.throttled_user.as_ref())),
         client: busiest_client(all()),
         jobs: jobs_in(insight, &status, work, period),
         sample: LateSample {
@@ -132,6 +141,12 @@ pub(super) fn of_node(insight: &Insight, node: &Node, period: Period) -> Evidenc
             largest: largest.map(|(shard, slow)| entry_of(insight, (&status.name, *shard), slow, now)),
         },
     }
+}
+
+fn sums_by_name<'a>(counts: impl Iterator<Item = &'a (Arc<str>, u64)>) -> BTreeMap<String, u64> {
+    let mut sums = BTreeMap::new();
+    counts.for_each(|(name, count)| *sums.entry(name.to_string()).or_default() += count);
+    sums
 }
 
 fn core_of((shard, past): (u16, &ShardPast), seconds: &[&ShardSecond], period: Period) -> CoreEvidence {

@@ -42,7 +42,7 @@ pub(crate) fn report(insight: &Insight, node: &Node, query: SlowQuery, may_read:
     let mut evidence = insight.ask::<Evidence>(node, &Question::Evidence(period), is_asked);
     unanswered.append(&mut evidence.unanswered);
     evidence.of.iter_mut().for_each(|(_, evidence)| evidence.hide_keys(may_read));
-    let cause = diagnose(&Findings { nodes: &evidence.of, unanswered: &unanswered, period });
+    let (cause, other_causes) = diagnose(&Findings { nodes: &evidence.of, unanswered: &unanswered, period });
 
     let mut slowest: Vec<SlowEntry> = of.into_iter().flat_map(|(_, answer)| answer.slowest).collect();
     slowest.sort_by_key(|entry| Reverse(entry.took_micros));
@@ -50,7 +50,7 @@ pub(crate) fn report(insight: &Insight, node: &Node, query: SlowQuery, may_read:
     slowest.iter_mut().for_each(|entry| entry.key.hide_unless(may_read));
     let (requests, late) = seconds.into_iter().fold((0, 0), added);
     let SlowQuery { seconds: window_seconds, objective_micros } = query;
-    SlowReport { window_seconds, objective_micros, requests, late, cause, slowest, unanswered }
+    SlowReport { window_seconds, objective_micros, requests, late, cause, other_causes, slowest, unanswered }
 }
 
 /// Chooses the last [`DIAGNOSED_SECONDS`], unless they meet the objective and earlier ones do not.

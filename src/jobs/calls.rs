@@ -191,10 +191,7 @@ fn answer(call: &IncomingCall, jobs: &Jobs, insight: &InsightService) -> CallAns
     let answered = match (kind, serde_json::from_slice(&call.body)) {
         (Some(kind), Ok(question)) => kind.answer(&question, jobs, insight),
         (None, _) => {
-            let why = format!(
-                "that node runs a version of rondo that does not support this request (kind {}): upgrade it",
-                call.kind
-            );
+            let why = "that node runs a version of rondo that does not support this request: upgrade it".to_owned();
             Err((StatusCode::NOT_IMPLEMENTED, why))
         }
         (_, Err(error)) => Err((StatusCode::BAD_REQUEST, format!("the request is not valid JSON: {error}"))),

@@ -19,7 +19,7 @@ pub(in crate::cli) const HELP: &str = "Examples:
   rondo slow
   rondo slow --last 15m --objective 50ms --top 50
 
-The first sentence names the likeliest cause. Each shard keeps its five slowest requests of each second, for 15 minutes.
+The first sentence names the likeliest cause, and the others follow. Each shard keeps its five slowest requests of each second, for 15 minutes.
 A request waits for: queue (its shard, or other writers of the key), disk (of the node that serves it), replicas (the others),
 and reply (the shard with its connection). Keys are hidden unless you may read their keyspace.
 Exits with 3 if a member is missing from the report.";
@@ -48,7 +48,8 @@ pub(crate) fn slow(arguments: &SlowArguments) -> Outcome {
 }
 
 fn print(out: &mut dyn Write, report: &SlowReport, top: usize) -> io::Result<()> {
-    for line in [&report.cause.text].into_iter().chain(&report.cause.remedy).flat_map(|text| wrap(text)) {
+    let causes = [&report.cause].into_iter().chain(&report.other_causes);
+    for line in causes.flat_map(|cause| [&cause.text].into_iter().chain(&cause.remedy)).flat_map(|text| wrap(text)) {
         writeln!(out, "{line}")?;
     }
     if report.slowest.is_empty() || top == 0 {

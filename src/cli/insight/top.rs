@@ -3,7 +3,6 @@
 mod cluster;
 
 use std::io::{self, IsTerminal, Write};
-use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
@@ -103,7 +102,7 @@ impl Screen {
             Err(failure) => wrap(&failure.message).join("\n"),
         };
         let mut frame = "\x1b[H".to_owned();
-        for line in text.lines().take(rows) {
+        for line in rondo_protocol::text::for_terminal(&text).lines().take(rows) {
             frame.extend(line.chars().take(room(size.ws_col)));
             frame.push_str("\x1b[K\r\n");
         }
@@ -193,7 +192,7 @@ pub(super) fn wrap(text: &str) -> Vec<String> {
 fn request_table(history: &LoadHistory) -> Table {
     let kinds = [("reads", &history.reads, &history.read_micros), ("writes", &history.writes, &history.write_micros)];
     let time = |samples: &[Option<u64>]| {
-        or_unknown(samples.last().copied().flatten().map(|micros| format!("{:.1?}", Duration::from_micros(micros))))
+        or_unknown(samples.last().copied().flatten().map(crate::cli::output::report::percentile_cell))
     };
     Table::of(["requests", "per second", "p50", "p99", "p99.9"], kinds, |(kind, rates, micros)| {
         cells![kind, or_unknown(rates.last()), time(&micros.p50), time(&micros.p99), time(&micros.p999)]

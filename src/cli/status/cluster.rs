@@ -164,11 +164,12 @@ fn starting(target: &Target) -> Option<Failure> {
     ports.into_iter().flatten().find_map(not_ready)
 }
 
-/// Prints the sentence that summarises the cluster's health, followed by the remedy if there is one.
+/// Prints the sentence that summarises the cluster's health, its remedy, and the other problems.
 fn print(out: &mut dyn Write, summary: &Summary) -> std::io::Result<()> {
     writeln!(out, "{}", summary.text)?;
     summary.moving.iter().try_for_each(|moving| writeln!(out, "{} {} %", moving.bar(), moving.done_percent))?;
-    summary.remedy.iter().try_for_each(|remedy| writeln!(out, "{remedy}"))
+    summary.remedy.iter().try_for_each(|remedy| writeln!(out, "{remedy}"))?;
+    summary.others.iter().try_for_each(|other| writeln!(out, "Also: {} {}", other.text, other.remedy))
 }
 
 /// Prints each node's share of the ring.

@@ -24,6 +24,7 @@ fn cause_of(mut nodes: Members, change: impl FnOnce(&mut Evidence)) -> Likeliest
         unanswered: &[],
         period: Period { ago: 0, seconds: 10, objective_micros: 10_000 },
     })
+    .0
 }
 
 fn kind_of(late: u64, change: impl FnOnce(&mut Evidence)) -> String {
@@ -61,10 +62,11 @@ fn a_disk_or_a_link_is_named_before_it_costs_the_objective() {
 fn the_symptoms_of_a_saturated_core_are_not_taken_for_its_cause() {
     let mut nodes = cluster(5);
     nodes.iter_mut().for_each(|(_, node)| node.users = [("shop".to_owned(), 10_000)].into());
+    nodes.iter_mut().for_each(|(_, node)| node.read_micros = Some(100));
     nodes[0].1.stalled_peers = [("n2".to_owned(), 1.0)].into();
     let cause = cause_of(nodes, |node| {
         saturate(node);
-        node.commit_micros = Some(40_000);
+        node.read_micros = Some(40_000);
     });
     assert_eq!((&*cause.kind, &cause.nodes[..]), ("core", &["n2".to_owned()][..]));
 }
@@ -119,7 +121,36 @@ fn a_member_that_hangs_is_named_first_and_one_that_is_known_to_be_down_last() {
         let (mut nodes, unanswered) = (cluster(5), [Unanswered { node: "n4".to_owned(), why: why.to_owned() }]);
         nodes[0].1.cores[0].running = running;
         let period = Period { ago: 0, seconds: 10, objective_micros: 10_000 };
-        diagnose(&Findings { nodes: &nodes, unanswered: &unanswered, period }).kind
+        diagnose(&Findings { nodes: &nodes, unanswered: &unanswered, period }).0.kind
     };
     assert_eq!([kind("no answer", 0.95), kind(UNREACHABLE, 0.95), kind(UNREACHABLE, 0.1)], ["node", "user", "node"]);
+}
+
+#[test]
+fn beside_busy_cores_all_causes_are_named_and_the_core_is_not_taken_for_the_disk() {
+    let kinds = |change: fn(&mut Evidence)| {
+        let mut nodes = cluster(5);
+        for (_, node) in &mut nodes {
+            (node.cores[0].running, node.cores[0].waiting, node.read_micros) = (0.02, 0.1, Some(9000));
+        }
+        change(&mut nodes[1].1);
+        let period = Period { ago: 0, seconds: 10, objective_micros: 10_000 };
+        let (first, others) = diagnose(&Findings { nodes: &nodes, unanswered: &[], period });
+        [first].into_iter().chain(others).map(|cause| cause.kind).collect::<Vec<_>>()
+    };
+    assert_eq!(kinds(|_| ()), ["core"]);
+    assert_eq!(kinds(|node| (node.commit_micros, node.failed) = (Some(40_000), 900)), ["disk", "core", "failures"]);
+    assert_eq!(kinds(|node| node.stalled_peers = [("n1".to_owned(), 0.6)].into()), ["link", "core"]);
+}
+
+#[test]
+fn refused_and_delayed_requests_are_named_while_the_objective_holds() {
+    assert_eq!(kind_of(0, |node| node.throttled_users = [("mail".to_owned(), 7)].into()), "quota mail");
+    assert_eq!(kind_of(0, |node| node.failed = 400), "failures n2");
+    assert_eq!(kind_of(0, |node| node.failed = 100), "none");
+    let cause = cause_of(cluster(0), |node| node.full_keyspaces = [("carts".to_owned(), 1200)].into());
+    assert_eq!(
+        cause.text,
+        "The P99 is within 10ms, but keyspace carts has reached its quota, and has refused 1,200 writes."
+    );
 }

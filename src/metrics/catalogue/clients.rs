@@ -37,6 +37,18 @@ pub(super) const REQUESTS: &[Family] = &[
         Each(&["shard", "user"], |scrape, samples| users(scrape, samples, |usage| usage.over_quota)),
     ),
     counter(
+        "rondo_user_delayed_total",
+        "Commands of Redis clients that have waited for a quota, by user",
+        Each(&["shard", "user"], |scrape, samples| users(scrape, samples, |usage| usage.delayed)),
+    ),
+    counter(
+        "rondo_keyspace_full_refusals_total",
+        "Writes that were refused because their keyspace had reached its quota",
+        Each(&["shard", "keyspace"], |scrape, samples| {
+            each_keyspace(scrape, |shard, keyspace| samples.add(&[&shard, &keyspace.name], keyspace.full_refusals))
+        }),
+    ),
+    counter(
         "rondo_quorum_failures_total",
         "Requests that failed to reach the required number of replicas; their outcome is refused or unknown",
         Each(&["shard", "keyspace"], |scrape, samples| {

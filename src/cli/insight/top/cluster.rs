@@ -6,7 +6,7 @@ use crate::admin_api::insight::{
 };
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::http_client::AdminAddress;
-use crate::cli::output::report::{count_cell, key_cell, micros_cell};
+use crate::cli::output::report::{count_cell, key_cell, percentile_cell};
 
 /// The users and the keys that a line names.
 const LEADERS: usize = 3;
@@ -52,7 +52,7 @@ impl ClusterLook {
         };
         let cpu = format!("{:.0}%", 100.0 * member.cpu_share);
         [
-            member.p99_micros.map(micros_cell),
+            member.p99_micros.map(percentile_cell),
             Some(cpu),
             Some(short(member.memory_bytes)),
             Some(short(member.disk_bytes)),
