@@ -11,6 +11,7 @@ tests:
     input_series:
       - { series: 'up{job="rondo", instance="n1"}', values: "1x20 0x4 1x500" } # restarted within a minute
       - { series: 'rondo_ready{job="rondo", instance="n1"}', values: "1x20 0x6 1x500" }
+      - { series: 'rondo_ready{job="rondo", instance="n2"}', values: "1x600" }
       - { series: 'rondo_node_info{job="rondo", instance="n1", name="n1"}', values: "1x600" }
       - { series: 'rondo_peer_link_up{job="rondo", instance="n1", shard="0", peer="n2"}', values: "1x20 0x6 1x500" }
       - { series: 'rondo_requests_total{job="rondo", instance="n1", outcome="done"}', values: "0+100000x600" }

@@ -10,15 +10,27 @@ groups:
   # is one, because its client waits for the whole reply.
   - name: rondo budget
     rules:
+      # Invalid requests and those that a quota refuses are neither served nor failed.
+      - record: rondo:valid_requests:rate3m
+        expr: sum by (job, namespace) (rate(rondo_requests_total{outcome!="invalid"}[3m]))
+      # While no node is ready, no node counts requests. All of the last hour's rate is then taken as lost, for up to a week.
+      - record: rondo:usual_requests:rate1h
+        expr: avg_over_time(rondo:valid_requests:rate3m[1h]) and max by (job, namespace) (rondo_ready) == 1
+      - record: rondo:lost_requests:rate
+        expr: >-
+          last_over_time(rondo:usual_requests:rate1h[7d]) and on (job, namespace) up
+          unless on (job, namespace) (rondo_ready == 1)
       - record: rondo:requests:rate3m
         labels: { slo: errors }
-        expr: sum by (job, namespace) (rate(rondo_requests_total[3m]))
+        expr: rondo:lost_requests:rate or rondo:valid_requests:rate3m
       - record: rondo:requests:rate3m
         labels: { slo: latency }
         expr: sum by (job, namespace) (rate(rondo_request_latency_seconds_count[3m]))
       - record: rondo:budget_spent:rate3m
         labels: { slo: errors }
-        expr: sum by (job, namespace) (rate(rondo_requests_total{outcome=~"refused|unknown"}[3m])) / 0.0001
+        expr: >-
+          (rondo:lost_requests:rate
+          or sum by (job, namespace) (rate(rondo_requests_total{outcome=~"refused|unknown"}[3m]))) / 0.0001
       - record: rondo:budget_spent:rate3m
         labels: { slo: latency }
         expr: >-
@@ -215,7 +227,7 @@ groups:
 
       # Catch-all for problems without an alert of their own, including those that later versions add.
       - alert: RondoTrouble
-        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|shard-silent|stopping"} == 1
+        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|requests-fail|shard-silent|stopping"} == 1
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -9,7 +9,9 @@ tests:
     interval: 1m
     input_series:
       - { series: 'rondo_requests_total{job="rondo", instance="n1", outcome="done"}', values: "0+39999x20" }
-      - { series: 'rondo_requests_total{job="rondo", instance="n2", outcome="invalid"}', values: "0+39999x20" }
+      - { series: 'rondo_requests_total{job="rondo", instance="n2", outcome="done"}', values: "0+39999x20" }
+      # A flood that a quota refuses.
+      - { series: 'rondo_requests_total{job="rondo", instance="n2", outcome="invalid"}', values: "0+9000000x20" }
       - { series: 'rondo_requests_total{job="rondo", instance="n1", outcome="refused"}', values: "0+1x20" }
       - { series: 'rondo_requests_total{job="rondo", instance="n2", outcome="unknown"}', values: "0+1x20" }
       - { series: 'rondo_request_latency_seconds_count{job="rondo", operation="get"}', values: "0+900x20" }
@@ -39,6 +41,21 @@ tests:
       - expr: round(100 * rondo:budget_left:30d)
         eval_time: 2h
         exp_samples: [{ labels: '{job="rondo", slo="errors"}', value: 50 }]
+
+  - name: no node answers for a third of the time
+    interval: 1m
+    input_series:
+      - { series: 'up{job="rondo", instance="n1"}', values: "1x59 0x29" }
+      - { series: 'rondo_ready{job="rondo", instance="n1"}', values: "1x59 stale" }
+      - { series: 'rondo_requests_total{job="rondo", instance="n1", outcome="done"}', values: "0+6000x59 stale" }
+      - { series: 'rondo_requests_total{job="rondo", instance="n1", outcome="refused"}', values: "0x59 stale" }
+    promql_expr_test:
+      - expr: rondo:availability:30d
+        eval_time: 59m
+        exp_samples: [{ labels: 'rondo:availability:30d{job="rondo", slo="errors"}', value: 1 }]
+      - expr: round(10 * rondo:availability:30d)
+        eval_time: 89m
+        exp_samples: [{ labels: '{job="rondo", slo="errors"}', value: 7 }]
 
   - name: one disk fills, one does not change, one is freed, and one is full
     interval: 1m
