@@ -196,7 +196,7 @@ fn text_header(text: String) -> HeaderValue {
 fn headers_of(client: &Client, context: &Context, receipt: &Receipt) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(HEADERS_MAX);
     let text = context_text(context);
-    if !context.is_empty() && text.len() <= REST_CONTEXT_HEADER_BYTES_MAX {
+    if !context.as_bytes().is_empty() && text.len() <= REST_CONTEXT_HEADER_BYTES_MAX {
         headers.insert(CONTEXT, text_header(text));
     }
     let Receipt { coordinator, replicas, required, answered, strict, .. } = receipt;

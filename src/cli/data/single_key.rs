@@ -192,7 +192,7 @@ pub(crate) fn get(arguments: GetArguments) -> Outcome {
     let client = request.target.connect()?;
     let found = client.get(&key, &request.options(level.r));
     let found = found.map_err(|error| request.explain(&client, level.r, &error, Failure::of_read(&error)))?;
-    show(request.target.json, &get_json(&key, &found), |out| {
+    crate::cli::output::show_bytes(request.target.json, &get_json(&key, &found), |out| {
         match found.values.as_slice() {
             [] => eprint_line("not found"),
             [value] => {

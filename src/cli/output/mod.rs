@@ -9,14 +9,24 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use rondo_protocol::text::for_terminal;
 use serde_json::Value;
 
 use super::{Exit, Outcome};
 use crate::logging;
 
 /// Prints `object` if `is_json` is set, and otherwise the output of `text`. Returns success, so that a command can end
-/// with this call.
+/// with this call. Users' text in it cannot control the terminal.
 pub(crate) fn show(is_json: bool, object: &Value, text: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Outcome {
+    show_bytes(is_json, object, |out| text(&mut TerminalText(out)))
+}
+
+/// Like [`show`], for a value whose exact bytes the user has asked for.
+pub(crate) fn show_bytes(
+    is_json: bool,
+    object: &Value,
+    text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Outcome {
     let mut out = io::stdout().lock();
     if is_json {
         writeln!(out, "{object}")?
@@ -29,7 +39,20 @@ pub(crate) fn show(is_json: bool, object: &Value, text: impl FnOnce(&mut dyn Wri
 
 /// Prints a line to standard error, and ignores write errors.
 pub(crate) fn eprint_line(line: impl Display) {
-    logging::say(line);
+    logging::say(for_terminal(&line.to_string()));
+}
+
+/// Passes text on through [`for_terminal`]. Each write must be whole characters, as those of `write!` are.
+struct TerminalText<'a>(&'a mut dyn Write);
+
+impl Write for TerminalText<'_> {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        self.0.write_all(for_terminal(&String::from_utf8_lossy(text)).as_bytes()).map(|()| text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// Creates a progress bar over bytes or records. It is hidden unless standard error is a terminal.

@@ -38,6 +38,11 @@ pub(in crate::cli) fn micros_cell(micros: u64) -> String {
     format!("{:.1?}", Duration::from_micros(micros))
 }
 
+/// Formats a percentile of the latency. The histograms end at one second, so that value is only a lower bound.
+pub(in crate::cli) fn percentile_cell(micros: u64) -> String {
+    if micros < 1_000_000 { micros_cell(micros) } else { ">1s".to_owned() }
+}
+
 /// Formats a time in the local time zone, with a format of `strftime`.
 pub(in crate::cli) fn time_cell(unix_ms: u64, format: &str) -> String {
     let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();

@@ -6,7 +6,8 @@
 //! ```
 //! For each group of keys from the backup, a worker reads the keys from the cluster and puts the missing values. If a
 //! put has an unknown outcome, the worker reads that key again before it retries. A successful put is therefore not
-//! repeated, and an interrupted restore can safely run again.
+//! repeated, and an interrupted restore can safely run again. That run counts a key whose siblings were interrupted
+//! among those with other values.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -95,6 +96,9 @@ enum Action {
 /// A key counts as already restored if its values and its expiry time match the backup. If this restore has already
 /// tried to write the key (`put_before`), only the values are compared. That earlier write may have stored a slightly
 /// later expiry time.
+///
+/// A key with only some of the siblings may be a conflict that was resolved since. It is completed only if this restore
+/// has begun it, or is told to overwrite.
 fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: Existing, put_before: bool) -> Action {
     let now = now();
     let alive: Vec<_> = restored.values.iter().filter(|(_, expiry)| expiry.is_none_or(|expiry| now < expiry)).collect();
@@ -118,6 +122,7 @@ fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: E
     let has_other_end = missing.is_empty() && !put_before && !is_same_end(first_end, found.expires_at);
     match existing {
         _ if !has_others && !has_other_end && missing.is_empty() => Action::Nothing,
+        Existing::Skip if !found.values.is_empty() && !put_before => Action::LeaveAlone,
         _ if !has_others && !has_other_end => Action::Put(missing.into_iter().map(|value| put(value)).collect()),
         Existing::Skip => Action::LeaveAlone,
         Existing::Overwrite => {
@@ -287,10 +292,11 @@ mod tests {
             assert_eq!(check(Lww, &["a"], &[], existing), "a");
             assert_eq!(check(Lww, &["a"], &["a"], existing), "already");
             assert_eq!(check(Siblings, &["a", "b"], &[], existing), "a b");
-            assert_eq!(check(Siblings, &["a", "b"], &["b"], existing), "a", "an earlier restore was interrupted");
             assert_eq!(check(Siblings, &["a", "b"], &["b", "a"], existing), "already");
             assert_eq!(check(Register, &["a"], &[], existing), "a!", "somebody may write it meanwhile");
         }
+        assert_eq!(check(Siblings, &["a", "b"], &["b"], Skip), "left alone", "the conflict may have been resolved");
+        assert_eq!(check(Siblings, &["a", "b"], &["b"], Overwrite), "a");
         assert_eq!(check(Lww, &["a"], &["z"], Skip), "left alone");
         assert_eq!(check(Lww, &["a"], &["z"], Overwrite), "a!");
         assert_eq!(check(Lww, &["old", "new"], &[], Skip), "new", "only the last write counts");

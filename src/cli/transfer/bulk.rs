@@ -28,8 +28,9 @@ pub(in crate::cli) fn write_all<K, E>(
     mut give_up: impl FnMut(K, Error) -> Result<(), E>,
 ) -> Result<(), E> {
     retrier.run(|attempt| {
-        let (mut round, mut next) = (Round { failed: Vec::new() }, Next::Done(()));
+        let (mut round, mut next, count) = (Round { failed: Vec::new() }, Next::Done(()), keys.len());
         write(core::mem::take(&mut keys), &mut round)?;
+        let has_advanced = round.failed.len() < count;
         // Unknown outcomes come first, because a command may report only the first error.
         round.failed.sort_by_key(|(_, error)| error.changed() == Changed::Nothing);
         for (key, error) in round.failed {
@@ -40,6 +41,9 @@ pub(in crate::cli) fn write_all<K, E>(
                 }
                 None => give_up(key, error)?,
             }
+        }
+        if let (Next::Retry(retry), true) = (&mut next, has_advanced) {
+            retry.forgive();
         }
         Ok(next)
     })
@@ -173,7 +177,7 @@ mod tests {
             given_up.push((key, error.kind()));
             Ok(())
         });
-        assert_eq!((result, rounds), (Ok(()), TRANSFER_WRITE_ATTEMPTS_MAX));
+        assert_eq!((result, rounds), (Ok(()), TRANSFER_WRITE_ATTEMPTS_MAX + 2), "rounds that write a key do not count");
         assert_eq!(written, [("good", 1), ("late", 3)]);
         assert_eq!(given_up, [("invalid", "bad_ttl"), ("never", "not_sent")]);
     }

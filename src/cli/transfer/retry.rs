@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use rondo_client::{Changed, Error, Refusal};
+use rondo_protocol::wire::quota::QuotaRefusal;
 
 use crate::limits::{TRANSFER_PAUSES_MILLIS, TRANSFER_READ_ATTEMPTS_MAX, TRANSFER_WRITE_ATTEMPTS_MAX};
 
@@ -26,7 +27,11 @@ pub(in crate::cli) struct Attempt {
 
 /// The permission to make another attempt. Only [`Attempt::retry_after`] gives it, which bounds the loop.
 #[derive(Debug)]
-pub(in crate::cli) struct Retry(Duration);
+pub(in crate::cli) struct Retry {
+    pause: Duration,
+    /// False if the attempt does not count towards the limit.
+    is_failure: bool,
+}
 
 /// The result of an attempt.
 #[derive(Debug)]
@@ -55,9 +60,9 @@ impl Retrier {
             match attempt(Attempt { pause: pauses.get(failures).copied().map(Duration::from_millis) })? {
                 Next::Done(result) => return Ok(result),
                 Next::Continue => failures = 0,
-                Next::Retry(Retry(pause)) => {
+                Next::Retry(Retry { pause, is_failure }) => {
                     (self.sleep)(pause);
-                    failures += 1;
+                    failures += usize::from(is_failure);
                 }
             }
         }
@@ -65,9 +70,20 @@ impl Retrier {
 }
 
 impl Attempt {
-    /// Returns `None` if `error` is permanent, or if this is the last attempt.
+    /// Returns `None` if `error` is permanent, or if this is the last attempt. A user's rate only slows the work down, so
+    /// it never ends the attempts.
     pub(in crate::cli) fn retry_after(self, error: &Error) -> Option<Retry> {
-        self.pause.filter(|_| is_worth_retrying(error)).map(Retry)
+        if let Some(QuotaRefusal::Rate { after }) = error.quota() {
+            return Some(Retry { pause: after, is_failure: false });
+        }
+        self.pause.filter(|_| is_worth_retrying(error)).map(|pause| Retry { pause, is_failure: true })
+    }
+}
+
+impl Retry {
+    /// Keeps an attempt that has done a part of the work from counting towards the limit.
+    pub(super) fn forgive(&mut self) {
+        self.is_failure = false;
     }
 }
 
@@ -112,6 +128,13 @@ mod tests {
             assert_eq!(pauses.iter().sum::<Duration>(), Duration::from_millis(millis));
             assert!(pauses.is_sorted());
         }
+    }
+
+    #[test]
+    fn a_rate_limit_never_ends_the_attempts() {
+        let after = QuotaRefusal::DELAY_MIN;
+        let over_quota = Error::Refused { refusal: Refusal::Busy, retry_after: Some(after) };
+        assert_eq!(run(Retrier::READS, vec![Err(over_quota); 100]), (Ok(()), vec![after; 100]));
     }
 
     #[test]
