@@ -264,3 +264,20 @@ fn a_missing_field_is_an_error_unless_a_release_lacks_it() {
         }
     }
 }
+
+#[test]
+fn every_integer_of_the_openapi_files_has_64_bits() {
+    fn check(value: &serde_json::Value) {
+        let is_integer = value["type"] == "integer" || value["type"][0] == "integer";
+        assert!(!is_integer || value["format"] == "int64", "generated clients would use 32 bits for {value}");
+        value
+            .as_object()
+            .into_iter()
+            .flat_map(|object| object.values())
+            .chain(value.as_array().into_iter().flatten())
+            .for_each(check);
+    }
+    for file in [include_str!("../../docs/spec/admin-openapi.json"), include_str!("../../docs/spec/openapi.json")] {
+        check(&serde_json::from_str(file).expect("it is JSON"));
+    }
+}
