@@ -60,7 +60,8 @@ impl LiveSettings {
         let certificate = self.reload_certificate();
         let file = self.reload_file(node, &mut reload);
         reload.changed.extend((certificate == Ok(true)).then(|| "tls-cert and tls-key".to_owned()));
-        reload.error = certificate.err().or(file.err());
+        let errors = [certificate.err().map(|error| format!("the certificate: {error}")), file.err()];
+        reload.error = errors.into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
         reload
     }
 
@@ -88,6 +89,10 @@ impl LiveSettings {
         let new = loaded.inspect_err(|error| {
             tracing::error!(error, "cannot reload the settings: the current ones stay in force")
         })?;
+        // Levels that `rondo log-level` has set stay, unless the file has new ones.
+        if new.keys.log != latest.keys.log {
+            self.log_levels.change(&new.keys.log)?;
+        }
         let [at_start, before, now] = [&self.at_start, &*latest, &new].map(table_of);
         let may_apply = |name: &str| match name {
             "connections-max" => new.node.connections_max <= self.at_start.node.connections_max,
@@ -96,10 +101,6 @@ impl LiveSettings {
         let changed = differences(&before, &now).filter(|name| may_apply(name));
         reload.changed = changed.map(|name| format!("{name} = {}", now[name])).collect();
         reload.needs_restart = differences(&at_start, &now).filter(|name| !may_apply(name)).cloned().collect();
-        // Levels that `rondo log-level` has set stay, unless the file has new ones.
-        if new.keys.log != latest.keys.log {
-            self.log_levels.change(&new.keys.log)?;
-        }
         node.inspect(|node| node.tune(Tuning::of(&new.node)));
         *latest = new;
         let (changed, needs_restart) = (reload.changed.join(", "), reload.needs_restart.join(", "));

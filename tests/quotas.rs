@@ -1,5 +1,7 @@
 //! Quotas and suspensions on a cluster, through each protocol. The simulator checks how exactly a rate holds.
 
+use std::time::Duration;
+
 use rondo_client::{Operation, Options};
 use rondo_protocol::wire::quota::QuotaRefusal;
 use serde_json::json;
@@ -10,7 +12,7 @@ use crate::support::account::patient;
 use crate::support::grpc::messages::GetRequest;
 use crate::support::grpc::{Ended, Grpc};
 use crate::support::http::Http;
-use crate::support::users::{User, ask};
+use crate::support::users::{User, ask, report};
 use crate::support::{TestCluster, TestNode, eventually, metric};
 
 const RONDO: &str = env!("CARGO_BIN_EXE_rondo");
@@ -50,9 +52,12 @@ fn each_protocol_refuses_a_user_over_its_quota_and_says_when_to_come_back() {
     let refused = first(|| Some(grpc_get(n2, &shop).status).filter(|status| status.code() == Code::ResourceExhausted));
     let delay = refused.metadata().get("grpc-retry-pushback-ms").and_then(|delay| delay.to_str().ok()?.parse().ok());
     assert!(delay.is_some_and(|millis: u64| (50..=1000).contains(&millis)), "{refused:?}");
-    first(|| shop.redis(n0, "GET k\nGET k\nGET k").contains("quota").then_some(()));
+    first(|| {
+        assert!(!shop.redis(n0, "GET k\nGET k").contains("TRYAGAIN"), "Redis clients wait");
+        (0.0 < metric(n0.admin, "rondo_user_delayed_total")).then_some(())
+    });
     let (client, gets) = (shop.connect(&cluster), || (0..20).map(|key| Operation::get(format!("k{key}"))).collect());
-    let hasty = Options::new().timeout(std::time::Duration::from_millis(500));
+    let hasty = Options::new().timeout(Duration::from_millis(500));
     let refusal = first(|| client.batch(gets(), &hasty).into_iter().find_map(|result| result.err()?.quota()));
     assert!(matches!(refusal, QuotaRefusal::Rate { .. }), "{refusal:?}");
 
@@ -83,6 +88,8 @@ fn a_suspended_user_is_refused_everywhere_also_after_a_restart_and_resumes_with_
     assert!(ops.redis(node, "GET k").contains("suspended"));
     let resumed = ops.run(RONDO, &["user", "resume", "ops", "--admin", &admin]);
     assert!(String::from_utf8_lossy(&resumed.stderr).contains("suspended"), "{resumed:?}");
+    let is_logged = |line: &str| line.contains("audit") && line.contains("ops") && line.contains("403");
+    assert!(eventually(|| node.log().lines().any(is_logged)), "{}", node.log());
     ask(node, &["user", "resume", "ops"]);
     client.put("k", "v", &patient()).expect("the same connection is served again");
     for wrong in [&["user", "suspend", "nobody"][..], &["quota", "set", "--keyspace", "nowhere", "--size", "1GB"]] {
@@ -108,9 +115,65 @@ fn a_full_keyspace_takes_deletes_and_then_puts_again() {
     let refused = first(|| Some(http.ask("PUT /v1/kv/default/more", "", b"v")).filter(|answer| answer.status == 507));
     assert_eq!(refused.header("retry-after"), Some("10"));
     assert!(String::from_utf8_lossy(&node.order(&["quota", "list"]).stdout).contains("full"));
+    let status = first(|| {
+        drop(http.ask("PUT /v1/kv/default/more", "", b"v"));
+        Some(cluster.rondo(&["status"])).filter(|status| !status.status.success())
+    });
+    assert!(String::from_utf8_lossy(&status.stdout).contains("has reached its quota"), "{status:?}");
+    assert!(report(node, &["slow"]).to_string().contains("keyspace default has reached its quota"));
+    assert!(eventually(|| node.log().contains("the keyspace has reached its quota")), "{}", node.log());
     client.put("other", "v", &patient().keyspace("carts")).expect("other keyspaces have space");
     assert!(client.batch(keys().map(Operation::delete).collect(), &patient()).iter().all(Result::is_ok));
     first(|| client.put("more", "v", &Options::new()).ok());
+}
+
+#[test]
+fn deleted_and_expired_keys_do_not_count_towards_the_size() {
+    let cluster = TestCluster::start(1, 1);
+    let (client, node) = (cluster.connect(), &cluster.nodes()[0]);
+    let size = || ask(node, &["quota", "list"])["keyspaces"][0]["bytes"].as_u64();
+    ask(node, &["quota", "set", "--keyspace", "default", "--size", "1GB"]);
+    let keys = || (0..300).map(|key| format!("k{key}"));
+    let write = |operations| assert!(client.batch(operations, &patient()).iter().all(Result::is_ok));
+    for is_checkpointed in [false, true] {
+        write(keys().map(|key| Operation::put(key, "v")).collect());
+        assert!(eventually(|| Some(3000) < size()));
+        write(keys().take(150).map(Operation::delete).collect());
+        write(keys().skip(150).map(|key| Operation::put(key, "v").ttl(Duration::from_secs(1))).collect());
+        assert!(!is_checkpointed || node.order(&["bigkeys"]).status.success());
+        assert!(eventually(|| size() == Some(0)), "{:?}", size());
+    }
+}
+
+#[test]
+fn a_user_is_suspended_and_limited_while_a_member_is_down() {
+    let mut cluster = TestCluster::start(3, 1);
+    User::create(&cluster, "shop", &["--write", "*"]);
+    cluster.node(2).kill();
+    for verb in ["suspend", "resume"] {
+        ask(&cluster.nodes()[0], &["user", verb, "shop"]);
+    }
+    // After a restart the node does not know the version of the absent member.
+    cluster.node(0).stop();
+    cluster.node(0).launch();
+    first(|| {
+        cluster.nodes()[0].order(&["quota", "set", "--user", "shop", "--requests", "9"]).status.success().then_some(())
+    });
+}
+
+#[test]
+fn an_import_slows_down_to_the_quota_and_finishes() {
+    let cluster = TestCluster::start(1, 1);
+    let (node, file) = (&cluster.nodes()[0], cluster.directory.path().join("rows.jsonl"));
+    let rows: String =
+        (0..3000).map(|key| format!("{}\n", json!({ "key": format!("k{key}"), "value": "v" }))).collect();
+    std::fs::write(&file, rows).expect("it is written");
+    ask(node, &["quota", "set", "--user", "anonymous", "--requests", "700"]);
+    let imported = cluster.rondo(&["import", file.to_str().expect("it is text"), "--timeout", "200ms"]);
+    assert!(imported.status.success(), "{imported:?}");
+    assert!(eventually(|| 0.0 < metric(node.admin, "rondo_user_over_quota_total")));
+    ask(node, &["quota", "set", "--user", "anonymous", "--requests", "none"]);
+    assert_eq!(cluster.rondo(&["keys", "default", "--all"]).stdout.split(|byte| *byte == b'\n').count(), 3001);
 }
 
 #[test]
@@ -130,6 +193,8 @@ fn a_backup_of_the_cluster_brings_the_quotas_back() {
         (&json!(70), &json!(1))
     );
     assert_eq!(new.rondo(&["get", "k"]).stdout, b"v");
+    let record = report(&new.nodes()[0], &["audit"]).to_string();
+    assert!(record.contains(r#"users=[\"shop\"]"#) && record.contains(r#"keyspace_quotas=[\"default\"]"#), "{record}");
 }
 
 #[test]

@@ -16,8 +16,9 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use rondo_protocol::topology::{Availability, Goal, Member, Topology, TopologyChange, Undecided};
+use rondo_protocol::topology::{Availability, Goal, Member, QuotaChange, Topology, TopologyChange, Undecided};
 use rondo_protocol::trouble::Trouble;
+use rondo_protocol::wire::PeerVersion;
 use rondo_shards::{Node, NodeStatus, PeerStatus};
 use serde_json::json;
 
@@ -290,17 +291,27 @@ fn is_there(node: &Node, name: &str) -> bool {
     status.name == name || status.peers.iter().any(|peer| peer.name == name && peer.is_up)
 }
 
-/// Before the first compressed keyspace or quota, all members must answer, because versions up to 0.2.0 cannot read a
-/// topology that has one. `purpose` completes the error message. Returns `change`, restricted to these members.
+/// Checks that all members can read a topology with compressed keyspaces or quotas, which versions up to 0.2.0 cannot.
+/// `purpose` completes the error message. Returns `change`, restricted to these members.
+///
+/// For a quota, a member that is down passes if it was new enough at its last link. The limit or suspension of a user may be
+/// urgent, so for that it also passes if its version is unknown. Should it return with an old one, it is refused until it is
+/// upgraded.
 pub(super) fn check_versions(
     node: &Node,
     topology: &Topology,
     change: TopologyChange,
     purpose: &str,
 ) -> Result<TopologyChange, Refusal> {
-    let view = node.view();
+    let (view, peers) = (node.view(), node.status().peers);
+    let is_urgent = matches!(change, TopologyChange::SetQuota(QuotaChange::User { .. }));
+    let is_quota = matches!(change, TopologyChange::SetQuota(_));
+    let passes = |peer: &PeerStatus| {
+        is_quota && peer.version.map_or(is_urgent && !peer.is_up, |version| PeerVersion::Five <= version)
+    };
     let is_asked = |member: &&Member| {
-        !topology.has_further_parts() && member.id() != view.me && !view.written_off.contains(&member.id())
+        let is_known = member.id() == view.me || peers.iter().any(|peer| peer.node == member.id() && passes(peer));
+        !topology.has_further_parts() && !is_known && !view.written_off.contains(&member.id())
     };
     let others = || topology.members.iter().filter(is_asked);
     let answers = ask_from(node, CallKind::CheckVersion, others().map(|member| (member.id(), json!({}))));

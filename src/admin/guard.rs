@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use rondo_protocol::access::{GuardedAction, LoginError};
@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::context::Admin;
-use super::order::UnderstoodOrder;
+use super::order::{CommandEffects, UnderstoodOrder};
 use super::refusals::refusal;
 use super::rights::{Needed, needed, option_of};
 use crate::admin_api::insight::FIND_BIG_KEYS;
@@ -66,7 +66,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     if needed == Needed::Probe {
         let caller = guard.entrance.admit_probe(&head);
         let answer = next.run(Request::from_parts(head, body)).await;
-        let may_see_reason = caller.is_some_and(|caller| guard.entrance.allows(&caller, GuardedAction::Monitor));
+        let may_see_reason = caller.is_some_and(|caller| guard.check(&caller, GuardedAction::Monitor).is_ok());
         return if may_see_reason { answer } else { in_one_word(route, answer.status()) };
     }
     // Web pages cannot reach the admin socket, so it needs no check of host and origin.
@@ -89,7 +89,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
             Err(error) => return not_let_in(error),
         }
         if let Some(Err(why)) = caller.as_ref().map(|caller| guard.check(caller, action)) {
-            return refusal(StatusCode::FORBIDDEN, why).into_response();
+            return refuse(caller.as_ref(), (&head.method, route), refusal(StatusCode::FORBIDDEN, why).into_response());
         }
     }
     if let Some(caller) = &caller {
@@ -100,11 +100,12 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
         let text = format!(
             "an admin request must have at most {ORDER_BYTES_MAX} bytes and arrive within {ADMIN_REQUEST_WITHIN:?}"
         );
-        return refusal(StatusCode::BAD_REQUEST, text).into_response();
+        return refuse(caller.as_ref(), (&head.method, route), refusal(StatusCode::BAD_REQUEST, text).into_response());
     };
     let Ok(place) = Arc::clone(&guard.places).try_acquire_owned() else {
         let text = format!("too many admin requests: {ADMIN_REQUESTS_MAX} are already in progress\n");
-        return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], text).into_response();
+        let answer = (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], text).into_response();
+        return refuse(caller.as_ref(), (&head.method, route), answer);
     };
     let (Some(caller), Some(route), false) = (caller, route, head.method.is_safe()) else {
         return next.run(Request::from_parts(head, Body::from(body))).await;
@@ -114,9 +115,10 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     // The command has a task of its own, so that it gets on record even if its sender disconnects.
     let command = tokio::spawn(async move {
         let answer = next.run(Request::from_parts(head, Body::from(body))).await;
-        let (order, status) = (order.get(), answer.status());
+        let effects = answer.extensions().get::<CommandEffects>().map(|effects| effects.0.as_str());
+        let (order, status) = (effects.or(order.get()), answer.status());
         log_command(&caller, (&method, route), order, status);
-        if let Some(command) = change_of(route, order, status) {
+        if let Some(command) = change_of(route, order, status.is_success() || effects.is_some(), status) {
             let record = move || {
                 let sender = (&*caller.name, caller.arrival.to_string());
                 admin.lifecycle.look(|stage| {
@@ -131,12 +133,23 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     command.await.unwrap_or_else(|error| refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response())
 }
 
+/// Returns the refusal `answer` of a request that reaches no handler, and logs it if the request is a command. Its body
+/// was not checked, and may contain anything.
+fn refuse(caller: Option<&Caller>, (method, route): (&Method, Option<&str>), answer: Response) -> Response {
+    // Commands that change users or members begin by reading them, which needs the same right.
+    let is_command = !method.is_safe() || needed(method, route) == Needed::Right(GuardedAction::Administer);
+    if let (Some(caller), Some(route), true) = (caller, route, is_command) {
+        log_command(caller, (method, route), None, answer.status());
+    }
+    answer
+}
+
 /// Describes a command for the record, if it has changed members, keyspaces, users or settings, or may have.
-fn change_of(route: &str, order: Option<&str>, status: StatusCode) -> Option<String> {
+fn change_of(route: &str, order: Option<&str>, has_happened: bool, status: StatusCode) -> Option<String> {
     let order: Value = order.and_then(|order| serde_json::from_str(order).ok()).unwrap_or_default();
     let is_job = [BACKUP.path, SCRUB.path, REPAIR.path, CANCEL_JOB.path, FIND_BIG_KEYS.path].contains(&route);
     let is_question = order["do"] == "advise" || order["commit"] == false;
-    let may_have_happened = status.is_success() || status == StatusCode::GATEWAY_TIMEOUT;
+    let may_have_happened = has_happened || status == StatusCode::GATEWAY_TIMEOUT;
     (may_have_happened && !is_job && !is_question).then(|| commands::describe(route, &order))
 }
 

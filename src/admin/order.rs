@@ -26,6 +26,11 @@ impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T
     }
 }
 
+/// The changes that a command has made, as JSON, if its own text does not name them. A handler puts it into the extensions
+/// of its response, and the audit log has it in place of the command.
+#[derive(Clone, Debug)]
+pub(super) struct CommandEffects(pub(super) String);
+
 /// A cell in which a request's handler stores the admin command that it has parsed, as JSON for the audit log. The cell
 /// is passed in the request's extensions.
 #[derive(Clone, Default, Debug)]

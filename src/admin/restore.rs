@@ -5,18 +5,19 @@
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_protocol::access::Access;
-use rondo_protocol::topology::{ClusterSettings, TopologyChange};
+use rondo_protocol::topology::{ClusterSettings, Topology, TopologyChange};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::{Node, is_authority};
+use serde_json::{Value, json};
 
 use super::cluster::{check_space, decide};
 use super::compression::CompressionChange;
 use super::context::Admin;
-use super::order::Order;
+use super::order::{CommandEffects, Order};
 use super::quotas::set_quota;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
@@ -25,7 +26,36 @@ use crate::insight::Insight;
 
 /// Handles `POST /admin/restore`: applies one part of a backup's cluster settings.
 pub(super) async fn restore(State(admin): State<Admin>, Order(order): Order<RestoreOrder>) -> Response {
-    admin.ask_insight(move |insight, node| obey(insight, node, &order).map(|restored| RESTORE.respond(&restored))).await
+    let restore = move |insight: &Insight, node: &Node| -> Result<Response, Refusal> {
+        let before = node.topology().ok_or_else(silent)?;
+        // A restore that fails may have changed something too.
+        let restored = obey(insight, node, &order);
+        let mut answer = restored.map_or_else(IntoResponse::into_response, |restored| RESTORE.respond(&restored));
+        let effects = node.topology().map(|after| CommandEffects(changes(&before, &after, &order).to_string()));
+        answer.extensions_mut().insert(effects.ok_or_else(silent)?);
+        Ok(answer)
+    };
+    admin.ask_insight(restore).await
+}
+
+/// Names the keyspaces, users and quotas that differ between two topologies.
+fn changes(before: &Topology, after: &Topology, order: &RestoreOrder) -> Value {
+    fn new_in<'a, T: PartialEq>(after: &'a [T], before: &[T], name: fn(&T) -> &String) -> Vec<&'a String> {
+        after.iter().filter(|one| !before.contains(one)).map(name).collect()
+    }
+    let is_changed = |name: &&String| {
+        let is_compressed = |topology: &Topology| topology.compressed.iter().any(|one| one.name == **name);
+        before.keyspace(name) != after.keyspace(name) || is_compressed(before) != is_compressed(after)
+    };
+    json!({
+        "replaces": order.replaces,
+        "keyspaces": after.keyspaces.iter().map(|keyspace| &keyspace.name).filter(is_changed).collect::<Vec<_>>(),
+        "users": new_in(&after.access.users, &before.access.users, |user| &user.name),
+        "user_quotas": new_in(&after.quotas.users, &before.quotas.users, |quota| &quota.name),
+        "keyspace_quotas": new_in(&after.quotas.keyspaces, &before.quotas.keyspaces, |quota| &quota.name),
+        "authorities": before.access.authorities != after.access.authorities,
+        "requires_login": before.access.allows_anonymous && !after.access.allows_anonymous,
+    })
 }
 
 fn obey(insight: &Insight, node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> {
