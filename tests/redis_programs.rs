@@ -153,7 +153,7 @@ fn the_programs_of_redis_find_the_whole_cluster_and_what_is_left_of_it() {
 #[ignore = "second tier: needs Redis clients"]
 fn caches_sessions_locks_and_limits_of_python_work() {
     let modules = "aiocache, beaker, cashews, django_ratelimit, django_redis, dogpile.cache, flask_caching, flask_session, \
-                   pottery, requests_cache, throttled";
+                   feast, pottery, requests_cache, throttled";
     run_alone(python_with(modules), "programs.py");
 }
 

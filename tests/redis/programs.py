@@ -196,9 +196,36 @@ async def redis_asyncio():
         assert await shop.get("sold") == b"100"
 
 
+def feast_online_store():
+    import datetime
+    import tempfile
+
+    import pandas
+    from feast import Entity, FeatureStore, FeatureView, Field, FileSource, RepoConfig
+    from feast.types import Float64, Int64
+    from feast.value_type import ValueType
+
+    with tempfile.TemporaryDirectory() as folder:
+        now = datetime.datetime.now(datetime.timezone.utc)
+        rows = pandas.DataFrame({"driver_id": range(300), "trips": range(300), "rating": 4.5, "event_timestamp": now})
+        rows.to_parquet(f"{folder}/drivers.parquet")
+        online = {"type": "redis", "connection_string": f"{host}:{port}"}
+        settings = {"project": "rides", "provider": "local", "registry": f"{folder}/registry.db", "online_store": online}
+        store = FeatureStore(config=RepoConfig(**settings, entity_key_serialization_version=3))
+        driver = Entity(name="driver", join_keys=["driver_id"], value_type=ValueType.INT64)
+        source = FileSource(path=f"{folder}/drivers.parquet", timestamp_field="event_timestamp")
+        fields = [Field(name="trips", dtype=Int64), Field(name="rating", dtype=Float64)]
+        store.apply([driver, FeatureView(name="stats", entities=[driver], schema=fields, source=source)])
+        store.materialize(now - datetime.timedelta(hours=1), now + datetime.timedelta(hours=1))
+        found = store.get_online_features(["stats:trips", "stats:rating"], [{"driver_id": 7}, {"driver_id": 999}])
+        assert found.to_dict() == {"driver_id": [7, 999], "trips": [7, None], "rating": [4.5, None]}
+        store.teardown()
+        assert not client.keys("*rides")
+
+
 PROGRAMS = [
     django_redis, django_ratelimit, flask_caching, flask_session, dogpile, beaker, requests_cache, pottery_locks,
-    throttled, aiocache, cashews, redis_asyncio,
+    throttled, aiocache, cashews, redis_asyncio, feast_online_store,
 ]
 failed = 0
 for program in PROGRAMS:
