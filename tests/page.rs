@@ -69,8 +69,9 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
         let shown = killed.elapsed();
         browser.wait_for(&reads("sentence", "n2 is unreachable"));
         browser.wait_for(&reads("event-rows", "n2 is out of reach"));
-        browser.wait_for(&reads("spread", "Incomplete without n2"));
-        browser.wait_for(&reads("slow", "Incomplete without n2"));
+        browser.wait_for(&reads("incomplete", "incomplete without n2"));
+        browser.wait_for("document.body.innerText.match(/incomplete without/gi).length === 1");
+        assert_eq!(browser.run(r"return document.body.innerText.match(/.*(`|\(kind \d).*/g)"), serde_json::json!(null));
         cluster.node(2).launch();
         browser.wait_for("!document.querySelector('#racks .away')");
         browser.wait_for(&reads("sentence", "^All is well"));
