@@ -88,8 +88,8 @@ fn a_changed_n_lists_no_keys_of_the_other_keyspaces() {
     small.write_all(&client, &patient().keyspace("small"));
     let compare = || nodes.iter().for_each(|node| assert!(node.order(&["repair"]).status.success()));
     let total = |name: &str| nodes.iter().map(|node| metric(node.admin, name)).sum::<f64>();
-    // This writes checkpoints, at which the cursor of a fill begins. The comparison moves the other cursors past the load.
-    order(&["bigkeys"]);
+    // A scrub writes a checkpoint, at which the cursor of a fill begins. The comparison moves the other cursors past the load.
+    nodes.iter().for_each(|node| assert!(node.order(&["scrub"]).status.success()));
     compare();
     let before = total("rondo_repair_scanned_keys_total");
     for replicas in ["3", "4", "3", "2"] {
