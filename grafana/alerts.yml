@@ -18,18 +18,18 @@ groups:
         expr: avg_over_time(rondo:valid_requests:rate3m[1h]) and max by (job, namespace) (rondo_ready) == 1
       - record: rondo:lost_requests:rate
         expr: >-
-          last_over_time(rondo:usual_requests:rate1h[7d]) and on (job, namespace) up
-          unless on (job, namespace) (rondo_ready == 1)
+          (last_over_time(rondo:usual_requests:rate1h[7d]) and on (job, namespace) up
+          unless on (job, namespace) (rondo_ready == 1)) or 0 * rondo:valid_requests:rate3m
       - record: rondo:requests:rate3m
         labels: { slo: errors }
-        expr: rondo:lost_requests:rate or rondo:valid_requests:rate3m
+        expr: rondo:lost_requests:rate > 0 or rondo:valid_requests:rate3m
       - record: rondo:requests:rate3m
         labels: { slo: latency }
         expr: sum by (job, namespace) (rate(rondo_request_latency_seconds_count[3m]))
       - record: rondo:budget_spent:rate3m
         labels: { slo: errors }
         expr: >-
-          (rondo:lost_requests:rate
+          (rondo:lost_requests:rate > 0
           or sum by (job, namespace) (rate(rondo_requests_total{outcome=~"refused|unknown"}[3m]))) / 0.0001
       - record: rondo:budget_spent:rate3m
         labels: { slo: latency }
