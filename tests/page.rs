@@ -57,7 +57,7 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
     browser.wait_for(&reads("connection-rows", r"127\.0\.0\.1:\d+ binary"));
     browser.wait_for(&reads("searched", "^No search yet"));
     browser.wait_for("document.querySelector('#reads path.p50').getAttribute('d').includes('L')");
-    browser.wait_for(&reads("hot-keys", r"key-\d+\s+default\s+[\d,]+.s · \d+ %"));
+    browser.wait_for(&reads("hot-keys", r"key-\d+\s+default\s+[\d,.]+.s · \d+ %"));
     browser.run("document.querySelector('#hot-keys button').click()");
     browser.wait_for(&reads("whereabouts", "^Token"));
 
