@@ -26,14 +26,15 @@ _prctl = ctypes.CDLL(None).prctl
 
 
 class RealCluster:
-    def __init__(self, program: Path) -> None:
+    def __init__(self, program: Path, job: int) -> None:
         self._program = program
+        self._first_port = 7600 + 100 * job
         self._directory = tempfile.TemporaryDirectory(prefix="rondo-conformance-")
         self.path = Path(self._directory.name)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def address(self, node: int, offset: int = 0) -> str:
-        return f"{HOST}:{7600 + 10 * node + offset}"
+        return f"{HOST}:{self._first_port + 10 * node + offset}"
 
     def ensure_healthy(self) -> None:
         """Founds the cluster, or undoes what an earlier scenario has done to its founders."""
