@@ -216,6 +216,19 @@ fn status_ring_and_ping_show_the_cluster() {
 }
 
 #[test]
+fn a_password_in_an_address_is_in_no_output() {
+    for address in ["me:secret@127.0.0.1:1", "rondo://me:secret@127.0.0.1:1", "rondo://127.0.0.1:1?password=secret"] {
+        for words in [&["get", "k"][..], &["get", "--help"], &["cluster", "status"], &["ping", address]] {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_rondo"));
+            let output = command.args(words).env("RONDO_ADDR", address).env("RONDO_ADMIN", address).output();
+            let Output { stdout, stderr, .. } = output.expect("the program starts");
+            let said = String::from_utf8([stdout, stderr].concat()).expect("text");
+            assert!(said.contains("127.0.0.1") && !said.contains("secret"), "{words:?}: {said}");
+        }
+    }
+}
+
+#[test]
 fn a_reader_that_goes_away_is_no_panic() {
     let script = format!("'{}' completions bash | head -c 1; exit ${{PIPESTATUS[0]}}", env!("CARGO_BIN_EXE_rondo"));
     let output = Command::new("bash").args(["-c", &script]).output().expect("bash starts");

@@ -23,6 +23,15 @@ pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
+/// Returns `typed` in a form that a message may quote: without the login and the query of a URL, which may hold a password.
+pub fn without_login(typed: &str) -> String {
+    match (typed.rsplit_once('@'), typed.split_once('?')) {
+        (Some((login, address)), _) if login.contains(':') => format!("…@{}", without_login(address)),
+        (_, Some((address, query))) if query.contains('=') => format!("{address}?…"),
+        _ => typed.to_owned(),
+    }
+}
+
 /// Normalises user input to `HOST:PORT`, the form that clients accept. A URL such as `http://n1:7602/` becomes
 /// `n1:7602`; a missing port becomes `default_port`. Brackets around an IPv6 address are optional.
 ///

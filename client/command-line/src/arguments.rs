@@ -4,9 +4,10 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
+use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, Parser};
 
-use crate::expand_home;
+use crate::{expand_home, without_login};
 
 /// Parses the command line and the environment. Exits the process with a message if they are invalid.
 ///
@@ -17,13 +18,28 @@ pub fn parse<P: Parser>() -> P {
     // Select the name services first, because flags that hold addresses are resolved during parsing.
     #[cfg(target_env = "gnu")]
     crate::name_services::use_built_in();
-    let matches =
-        adapt(P::command(), &|name| std::env::var_os(name).is_some_and(|value| value.is_empty())).get_matches();
+    let command = adapt(P::command(), &|name| std::env::var_os(name).is_some_and(|value| value.is_empty()));
+    let matches = command.try_get_matches().unwrap_or_else(|error| without_quoted_login(error).exit());
     P::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
+fn without_quoted_login(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg] {
+        if let Some(ContextValue::String(typed)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(without_login(typed)));
+        }
+    }
+    error
+}
+
+/// The help shows the values of variables.
+fn hiding_login(flag: Arg) -> Arg {
+    let value = flag.get_env().and_then(|name| std::env::var(name).ok());
+    if value.is_some_and(|value| without_login(&value) != value) { flag.hide_env_values(true) } else { flag }
+}
+
 fn adapt(command: Command, is_empty: &dyn Fn(&OsStr) -> bool) -> Command {
-    let command = command.mut_args(|flag| with_home(without_empty_variable(flag, is_empty)));
+    let command = command.mut_args(|flag| with_home(hiding_login(without_empty_variable(flag, is_empty))));
     command.mut_subcommands(|subcommand| adapt(subcommand, is_empty))
 }
 

@@ -14,7 +14,7 @@ mod name_services;
 mod text_file;
 mod text_reader;
 
-pub use address::{host_and_port, look_up};
+pub use address::{host_and_port, look_up, without_login};
 pub use arguments::parse;
 pub use duration::parse_duration;
 pub use home::expand_home;

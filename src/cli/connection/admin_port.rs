@@ -182,7 +182,8 @@ impl Given {
             return node_addresses(addr).map(Given::Nodes);
         }
         if let Some(typed) = variable("RONDO_ADMIN") {
-            let wrong = |reason| Failure::new(Exit::BadInput, format!("RONDO_ADMIN is {typed:?}: {reason}"));
+            let shown = rondo_command_line::without_login(&typed);
+            let wrong = |reason| Failure::new(Exit::BadInput, format!("RONDO_ADMIN is {shown:?}: {reason}"));
             return typed.split(',').map(parse_address).collect::<Result<_, _>>().map(Given::Admin).map_err(wrong);
         }
         let Some(typed) = variable("RONDO_ADDR") else { return Ok(Given::Nothing) };

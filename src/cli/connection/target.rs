@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Level, Login, Options, QuorumKind};
-use rondo_command_line::{LOGIN_REMEDY, host_and_port, login_of_environment};
+use rondo_command_line::{LOGIN_REMEDY, host_and_port, login_of_environment, without_login};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
 use super::admin_port::installed_client_address;
@@ -145,7 +145,8 @@ impl Request {
 pub(in crate::cli) fn node_addresses(typed: &[String]) -> Result<Vec<String>, Failure> {
     let named = typed.iter().filter(|typed| !typed.trim().is_empty());
     let complete = |typed: &String| {
-        let wrong = |reason| Failure::new(Exit::BadInput, format!("{typed:?} is not a valid node address: {reason}"));
+        let shown = without_login(typed);
+        let wrong = |reason| Failure::new(Exit::BadInput, format!("{shown:?} is not a valid node address: {reason}"));
         host_and_port(typed, CLIENT_PORT).map_err(wrong)
     };
     let addresses: Vec<String> = named.map(complete).collect::<Result<_, _>>()?;
