@@ -37,9 +37,16 @@ func main() {
 	for lines.Scan() {
 		words := strings.Fields(lines.Text())
 		go func() {
-			in, err := url.ParseQuery(strings.Join(words[2:], "&"))
-			if err != nil {
-				panic(err)
+			// One field at a time: a batch has more of them than Go allows in a query.
+			in := fields{}
+			for _, word := range words[2:] {
+				field, err := url.ParseQuery(word)
+				if err != nil {
+					panic(err)
+				}
+				for name, values := range field {
+					in[name] = append(in[name], values...)
+				}
 			}
 			status, out := "ok", fields{}
 			if err := run(words[1], in, out); err != nil {
