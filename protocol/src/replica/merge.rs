@@ -157,10 +157,11 @@ impl Merge {
             let is_crowded = SIBLINGS_WARN < merged.siblings().count();
             cx.state.stats.siblings_warned += u64::from(is_crowded);
         }
-        // A copy that the disk has lost since is no fault of the cursor.
-        let is_lost = matches!(current.as_deref(), Some(LoadResult::Lost));
-        if matches!(self.merge_source, MergeSource::Pull(PulledBy { is_covered: true, .. })) && !is_lost {
-            cx.state.stats.cursor_misses += 1;
+        if matches!(self.merge_source, MergeSource::Pull(PulledBy { is_covered: true, .. })) {
+            // A copy that the disk has lost since is no fault of the cursor, also if an older one has taken its place.
+            let is_lost = matches!(current.as_deref(), Some(LoadResult::Lost))
+                || cx.state.repair.is_recovering(self.group, self.key.token());
+            cx.state.stats.cursor_misses += u64::from(!is_lost);
         }
         let lsn = cx.append(self.group, &self.key, &merged);
         note_hint(self.group, current.as_deref(), &merged, cx);

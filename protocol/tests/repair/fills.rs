@@ -111,6 +111,26 @@ fn a_fill_merges_the_keys_that_the_receiver_has_too() {
 }
 
 #[test]
+fn a_damaged_object_that_an_old_hint_has_replaced_during_a_fill_is_no_miss_of_the_cursor() {
+    let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
+    let damaged = key("lww", 0);
+    let ranges = vec![TokenRange { first: damaged.token(), last: damaged.token() }];
+    world.deliver(1, Event::Wounded { ranges });
+    world.latency = Duration::from_millis(5);
+    world.open_links(&[]);
+    let is_imported = (0..10_000).any(|_| {
+        world.pass(Duration::from_millis(1));
+        world.nodes[1].holds(&damaged).is_some()
+    });
+    assert!(is_imported);
+    // The damaged record hides the imported one, so the hint is merged with nothing.
+    world.nodes[1].keep(&damaged, &version(1, -2000, 10));
+    world.repair();
+    assert!(world.nodes[0].store == world.nodes[1].store, "the replicas differ");
+    assert_eq!(world.stats(1).cursor_misses, 0);
+}
+
+#[test]
 fn records_that_fit_into_no_message_arrive_as_objects() {
     let mut world = Shape { is_second_lost: true, ..Shape::default() }.build();
     let (large, largest) = (version(1, -1000, OBJECTS_ANSWER_BYTES / 10 * 9), largest());
