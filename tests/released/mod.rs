@@ -14,9 +14,10 @@ mod store;
 mod stored;
 mod watch;
 
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rondo_client::Login;
 use rondo_client::blocking::Client;
@@ -32,8 +33,16 @@ const FOURTH: &str = "0b0f17cd";
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;
-/// Held by the test that uses these ports.
-static PORTS: Mutex<()> = Mutex::new(());
+
+/// Reserves these ports for the caller. The nodes of a killed `rondo dev` exit after it, so the previous test's nodes
+/// may still listen when that test has ended.
+fn take_ports() -> MutexGuard<'static, ()> {
+    static PORTS: Mutex<()> = Mutex::new(());
+    let reserved = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    assert!(eventually(|| (BASE_PORT..BASE_PORT + 30).all(is_free)), "a port from {BASE_PORT} on stays in use");
+    reserved
+}
 
 /// The directory of the release. Prints a skip and returns `None` if it is missing.
 pub fn released(commit: &str) -> Option<PathBuf> {

@@ -3,13 +3,12 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::stored::{CLOSED, COMPRESSED, RUNS, StoredCluster};
-use super::{BASE_PORT, FIRST, FOURTH, PORTS, SECOND, THIRD, released, run, sh, unpack_program};
+use super::{BASE_PORT, FIRST, FOURTH, SECOND, THIRD, released, run, sh, take_ports, unpack_program};
 use crate::support::backup::options;
 use crate::support::dev::Dev;
 use crate::support::eventually;
@@ -22,7 +21,7 @@ const NEW: &str = env!("CARGO_BIN_EXE_rondo");
 #[ignore = "second tier: needs the released programs"]
 fn the_data_of_the_first_release_serves_both_clients_and_its_cluster_can_be_changed() {
     let Some(folder) = released(FIRST) else { return };
-    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _ports = take_ports();
     for (archive, was_killed) in [("clean-sled.tar.xz", false), ("killed-sled.tar.xz", true)] {
         let directory = TempDir::new().expect("a temporary directory");
         sh("tar -xJf \"$1\" -C \"$2\"", &[&folder.join(archive), directory.path()]);

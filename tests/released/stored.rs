@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use rondo_client::blocking::Client;
 use rondo_client::{Login, Operation, Options, Outcome};
 use tempfile::TempDir;
 
-use super::{BASE_PORT, PORTS, released, sh, unpack_program};
+use super::{BASE_PORT, released, sh, take_ports, unpack_program};
 use crate::support::account::patient;
 use crate::support::eventually;
 use crate::support::redis::Program;
@@ -93,7 +93,7 @@ impl StoredCluster {
 
     /// Starts the nodes with this version's program, and connects to them once the first has links to both others.
     pub fn start(&mut self) -> Client {
-        self.ports = Some(PORTS.lock().unwrap_or_else(PoisonError::into_inner));
+        self.ports = Some(take_ports());
         for node in NODES {
             let mut command = Command::new(env!("CARGO_BIN_EXE_rondo"));
             command.args(["serve", "--config", &format!("{node}.toml")]).current_dir(&self.home);
