@@ -75,6 +75,10 @@ fn check_request(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<
             return Ok(());
         }
         outcome = Some(operation.outcome.clone());
+        // The register clients alone can overload a small store at each try. One that is stuck stays so without them.
+        if is_backpressure(world, seat, operation) {
+            world.registers.end_with(0);
+        }
         world.run(TRY_GAP, |_| false)?;
     }
     let verdict = verdict(world, seat);
