@@ -10,6 +10,7 @@
 
 pub(crate) mod state;
 
+use super::state::RepairState;
 use super::store_scan;
 use super::store_scan::operation::{ScanRequester, Task};
 use crate::coordinator::context::Context;
@@ -21,12 +22,15 @@ use crate::ticket::Ticket;
 /// Starts removing the keys of the next dropped keyspace, if any. Does nothing while another keyspace is being removed.
 /// Also does nothing during a bulk import, which may contain keys of the dropped keyspace.
 pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
-    let repair = &mut cx.state.repair;
-    let dropped = &mut repair.dropped_keyspaces;
-    if !dropped.owed.is_empty() && dropped.begun.is_none() && !repair.ingest.is_under_way() {
+    if is_due(&cx.state.repair) {
+        let dropped = &mut cx.state.repair.dropped_keyspaces;
         dropped.begun = dropped.owed.pop_first();
         store_scan::begin(ScanRequester::Own, nowhere(VNode(0)), Task::RemoveDropped, operations, cx);
     }
+}
+
+pub(super) fn is_due(RepairState { dropped_keyspaces: dropped, ingest, .. }: &RepairState) -> bool {
+    !dropped.owed.is_empty() && dropped.begun.is_none() && !ingest.is_under_way()
 }
 
 /// Requests the next page of a dropped keyspace's keys from the store, in order to remove them.

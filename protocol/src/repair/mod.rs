@@ -98,7 +98,8 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
 pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
     let pulls = if repair.may_pull() { repair.scheduler.next_at() } else { None };
     let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
-    let later = [repair.hints.next_offer(), drop];
+    let removal = dropped_keyspaces::is_due(repair).then_some(Instant(0));
+    let later = [repair.hints.next_offer(), drop, removal];
     pulls.into_iter().chain(later.into_iter().flatten()).min()
 }
 
@@ -148,8 +149,10 @@ fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut C
     repair.history.adopt(change, shard, appended);
     repair.scheduler.adopt(change, own_vnodes(&view, shard, shards), fills, appended, now);
     repair.wounds.split(change.split, view.ring.bits());
-    // A wounded virtual node whose groups stay keeps the pulls that it has had.
-    let has_changed = |vnode| view.copies().any(|copies| !change.keeps(ReplicaGroup { vnode, copies }));
+    // A wounded virtual node whose groups stay keeps the pulls that it has had. A group that has gone ends no pull.
+    let has_lost_group = change.before.copies().any(|copies| view.copies().all(|kept| kept != copies));
+    let has_changed =
+        |vnode| has_lost_group || view.copies().any(|copies| !change.keeps(ReplicaGroup { vnode, copies }));
     repair.wounds.keep(|vnode| !has_changed(vnode) || repair.scheduler.owe(vnode, now));
     repair.begin_to_complete(&view);
     // This node may have delivered and deleted hints of keys of which it becomes a replica. It then takes a new writer

@@ -90,3 +90,32 @@ fn an_empty_replica_of_the_next_ring_makes_no_old_object_look_deleted() {
         assert_eq!(holders_after_wounds_beside_a_coming_replica(), [false; 3]);
     }
 }
+
+/// Drops all keyspaces at the second node, which hears nothing more from the first.
+fn drop_all_keyspaces(world: &mut World) {
+    let view = Shape::default().view(2, "n2");
+    let dropped = view.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect();
+    let view = ClusterView { keyspaces: Vec::new(), dropped, ..(*view).clone() };
+    world.deliver(1, Event::ViewChanged { view: Arc::new(view) });
+    world.pass(Duration::from_secs(5));
+}
+
+#[test]
+fn a_loss_ends_with_the_keyspaces_that_it_has_hit() {
+    let mut world = Shape { is_second_lost: true, ..Shape::default() }.build();
+    world.pass(Duration::from_secs(1));
+    assert_eq!(world.stats(1).vnodes_wounded, 2);
+    drop_all_keyspaces(&mut world);
+    assert_eq!(world.stats(1).vnodes_wounded, 0);
+}
+
+#[test]
+fn dropped_keyspaces_are_removed_in_turn_although_nothing_is_left_to_repair() {
+    let mut world = Shape::default().build();
+    for keyspace in &Shape::default().view(1, "n2").keyspaces {
+        world.nodes[1].keep(&key(&keyspace.name, 1), &version(1, -1000, 100));
+    }
+    world.pass(Duration::from_secs(1));
+    drop_all_keyspaces(&mut world);
+    assert_eq!(world.nodes[1].store.len(), 0);
+}
