@@ -36,6 +36,8 @@ pub struct Network {
     closed: Vec<bool>,
     /// The node whose links lose packets. The connections deliver them late, and in order.
     pub lossy: Option<Seat>,
+    /// When the last message arrives that a partition has held back.
+    pub held_until: Instant,
 }
 
 /// The number of a node's current life (process start), or `None` if it is not serving.
@@ -82,7 +84,7 @@ impl Network {
     /// Creates a network without connections or partitions.
     pub fn new(nodes: usize, mix: NetworkMix, random: Random) -> Network {
         let (lines, ends, closed) = (Slab::default(), BTreeMap::new(), vec![false; nodes * nodes]);
-        Network { nodes, mix, random, lines, ends, closed, lossy: None }
+        Network { nodes, mix, random, lines, ends, closed, lossy: None, held_until: Instant(0) }
     }
 
     /// Blocks or unblocks the direction from `from` to `to`.
@@ -175,7 +177,9 @@ impl Network {
         if self.closed[self.place(from, seat)] {
             if self.random.happens(self.mix.held) {
                 coverage.met(FaultKind::HeldBack);
-                return vec![now + self.random.time(Duration::ZERO, self.mix.held_max)];
+                let arrival = now + self.random.time(Duration::ZERO, self.mix.held_max);
+                self.held_until = self.held_until.max(arrival);
+                return vec![arrival];
             }
             let other_way_open = !self.closed[self.place(seat, from)];
             coverage.met(if other_way_open { FaultKind::OneWay } else { FaultKind::Partition });

@@ -28,7 +28,9 @@ const TRY_GAP: Duration = Duration::from_millis(300);
 pub fn check(world: &mut World) -> Result<(), Violation> {
     world.faults_on = false;
     world.network.stop_random_faults();
-    world.run(NOTICED_WITHIN, |_| false)?;
+    // A cut link is silent only once its held messages have arrived.
+    let silent_in = world.network.held_until.max(world.now()) - world.now();
+    world.run(silent_in + NOTICED_WITHIN, |_| false)?;
     check_now(world)
 }
 
