@@ -34,6 +34,7 @@ tests:
       - { series: 'rondo_disk_condition{job="rondo", instance="n1", shard="0", condition="stalled"}', values: "0x100 1x2 0x500" }
       - { series: 'rondo_clock_ahead_seconds{job="rondo", instance="n1"}', values: "0.02x100 -0.4x4 0.02x500" }
       - { series: 'rondo_backup_overdue_timestamp_seconds{job="rondo", instance="n1"}', values: "0x100 9000+15x500" }
+      - { series: 'rondo_standby_as_of_timestamp_seconds{job="rondo", instance="n1", other_cluster="b"}', values: "0+15x600" }
       - { series: 'rondo_certificate_expiry_timestamp_seconds{job="rondo", instance="n1"}', values: "0x300 2000000x300" }
       - { series: 'rondo_trouble{job="rondo", instance="n1", trouble="behind"}', values: "0x100 1x60 0x440" }
       - { series: 'rondo_trouble{job="rondo", instance="n1", trouble="non-voting"}', values: "0x100 1x20 0x480" }
@@ -271,6 +272,20 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="RondoBackupOverdue"}', value: 1 }
+
+  - name: a standby stops after ten minutes, and one node has never heard it
+    interval: 1m
+    input_series:
+      - { series: 'rondo_standby_as_of_timestamp_seconds{job="rondo", instance="n1", other_cluster="b"}', values: "0+60x10 600x20" }
+      - { series: 'rondo_standby_as_of_timestamp_seconds{job="rondo", instance="n2", other_cluster="b"}', values: "0x30" }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="RondoStandbyBehind"}', value: 1 }
 
   - name: a certificate has less than two weeks left
     interval: 1m

@@ -215,6 +215,15 @@ groups:
           description: "Two scheduled backups in a row failed or were incomplete. rondo backup schedule shows why."
           runbook: docs/alerts.md#backups-are-overdue
 
+      - alert: RondoStandbyBehind
+        expr: time() - max by (job, namespace, other_cluster) (rondo_standby_as_of_timestamp_seconds) > 120
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: a standby is behind"
+          description: "A disaster would lose the writes of two minutes or more. rondo standby status at the standby shows why."
+          runbook: docs/alerts.md#a-standby-is-behind
+
       - alert: RondoCursorWrong
         expr: >-
           sum without (shard) (increase(rondo_cover_misses_total[1h])) > 0

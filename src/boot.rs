@@ -35,6 +35,7 @@ use crate::live_settings::LiveSettings;
 use crate::logging;
 use crate::service_manager;
 use crate::signals::{self, Hangup};
+use crate::standby::StandbyHost;
 use crate::supervisor::{self, Lifecycle, LifecycleStage};
 
 /// Runs a node until a signal ends it.
@@ -68,13 +69,13 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let node = NodeConfig { admin_listen, ..settings.node.clone() };
     // The socket file is removed when this function returns.
     let (socket, _socket_file) = AdminSocket::open(&settings.node.data, &settings.node.keyring()).unzip();
-    let keys = Arc::<KeyWatch>::default();
+    let (keys, standby) = (Arc::<KeyWatch>::default(), Arc::<StandbyHost>::default());
     let (at_admin, totals) = (Arc::clone(&entrance), Arc::clone(&rest_totals));
     admin::start(
         (admin, socket),
         at_admin,
         Arc::clone(&lifecycle),
-        (Arc::clone(&jobs), Arc::clone(&insight)),
+        (Arc::clone(&jobs), Arc::clone(&insight), Arc::clone(&standby)),
         log_levels,
         totals,
         Arc::clone(&keys),
@@ -110,7 +111,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     lifecycle.with_node(|node| live.tune(node));
     Arc::clone(&insight).start(Arc::clone(&lifecycle), &settings.node).map_err(failed("cannot sample the load"))?;
     let answer_call = Box::new(move |node: &Node, question: &_| insight.answer_call(node, question));
-    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs), answer_call)
+    let other_calls = standby.start(Arc::clone(&lifecycle)).map_err(failed("cannot start the thread for standbys"))?;
+    jobs::calls::serve(other_calls, Arc::clone(&lifecycle), Arc::clone(&jobs), answer_call)
         .map_err(failed("cannot serve calls from other nodes"))?;
     keys.start(Arc::clone(&lifecycle))
         .map_err(failed("cannot compare this node's cluster key with those of the other nodes"))?;

@@ -357,6 +357,8 @@ pub(crate) const REDIS_HASH_SCANS_AT_ONCE: usize = 256;
 pub(crate) const PAGE_KEYS: u16 = 50;
 /// Maximum value bytes per response to the key browser on the admin web page, divided among the key's siblings.
 pub(crate) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
+/// The calls of other nodes that wait while one is answered.
+pub(crate) const SLOW_CALLS_WAITING_MAX: usize = 16;
 /// Timeout of a job's call to another node.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
 /// How long the CLI waits for a new backup schedule to be set. This includes a test write to the destination, first by
@@ -453,3 +455,22 @@ pub(crate) const BATCH_OPERATIONS_AT_ONCE: usize = 256;
 pub(crate) const BATCH_WAITS_FOR_MORE: Duration = Duration::from_millis(2);
 /// Longest line of a `rondo batch` input, in bytes: the largest key and value in base64, plus a margin.
 pub(crate) const BATCH_LINE_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// The longest time between two steps of a standby's follower.
+pub(crate) const FOLLOWER_STEP_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a node looks whether it has become part of a standby, and publishes the progress of its links.
+pub(crate) const SITE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout for a connection to another cluster, including both handshakes.
+pub(crate) const LINK_CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// The time after which an unused connection to another cluster is closed.
+pub(crate) const LINK_IDLE_MAX: Duration = Duration::from_secs(20);
+/// How long a command waits until a cluster has taken a step of a change of roles, or can be read again.
+pub(crate) const SITE_CHANGE_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout of `rondo standby follow`, which may try 16 addresses and makes four changes.
+pub(crate) const STANDBY_ORDER_WITHIN: Duration = Duration::from_secs(180);
+/// The parts of the ring that a comparison of two clusters reads at a time. Each holds a page of every shard.
+pub(crate) const COMPARED_PARTS: u16 = 8;
+/// The bytes of pages that one part of a comparison asks a cluster for.
+pub(crate) const COMPARED_BYTES: usize = 8 * 1024 * 1024;
+/// The differing keys that `rondo standby verify` names.
+pub(crate) const DIFFERENCES_SHOWN_MAX: usize = 20;

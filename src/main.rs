@@ -33,6 +33,7 @@ mod page;
 mod quorums;
 mod service_manager;
 mod signals;
+mod standby;
 mod summary;
 mod supervisor;
 mod version;

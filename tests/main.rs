@@ -58,6 +58,7 @@ mod scripts;
 mod self_signed;
 mod settings;
 mod single_faults;
+mod standby;
 mod support;
 mod transfer;
 mod transfer_redis;

@@ -62,6 +62,8 @@ pub struct Rights {
     pub admin: bool,
     /// True if the user may read the state of the cluster.
     pub monitor: bool,
+    /// True if the user may follow the cluster as a standby, which reads all keys and users and can take over.
+    pub standby: bool,
     /// The user's rights on keyspaces, sorted by keyspace name.
     pub keyspaces: Vec<KeyspaceRight>,
 }
@@ -92,6 +94,8 @@ pub enum GuardedAction<'a> {
     Write(&'a [u8]),
     /// Read the state of the cluster.
     Monitor,
+    /// Copy the cluster to a standby, or compare it with one.
+    Follow,
     /// Any action other than reading keys, writing keys and monitoring.
     Administer,
 }
@@ -184,6 +188,7 @@ impl Rights {
             GuardedAction::Read(keyspace) => (keyspace, false),
             GuardedAction::Write(keyspace) => (keyspace, true),
             GuardedAction::Monitor => return self.admin || self.monitor,
+            GuardedAction::Follow => return self.admin || self.standby,
             GuardedAction::Administer => return self.admin,
         };
         let covers = |right: &KeyspaceRight| {
@@ -226,6 +231,10 @@ impl Access {
     #[inline]
     pub fn allows(&self, principal: Principal, action: GuardedAction<'_>) -> bool {
         match principal {
+            // A standby gets the private keys of the authorities.
+            Principal::Anonymous if action == GuardedAction::Follow => {
+                self.allows_anonymous && self.authorities.is_empty()
+            }
             Principal::Anonymous => self.allows_anonymous,
             Principal::User(id) => self.user_of(id).is_some_and(|user| user.rights.allow(action)),
         }
@@ -315,10 +324,28 @@ impl Access {
 
 fields!(Access: allows_anonymous, users, authorities);
 fields!(User: name, password, rights);
-fields!(Rights: admin, monitor, keyspaces);
 fields!(KeyspaceRight: keyspace, may_write);
 fields!(Authority: certificate, private_key);
 newtypes!(PasswordHash, NodeKey);
+
+/// The name under which [`Rights::standby`] is encoded among the keyspaces. No keyspace can have it, so it grants nothing
+/// in versions up to 0.3.0, and they keep it.
+const STANDBY_RIGHT: &str = "(standby)";
+
+impl Field for Rights {
+    fn append(&self, out: &mut Vec<u8>) {
+        let standby = self.standby.then(|| KeyspaceRight { keyspace: STANDBY_RIGHT.to_owned(), may_write: false });
+        (self.admin, self.monitor).append(out);
+        standby.into_iter().chain(self.keyspaces.iter().cloned()).collect::<Vec<_>>().append(out);
+    }
+
+    fn read(reader: &mut Reader, _: &'static str) -> Result<Rights, DecodeError> {
+        let (admin, monitor) = (reader.read("admin")?, reader.read("monitor")?);
+        let mut keyspaces: Vec<KeyspaceRight> = reader.read("keyspaces")?;
+        let standby = keyspaces.extract_if(.., |right| right.keyspace == STANDBY_RIGHT).count() != 0;
+        Ok(Rights { admin, monitor, standby, keyspaces })
+    }
+}
 
 /// The fingerprint of a node's TLS key: the SHA-256 hash of the public key (SubjectPublicKeyInfo) in its data
 /// directory. The topology records one fingerprint for each member. A node proves in the TLS handshake that it holds

@@ -8,6 +8,7 @@ use crate::now::Instant;
 use crate::object::EncodedObject;
 use crate::repair::RecordChunk;
 use crate::ring::{ObjectKey, TokenRange};
+use crate::standby::StandbyOutcome;
 use crate::ticket::{Lsn, Origin, Ticket};
 use crate::watch::ChangesOutcome;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
@@ -30,6 +31,8 @@ pub enum Effect {
     },
     /// Reply to a client's long poll for changed keys ([`crate::Event::Changes`]).
     Changes { origin: Origin, outcome: ChangesOutcome },
+    /// Answer an [`crate::Event::Standby`].
+    Standby { origin: Origin, outcome: Box<StandbyOutcome> },
     /// Answer an [`crate::Event::KeyInspection`].
     KeyInspected {
         origin: Origin,

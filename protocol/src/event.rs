@@ -8,6 +8,7 @@ use crate::object::EncodedObject;
 use crate::repair::RepairCommand;
 use crate::repair::messages::StoredRecords;
 use crate::ring::{ObjectKey, Token, TokenRange};
+use crate::standby::StandbyTask;
 use crate::ticket::{Lsn, Origin, Ticket};
 use crate::view::ClusterView;
 use crate::watch::ChangesRequest;
@@ -24,6 +25,11 @@ pub enum Event {
     Request(Box<ClientRequest>),
     /// A client's long poll for changes to keys of this shard, made for a watch or a change feed.
     Changes(Box<ChangesRequest>),
+    /// Work for a standby: for one that follows this cluster, or for this cluster as one.
+    Standby {
+        origin: Origin,
+        task: Box<StandbyTask>,
+    },
     /// An operator's request to show what each replica holds of a key whose virtual node this shard owns.
     KeyInspection {
         /// Identifies the requester; returned with [`crate::Effect::KeyInspected`].

@@ -83,6 +83,8 @@ fn writer(ticket: Ticket, operations: &mut InFlight) -> Option<(&ObjectKey, bool
         | Operation::Outstanding(_)
         | Operation::WriteBack(_)
         | Operation::WatchLoad(_)
+        | Operation::StandbyPull(_)
+        | Operation::StandbyCopy(_)
         | Operation::FeedScan(_) => None,
     }
 }
@@ -122,6 +124,8 @@ fn apply(ticket: Ticket, current: Option<&mut LoadResult>, operations: &mut InFl
             | Operation::Outstanding(_)
             | Operation::WriteBack(_)
             | Operation::WatchLoad(_)
+            | Operation::StandbyPull(_)
+            | Operation::StandbyCopy(_)
             | Operation::FeedScan(_),
         )
         | None => return,

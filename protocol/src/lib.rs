@@ -45,6 +45,7 @@ pub mod replica;
 pub mod ring;
 pub mod shard_core;
 pub mod slab;
+pub mod standby;
 pub mod stats;
 pub mod text;
 pub mod ticket;

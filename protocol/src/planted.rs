@@ -285,6 +285,26 @@ pub enum Planted {
     FloorForgetsFill,
     /// Planted bug: the floor for overwrites is 0 after a start.
     FloorForgetsRestart,
+    /// Planted bug: a standby takes only the objects of the first replica, and ignores the marks of the others.
+    MarksIgnored,
+    /// Planted bug: a standby's claim advances although no majority of the primary's replicas has answered.
+    ClaimNeedsNoMajority,
+    /// Planted bug: a standby's cursor passes objects that its replicas have not stored yet.
+    CursorBeforeCopies,
+    /// Planted bug: an object counts as copied although no majority of the standby's replicas has taken it.
+    FailedCopyCounts,
+    /// Planted bug: a standby continues although its primary has purged tombstones that it has not seen.
+    ExpiredStandbyFollows,
+    /// Planted bug: a standby keeps the keys of a keyspace that its primary has dropped and created again.
+    BirthsIgnored,
+    /// Planted bug: a paused primary hands over before the standby has everything.
+    SwitchBeforeDrained,
+    /// Planted bug: a new primary writes at once, although the clocks of the former one may have been ahead.
+    TakeoverLacksMargin,
+    /// Planted bug: a new primary's ballots have the term of the former one.
+    TakeoverKeepsTerm,
+    /// Planted bug: a member that has missed a promotion goes on copying.
+    CopyNeedsNoGrant,
 }
 
 #[cfg(feature = "planted")]

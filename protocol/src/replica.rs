@@ -91,6 +91,17 @@ pub(crate) fn merge_for_write_back(
     merge(MergeSource::WriteBack(ticket), key, (object, None), operations, cx);
 }
 
+/// Merges an object of the primary into the local store, and notifies the operation `ticket` when it is durable.
+pub(crate) fn merge_for_standby(
+    ticket: Ticket,
+    key: ObjectKey,
+    object: EncodedObject,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    merge(MergeSource::Standby(ticket), key, (object, None), operations, cx);
+}
+
 fn merge(
     merge_source: MergeSource,
     key: ObjectKey,

@@ -39,6 +39,7 @@ use crate::repair::wounds::losses;
 use crate::repair::{Wounded, order, read_repair, store_scan};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
+use crate::standby::state::StandbyState;
 use crate::stats::Stats;
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
@@ -50,7 +51,7 @@ use crate::watch::watches::Watches;
 use crate::wire::ClockReport;
 use crate::wire::peer::{PeerMessage, Stamp};
 use crate::wire::reply::Refusal;
-use crate::{coordinator, repair, replica};
+use crate::{coordinator, repair, replica, standby};
 
 pub use crate::boot::Boot;
 pub use crate::coordinator::counted_cover::CountedCover;
@@ -65,7 +66,8 @@ pub struct ShardCore {
 impl ShardCore {
     pub fn new(boot: Boot) -> ShardCore {
         let mut clock = ShardClock::new(boot.actor, boot.hlc_bound);
-        clock.follow_sweep(boot.view.sweeps.latest.time);
+        clock.follow_sweep(boot.view.sweeps.latest.time.max(boot.view.site.writes_from));
+        clock.change_term(0, boot.view.site.term);
         let state = CoreState {
             repair: RepairState::new(&boot),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
@@ -83,6 +85,7 @@ impl ShardCore {
             key_answers: Vec::new(),
             key_gets: Vec::new(),
             watches: Watches::new(boot.salt),
+            standby: StandbyState::default(),
             write_backs: Vec::new(),
             hot_keys: HotKeys::new(boot.salt),
             counted_covers: None,
@@ -113,6 +116,7 @@ impl ShardCore {
             Event::Request(request) => coordinator::request(*request, None, operations, cx),
             Event::Message { from, stamp, message } => on_message((from, stamp), message, None, operations, cx),
             Event::Changes(request) => crate::watch::begin(*request, operations, cx),
+            Event::Standby { origin, task } => standby::begin(origin, *task, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
             Event::PeerTooOld { ticket, peer } => answers::peer_too_old(ticket, peer, operations, cx),
             Event::NotForwarded { ticket, peer } => forward::not_sent(ticket, peer, operations, cx),
@@ -157,7 +161,11 @@ impl ShardCore {
                 cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
                 let before = cx.state.members.adopt(Arc::clone(&view));
                 let change = ViewChange::new(&before, &view);
-                cx.state.clock.follow_sweep(view.sweeps.latest.time);
+                cx.state.clock.follow_sweep(view.sweeps.latest.time.max(view.site.writes_from));
+                if view.site.term != before.site.term {
+                    cx.state.clock.change_term(before.site.term, view.site.term);
+                    cx.state.standby.forget_progress();
+                }
                 // Requests that start again consult the wounds, which must have the virtual nodes of the new view.
                 repair::view_changed(&change, operations, cx);
                 wake::view_changed(operations, cx);
@@ -297,6 +305,11 @@ impl ShardCore {
     /// A time that is not before any object that this shard has logged.
     pub fn latest_time(&self) -> Hlc {
         self.state.clock.latest()
+    }
+
+    /// How far each link with another cluster is, by the ID of that cluster.
+    pub fn site_progress(&self) -> Vec<(u64, Hlc)> {
+        self.state.standby.progress().filter(|(other, _)| self.view().site.is_linked_with(*other)).collect()
     }
 
     /// The keys that clients request most often.
@@ -478,6 +491,7 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
         register::finish_event(operations, cx);
     }
     write_back::finish_event(operations, cx);
+    standby::copy::finish_event(operations, cx);
     wake::end_cut_short(operations, cx);
     repair::finish_event(operations, cx);
     watch::finish_event(cx);

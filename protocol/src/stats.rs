@@ -48,6 +48,10 @@ pub struct Stats {
     pub feed_resets: u64,
     /// Keys that were read from the store for change feeds.
     pub feed_scanned_keys: u64,
+    /// Objects sent to standbys.
+    pub standby_objects_sent: u64,
+    /// Objects of the primary that a majority of this standby's replicas has taken.
+    pub standby_objects_copied: u64,
     /// Gauge: change feed requests in progress.
     pub feeds: u64,
     /// Gauge: the largest lag among the change feeds that were recently behind, in milliseconds. A feed's lag is the

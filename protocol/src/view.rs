@@ -9,7 +9,7 @@ use crate::node::NodeId;
 pub use crate::object::ConflictPolicy;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
-use crate::topology::{CompressedKeyspace, Quotas, Sweeps};
+use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps};
 use crate::wire::reply::Refusal;
 use crate::wire::request::{Level, QuorumKind};
 use std::collections::BTreeSet;
@@ -80,6 +80,10 @@ pub struct ClusterView {
     pub access: Arc<Access>,
     pub compressed: Vec<CompressedKeyspace>,
     pub quotas: Arc<Quotas>,
+    pub site: Arc<Site>,
+    /// [`Site::writable_from`] and [`Site::is_copying`], which each request checks.
+    pub writable_from: Hlc,
+    pub is_copying: bool,
 }
 
 /// The replicas and fallback nodes for one replica group (the keys of a virtual node that share a replication factor).
@@ -126,6 +130,9 @@ impl ClusterView {
             access,
             compressed,
             quotas,
+            site: Arc::default(),
+            writable_from: Hlc(0),
+            is_copying: false,
         }
     }
 

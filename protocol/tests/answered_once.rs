@@ -137,7 +137,8 @@ impl World {
                 Effect::Disconnect { .. }
                 | Effect::Healed { .. }
                 | Effect::KeyInspected { .. }
-                | Effect::Changes { .. } => {}
+                | Effect::Changes { .. }
+                | Effect::Standby { .. } => {}
             }
         }
         self.effects = effects;

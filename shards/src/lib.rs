@@ -47,7 +47,9 @@ pub use node::{Node, Stopped};
 pub use periodic_thread::PeriodicThread;
 pub use rondo_driver::calls::{CallAnswer, CallFailure};
 pub use rondo_driver::clients::limits::{SECONDS_KEPT, SLOW_KEY_BYTES_MAX};
-pub use rondo_driver::clients::{AnswerOutcome, KeyspaceAnswers, RedisRules, RequestKind, database_of};
+pub use rondo_driver::clients::{
+    AnswerOutcome, KeyspaceAnswers, RedisRules, RequestKind, database_of, decode_standby_reply,
+};
 pub use rondo_driver::clients::{ClientLabel, ClientProtocol, Meter, SlowRequest, Usage};
 pub use rondo_driver::{Histogram, JobStart, ShardJob};
 pub use rondo_storage::DiskCondition;

@@ -19,6 +19,7 @@ use crate::limits::HISTORY_INTERVAL;
 use crate::logging::LogLevels;
 use crate::move_progress::MoveWatch;
 use crate::page::Memory;
+use crate::standby::StandbyHost;
 use crate::supervisor::{Lifecycle, LifecycleStage};
 
 /// The state that the handlers share.
@@ -34,6 +35,7 @@ pub(super) struct Admin {
     pub(super) evicted: Arc<AtomicU64>,
     pub(super) memory: Arc<Mutex<Memory>>,
     pub(super) insight: Arc<Insight>,
+    pub(super) standby: Arc<StandbyHost>,
     /// The database clients through which the web UI's key browser reads from this node.
     pub(super) clients: Arc<Clients>,
     pub(super) values_turn: Arc<tokio::sync::Mutex<()>>,
@@ -52,6 +54,7 @@ impl Admin {
             jobs,
             lifecycle,
             log_levels: crate::logging::start("off", crate::logging::LogFormat::Text),
+            standby: Arc::default(),
             rest: Arc::default(),
             keys: Arc::default(),
             entrance: Arc::clone(entrance),

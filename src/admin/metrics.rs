@@ -17,7 +17,9 @@ pub(super) async fn metrics(State(admin): State<Admin>, headers: HeaderMap) -> R
     };
     admin.ask_node(|node| {
         let evicted = admin.evicted.load(std::sync::atomic::Ordering::Relaxed);
-        let scrape = Scrape::new(node.status(), admin.jobs.totals(), &admin.rest, evicted, admin.started);
+        let status = node.status();
+        let site = admin.standby.report(&status);
+        let scrape = Scrape::new((status, site), admin.jobs.totals(), &admin.rest, evicted, admin.started);
         ([(header::CONTENT_TYPE, kind)], scrape.render(format))
     })
 }

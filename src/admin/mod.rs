@@ -28,6 +28,7 @@ mod restore;
 mod rights;
 mod ring;
 mod socket;
+mod standby;
 pub(crate) mod status;
 mod users;
 
@@ -56,6 +57,7 @@ use crate::admin_api::overview::OVERVIEW;
 use crate::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
 use crate::admin_api::ring::RING;
 use crate::admin_api::space::SPACE;
+use crate::admin_api::standby::SITE;
 use crate::admin_api::status::STATUS;
 use crate::admin_api::users::{CA, USERS};
 use crate::api::RestTotals;
@@ -66,6 +68,7 @@ use crate::key_watch::KeyWatch;
 use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_STREAMS_MAX, ADMIN_WINDOW_BYTES};
 use crate::logging::LogLevels;
 use crate::page::{Query, look_up, page};
+use crate::standby::StandbyHost;
 use crate::supervisor::Lifecycle;
 use context::Admin;
 use guard::{Guard, RouteGuard};
@@ -88,7 +91,7 @@ pub(crate) fn start(
     (listeners, socket): (Vec<TcpListener>, Option<UnixListener>),
     entrance: Arc<HttpEntrance>,
     lifecycle: Arc<Lifecycle>,
-    (jobs, insight): (Arc<Jobs>, Arc<Insight>),
+    (jobs, insight, standby): (Arc<Jobs>, Arc<Insight>, Arc<StandbyHost>),
     log_levels: LogLevels,
     rest: Arc<RestTotals>,
     keys: Arc<KeyWatch>,
@@ -111,6 +114,7 @@ pub(crate) fn start(
         evicted: Arc::clone(&evicted),
         memory: Arc::default(),
         insight,
+        standby,
         clients: Arc::default(),
         values_turn: Arc::default(),
         started: SystemTime::now(),
@@ -173,6 +177,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         (LOG_LEVELS.path, get(log_levels::show).post(log_levels::change)),
         (CLUSTER.path, get(cluster::show).post(cluster::change)),
         (INIT.path, post(founding::found)),
+        (SITE.path, get(standby::show).post(standby::change)),
         (DAMAGE.path, get(damage::list)),
         (ACCEPT_LOSS.path, post(damage::accept)),
         (USERS.path, get(users::list).post(users::change)),
@@ -181,7 +186,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
 }
 
 const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sync\n/status\n/ring\n/hotkeys\n/overview\n/key\n/keys\n/values\n/admin/jobs\n\
-                     /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n/admin/quotas\n\
+                     /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n/admin/quotas\n/admin/standby\n\
                      /cluster/slow\n/cluster/clients\n/cluster/hotkeys\n/cluster/bigkeys\n/cluster/load\n/cluster/commands\n";
 
 async fn status(State(admin): State<Admin>) -> Response {
@@ -194,7 +199,10 @@ async fn ring(State(admin): State<Admin>) -> Response {
 
 async fn overview(State(admin): State<Admin>) -> Response {
     let memory = admin.memory.lock().unwrap_or_else(PoisonError::into_inner);
-    admin.ask_node(|node| OVERVIEW.respond(&memory.overview(&node.status())))
+    admin.ask_node(|node| {
+        let status = node.status();
+        OVERVIEW.respond(&memory.overview(&status, admin.standby.report(&status)))
+    })
 }
 
 async fn key(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> {

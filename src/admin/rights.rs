@@ -61,6 +61,8 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/admin/cluster", MONITOR),
     (Method::POST, "/admin/cluster", ADMINISTER),
     (Method::POST, "/admin/cluster/init", ADMINISTER),
+    (Method::GET, "/admin/standby", MONITOR),
+    (Method::POST, "/admin/standby", ADMINISTER),
     (Method::GET, "/admin/damage", ADMINISTER),
     (Method::POST, "/admin/damage/accept", ADMINISTER),
     (Method::GET, "/admin/users", ADMINISTER),
@@ -86,6 +88,7 @@ pub(super) fn option_of(action: GuardedAction<'_>) -> &'static str {
         GuardedAction::Read(_) => "--read",
         GuardedAction::Write(_) => "--write",
         GuardedAction::Monitor => "--monitor",
+        GuardedAction::Follow => "--standby",
         GuardedAction::Administer => "--admin",
     }
 }
@@ -124,7 +127,7 @@ mod tests {
     }
 
     fn users() -> Access {
-        let rights = |admin, monitor| Rights { admin, monitor, keyspaces: Vec::new() };
+        let rights = |admin, monitor| Rights { admin, monitor, ..Rights::default() };
         closed(&[("admin", rights(true, false)), ("monitor", rights(false, true)), ("shop", rights(false, false))])
     }
 
@@ -212,6 +215,7 @@ mod tests {
             "/admin/jobs",
             "/admin/backup/schedule",
             "/admin/cluster",
+            "/admin/standby",
         ]
         .map(|route| format!("GET {route}"));
         assert_eq!(covered, expected);

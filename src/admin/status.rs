@@ -57,6 +57,7 @@ pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
         cluster_key_on_data_disk: Some(cluster_key_is_beside(data, keyring)),
         warnings: [admin.entrance.certificate.warnings(&status.advertised), admin.keys.warnings()].concat(),
         backup: Some(last_backup(status.backup_age)),
+        site: Some(admin.standby.report(status)),
         last_backup: admin.jobs.last_ended(JobKind::Backup),
         last_scrub: admin.jobs.last_ended(JobKind::Scrub),
         shards: status.shards.iter().map(shard_details).collect(),

@@ -176,7 +176,7 @@ fn rights_of(order: &RightsOrder, topology: &Topology) -> Result<Rights, Refusal
     keyspaces.extend(order.read.iter().filter(|name| !order.write.contains(name)).map(right(false)));
     keyspaces.sort();
     keyspaces.dedup();
-    Ok(Rights { admin: order.admin, monitor: order.monitor, keyspaces })
+    Ok(Rights { admin: order.admin, monitor: order.monitor, standby: order.standby, keyspaces })
 }
 
 /// Generates a random password that is easy to type and can be selected with a double click.
@@ -195,7 +195,14 @@ fn user_list(access: &Access) -> UserList {
     users.sort_by_key(|user| &user.name);
     let listed = |User { name, rights, .. }: &User| {
         let (read, write) = (keyspaces(rights, false), keyspaces(rights, true));
-        ListedUser { name: name.clone(), admin: rights.admin, monitor: rights.monitor, read, write }
+        ListedUser {
+            name: name.clone(),
+            admin: rights.admin,
+            monitor: rights.monitor,
+            standby: rights.standby,
+            read,
+            write,
+        }
     };
     UserList { anonymous: access.allows_anonymous, users: users.into_iter().map(listed).collect() }
 }

@@ -30,6 +30,7 @@ pub(crate) mod quotas;
 pub(crate) mod ring;
 mod route;
 pub(crate) mod space;
+pub(crate) mod standby;
 pub(crate) mod status;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::LastBackup;
 use super::keyspaces::KeyspaceSize;
+use super::standby::SiteReport;
 use super::{Route, nullable};
 use crate::summary::Summary;
 
@@ -22,6 +23,8 @@ pub(crate) struct Overview {
     pub(crate) summary: Summary,
     /// Since 0.2.0.
     pub(crate) backup: Option<LastBackup>,
+    /// Since 0.4.0.
+    pub(crate) site: Option<SiteReport>,
     pub(crate) members: Vec<MemberLoad>,
     pub(crate) cores: Vec<CoreUse>,
     /// Since 0.2.0; earlier nodes do not count keys.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::LastBackup;
 use super::jobs::JobReport;
+use super::standby::SiteReport;
 use super::{Route, nullable};
 use crate::summary::Summary;
 
@@ -49,6 +50,8 @@ pub(crate) struct NodeReport {
     pub(crate) warnings: Vec<String>,
     /// Since 0.2.0.
     pub(crate) backup: Option<LastBackup>,
+    /// Since 0.4.0.
+    pub(crate) site: Option<SiteReport>,
     #[serde(deserialize_with = "nullable")]
     pub(crate) last_backup: Option<JobReport>,
     #[serde(deserialize_with = "nullable")]

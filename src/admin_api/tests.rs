@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::{HttpRequest, Route, backups, cluster, damage, decode, jobs, json_of, keys, keyspaces, log_levels};
-use super::{insight, overview, quotas, ring, status, users};
+use super::{insight, overview, quotas, ring, standby, status, users};
 use spec::{RELEASES, SPEC, fields_of, golden, resolved, schemas_of};
 
 /// Parses JSON into a type, and serializes it again.
@@ -81,6 +81,12 @@ fn checks() -> Vec<Check> {
         check("POST /admin/cluster create-keyspace", keyspaces::CREATE_KEYSPACE, without_do),
         check("POST /admin/cluster alter-keyspace", keyspaces::ALTER_KEYSPACE, without_do),
         check("POST /admin/cluster drop-keyspace", keyspaces::DROP_KEYSPACE, name),
+        check("GET /admin/standby", standby::SITE, nothing),
+        check("POST /admin/standby follow", standby::FOLLOW, without_do),
+        check("POST /admin/standby fence", standby::FENCE, nothing),
+        check("POST /admin/standby switch", standby::SWITCH, without_do),
+        check("POST /admin/standby promote", standby::PROMOTE, without_do),
+        check("POST /admin/standby forget", standby::FORGET, name),
         check("GET /admin/damage", damage::DAMAGE, nothing),
         check("POST /admin/damage/accept", damage::ACCEPT_LOSS, without_do),
         check("GET /admin/users", users::USERS, nothing),

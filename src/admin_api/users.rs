@@ -50,6 +50,9 @@ pub(crate) struct RightsOrder {
     pub(crate) admin: bool,
     #[serde(default)]
     pub(crate) monitor: bool,
+    /// Left out unless set, because versions up to 0.3.0 refuse the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) standby: bool,
     /// Keyspaces whose keys the user may read.
     #[serde(default)]
     pub(crate) read: Vec<String>,
@@ -78,6 +81,9 @@ pub(crate) struct ListedUser {
     pub(crate) name: String,
     pub(crate) admin: bool,
     pub(crate) monitor: bool,
+    /// Since 0.4.0, and only if it is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) standby: bool,
     pub(crate) read: Vec<String>,
     pub(crate) write: Vec<String>,
 }

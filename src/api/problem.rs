@@ -9,6 +9,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use rondo_client::{BadInput, Changed, Context, Error, Refusal};
 use rondo_protocol::access::{GuardedAction, LoginError};
+use rondo_protocol::standby::STANDBY_REFUSAL;
 use rondo_protocol::wire::quota::QuotaRefusal;
 use serde_json::{Value, json};
 
@@ -83,6 +84,7 @@ impl Problem {
             _ => None,
         };
         let (status, kind) = match error.quota() {
+            None if is_of_standby(error) => (StatusCode::CONFLICT, "standby"),
             None => (status_of(error), error.kind()),
             Some(QuotaRefusal::Rate { .. }) => (StatusCode::TOO_MANY_REQUESTS, OVER_QUOTA),
             Some(QuotaRefusal::Suspended) => (StatusCode::FORBIDDEN, "suspended"),
@@ -111,7 +113,9 @@ impl Problem {
         let (verb, option, keyspace) = match action {
             GuardedAction::Read(keyspace) => ("read", "--read", keyspace),
             GuardedAction::Write(keyspace) => ("write", "--write", keyspace),
-            GuardedAction::Monitor | GuardedAction::Administer => ("administer", "--admin", &b""[..]),
+            GuardedAction::Monitor | GuardedAction::Follow | GuardedAction::Administer => {
+                ("administer", "--admin", &b""[..])
+            }
         };
         let keyspace = String::from_utf8_lossy(keyspace);
         let detail = format!(
@@ -175,6 +179,11 @@ impl IntoResponse for Problem {
         }
         response
     }
+}
+
+/// A retry at this cluster cannot succeed, so the status must not invite one.
+fn is_of_standby(error: &Error) -> bool {
+    matches!(error, Error::Rejected { reason, .. } if reason.contains(STANDBY_REFUSAL))
 }
 
 fn shortened(detail: String) -> String {

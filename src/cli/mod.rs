@@ -13,6 +13,7 @@ mod lock;
 mod node;
 mod output;
 mod restore;
+mod standby;
 mod status;
 pub(crate) mod text;
 mod transfer;
@@ -208,6 +209,9 @@ enum Command {
     /// Create, list, verify and restore backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Copy the cluster to another site, switch between the sites, or take over after a disaster
+    #[command(subcommand)]
+    Standby(standby::StandbyCommand),
     /// Verify all data that a running node stores
     #[command(after_help = jobs::SCRUB_HELP)]
     Scrub(jobs::ScrubArguments),
@@ -299,6 +303,7 @@ fn perform(command: Command) -> Outcome {
         Command::Ping(target) => status::cluster::ping(&target),
         Command::Health(arguments) => health::health(&arguments),
         Command::Backup(command) => backup::run(command),
+        Command::Standby(command) => standby::run(command),
         Command::Scrub(arguments) => jobs::scrub(&arguments),
         Command::Repair(arguments) => jobs::repair(&arguments),
         Command::LogLevel(arguments) => log_level::log_level(&arguments),

@@ -7,6 +7,7 @@
 mod add;
 mod child;
 mod plan;
+mod standby;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -36,10 +37,11 @@ Ctrl-C stops all nodes and loses nothing; a second one kills them immediately, w
 Examples:
   rondo dev
   rondo dev --nodes 5 --data /tmp/five --base-port 9000
+  rondo dev --standby  (a second cluster on 7800 and above follows the first)
   rondo dev add        (while it runs: n4 joins, and gets its share of the keys)";
 
 /// The arguments of `rondo dev`.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Clone, Debug)]
 pub(crate) struct DevArguments {
     #[command(subcommand)]
     command: Option<DevCommand>,
@@ -55,10 +57,13 @@ pub(crate) struct DevArguments {
     /// The client port of the first node
     #[arg(long, value_name = "PORT", default_value_t = 7600, value_parser = clap::value_parser!(u16).range(1..))]
     base_port: u16,
+    /// Also run a standby cluster, on ports that are 200 higher
+    #[arg(long)]
+    standby: bool,
 }
 
 /// The subcommands of `rondo dev`.
-#[derive(clap::Subcommand, Debug)]
+#[derive(clap::Subcommand, Clone, Debug)]
 enum DevCommand {
     /// Add a node to the cluster that runs in --data and give it its share of the keys, or restart a stopped node that
     /// was added this way
@@ -71,28 +76,38 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     if let Some(DevCommand::Add) = arguments.command {
         return add::add(&Plan::of_running(&arguments.data, &usable_cores())?);
     }
-    let mut plan = Plan::new(arguments, &usable_cores())?;
-    plan.check_directory()?;
-    plan.check_ports()?;
-    for address in plan.give_up_redis_ports() {
-        eprint_line(format!("{address} is in use: the node that would listen there starts without a Redis port"));
+    let sites = [Some(arguments.clone()), standby::arguments(arguments)?].into_iter().flatten();
+    let mut plans = sites.map(|site| Plan::new(&site, &usable_cores())).collect::<Result<Vec<_>, _>>()?;
+    for plan in &mut plans {
+        plan.check_directory()?;
+        plan.check_ports()?;
+        for address in plan.give_up_redis_ports() {
+            eprint_line(format!("{address} is in use: the node that would listen there starts without a Redis port"));
+        }
     }
-    let stop = signals::listen(Hangup::Ends)?;
-    plan.write(&plan.nodes)?;
-    eprint_line(format!("starting {} nodes in {}", plan.nodes.len(), plan.directory.display()));
-    let mut children = Vec::new();
-    for node in &plan.nodes {
-        children.push(Child::start(node)?);
+    let (stop, mut children) = (signals::listen(Hangup::Ends)?, Vec::new());
+    for plan in &plans {
+        plan.write(&plan.nodes)?;
+        eprint_line(format!("starting {} nodes in {}", plan.nodes.len(), plan.directory.display()));
+        let first = children.len();
+        for node in &plan.nodes {
+            children.push(Child::start(node)?);
+        }
+        found(&mut children[first..], &stop);
     }
-    found(&mut children, &stop);
     // Wait until every node is ready and in sync with its replicas.
     let problem = |status: NodeReport| status.unready_reason.or(status.missing_replicas).or(status.sync.behind);
-    match wait_until_well(&mut children, &stop, problem) {
-        Ok(true) => {
-            logging::say_on_stdout(welcome(&plan, &children));
+    let ready = wait_until_well(&mut children, &stop, problem).and_then(|is_ready| match &plans[..] {
+        _ if !is_ready => Ok(None),
+        [first, second] => standby::link([first, second], &mut children, &stop),
+        _ => Ok(Some(welcome(&plans[0], &children))),
+    });
+    match ready {
+        Ok(Some(welcome)) => {
+            logging::say_on_stdout(welcome);
             stay(&mut children, &stop);
         }
-        Ok(false) => {}
+        Ok(None) => {}
         Err(failure) => {
             stop_all(&mut children);
             return Err(failure);
@@ -209,8 +224,7 @@ fn stop_all(children: &mut [Child]) -> Exit {
     exit
 }
 
-/// The startup message: a table of the nodes, and example commands.
-fn welcome(plan: &Plan, children: &[Child]) -> String {
+fn node_table(children: &[Child]) -> Table {
     let mut table = Table::new(["node", "pid", "clients", "admin, page", "REST", "Redis"]);
     for child in children {
         let node = &child.node;
@@ -223,7 +237,12 @@ fn welcome(plan: &Plan, children: &[Child]) -> String {
             node.redis.map_or("-".to_owned(), |address| address.to_string()),
         ]);
     }
-    let (addresses, logs) = (plan.addresses(), plan.directory.display());
+    table
+}
+
+/// The startup message: a table of the nodes, and example commands.
+fn welcome(plan: &Plan, children: &[Child]) -> String {
+    let (table, addresses, logs) = (node_table(children), plan.addresses(), plan.directory.display());
     let [program, data] =
         [&plan.nodes[0].program, &plan.directory].map(|path| plan::shell_word(&path.display().to_string()));
     format!(

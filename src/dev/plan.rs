@@ -146,6 +146,7 @@ impl Plan {
         let arguments = DevArguments {
             command: None,
             nodes: None,
+            standby: false,
             shards: settings.cores.map_or(1, |cores| cores.len().max(1) as u16),
             data: directory.to_owned(),
             base_port: port.saturating_sub((first - 1) * PORTS_APART),
@@ -315,7 +316,7 @@ mod tests {
 
     fn plan(nodes: u16, shards: u16, base_port: u16) -> Result<Plan, Failure> {
         let data = PathBuf::from("/nowhere/rondo dev");
-        Plan::new(&DevArguments { command: None, nodes: Some(nodes), shards, data, base_port }, &[0, 1])
+        Plan::new(&DevArguments { standby: false, command: None, nodes: Some(nodes), shards, data, base_port }, &[0, 1])
     }
 
     #[test]
@@ -357,7 +358,14 @@ mod tests {
             fs::create_dir_all(data.join(others)).expect("made");
             fs::set_permissions(&data, Permissions::from_mode(0o755)).expect("ours");
             let plan = Plan::new(
-                &DevArguments { nodes: None, shards: 1, data: data.clone(), base_port: 1, command: None },
+                &DevArguments {
+                    standby: false,
+                    nodes: None,
+                    shards: 1,
+                    data: data.clone(),
+                    base_port: 1,
+                    command: None,
+                },
                 &[0],
             );
             plan.and_then(|plan| plan.write(&plan.nodes)).expect("written");

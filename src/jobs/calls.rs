@@ -18,7 +18,8 @@ use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
 
-/// The kinds of remote call that a job can make to another node. The numbers are part of the wire format.
+/// The kinds of remote call that a job can make to another node. The numbers are part of the wire format, and
+/// [`crate::standby`] has those from 10 to 13.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u16)]
 pub(crate) enum CallKind {
@@ -175,8 +176,12 @@ fn read(CallAnswer { status, body }: CallAnswer) -> Result<Value, CallError> {
 }
 
 /// Spawns a thread that answers calls from other nodes until this node stops.
-pub(crate) fn serve(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>, insight: Box<InsightService>) -> io::Result<()> {
-    let Some(calls) = lifecycle.with_node(Node::calls) else { return Ok(()) };
+pub(crate) fn serve(
+    calls: flume::Receiver<IncomingCall>,
+    lifecycle: Arc<Lifecycle>,
+    jobs: Arc<Jobs>,
+    insight: Box<InsightService>,
+) -> io::Result<()> {
     let serve = move || {
         for call in calls {
             let answer = answer(&call, &jobs, &*insight);

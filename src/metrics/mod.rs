@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rondo_shards::NodeStatus;
 
+use crate::admin_api::standby::SiteReport;
 use crate::api::RestTotals;
 use crate::jobs::Totals;
 use catalogue::AREAS;
@@ -24,6 +25,7 @@ pub(crate) use readings::refusal_word;
 /// The input data for one Prometheus scrape.
 pub(crate) struct Scrape<'a> {
     status: NodeStatus,
+    site: SiteReport,
     process: Process,
     jobs: &'a Totals,
     rest: &'a RestTotals,
@@ -36,14 +38,14 @@ pub(crate) struct Scrape<'a> {
 impl<'a> Scrape<'a> {
     /// Reads the process statistics, and combines them with the node's status.
     pub(crate) fn new(
-        status: NodeStatus,
+        (status, site): (NodeStatus, SiteReport),
         jobs: &'a Totals,
         rest: &'a RestTotals,
         evicted: u64,
         started: SystemTime,
     ) -> Scrape<'a> {
         let started_at = started.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        Scrape { status, process: Process::look(), jobs, rest, evicted, started_at }
+        Scrape { status, site, process: Process::look(), jobs, rest, evicted, started_at }
     }
 
     pub(crate) fn render(&self, format: Format) -> String {

@@ -8,13 +8,14 @@ use super::history::{Percentiles, Sample};
 use crate::admin::status::sync_report;
 use crate::admin::summary;
 use crate::admin_api::overview::{CoreUse, LatencyHistory, LoadHistory, MemberLoad, Overview, RepairProgress};
+use crate::admin_api::standby::SiteReport;
 use crate::admin_api::status::SyncReport;
 use crate::backups::last_backup;
 use crate::keyspace_sizes::keyspace_sizes;
 use crate::limits::HISTORY_INTERVAL;
 
 impl Memory {
-    pub(crate) fn overview(&self, status: &NodeStatus) -> Overview {
+    pub(crate) fn overview(&self, status: &NodeStatus, site: SiteReport) -> Overview {
         Overview {
             name: status.name.clone(),
             rack: status.rack.clone(),
@@ -25,6 +26,7 @@ impl Memory {
             ring_fingerprint: format!("{:016x}", status.view.ring.fingerprint()),
             summary: summary(status),
             backup: Some(last_backup(status.backup_age)),
+            site: Some(site),
             members: self.members(status),
             cores: self.cores(status),
             keyspaces: keyspace_sizes(status),

@@ -27,6 +27,8 @@ function draw() {
   if (!overview || silentSince != null) return;
   const { name, rack, epoch, uptime_seconds, version, commit } = overview;
   say(part("node"), `${name} in ${rack} · epoch ${epoch} · up ${span(uptime_seconds)} · ${version}+${commit}`);
+  sayWithCode(part("site"), legible(overview.site.sentences.join(" ")));
+  mark(part("site"), "class", overview.site.is_well ? null : "behind");
   sayWithCode(part("backup"), overview.backup.text ?? "");
   const members = joinMembers(overview.members, load?.members ?? []);
   drawSpread(members);

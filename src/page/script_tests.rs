@@ -8,7 +8,8 @@ use crate::admin_api::tests::documented_answer;
 /// The fields that the scripts read: the route, the JSON pointer of an object, and the fields of that object.
 const READ: &[(&str, &str, &str)] = &[
     ("/overview", "", "name rack epoch uptime_seconds version commit summary backup members history"),
-    ("/overview", "", "keyspaces cores healing events"),
+    ("/overview", "", "keyspaces cores healing events site"),
+    ("/overview", "/site", "is_well sentences"),
     ("/overview", "/summary", "is_well text remedy moving is_only_moving others"),
     ("/overview", "/summary/moving", "done_percent"),
     ("/overview", "/backup", "text"),

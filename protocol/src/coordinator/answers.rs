@@ -30,6 +30,8 @@ pub(crate) fn loaded(ticket: Ticket, found: LoadResult, operations: &mut InFligh
             Operation::Put(_)
             | Operation::Held(_)
             | Operation::Forward(_)
+            | Operation::StandbyPull(_)
+            | Operation::StandbyCopy(_)
             | Operation::Merge(_)
             | Operation::Pull(_)
             | Operation::StoreScan(_)
@@ -55,6 +57,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     match operations.get_mut(ticket) {
         Some(Operation::KeyScan(_)) => held_keys::scanned(ticket, page, operations, cx),
         Some(Operation::FeedScan(_)) => crate::watch::feed::scan::scanned(ticket, page, operations, cx),
+        Some(Operation::StandbyPull(_)) => crate::standby::serve::scanned(ticket, page, operations, cx),
         Some(Operation::StoreScan(_)) => store_scan::scanned(ticket, page, operations, cx),
         Some(
             Operation::Get(_)
@@ -62,6 +65,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
             | Operation::Held(_)
             | Operation::Forward(_)
             | Operation::ServeFetch(_)
+            | Operation::StandbyCopy(_)
             | Operation::Merge(_)
             | Operation::KeyLoad(_)
             | Operation::Pull(_)
@@ -92,6 +96,10 @@ pub(crate) fn replicated(
             let progress = put.replicated(ticket, (peer.node, epoch), outcome, cx);
             operations.settle(ticket, progress);
         }
+        Some(Operation::StandbyCopy(copy)) => {
+            let progress = copy.on_answer((peer.node, epoch), outcome, cx);
+            operations.settle(ticket, progress);
+        }
         Some(Operation::WriteBack(write_back)) => {
             let progress = write_back.replicated((peer.node, epoch), outcome, cx);
             operations.settle(ticket, progress);
@@ -101,6 +109,7 @@ pub(crate) fn replicated(
             | Operation::Held(_)
             | Operation::Forward(_)
             | Operation::ServeFetch(_)
+            | Operation::StandbyPull(_)
             | Operation::Merge(_)
             | Operation::KeyLoad(_)
             | Operation::Pull(_)
@@ -143,6 +152,8 @@ pub(crate) fn fetched(
             | Operation::Held(_)
             | Operation::Forward(_)
             | Operation::ServeFetch(_)
+            | Operation::StandbyPull(_)
+            | Operation::StandbyCopy(_)
             | Operation::Merge(_)
             | Operation::KeyLoad(_)
             | Operation::Pull(_)
@@ -171,6 +182,8 @@ pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InF
             | Operation::Held(_)
             | Operation::Forward(_)
             | Operation::ServeFetch(_)
+            | Operation::StandbyPull(_)
+            | Operation::StandbyCopy(_)
             | Operation::Merge(_)
             | Operation::KeyLoad(_)
             | Operation::StoreScan(_)

@@ -33,6 +33,7 @@ use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
 use crate::repair::state::RepairState;
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
+use crate::standby::state::StandbyState;
 use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::{Trouble, Troubles};
@@ -69,6 +70,7 @@ pub(crate) struct CoreState {
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) watches: Watches,
     pub(crate) feeds: Feeds,
+    pub(crate) standby: StandbyState,
     /// Pending steps of write-backs, queued until the end of the current event. A write-back copies the result of a
     /// read to a majority of the replicas.
     pub(crate) write_backs: Vec<WriteBackStep>,

@@ -31,6 +31,7 @@ use crate::repair::store_scan::operation::StoreScan;
 use crate::replica::merge::Merge;
 use crate::replica::serve_fetch::ServeFetch;
 use crate::slab::Slab;
+use crate::standby::operation::{ObjectCopy, PageRead};
 use crate::ticket::Ticket;
 use crate::watch::feed::scan::operation::FeedScan;
 use crate::wire::reply::Refusal;
@@ -75,6 +76,10 @@ pub(crate) enum Operation {
     WatchLoad(Ticket),
     /// A scan that reads one page of objects from the store for a change feed.
     FeedScan(Box<FeedScan>),
+    /// The read of a page for a standby.
+    StandbyPull(Box<PageRead>),
+    /// The merge of one of the primary's objects into the replicas of this standby.
+    StandbyCopy(ObjectCopy),
 }
 
 const NEVER: Instant = Instant(u64::MAX);
@@ -112,6 +117,7 @@ impl Operation {
             Operation::Register(register) => Some(&register.plan),
             Operation::Outstanding(change) => Some(change.plan()),
             Operation::WriteBack(write_back) => Some(&write_back.plan),
+            Operation::StandbyCopy(copy) => Some(&copy.plan),
             Operation::Held(_)
             | Operation::ServeFetch(_)
             | Operation::Merge(_)
@@ -124,6 +130,7 @@ impl Operation {
             | Operation::KeyInspection(_)
             | Operation::KeyList(_)
             | Operation::KeyScan(_)
+            | Operation::StandbyPull(_)
             | Operation::Voting(_) => None,
         }
     }
@@ -138,6 +145,7 @@ impl Operation {
             Operation::Voting(voting) => voting.refuse(refusal, cx),
             Operation::KeyScan(scan) => scan.refuse(refusal, cx),
             Operation::WriteBack(write_back) => write_back.refuse(refusal, cx),
+            Operation::StandbyPull(read) => read.refuse(refusal, cx),
             Operation::Get(_)
             | Operation::Held(_)
             | Operation::Forward(_)
@@ -150,6 +158,7 @@ impl Operation {
             | Operation::Register(_)
             | Operation::Outstanding(_)
             | Operation::WatchLoad(_)
+            | Operation::StandbyCopy(_)
             | Operation::FeedScan(_) => Progress::Waits,
         }
     }
@@ -175,6 +184,8 @@ impl Operation {
             | Operation::Outstanding(_)
             | Operation::KeyInspection(_)
             | Operation::KeyList(_)
+            | Operation::StandbyPull(_)
+            | Operation::StandbyCopy(_)
             | Operation::KeyScan(_) => 0,
         }
     }
@@ -217,6 +228,8 @@ impl InFlight {
             | Operation::Voting(_)
             | Operation::WriteBack(_)
             | Operation::WatchLoad(_)
+            | Operation::StandbyPull(_)
+            | Operation::StandbyCopy(_)
             | Operation::FeedScan(_) => false,
         })
     }

@@ -165,6 +165,8 @@ pub(crate) fn start_over(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
             | Operation::Voting(_)
             | Operation::WriteBack(_)
             | Operation::WatchLoad(_)
+            | Operation::StandbyPull(_)
+            | Operation::StandbyCopy(_)
             | Operation::FeedScan(_),
         )
         | None => None,
@@ -248,7 +250,9 @@ fn start_get(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    if plan.policy == ConflictPolicy::Register && !plan.options.takes_any_copy {
+    // A standby runs no Paxos, so it reads a register like any other key.
+    let is_linearizable = plan.policy == ConflictPolicy::Register && !plan.options.takes_any_copy;
+    if is_linearizable && cx.state.members.view().site.is_primary() {
         register::start(requester, DataRequest::Get { key, options: plan.options }, plan, operations, cx);
     } else {
         get::start(requester, (key, own), plan, operations, cx);
@@ -296,6 +300,12 @@ fn admit(
     let plan = Plan::new(key.borrowed(), access, *options, arrived, cx.state, cx.now)?;
     if plan.deadline <= cx.now.instant {
         return Err(Refusal::DeadlinePassed);
+    }
+    // The connections name the primary to the clients of a standby. A pause passes, and so does the start of a term.
+    let view = cx.state.members.view();
+    let is_closed = if access == Access::Write { cx.now.wall < view.writable_from } else { view.is_copying };
+    if is_closed {
+        return Err(Refusal::Busy);
     }
     // Check the request counter too: a get that shares another get's answer takes no slot in `operations`, but still
     // counts as in flight.

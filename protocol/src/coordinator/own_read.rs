@@ -76,6 +76,7 @@ impl ShardCore {
             return if is_linearizable { OwnRead::Unused } else { OwnRead::Counts };
         }
         if state.is_stopping
+            || view.is_copying
             || !view.access.allows(principal, GuardedAction::Read(key.keyspace()))
             || !state.members.owns(key)
             || options.ttl.is_some()

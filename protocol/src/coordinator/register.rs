@@ -81,16 +81,16 @@ pub(crate) fn start(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let bytes = request.payload_bytes();
+    let (bytes, site) = (request.payload_bytes(), &cx.state.members.view().site);
     let (key, purpose) = match request {
         DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => (key, Purpose::Get(requester)),
         DataRequest::Change { key, change, .. } => match Version::of_context(&change.context, key.token()) {
             // The client has seen a topology epoch that this node does not know yet, so this node's view is outdated.
-            Ok(version) if plan.epoch < version.seen.epoch.max(change.since) => {
+            Ok(version) if plan.epoch < change.since || site.ballot_epoch(plan.epoch) < version.seen.epoch => {
                 return cx.refuse(requester, Refusal::EpochTooOld);
             }
             Ok(Version { written, seen }) => {
-                let since = Ballot { epoch: change.since, ..Ballot::default() };
+                let since = Ballot { epoch: site.ballot_epoch(change.since), ..Ballot::default() };
                 (key, Purpose::Change(requester, change, Version { written, seen: seen.max(since) }))
             }
             Err(_) => return cx.refuse(requester, Refusal::BadContext),

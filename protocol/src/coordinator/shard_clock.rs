@@ -113,6 +113,12 @@ impl ShardClock {
         (self.is_renamed, self.has_handed_over) = (true, false);
     }
 
+    /// Makes the actor differ between terms. A node of the other site may have the same name and incarnation.
+    pub(crate) fn change_term(&mut self, before: u16, term: u16) {
+        let mask = |term: u16| u32::from(term).wrapping_mul(0x9e37_79b1) >> 1;
+        self.actor.incarnation.0 ^= mask(before) ^ mask(term);
+    }
+
     /// Records that this shard has delivered a hint to a key's replicas and deleted its own copy. The shard then has no
     /// trace of any writes that it coordinated for that key.
     pub(crate) fn hand_over(&mut self) {
@@ -186,7 +192,7 @@ impl ShardClock {
         self.clock.pass(seen);
     }
 
-    /// Makes future dots later than `time`, that of the latest sweep. It does not enter the bound in the log, because
+    /// Makes future dots later than `time`, that of the latest sweep or takeover. It does not enter the bound in the log, because
     /// the sweep may be retracted.
     pub(crate) fn follow_sweep(&mut self, time: Hlc) {
         self.clock.set_floor(time);

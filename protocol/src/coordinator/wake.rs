@@ -46,6 +46,7 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
             Some(Operation::Merge(merge)) => merge.durable(cx),
             Some(Operation::Voting(voting)) => voting.durable(cx),
             Some(Operation::KeyScan(scan)) => scan.durable(cx),
+            Some(Operation::StandbyPull(read)) => read.durable(cx),
             Some(Operation::KeyInspection(call)) => call.durable(ticket, cx),
             Some(Operation::StoreScan(_)) => {
                 store_scan::answer(ticket, operations, cx);
@@ -58,6 +59,7 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
             Some(
                 Operation::Held(_)
                 | Operation::Forward(_)
+                | Operation::StandbyCopy(_)
                 | Operation::KeyLoad(_)
                 | Operation::ReadRepair(_)
                 | Operation::KeyList(_)
@@ -109,6 +111,7 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
             }
             Some(Operation::WriteBack(write_back)) => write_back.link_down(peer.node, cx),
             Some(Operation::Outstanding(change)) => change.link_down(peer.node, cx),
+            Some(Operation::StandbyCopy(copy)) => copy.link_down(peer.node, cx),
             Some(Operation::Pull(pull)) if pull.source() == peer => {
                 pull::fail(ticket, operations, cx);
                 continue;
@@ -117,6 +120,7 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
                 Operation::Held(_)
                 | Operation::ServeFetch(_)
                 | Operation::Merge(_)
+                | Operation::StandbyPull(_)
                 | Operation::KeyLoad(_)
                 | Operation::Pull(_)
                 | Operation::StoreScan(_)
@@ -153,6 +157,8 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
                 | Operation::Forward(_)
                 | Operation::ServeFetch(_)
                 | Operation::Merge(_)
+                | Operation::StandbyPull(_)
+                | Operation::StandbyCopy(_)
                 | Operation::KeyLoad(_)
                 | Operation::Pull(_)
                 | Operation::StoreScan(_)
@@ -201,12 +207,17 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         Some(Operation::Forward(forward)) => forward.woken(cx),
         // These operations time out when the disk is too slow to load the key or to sync their log record.
         Some(
-            operation @ (Operation::ServeFetch(_) | Operation::Merge(_) | Operation::Voting(_) | Operation::KeyScan(_)),
+            operation @ (Operation::StandbyPull(_)
+            | Operation::ServeFetch(_)
+            | Operation::Merge(_)
+            | Operation::Voting(_)
+            | Operation::KeyScan(_)),
         ) => operation.refuse(Refusal::DiskFailed, cx),
         Some(Operation::Register(_)) => return register::woken(ticket, operations, cx),
         Some(Operation::KeyList(_)) => return key_list::woken(ticket, operations, cx),
         Some(Operation::ReadRepair(repair)) => repair.woken(cx),
         Some(Operation::Outstanding(change)) => change.end(cx),
+        Some(Operation::StandbyCopy(copy)) => copy.end(cx),
         Some(Operation::KeyInspection(call)) => call.reply(cx),
         Some(Operation::StoreScan(_)) => return store_scan::go_on(ticket, operations, cx),
         Some(Operation::Pull(_)) => return pull::woken(ticket, operations, cx),
@@ -230,6 +241,8 @@ fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
                 | Operation::Held(_)
                 | Operation::Forward(_)
                 | Operation::ServeFetch(_)
+                | Operation::StandbyPull(_)
+                | Operation::StandbyCopy(_)
                 | Operation::KeyLoad(_)
                 | Operation::Pull(_)
                 | Operation::StoreScan(_)
@@ -254,7 +267,8 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         let Some(operation) = operations.get_mut(ticket) else { continue };
-        let progress = end_if_replied(operation, cx);
+        let progress =
+            if let Operation::StandbyCopy(copy) = operation { copy.end(cx) } else { end_if_replied(operation, cx) };
         operations.settle(ticket, progress);
     }
 }
@@ -278,6 +292,8 @@ fn end_if_replied(operation: &Operation, cx: &mut Context<'_>) -> Progress {
         | Operation::Forward(_)
         | Operation::ServeFetch(_)
         | Operation::Merge(_)
+        | Operation::StandbyPull(_)
+        | Operation::StandbyCopy(_)
         | Operation::KeyLoad(_)
         | Operation::Pull(_)
         | Operation::StoreScan(_)

@@ -11,6 +11,7 @@ use crate::key_queue;
 use crate::limits::PEER_WAIT_MAX;
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::topology::site::SiteRole;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 
@@ -45,6 +46,9 @@ fn admit(
         cx.state.repair.note_outside_coordinator(peer);
     }
     asker.check_epoch(cx)?;
+    if !matches!(ask, Ask::Read { .. }) && cx.state.members.view().site.role != SiteRole::Primary {
+        return Err(Refusal::Busy);
+    }
     // A promise for a ballot in the future would lock all other coordinators out of the key.
     if matches!(ask, Ask::Prepare(ballot) if cx.state.clock_skew.is_in_future(ballot.dot.hlc, cx.now)) {
         return Err(Refusal::ClockSkew);

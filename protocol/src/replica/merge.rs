@@ -26,6 +26,8 @@ pub(super) enum MergeSource {
     ReadRepair(Option<ReplicaGroup>),
     /// This shard has read the object on behalf of a watch, and is writing it back to the replicas.
     WriteBack(Ticket),
+    /// The object comes from the primary of this standby.
+    Standby(Ticket),
 }
 
 /// Identifies the anti-entropy repair session that fetched an object.
@@ -58,6 +60,7 @@ impl MergeSource {
             }
             MergeSource::ReadRepair(_) => {}
             MergeSource::WriteBack(ticket) => cx.state.write_backs.push(WriteBackStep::Merged(ticket, outcome)),
+            MergeSource::Standby(ticket) => cx.state.standby.report_merged(ticket, outcome),
         }
     }
 }
@@ -99,7 +102,12 @@ impl Merge {
             Some(LoadResult::Unreadable) => return self.refuse(Refusal::Unreadable, cx),
             // Refuse the write, because the local copy is lost. An acknowledgement would imply that this replica also
             // has the key's earlier versions.
-            Some(LoadResult::Lost) if matches!(self.merge_source, MergeSource::Peer(_) | MergeSource::WriteBack(_)) => {
+            Some(LoadResult::Lost)
+                if matches!(
+                    self.merge_source,
+                    MergeSource::Peer(_) | MergeSource::WriteBack(_) | MergeSource::Standby(_)
+                ) =>
+            {
                 return self.refuse(Refusal::Unreadable, cx);
             }
             Some(LoadResult::Nothing | LoadResult::Lost) | None => (self.object.clone(), None),
@@ -133,16 +141,23 @@ impl Merge {
         let (Some(own), Some(offered)) = (RegisterRecord::of(held), RegisterRecord::of(&self.object)) else {
             return Some(self.object.clone());
         };
-        let votes = cx.state.repair.votes(self.group, self.key.token());
+        // The promises on a standby are copies too, so they bind nothing.
+        let votes = cx.state.repair.votes(self.group, self.key.token()) && cx.state.members.view().site.is_primary();
         own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
     }
 
     /// Queues a new Paxos round for a register, because another replica's copy could not be merged. If a repair session
     /// fetched that copy, it is notified after the round.
     fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
+        // A copy from before a takeover may have waited for its key.
+        if matches!(self.merge_source, MergeSource::Standby(_)) {
+            self.merge_source.reply(Err(Refusal::EpochTooOld), cx);
+        }
         let pull = match self.merge_source {
             MergeSource::Pull(pull) => Some(pull.ticket),
-            MergeSource::Peer(_) | MergeSource::ReadRepair(_) | MergeSource::WriteBack(_) => None,
+            MergeSource::Peer(_) | MergeSource::ReadRepair(_) | MergeSource::WriteBack(_) | MergeSource::Standby(_) => {
+                None
+            }
         };
         if is_planted(Planted::RefusedCopyCounts) {
             self.merge_source.reply(Ok(()), cx);

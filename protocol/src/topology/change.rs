@@ -11,6 +11,7 @@
 use core::time::Duration;
 
 use super::readmission::readmission_epoch;
+use super::site::{PrimaryLink, SiteChange, SiteError};
 use super::{BackupSchedule, Goal, LostDisk, Member, QuotaChange, Topology};
 use crate::access::{Access, AccessError, NodeKey};
 use crate::causality::Hlc;
@@ -124,6 +125,15 @@ pub enum TopologyChange {
     },
     /// Requires that no member runs version 0.2.0 or an earlier one.
     SetQuota(QuotaChange),
+    /// Changes the role of the cluster, or its standbys. Requires that no member runs version 0.3.0 or an earlier one.
+    Site(SiteChange),
+    /// Drops all keyspaces of a fenced cluster or a standby, and makes it follow `primary`.
+    Follow {
+        link: Box<PrimaryLink>,
+        primary: Box<Topology>,
+    },
+    /// Gives a standby the keyspaces, users and quotas of this topology of its primary.
+    Mirror(Box<Topology>),
     /// Makes a change that may turn on a feature that older versions lack. If it does, all members must be among those
     /// whose versions were checked.
     Checked {
@@ -231,6 +241,8 @@ pub enum ChangeError {
     UncheckedMember { name: String },
     #[error(transparent)]
     Access(#[from] AccessError),
+    #[error(transparent)]
+    Site(#[from] SiteError),
     #[error("limit reached: a cluster can have at most {max} {what}")]
     TooMany {
         what: &'static str,
@@ -258,6 +270,7 @@ impl Topology {
     /// # Errors
     /// The change is not possible in this epoch.
     pub fn amended(&self, change: &TopologyChange) -> Result<Topology, ChangeError> {
+        self.check_role(change)?;
         let mut topology = self.clone();
         topology.epoch += 1;
         match change {
@@ -319,12 +332,16 @@ impl Topology {
             TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
             TopologyChange::SetCompression { name, is_on } => topology.set_compression(name, *is_on)?,
             TopologyChange::SetQuota(change) => topology.set_quota(change)?,
+            TopologyChange::Site(change) => topology.change_site(change)?,
+            TopologyChange::Follow { link, primary } => topology.follow(link, primary)?,
+            TopologyChange::Mirror(primary) => topology.mirror(primary)?,
             TopologyChange::Checked { disks, change } => return self.amended_for_checked(disks, change),
         }
         topology.remove_unowned_quotas();
+        topology.note_births();
         debug_assert!(
             topology.sweeps == self.sweeps
-                || matches!(change, TopologyChange::RetractSweep { .. })
+                || matches!(change, TopologyChange::RetractSweep { .. } | TopologyChange::Follow { .. })
                 || (self.next.is_none() || self.is_resting())
                     && matches!(change, TopologyChange::Sweep { epoch, .. } if *epoch == self.epoch),
             "invariant 1 of sweeps: only a sweep of the current epoch advances the times, and not during a step of a move"
@@ -447,7 +464,7 @@ impl Topology {
         self.owners.iter_mut().chain(self.next.iter_mut().flat_map(|next| next.steps.iter_mut().flatten()))
     }
 
-    fn create(&mut self, keyspace: &Keyspace) -> Result<(), ChangeError> {
+    pub(super) fn create(&mut self, keyspace: &Keyspace) -> Result<(), ChangeError> {
         check_keyspace(keyspace, keyspace.replicas)?;
         if KEYSPACES_MAX <= self.keyspaces.len() {
             return Err(ChangeError::TooMany { what: "keyspaces", max: KEYSPACES_MAX });
@@ -465,7 +482,7 @@ impl Topology {
         }
     }
 
-    fn drop_keyspace(&mut self, name: &str) -> Result<(), ChangeError> {
+    pub(super) fn drop_keyspace(&mut self, name: &str) -> Result<(), ChangeError> {
         let place = self.keyspaces.iter().position(|known| known.name == name);
         let place = place.ok_or_else(|| ChangeError::UnknownKeyspace { name: name.to_owned() })?;
         if KEYSPACES_MAX <= self.dropped.len() {

@@ -25,13 +25,15 @@ pub struct UsedFeatures {
     has_compression: bool,
     has_quotas: bool,
     is_split: bool,
+    has_site: bool,
 }
 
 impl UsedFeatures {
     /// The features that a view shows, which excludes the backup schedule.
     pub fn of_view(view: &ClusterView) -> UsedFeatures {
         let (has_compression, has_quotas) = (!view.compressed.is_empty(), !view.quotas.is_empty());
-        UsedFeatures { has_backups: false, has_compression, has_quotas, is_split: 0 < view.ring.bits().split() }
+        let (is_split, has_site) = (0 < view.ring.bits().split(), view.site.is_used());
+        UsedFeatures { has_backups: false, has_compression, has_quotas, is_split, has_site }
     }
 
     /// The peer version of the oldest release that knows all these features.
@@ -63,6 +65,7 @@ impl UsedFeatures {
             self.has_compression.then_some((PeerVersion::Five, "0.3.0", "compression")),
             self.has_quotas.then_some((PeerVersion::Five, "0.3.0", "quotas or suspensions")),
             self.is_split.then_some((PeerVersion::Six, "0.4.0", "split virtual nodes")),
+            self.has_site.then_some((PeerVersion::Six, "0.4.0", "a standby")),
         ];
         features.into_iter().flatten()
     }
@@ -76,11 +79,12 @@ impl Topology {
             has_compression,
             has_quotas,
             is_split: 0 < self.vnode_bits.split(),
+            has_site: self.site.is_used(),
         }
     }
 
     /// True if some version of rondo can read `earlier`, but not this topology.
-    pub(super) fn needs_newer_version_than(&self, earlier: &Topology) -> bool {
+    pub fn needs_newer_version_than(&self, earlier: &Topology) -> bool {
         earlier.features().version_needed() < self.features().version_needed()
     }
 

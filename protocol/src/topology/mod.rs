@@ -11,9 +11,12 @@ mod compression;
 mod features;
 mod goal;
 mod growth;
+mod mirror;
 mod move_progress;
 mod quotas;
 mod readmission;
+pub mod site;
+mod site_changes;
 mod space;
 pub mod sweeps;
 #[cfg(test)]
@@ -30,6 +33,7 @@ pub use features::UsedFeatures;
 pub use goal::Goal;
 pub use move_progress::MoveProgress;
 pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
+pub use site::Site;
 pub use space::{MemberDisk, MemberSpace, MemberTraffic, SpaceNeed, SpaceVerdict};
 pub use sweeps::{Sweep, Sweeps};
 
@@ -94,6 +98,7 @@ pub struct Topology {
     /// before it has removed them.
     pub compressed: Vec<CompressedKeyspace>,
     pub quotas: Quotas,
+    pub site: Site,
 }
 
 /// A data directory that an operator has declared permanently lost.
@@ -123,8 +128,12 @@ const MORE_QUOTAS: u8 = 0x02;
 /// A further flag: the number of vnode bits that splits have added follows. Versions up to 0.3.0 do not know this flag.
 const MORE_SPLIT: u8 = 0x04;
 
+/// A further flag: the role among the sites follows. Versions up to 0.3.0 do not know this flag.
+const MORE_SITE: u8 = 0x08;
+
 /// The encoding starts with the regular fields, in order. In a cluster with TLS, the members' TLS keys follow in member
-/// order, and then the access settings. The backup schedule, the compressed keyspaces, the quotas and the split come last.
+/// order, and then the access settings. The backup schedule, the compressed keyspaces, the quotas, the split and the
+/// site come last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
         let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
@@ -157,6 +166,9 @@ impl Field for Topology {
         if 0 < self.vnode_bits.split() {
             self.vnode_bits.split().append(out);
         }
+        if self.site.is_used() {
+            self.site.append(out);
+        }
     }
 
     fn read(reader: &mut Reader, _: &'static str) -> Result<Topology, DecodeError> {
@@ -180,6 +192,7 @@ impl Field for Topology {
             backups: None,
             compressed: Vec::new(),
             quotas: Quotas::default(),
+            site: Site::default(),
         };
         if has_keys {
             for member in &mut topology.members {
@@ -202,6 +215,9 @@ impl Field for Topology {
                 let split: u8 = reader.read("split")?;
                 let bits = topology.vnode_bits.with_split(split);
                 topology.vnode_bits = bits.ok_or(DecodeError::BadValue { what: "split", found: split.into() })?;
+            }
+            if more & MORE_SITE != 0 {
+                topology.site = reader.read("site")?;
             }
             if more == 0 || more != topology.further_flags() {
                 return Err(DecodeError::BadValue { what: "further flags", found: more.into() });
@@ -258,6 +274,7 @@ impl Topology {
             backups: None,
             compressed: Vec::new(),
             quotas: Quotas::default(),
+            site: Site::default(),
         };
         if cluster_id == 0 {
             let mut bytes = Vec::new();
@@ -299,6 +316,9 @@ impl Topology {
             access,
             compressed,
             quotas,
+            writable_from: self.site.writable_from(),
+            is_copying: self.site.is_copying(),
+            site: Arc::new(self.site.clone()),
         })
     }
 
@@ -310,7 +330,8 @@ impl Topology {
     fn further_flags(&self) -> u8 {
         let compression = if self.compressed.is_empty() { 0 } else { MORE_COMPRESSION };
         let split = if self.vnode_bits.split() == 0 { 0 } else { MORE_SPLIT };
-        compression | split | if self.quotas.is_empty() { 0 } else { MORE_QUOTAS }
+        let site = if self.site.is_used() { MORE_SITE } else { 0 };
+        compression | split | site | if self.quotas.is_empty() { 0 } else { MORE_QUOTAS }
     }
 
     /// Returns the member's entry in the list of lost data directories, if its current directory was declared lost.
@@ -342,7 +363,7 @@ impl Topology {
             return self.clone();
         }
         let access = if self.has_keys() { Access::closed() } else { Access::default() };
-        Topology { access, quotas: Quotas::default(), ..self.clone() }
+        Topology { access, quotas: Quotas::default(), site: self.site.without_login(), ..self.clone() }
     }
 
     pub fn member(&self, node: NodeId) -> Option<&Member> {

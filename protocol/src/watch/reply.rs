@@ -5,7 +5,7 @@ use core::time::Duration;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::StateIdentity;
-use super::state::ballot_digest;
+use super::state::{ballot_digest, digest};
 use crate::causality::Hlc;
 use crate::coordinator::context::{Context, refused};
 use crate::object::EncodedObject;
@@ -33,7 +33,7 @@ pub(crate) fn reply_of_versions(
     };
     let expiries = stored.siblings().filter_map(|sibling| sibling.kind.expires_at());
     let identity = StateIdentity {
-        digest: stored.digest(),
+        digest: digest(&stored),
         live_digest: if object.is_deleted() { 0 } else { object.digest() },
         expired_until: expiries.filter(|expiry| *expiry <= cx.now.wall).max().unwrap_or_default(),
         expires_in: expires_in(object.expires_at(), cx.now.wall),

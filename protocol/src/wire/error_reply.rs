@@ -65,6 +65,12 @@ impl ErrorReply {
     pub fn encode(&self, request_id: u32, out: &mut Vec<u8>) {
         append_frame(Opcode::Error, request_id, self, out);
     }
+
+    /// # Errors
+    /// `body` is not the body of an `ERROR` frame.
+    pub fn decode(body: bytes::Bytes) -> Result<ErrorReply, DecodeError> {
+        crate::encoding::read_body(body, "error")
+    }
 }
 
 /// Encoded as `u16 code | u8 flags | u8 zero | u16 length | text`. A long text is truncated at a character boundary.

@@ -175,8 +175,18 @@ pub struct HelloExtras {
     pub backup: BackupAge,
     /// `None` if the node runs version 0.3.0 or an earlier one.
     pub clock: Option<ClockReport>,
-    /// `None` unless keys move. It follows `clock`.
+    /// `None` unless keys move. It follows `clock`, as does `site`.
     pub moving: Option<MoveProgress>,
+    pub site: SiteSummary,
+}
+
+/// What `rondo status` says about standbys.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SiteSummary {
+    /// True if a standby is behind or has stopped.
+    pub is_unwell: bool,
+    /// Empty for a cluster without a link.
+    pub sentences: Vec<String>,
 }
 
 /// The facts that explain a node's clock troubles to an operator.
@@ -192,7 +202,9 @@ pub struct ClockReport {
     pub swept_ahead_seconds: u64,
 }
 
-fields!(HelloExtras: program, troubles_of_others, backup; clock, moving);
+fields!(HelloExtras: program, troubles_of_others, backup; clock, moving, site);
+fields!(SiteSummary: is_unwell, sentences);
+crate::encoding::optional!(MoveProgress);
 fields!(ClockReport: ahead_millis, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds);
 
 impl ClockReport {
@@ -267,8 +279,11 @@ impl ServerHello {
             port.append(out);
             self.troubles.append(out);
             self.extras.iter().for_each(|extras| extras.append(out));
-            self.extras.iter().flat_map(|extras| extras.clock).for_each(|clock| clock.append(out));
-            self.extras.iter().flat_map(|extras| extras.clock.and(extras.moving)).for_each(|moving| moving.append(out));
+            if let Some(HelloExtras { clock: Some(clock), moving, site, .. }) = &self.extras {
+                clock.append(out);
+                moving.append(out);
+                site.append(out);
+            }
         }
         frame.finish(out);
     }
@@ -300,8 +315,9 @@ impl ServerHello {
             hello.admin = address.map(|address| AdminPort { address, client_port });
             hello.troubles = reader.read("troubles")?;
             let extras: Option<HelloExtras> = reader.read("extras").ok();
-            let (clock, moving) = (reader.read("clock report").ok(), reader.read("move progress").ok());
-            hello.extras = extras.map(|extras| HelloExtras { clock, moving: clock.and(moving), ..extras });
+            let clock = reader.read("clock report").ok();
+            let (moving, site) = clock.and_then(|_| reader.read("move and standbys").ok()).unwrap_or_default();
+            hello.extras = extras.map(|extras| HelloExtras { clock, moving, site, ..extras });
         }
         Ok(hello)
     }

@@ -40,7 +40,7 @@ pub use client_reply::{
 pub use error_reply::{ErrorCode, ErrorReply};
 pub use frame::{Frame, FrameStart, HEADER_BYTES, Header, begin_frame, missing_bytes, next_frame};
 pub use get_frame::GetFrame;
-pub use hello::{AdminPort, ClientHello, ClockReport, HelloExtras, Limits, ServerHello};
+pub use hello::{AdminPort, ClientHello, ClockReport, HelloExtras, Limits, ServerHello, SiteSummary};
 pub use opcode::Opcode;
 pub use peer_codec::{PeerFrame, decode_message, decode_peer, encode_envelope};
 pub use peer_hello::{

@@ -23,6 +23,8 @@ numbered! {
         KeyChanges = 0x15,
         /// A client's request to read a key that it watches. Available since client protocol version 3.
         WatchGet = 0x16,
+        /// A request of another cluster, which follows this one. Available since client protocol version 5.
+        Standby = 0x17,
         BatchGet = 0x18,
         BatchPut = 0x19,
         BatchDelete = 0x1a,
@@ -43,6 +45,7 @@ numbered! {
         KeyChangesReply = 0x52,
         /// A node's reply to a client's `WatchGet` request. Available since client protocol version 3.
         WatchGetReply = 0x53,
+        StandbyReply = 0x54,
         BatchReply = 0x58,
         /// A node's reply to an invalid message from a client.
         Error = 0x7f,

@@ -334,7 +334,7 @@ impl World {
                     }
                     Effect::Disconnect { peer } => self.disconnected.push(peer.node),
                     Effect::Reply { reply, .. } => self.replies.push(reply),
-                    Effect::KeyInspected { .. } | Effect::Changes { .. } => {}
+                    Effect::KeyInspected { .. } | Effect::Changes { .. } | Effect::Standby { .. } => {}
                     Effect::Load { .. }
                     | Effect::Scan { .. }
                     | Effect::ScanSince { .. }

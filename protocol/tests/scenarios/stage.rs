@@ -352,6 +352,7 @@ impl Stage {
                 | Effect::Reply { .. }
                 | Effect::KeyInspected { .. }
                 | Effect::Changes { .. }
+                | Effect::Standby { .. }
                 | Effect::Disconnect { .. }
                 | Effect::Import { .. }
                 | Effect::DropRanges { .. }

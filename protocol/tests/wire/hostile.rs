@@ -151,7 +151,7 @@ fn a_stranger_is_known_by_its_first_bytes() {
 fn unknown_opcodes_leave_the_connection_in_order() {
     for opcode in 0..=u8::MAX {
         let header = Header { opcode, body_bytes: 0, request_id: 1, flags: 0 };
-        let known = (1..=3).contains(&opcode) || (0x10..=0x16).contains(&opcode) || (0x18..=0x1b).contains(&opcode);
+        let known = (1..=3).contains(&opcode) || (0x10..=0x1b).contains(&opcode);
         match decode_client(header, Bytes::new()) {
             Err(error @ DecodeError::UnknownOpcode { found }) => {
                 assert!(!known && found == opcode && !error.ends_connection());

@@ -23,6 +23,7 @@ use rondo_protocol::repair::messages::{
 };
 use rondo_protocol::repair::{NodeDigest, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode, VNodeBits};
+use rondo_protocol::standby::{PullQuery, PullSelection, StandbyRequest};
 use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::topology::{self, AgreementMessage, Goal, LostDisk, Member, Sweeps, Topology};
 use rondo_protocol::trouble::{Trouble, Troubles};
@@ -233,7 +234,25 @@ pub fn client_samples() -> Vec<Sample> {
     };
     let feed = ChangesQuery { filter: ChangesFilter::Feed(Box::new(feed)), ..changes.clone() };
     let watch_get = DataRequest::WatchGet { key: key("city"), options: RequestOptions::default() };
+    let pull = StandbyRequest::Pull(Box::new(PullQuery {
+        cluster_id: 1,
+        epoch: 2,
+        node: NodeId(7),
+        shard: ShardIndex(0),
+        shards: NonZeroU16::MIN,
+        tokens,
+        keyspaces: Vec::new(),
+        selection: PullSelection::Prefixes(vec![5]),
+        bytes_max: 4096,
+        progress: (3, Hlc(9)),
+    }));
     vec![
+        sample(
+            "standby_pull",
+            "STANDBY, request 5: cluster 3 pulls the prefix 5 of the first half of the ring from node 7 of cluster 1",
+            encoded(|out| pull.encode(5, out)),
+            ClientMessage::Standby(pull.clone()),
+        ),
         sample(
             "key_changes",
             "CHANGES of default/a and default/ab, request 5, epoch 1, no position, waits for 10 s",
@@ -742,7 +761,7 @@ fn secured() -> Topology {
     let mut topology = agreed();
     topology.members.iter_mut().for_each(|member| member.key = Some(NodeKey([member.disk as u8; 32])));
     let right = KeyspaceRight { keyspace: "carts".to_owned(), may_write: true };
-    let rights = Rights { admin: false, monitor: true, keyspaces: vec![right] };
+    let rights = Rights { admin: false, monitor: true, standby: false, keyspaces: vec![right] };
     topology.access = Access::closed();
     topology.access.set(User { name: "shop".to_owned(), password: PasswordHash::of(b"secret"), rights });
     let (certificate, private_key) = (Bytes::from_static(b"certificate"), Bytes::from_static(b"key"));
@@ -762,6 +781,7 @@ fn agreed() -> Topology {
         key: None,
     };
     Topology {
+        site: Default::default(),
         cluster_id: 1,
         cluster: "rondo".to_owned(),
         epoch: 8,

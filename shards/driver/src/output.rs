@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use rondo_protocol::cluster::LinkAction;
 use rondo_protocol::effect::{Holding, RequestTimings};
+use rondo_protocol::standby::StandbyOutcome;
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::topology::{DurableState, Topology, Undecided};
 use rondo_protocol::watch::ChangesOutcome;
@@ -22,6 +23,8 @@ pub enum Output {
     Reply { origin: Origin, reply: DataReply, timings: RequestTimings },
     /// Answer a `CHANGES` request, with [`Clients::answer_changes`](crate::clients::Clients::answer_changes).
     Changes { origin: Origin, outcome: ChangesOutcome },
+    /// Deliver the outcome of an [`Event::Standby`](rondo_protocol::Event::Standby).
+    Standby { origin: Origin, outcome: Box<StandbyOutcome> },
     /// Deliver the result of a key inspection: what each replica stores for the key, or why the inspection was refused.
     KeyInspected { origin: Origin, outcome: Result<Vec<Holding>, Refusal> },
     /// Perform an action on a connection to another node. The action is never [`LinkAction::Changed`], which the shard

@@ -18,6 +18,7 @@ pub(crate) mod memory_budget;
 pub(crate) mod preflight;
 pub(crate) mod repair;
 pub(crate) mod scripts;
+mod standby;
 mod start;
 pub(crate) mod start_error;
 pub(crate) mod start_topology;

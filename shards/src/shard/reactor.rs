@@ -25,6 +25,8 @@ use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Now;
 use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::standby::{StandbyOutcome, StandbyReply, StandbyRequest};
+use rondo_protocol::ticket::Origin;
 use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
 
 use crate::config::Tuning;
@@ -43,7 +45,7 @@ use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
 use crate::shard::seconds::Seconds;
 use crate::shard::tick::Ticks;
-use crate::shard::waiting_threads::{CallOutcome, ChangeOutcome, KeyInspected, WaitingThreads};
+use crate::shard::waiting_threads::{CallOutcome, ChangeOutcome, KeyInspected, OF_THREAD, WaitingThreads};
 use crate::shard::wake_timer::WakeTimer;
 use crate::status::catch_up::CatchUp;
 use crate::status::counters::IoCounters;
@@ -92,6 +94,7 @@ pub(crate) struct Reactor {
     /// Threads that wait for a key inspection, which reports what each replica stores for a key. The protocol's limit
     /// on concurrent operations bounds their number.
     pub(crate) inspections: WaitingThreads<KeyInspected>,
+    pub(crate) standby_tasks: WaitingThreads<StandbyOutcome>,
     /// Threads that wait for the outcome of a topology change.
     pub(crate) changes: WaitingThreads<ChangeOutcome>,
     /// Threads that wait for the answer to a call to another node.
@@ -232,6 +235,7 @@ impl Reactor {
             load: Load::new(),
             log_times: parts.log_times,
             inspections: WaitingThreads::default(),
+            standby_tasks: WaitingThreads::default(),
             changes: WaitingThreads::default(),
             calls: WaitingThreads::default(),
             tasks: parts.tasks,
@@ -318,6 +322,12 @@ impl Reactor {
         self.drive(|driver, now, out| driver.handle(now, event, out));
     }
 
+    pub(crate) fn serve_standby(&mut self, origin: Origin, request: StandbyRequest) {
+        if let Some(reply) = self.drive(|driver, now, out| driver.serve_standby(now, origin, request, out)) {
+            self.clients.answer_standby(origin, &reply, self.now.instant);
+        }
+    }
+
     /// Adds a request for one of this shard's keys to a batch. The request can come from one of this shard's clients or
     /// from another shard. The caller must later call [`Reactor::admit_gathered`] to process the batch.
     #[inline]
@@ -357,6 +367,12 @@ impl Reactor {
             Output::Reply { origin, reply, timings } => self.reply((origin, reply, timings)),
             Output::Changes { origin, outcome } => self.clients.answer_changes(origin, &outcome, self.now.instant),
             Output::KeyInspected { origin, outcome } => self.inspections.complete(origin.0, outcome),
+            Output::Standby { origin, outcome } => match *outcome {
+                StandbyOutcome::Pulled(outcome) if origin.1 != OF_THREAD => {
+                    self.clients.answer_standby(origin, &StandbyReply::Pulled(outcome), self.now.instant);
+                }
+                outcome => self.standby_tasks.complete(origin.0, outcome),
+            },
             Output::Link(action) => self.perform_link(action),
             Output::Log(LogTask::Housekeeping(task)) => {
                 self.housekeeping_task = Some(task);

@@ -15,6 +15,9 @@ pub(crate) type ChangeOutcome = Result<u64, Undecided>;
 /// The answer to an admin call, or a failure that says why there is none and whether the call may have been executed.
 pub type CallOutcome = Result<CallAnswer, CallFailure>;
 
+/// The second part of the origin of a thread's task for a standby. That of a connection's request has 32 bits.
+pub(crate) const OF_THREAD: u64 = u64::MAX;
+
 /// Threads that are waiting for this shard to complete an operation. Each is stored with the ID of its operation.
 #[derive(Debug)]
 pub(crate) struct WaitingThreads<T> {

@@ -6,6 +6,7 @@ use std::thread;
 use bytes::Bytes;
 use rondo_protocol::access::{KeyspaceRight, Rights};
 use rondo_protocol::key_list::{KeyCursor, KeyQuery};
+use rondo_protocol::standby::StandbyRequest;
 use rondo_protocol::watch::{ChangesFilter, ChangesQuery};
 use rondo_protocol::wire::client_message::{encode_data, encode_keys, encode_topology_request};
 use rondo_protocol::wire::hello::HelloLogin;
@@ -27,7 +28,7 @@ fn rights(user: &str) -> Rights {
     };
     let right = |(keyspace, may_write): (&str, bool)| KeyspaceRight { keyspace: keyspace.to_owned(), may_write };
     let keyspaces = keyspaces.into_iter().map(right).collect();
-    Rights { admin: user == "admin", monitor: user == "monitor", keyspaces }
+    Rights { admin: user == "admin", monitor: user == "monitor", standby: false, keyspaces }
 }
 
 fn hello_of(user: &str, password: &str) -> ClientHello {
@@ -104,6 +105,12 @@ fn is_obeyed(client: &mut RawClient, opcode: Opcode) -> bool {
         Opcode::BatchPut => batch(client, BatchKind::Put, put("key", b"value")),
         Opcode::BatchDelete => batch(client, BatchKind::Delete, delete("key")),
         Opcode::BatchChange => batch(client, BatchKind::Change, change()),
+        Opcode::Standby => {
+            let mut question = Vec::new();
+            StandbyRequest::Describe(Box::default()).encode(7, &mut question);
+            client.send(&question);
+            client.frame().expect("the connection stays open").header.opcode == Opcode::StandbyReply as u8
+        }
         other => panic!("say here what {other:?} does, and below who may send it"),
     }
 }
@@ -125,6 +132,7 @@ fn allowed(opcode: Opcode) -> [bool; 5] {
         }
         Opcode::Put | Opcode::Delete | Opcode::Change => [false, true, false, false, true],
         Opcode::BatchPut | Opcode::BatchDelete | Opcode::BatchChange => [false, true, false, false, true],
+        Opcode::Standby => [false, false, false, false, true],
         other => panic!("nobody has decided who may send {other:?}"),
     }
 }

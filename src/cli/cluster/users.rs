@@ -101,6 +101,9 @@ pub(crate) struct UserArguments {
     /// Allow monitoring the cluster: metrics, status, members
     #[arg(long)]
     monitor: bool,
+    /// Allow copying the whole cluster to a standby, including its users and its certificate authority
+    #[arg(long)]
+    standby: bool,
     /// Grant all rights
     #[arg(long = "all-rights", visible_alias = "admin")]
     admin: bool,
@@ -119,13 +122,13 @@ pub(crate) struct UserArguments {
 
 impl UserArguments {
     fn has_rights(&self) -> bool {
-        self.admin || self.monitor || !self.read.is_empty() || !self.write.is_empty()
+        self.admin || self.monitor || self.standby || !self.read.is_empty() || !self.write.is_empty()
     }
 
     /// Sends the command that creates or changes the user.
     fn order<A: DeserializeOwned>(&self, route: &Route<RightsOrder, A>) -> Result<Answered<A>, Failure> {
         let (name, read, write) = (self.name.clone(), self.read.clone(), self.write.clone());
-        let order = RightsOrder { name, admin: self.admin, monitor: self.monitor, read, write };
+        let order = RightsOrder { name, admin: self.admin, monitor: self.monitor, standby: self.standby, read, write };
         call(&find(self.admin_port.as_ref(), &self.addr)?, route, order)
     }
 }
@@ -239,7 +242,8 @@ fn rights_of(user: &ListedUser) -> String {
         names => Some(format!("{verb} {}", names.join(", "))),
     };
     let monitors = user.monitor.then(|| "monitor the cluster".to_owned());
-    let rights = [keyspaces("write", &user.write), keyspaces("read", &user.read), monitors];
+    let copies = user.standby.then(|| "copy the cluster to a standby".to_owned());
+    let rights = [keyspaces("write", &user.write), keyspaces("read", &user.read), monitors, copies];
     match rights.into_iter().flatten().collect::<Vec<_>>().as_slice() {
         [] => "do nothing".to_owned(),
         rights => rights.join("; "),
@@ -276,7 +280,7 @@ mod tests {
     fn rights_are_told_in_words() {
         let told = |admin, monitor, read: &[&str], write: &[&str]| {
             let [read, write] = [read, write].map(|names| names.iter().map(|name| (*name).to_owned()).collect());
-            rights_of(&ListedUser { name: "x".to_owned(), admin, monitor, read, write })
+            rights_of(&ListedUser { name: "x".to_owned(), admin, monitor, standby: false, read, write })
         };
         assert_eq!(told(true, false, &["a"], &[]), "do everything");
         assert_eq!(told(false, true, &["a", "b"], &["*"]), "write all keyspaces; read a, b; monitor the cluster");

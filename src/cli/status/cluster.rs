@@ -69,7 +69,9 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let below_quorum = availability.vnodes_below_quorum;
     let nodes: Vec<Value> = survey.members().map(|(node, answer)| node_json(node, answer)).collect();
     let (epoch, backup) = (routing.epoch(), routing.extras().map(|extras| extras.backup).unwrap_or_default());
+    let site = routing.extras().map(|extras| extras.site.clone()).unwrap_or_default();
     let object = json!({
+        "site": { "is_well": !site.is_unwell, "sentences": site.sentences },
         "summary": summary, "epoch": epoch, "vnodes_below_quorum": below_quorum, "nodes": &nodes,
         "spare_nodes": availability.spare_nodes, "has_spare_rack": availability.has_spare_rack,
         "anonymous": anonymous, "backup": last_backup(backup),
@@ -79,6 +81,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
         if below_quorum == 0 && 1 < nodes.len() && survey.keeps_quorum() {
             writeln!(out, "{}", can_lose(&availability))?;
         }
+        site.sentences.iter().try_for_each(|sentence| writeln!(out, "{sentence}"))?;
         if is_exposed && anonymous == Some(true) {
             writeln!(out, "{OPEN}")?;
         }
@@ -228,6 +231,7 @@ pub(crate) fn ping(target: &Target) -> Outcome {
 /// `anonymous` is true if the node lets clients in without a login.
 fn describe_node(out: &mut dyn Write, node: &NodeReport, anonymous: Option<bool>) -> std::io::Result<()> {
     print(out, &node.summary)?;
+    node.site.iter().flat_map(|site| &site.sentences).try_for_each(|sentence| writeln!(out, "{sentence}"))?;
     if anonymous == Some(true) && is_beyond_loopback(&node.listen) {
         writeln!(out, "{OPEN}")?;
     }

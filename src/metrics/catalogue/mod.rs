@@ -7,6 +7,7 @@
 mod clients;
 mod cluster;
 mod node;
+mod standby;
 mod storage;
 
 use super::family::{Family, Kind, Read};
@@ -30,6 +31,7 @@ pub(super) const AREAS: &[(&str, &[Family])] = &[
     ("Shards", node::SHARDS),
     ("Peers", cluster::PEERS),
     ("Replicas and repair", cluster::REPAIR),
+    ("Standbys", standby::STANDBYS),
     ("Write-ahead log", storage::LOG),
     ("Memtables, cache and filters", storage::MEMORY),
     ("Sorted store", storage::STORE),

@@ -12,8 +12,8 @@ use rondo_protocol::wire::client_message::encode_ping;
 use rondo_protocol::wire::hello::HelloLogin;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{
-    BatchKind, ClientHello, ClientReply, DataAnswer, ErrorReply, ServerHello, decode_reply, encode_batch, encode_data,
-    next_frame,
+    BatchKind, ClientHello, ClientReply, DataAnswer, ErrorReply, Frame, ServerHello, decode_reply, encode_batch,
+    encode_data, next_frame,
 };
 
 /// Longest wait for a reply, far above what one takes: it is reached only when something hangs.
@@ -72,12 +72,17 @@ impl RawClient {
 
     /// The next reply and the id of its request, or `None` if the node closed the connection.
     pub fn reply(&mut self) -> Option<(u32, ClientReply)> {
+        let Frame { header, body } = self.frame()?;
+        Some((header.request_id, decode_reply(header, body).expect("the node's replies are valid")))
+    }
+
+    /// Like [`RawClient::reply`], without decoding the body.
+    pub fn frame(&mut self) -> Option<Frame> {
         let mut piece = [0; 16 * 1024];
         loop {
             let frame = next_frame(&mut self.buffer, FRAME_BODY_BYTES_MAX).expect("the node's frames are whole");
-            if let Some(frame) = frame {
-                let id = frame.header.request_id;
-                return Some((id, decode_reply(frame.header, frame.body).expect("the node's replies are valid")));
+            if frame.is_some() {
+                return frame;
             }
             match self.stream.read(&mut piece) {
                 Ok(0) => return None,

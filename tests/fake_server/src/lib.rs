@@ -356,7 +356,7 @@ impl Node {
                 });
             }
             // The handshake announces version 1, in which a client must not send this.
-            ClientMessage::Changes(_) => return false,
+            ClientMessage::Changes(_) | ClientMessage::Standby(_) => return false,
             ClientMessage::Batch(batch) => {
                 return self.misbehave(id, batch.items.len() as u64, out).unwrap_or_else(|| {
                     let refused = |refusal| DataReply::Refused { refusal, retry_after: None };

@@ -31,6 +31,7 @@ impl Security {
     /// Admits only this user, who may read and write all keyspaces.
     pub(crate) fn closed(user: &str, password: &str) -> Security {
         let rights = Rights {
+            standby: false,
             keyspaces: vec![KeyspaceRight { keyspace: "*".to_owned(), may_write: true }],
             ..Rights::default()
         };

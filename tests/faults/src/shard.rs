@@ -215,6 +215,7 @@ impl DrivenShard {
     fn perform(&mut self, output: Output) -> Result<(), String> {
         match output {
             Output::Reply { origin, reply, .. } => drop(self.replies.insert(origin.0, reply)),
+            Output::Standby { .. } => return Err("there is no standby".into()),
             Output::Changes { .. } => return Err("no key is watched".into()),
             Output::KeyInspected { .. } => return Err("nobody has called the roll".into()),
             Output::Link(_) => return Err("a word to a peer, and there is none".into()),

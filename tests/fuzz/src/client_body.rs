@@ -23,6 +23,12 @@ pub fn client_body(input: &[u8]) {
         }
         ClientMessage::Keys(query) => encode_keys(1, &query.options, &query, &mut out),
         ClientMessage::Changes(query) => query.encode(1, &mut out),
+        // Reserved bits are not kept, so only the meaning survives.
+        ClientMessage::Standby(request) => {
+            request.encode(1, &mut out);
+            let again = rondo_protocol::standby::StandbyRequest::decode(out[HEADER_BYTES..].to_vec().into());
+            return assert_eq!(again, Ok(request));
+        }
         ClientMessage::Hello(_) | ClientMessage::Ping { .. } | ClientMessage::Topology => return,
     }
     assert_eq!(&out[HEADER_BYTES..], body);

@@ -76,6 +76,7 @@ impl Cluster {
             match asked {
                 ClientWork::Request(request) => shard.handle_request(self.now, request, outputs),
                 ClientWork::Changes(_)
+                | ClientWork::Standby(..)
                 | ClientWork::Topology { .. }
                 | ClientWork::Keyspace(_)
                 | ClientWork::RedisLogin(_)

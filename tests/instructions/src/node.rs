@@ -162,6 +162,7 @@ impl Node {
             | Output::Adopt(_)
             | Output::KeyInspected { .. }
             | Output::Changes { .. }
+            | Output::Standby { .. }
             | Output::Decided { .. }
             | Output::Call { .. }
             | Output::CallEnded { .. }

@@ -42,7 +42,7 @@ impl Cluster {
             Keyspace::new(registers::KEYSPACE, REPLICAS, ConflictPolicy::Register),
             Keyspace::new("siblings", REPLICAS, ConflictPolicy::Siblings),
         ];
-        let founded = Topology::found((1, "sim"), bits, members, keyspaces, Access::default())
+        let founded = Topology::found((profile.site.unwrap_or(1), "sim"), bits, members, keyspaces, Access::default())
             .expect("the names n1, n2, … make a ring");
         let ids: Vec<NodeId> = (0..profile.shards.len()).map(|seat| NodeId::of_name(&Seat(seat).to_string())).collect();
         Cluster {
@@ -62,6 +62,11 @@ impl Cluster {
     /// The topology of the latest epoch that any node has adopted.
     pub fn latest(&self) -> &Topology {
         self.epochs.last_key_value().expect("there is the first one").1
+    }
+
+    /// The topology of an epoch that a node has adopted.
+    pub fn at(&self, epoch: u64) -> &Topology {
+        &self.epochs[&epoch]
     }
 
     /// The view of the latest epoch.
@@ -130,9 +135,9 @@ impl Cluster {
         self.replicas_of(&key.object_key())
     }
 
-    /// The primary replicas of a key in any keyspace.
+    /// The primary replicas of a key in any keyspace; none if that does not exist.
     pub fn replicas_of(&self, key: &ObjectKey) -> Vec<Seat> {
-        let (ring, keyspace) = (&self.view.ring, self.view.keyspace(key.keyspace()).expect("none is dropped"));
+        let (ring, Some(keyspace)) = (&self.view.ring, self.view.keyspace(key.keyspace())) else { return Vec::new() };
         let list = ring.preference_list(ring.vnode(key.token()));
         list.iter().take(usize::from(keyspace.replicas)).map(|id| self.seat(*id)).collect()
     }

@@ -12,6 +12,7 @@
 //! - [`objective`] measures latency and failures, with the [`costs`] of cores and disks.
 //! - [`availability`] counts the requests that the fault of one node fails.
 //! - [`gossip`] simulates only the gossip of up to a thousand members.
+//! - [`sites`] runs a primary and its standby, with switches and promotions.
 //! - [`scenario`] runs scenarios from text files; [`planted`] proves that the checkers detect bugs.
 //!
 //! The node's I/O layer is not simulated: an event queue replaces its sockets and I/O rings.
@@ -50,6 +51,7 @@ pub mod shard;
 mod shard_event;
 mod shard_life;
 pub mod simulation;
+pub mod sites;
 pub mod store;
 pub mod trace;
 pub mod workload;

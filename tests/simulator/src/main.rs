@@ -100,6 +100,18 @@ enum Command {
         #[arg(long)]
         trace: bool,
     },
+    /// Run a primary and its standby, with faults, switches and promotions. Prints each violation.
+    Sites {
+        /// The number of seeds.
+        #[arg(long, default_value_t = 10)]
+        seeds: u64,
+        /// The first seed.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+        /// On a violation, show the faults and the trace.
+        #[arg(long)]
+        trace: bool,
+    },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
         /// The cluster sizes to measure, one after the other. The traffic of a member is highest at 333.
@@ -145,6 +157,7 @@ fn main() -> ExitCode {
             from..from + seeds,
             trace,
         ),
+        Command::Sites { seeds, from, trace } => two_sites(from..from + seeds, trace),
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, plant, trace, tail } => {
             plant.into_iter().for_each(Bug::plant);
@@ -277,6 +290,20 @@ fn describe(hunt: &Hunt, in_full: bool) -> String {
         Hunt::Escaped { seeds } => format!("ESCAPED in {seeds} seeds"),
         Hunt::FalseAlarm { seed, violation } => format!("FALSE ALARM without the bug, seed {seed}: {violation}"),
     }
+}
+
+fn two_sites(seeds: core::ops::Range<u64>, trace: bool) -> ExitCode {
+    let mut failed = 0;
+    for seed in seeds.clone() {
+        let report = rondo_simulator::sites::run(seed, trace);
+        if report.violation.is_some() {
+            print!("seed {seed}: ");
+            print_failure(&report, trace.then_some(usize::MAX));
+            failed += 1;
+        }
+    }
+    println!("{} seeds, {failed} failed", seeds.end - seeds.start);
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn single_faults(faults: &[NodeFault], seeds: core::ops::Range<u64>, trace: bool) -> ExitCode {

@@ -279,3 +279,8 @@ impl Node {
         ShardIndex(self.dealt % self.shards.get())
     }
 }
+
+/// The moment at which a correct clock shows `wall`.
+pub fn true_time(wall: Hlc) -> Instant {
+    Instant::from_millis(wall.millis().saturating_sub(EPOCH_MILLIS))
+}

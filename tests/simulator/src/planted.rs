@@ -14,6 +14,7 @@ use crate::checkers::Violation;
 use crate::objective::{self, Scale};
 use crate::scenario::Scenario;
 use crate::simulation::{self, Report};
+use crate::sites::{self, SiteStory};
 
 /// Seeds tried before a bug counts as escaped.
 pub const SEEDS_MAX: u64 = 300;
@@ -37,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 138] = [
+    pub const ALL: [Bug; 148] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -176,6 +177,16 @@ impl Bug {
         Bug::Protocol(ProtocolBug::FillSpansSweeps),
         Bug::Storage(StorageBug::OmissionUnreported),
         Bug::Storage(StorageBug::HiddenKeysUnreported),
+        Bug::Protocol(ProtocolBug::MarksIgnored),
+        Bug::Protocol(ProtocolBug::ClaimNeedsNoMajority),
+        Bug::Protocol(ProtocolBug::CursorBeforeCopies),
+        Bug::Protocol(ProtocolBug::FailedCopyCounts),
+        Bug::Protocol(ProtocolBug::ExpiredStandbyFollows),
+        Bug::Protocol(ProtocolBug::BirthsIgnored),
+        Bug::Protocol(ProtocolBug::SwitchBeforeDrained),
+        Bug::Protocol(ProtocolBug::TakeoverLacksMargin),
+        Bug::Protocol(ProtocolBug::TakeoverKeepsTerm),
+        Bug::Protocol(ProtocolBug::CopyNeedsNoGrant),
     ];
 
     pub fn name(self) -> String {
@@ -192,11 +203,41 @@ impl Bug {
         if let Some(fault) = self.node_fault() {
             return availability::run(Some(fault), seed, false);
         }
+        if let Some(story) = self.site_story() {
+            return sites::run_calm(seed, story);
+        }
+        if self.needs_two_sites() {
+            return sites::run(seed, false);
+        }
         match self.story().map(Scenario::parse) {
             Some(Ok(story)) => story.play(seed, false),
             Some(Err(what)) => panic!("{}: {what}", self.name()),
             None => simulation::run(self.profile(seed), seed, false),
         }
+    }
+
+    fn site_story(self) -> Option<SiteStory> {
+        match self {
+            Bug::Protocol(ProtocolBug::ExpiredStandbyFollows) => Some(SiteStory::LongOutage),
+            Bug::Protocol(ProtocolBug::BirthsIgnored) => Some(SiteStory::UnseenRenewal),
+            Bug::Protocol(ProtocolBug::CopyNeedsNoGrant) => Some(SiteStory::UnheardPromotion),
+            _ => None,
+        }
+    }
+
+    fn needs_two_sites(self) -> bool {
+        matches!(
+            self,
+            Bug::Protocol(
+                ProtocolBug::MarksIgnored
+                    | ProtocolBug::ClaimNeedsNoMajority
+                    | ProtocolBug::CursorBeforeCopies
+                    | ProtocolBug::FailedCopyCounts
+                    | ProtocolBug::SwitchBeforeDrained
+                    | ProtocolBug::TakeoverLacksMargin
+                    | ProtocolBug::TakeoverKeepsTerm
+            )
+        )
     }
 
     /// Looks for the bug in one seed after another.

@@ -19,6 +19,8 @@ pub use workloads::{RegisterMix, WorkloadMix};
 /// The parameters that a seed determines before the run begins.
 #[derive(Clone, Debug)]
 pub struct Profile {
+    /// The ID of the cluster if it is one of two [`crate::sites`].
+    pub site: Option<u64>,
     /// Shards of each node; its length is the number of nodes.
     pub shards: Vec<u16>,
     /// The number of nodes, counted from the last, that are not founders and join only on a fault step.
@@ -92,6 +94,7 @@ impl Profile {
     pub fn draw(random: &mut Random) -> Profile {
         let (founders, joining) = (random.between(3, 5) as usize, random.below(3) as usize);
         let mut profile = Profile {
+            site: None,
             redis_clients: 0,
             has_watchers: false,
             has_feeds: false,
@@ -208,6 +211,7 @@ impl Profile {
     /// A profile without random faults, which scenarios start from.
     pub fn calm(nodes: usize, shards: u16) -> Profile {
         Profile {
+            site: None,
             redis_clients: 0,
             has_watchers: false,
             has_feeds: false,

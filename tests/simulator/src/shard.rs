@@ -318,6 +318,7 @@ impl SimShard {
         match effect {
             Driver::Reply { origin, reply, timings } => output.replies.push((origin, reply, timings)),
             Driver::Changes { origin, outcome } => output.changes.push((origin, outcome)),
+            Driver::Standby { origin, outcome } => output.standby.push((origin, *outcome)),
             Driver::KeyInspected { .. } => output.broken = Some("a roll call that nobody asked for".to_owned()),
             Driver::Link(action) => self.perform_link(now, action),
             Driver::Log(task) => self.begin_log(task),

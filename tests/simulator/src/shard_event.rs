@@ -6,6 +6,7 @@ use rondo_protocol::ClientRequest;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
+use rondo_protocol::standby::{StandbyRequest, StandbyTask};
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::watch::ChangesRequest;
 use rondo_protocol::wire::gossip::NodeState;
@@ -50,6 +51,9 @@ pub(crate) enum ShardEvent {
     Request(ClientRequest),
     /// A watcher's request for notifications.
     Changes(Box<ChangesRequest>),
+    /// A request of the other site, and a task of this node's follower. Both have a number of [`crate::sites`].
+    SiteRequest(u64, Box<StandbyRequest>),
+    SiteTask(u64, Box<StandbyTask>),
     /// A reply for a connection that the shard has.
     Reply(Origin, DataReply, RequestTimings),
 }

@@ -26,6 +26,7 @@ use crate::profile::Profile;
 use crate::random::Random;
 use crate::registers::{self, Outcome, Told};
 use crate::shard::SimShard;
+use crate::sites;
 use crate::world::World;
 
 /// Time under faults, at most; runs end earlier when their operations are done.
@@ -49,6 +50,8 @@ const EPOCH_TRIES_MAX: usize = 5;
 const EPOCH_TRY_GAP: Duration = Duration::from_millis(50);
 /// One of this many seeds also plays the fault of a single node.
 const SINGLE_FAULT_EVERY: u64 = 5;
+/// One of this many seeds also plays two sites.
+const SITES_EVERY: u64 = 10;
 /// Answered writes and reads that a single run must have.
 const RUN_ANSWERS_MIN: u64 = 3;
 
@@ -66,14 +69,16 @@ pub struct Report {
     pub script: Vec<String>,
 }
 
-/// Plays the mix of faults of a seed. Some seeds then also play the fault of a single node.
+/// Plays the mix of faults of a seed. Some seeds then also play the fault of a single node, or two sites.
 pub fn run_seed(seed: u64, readable: bool) -> Report {
     let report = run(profile_of(seed), seed, readable);
-    if report.violation.is_some() || !seed.is_multiple_of(SINGLE_FAULT_EVERY) {
-        return report;
-    }
-    let single = availability::run(None, seed, readable);
-    if single.violation.is_some() { Report { coverage: report.coverage, ..single } } else { report }
+    let further = match seed {
+        _ if report.violation.is_some() => return report,
+        _ if seed.is_multiple_of(SINGLE_FAULT_EVERY) => availability::run(None, seed, readable),
+        _ if seed % SITES_EVERY == 1 => sites::run(seed, readable),
+        _ => return report,
+    };
+    if further.violation.is_some() { Report { coverage: report.coverage, ..further } } else { report }
 }
 
 pub fn profile_of(seed: u64) -> Profile {

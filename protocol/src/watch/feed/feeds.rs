@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::timeline::{SavedTimeline, Timeline};
-use super::{FeedFilter, FeedStart};
+use super::{FeedFilter, FeedStart, Watermark};
 use crate::boot::Boot;
 use crate::causality::Hlc;
 use crate::limits::{FEED_PREFIX_LENGTHS_MAX, FEED_WAITING_BYTES_MAX, WATCH_REQUEST_OVERHEAD_BYTES};
 use crate::now::Instant;
 use crate::object::EncodedObject;
-use crate::ring::ObjectKey;
+use crate::ring::{ObjectKey, VNode};
 use crate::slab::Slab;
 use crate::ticket::{Lsn, Ticket};
 use crate::watch::tail::{Tail, TailPosition};
@@ -75,6 +75,16 @@ impl Feeds {
 
     pub(crate) fn save(&self) -> SavedTimeline {
         self.timeline.save()
+    }
+
+    /// A number that stays the same while all new objects have log records.
+    pub(crate) fn generation(&self) -> u64 {
+        self.timeline.generation
+    }
+
+    /// See [`Timeline::record_before`].
+    pub(crate) fn record_before(&self, vnode: VNode, watermark: Watermark) -> Option<Lsn> {
+        self.timeline.record_before(vnode, watermark)
     }
 
     pub(crate) fn limit_tail(&mut self, writes: usize) {

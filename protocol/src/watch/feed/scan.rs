@@ -35,8 +35,13 @@ pub(super) fn begin(
 ) {
     let swept = cx.state.members.view().sweeps.swept.time;
     let is_swept = |floor| swept != Hlc(0) && floor < swept.plus(FEED_OVERLAP) && !is_planted(Planted::NoReset);
+    // The sweeps of a standby have the times of its primary, which say nothing about the arrival of a tombstone.
+    let view = cx.state.members.view();
+    let is_swept_on_standby = |epoch| view.site.link().is_some() && epoch < view.sweeps.swept.epoch;
     if let FeedStart::After(resume) = request.query.filter.start
-        && (is_swept(resume.floor) || serve::is_undone(resume.watermark.time, cx.state))
+        && (is_swept(resume.floor)
+            || is_swept_on_standby(resume.watermark.epoch)
+            || serve::is_undone(resume.watermark.time, cx.state))
     {
         probe::reach(Probe::FeedCursorExpired);
         return serve::reject(&request, FeedStatus::Expired, cx);

@@ -129,14 +129,14 @@ fn durable_bound(cx: &Context<'_>) -> Hlc {
 /// True if the shard should persist a new upper bound for its hybrid clock, because the persisted bound is too old.
 /// Change feeds are never told a time beyond that bound, so their progress would stall. Always false while the disk
 /// accepts no writes.
-fn lacks_bound(cx: &Context<'_>) -> bool {
+pub(crate) fn lacks_bound(cx: &Context<'_>) -> bool {
     let is_stale = durable_bound(cx).plus(FEED_WATERMARK_STALE_AFTER) < cx.now.wall;
     is_stale && cx.state.durability.check_append(false).is_ok()
 }
 
 /// Returns the time up to which a change feed can consider this shard's changes complete. Every write that arrived by
 /// then is already in the log. Returns 0 if this node's clock cannot be trusted.
-pub(super) fn watermark(cx: &mut Context<'_>) -> Hlc {
+pub(crate) fn watermark(cx: &mut Context<'_>) -> Hlc {
     cx.state.feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
     if cx.state.clock_skew.is_ours_off(cx.now) {
         return Hlc(0);
@@ -147,7 +147,7 @@ pub(super) fn watermark(cx: &mut Context<'_>) -> Hlc {
 }
 
 /// True if this shard has issued `watermark`, and its data directory has since been replaced with an older copy.
-pub(super) fn is_undone(watermark: Hlc, state: &CoreState) -> bool {
+pub(crate) fn is_undone(watermark: Hlc, state: &CoreState) -> bool {
     is_signed_by(watermark, own_shard(state))
         && state.feeds.timeline.downtimes.contains(watermark)
         && !is_planted(Planted::RestoreUnnoticed)

@@ -34,6 +34,8 @@ pub(crate) struct Timeline {
     created: BTreeMap<String, u64>,
     pub(super) downtimes: Downtimes,
     has_clock: bool,
+    /// Changes at each start, and whenever `filled` gets an entry.
+    pub(super) generation: u64,
 }
 
 /// The on-disk form of a [`Timeline`], the index from times to log positions. It is saved together with the progress of
@@ -67,6 +69,7 @@ impl Timeline {
             created: created.collect(),
             downtimes: saved.as_ref().map(|(_, saved)| saved.downtimes.clone()).unwrap_or_default(),
             has_clock: false,
+            generation: xxhash_rust::xxh3::xxh3_64(&boot.salt.to_le_bytes()),
         };
         timeline.downtimes.on_start(boot.hlc_bound, !boot.wounded.is_empty());
         let is_in_log = |saved: &SavedTimeline| saved.samples.iter().all(|(_, lsn)| *lsn <= boot.recovered);
@@ -123,7 +126,10 @@ impl Timeline {
     /// Records that `vnodes` may receive objects that bypass the log, as in a bulk import. Call [`Timeline::advance`]
     /// first.
     pub(crate) fn fill(&mut self, vnodes: impl Iterator<Item = VNode>, epoch: u64) {
-        self.filled.extend(vnodes.map(|vnode| (vnode, Watermark { epoch, time: self.time })));
+        for vnode in vnodes {
+            self.filled.insert(vnode, Watermark { epoch, time: self.time });
+            self.generation = self.generation.wrapping_add(1);
+        }
     }
 
     /// Updates this index for a new cluster view. Call [`Timeline::advance`] first.
@@ -188,7 +194,8 @@ mod tests {
         let (samples, filled, created) = Default::default();
         let begun = Watermark { epoch: 1, time: AT_START };
         let downtimes = Downtimes::default();
-        let mut timeline = Timeline { time: Hlc(0), samples, begun, filled, created, downtimes, has_clock: false };
+        let mut timeline =
+            Timeline { generation: 0, time: Hlc(0), samples, begun, filled, created, downtimes, has_clock: false };
         (100..=until).for_each(|number| timeline.advance(second(number), Lsn(number)));
         timeline
     }

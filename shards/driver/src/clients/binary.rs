@@ -5,6 +5,7 @@ use rondo_protocol::key_list::{KeyPage, KeyQuery};
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::Token;
+use rondo_protocol::standby::StandbyRequest;
 use rondo_protocol::watch::ChangesQuery;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
@@ -32,6 +33,7 @@ pub(super) enum Command {
     Batch(BatchRequest),
     Keys(KeyQuery),
     Changes(ChangesQuery),
+    Standby(StandbyRequest),
     Ping {
         echo: Bytes,
     },
@@ -66,6 +68,7 @@ pub(super) fn next_command(incoming: &mut BytesMut) -> Result<Option<Received>, 
         Ok(Decoded::Message(ClientMessage::Batch(batch))) => Command::Batch(batch),
         Ok(Decoded::Message(ClientMessage::Keys(query))) => Command::Keys(query),
         Ok(Decoded::Message(ClientMessage::Changes(query))) => Command::Changes(query),
+        Ok(Decoded::Message(ClientMessage::Standby(request))) => Command::Standby(request),
         Ok(Decoded::Message(ClientMessage::Ping { echo })) => Command::Ping { echo },
         Ok(Decoded::Message(ClientMessage::Topology)) => Command::Topology,
         Ok(Decoded::Message(ClientMessage::Hello(_))) => {

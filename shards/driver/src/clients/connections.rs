@@ -28,6 +28,7 @@ use super::limits::{CLOSED_LABELS_KEPT, TURN_REQUESTS_MAX};
 use super::lone_gets::LoneGets;
 use super::lookahead::Lookahead;
 use super::retry::Repeated;
+use super::standby::ReadOnly;
 use super::stats::activity::Activity;
 use super::stats::answers::{KeyspacePlace, ReplyCounters};
 use super::stats::slow::SlowRequests;
@@ -73,6 +74,7 @@ pub(super) struct Connections {
     pub(super) turn: TurnProgress,
     pub(super) fair_share: FairShare,
     pub(super) accounts: Accounts,
+    pub(super) read_only: Option<ReadOnly>,
     /// Bytes of requests and replies, by key.
     pub(super) hot_bytes: HotKeys,
     /// The Redis commands that were joined into another one's request, which the core counts once.
@@ -132,6 +134,7 @@ impl Connections {
             slow: SlowRequests::default(),
             closed: VecDeque::new(),
             accounts: Accounts::default(),
+            read_only: None,
             hot_bytes: HotKeys::of_bytes(0x9e37_79b9_7f4a_7c15 ^ u64::from(shard.0) << 1),
             hot_joined: HotKeys::new(0x7f4a_7c15_9e37_79b9 ^ u64::from(shard.0) << 1),
             activity: Activity::default(),
@@ -221,7 +224,11 @@ impl Connections {
             let asked = if connection.rest.is_some() {
                 self.next_item(client, now.instant)
             } else {
-                if GetFrame::may_begin(&connection.incoming) && self.take_gets(client, &mut BinaryGets, now, own) != 0 {
+                let serves_gets = self.read_only.as_ref().is_none_or(|read_only| !read_only.refuses_reads);
+                if GetFrame::may_begin(&connection.incoming)
+                    && serves_gets
+                    && self.take_gets(client, &mut BinaryGets, now, own) != 0
+                {
                     continue;
                 }
                 match next_command(&mut self.all.get_mut(client)?.incoming) {

@@ -41,6 +41,7 @@ mod reports;
 mod requests;
 mod retry;
 mod settings;
+mod standby;
 mod stats;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,7 @@ use rondo_protocol::access::{Access, Principal};
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::standby::StandbyReply;
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::watch::ChangesOutcome;
 use rondo_protocol::wire::reply::DataReply;
@@ -71,6 +73,7 @@ pub(crate) use redis::database_keyspace;
 pub use redis::{Inquiry, RedisGreeting, RefusedLogin, ScriptCall};
 pub use requests::busy;
 pub use rondo_redis::{ClusterNodes, CommandStats, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
+pub use standby::decode_standby_reply;
 pub use stats::activity::{ClientCensus, ClientSecond, ListedConnection, Setbacks};
 pub use stats::answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};
 pub use stats::counters::ClientCounters;
@@ -224,6 +227,11 @@ impl Clients {
     /// Replies to [`ClientWork::Changes`].
     pub fn answer_changes(&mut self, origin: Origin, outcome: &ChangesOutcome, now: Instant) {
         self.connections.answer_changes(origin, outcome, now);
+    }
+
+    /// Replies to [`ClientWork::Standby`].
+    pub fn answer_standby(&mut self, origin: Origin, reply: &StandbyReply, now: Instant) {
+        self.connections.answer_standby(origin, reply, now);
     }
 
     /// Handles the script interpreter's reply. `reply` is `None` if the interpreter had no capacity for the script.

@@ -25,6 +25,11 @@ impl Connections {
     /// the command yields one immediately.
     pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<ClientWork> {
         let Received { request_id, bytes, command } = received;
+        if let Some(error) = self.read_only.as_ref().and_then(|read_only| read_only.refusal_of(&command)) {
+            self.count_unadmitted(client);
+            self.reply(client, request_id, &Reply::Error(&error), now);
+            return None;
+        }
         match command {
             Command::Request(DataRequest::WatchGet { .. }) if !self.has_watches(client) => {
                 self.refuse_opcode(client, request_id, Opcode::WatchGet, now);
@@ -39,6 +44,7 @@ impl Connections {
             }
             Command::Keys(query) => self.begin_list(client, (request_id, bytes), query, now),
             Command::Changes(query) => return self.begin_changes(client, request_id, query, now),
+            Command::Standby(request) => return self.begin_standby(client, request_id, request, now),
             Command::Ping { echo } => {
                 self.reply(client, request_id, &Reply::Pong { clock: now, echo: &echo }, now);
             }

@@ -16,6 +16,7 @@ use rondo_redis::{NodeFacts, database_of};
 use super::Clients;
 use super::connection::Connection;
 use super::connections::Connections;
+use super::standby::ReadOnly;
 use crate::cluster::quotas::QuotaShares;
 use crate::limits::QUOTA_INTERVAL;
 
@@ -48,9 +49,10 @@ impl Clients {
         self.redis.keyspaces_arrived(&mut self.connections, now);
     }
 
-    /// Applies the users and quotas of `view`, and ends the connections whose principal is not valid in it. Call it
+    /// Applies the users, the quotas and the role of `view`, and ends the connections whose principal is not valid in it. Call it
     /// after [`Clients::set_layout`].
     pub fn set_users(&mut self, view: &ClusterView, now: Instant) {
+        self.connections.read_only = ReadOnly::of(&view.site);
         let Connections { accounts, all, layout, .. } = &mut self.connections;
         let (access, shards) = (&view.access, view.ring.nodes().len() * usize::from(layout.1.get()));
         let has_new_users = *accounts.access() != **access;

@@ -1,6 +1,8 @@
 //! The work that the client connections of a shard pass to their caller.
 
 use rondo_protocol::ClientRequest;
+use rondo_protocol::standby::StandbyRequest;
+use rondo_protocol::ticket::Origin;
 use rondo_protocol::view::Keyspace;
 use rondo_protocol::watch::ChangesRequest;
 use rondo_redis::{Hello, RedisCredentials};
@@ -15,6 +17,9 @@ pub enum ClientWork {
     /// A request for notifications about changed keys, to be passed to this shard's protocol core. Answered with
     /// [`answer_changes`](super::Clients::answer_changes).
     Changes(Box<ChangesRequest>),
+    /// A request of another cluster, to be passed to [`Shard::serve_standby`](crate::Shard::serve_standby). Answered
+    /// with [`answer_standby`](super::Clients::answer_standby).
+    Standby(Origin, Box<StandbyRequest>),
     /// A request for the topology. Answered with [`send_topology`](super::Clients::send_topology).
     Topology { request_id: u32 },
     /// A request to create this keyspace. The command that needs it waits until it exists in the cluster.

@@ -16,8 +16,9 @@ use rondo_protocol::cluster::Gossip;
 use rondo_protocol::cluster::gossip::{Letters, MemberView};
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::topology::site::{SiteChange, SiteError, StandbyWish};
 use rondo_protocol::topology::{
-    Agreement, AgreementAction, AgreementMessage, DurableState, NOBODY, Topology, TopologyChange,
+    Agreement, AgreementAction, AgreementMessage, ChangeError, DurableState, Member, NOBODY, Topology, TopologyChange,
 };
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, NodeState};
@@ -157,6 +158,30 @@ impl Control {
 impl Control {
     pub(crate) fn request(&mut self, cx: &mut ControlContext<'_>, id: u64, change: TopologyChange) {
         self.agree(cx, |agreement, now, actions| agreement.request(id, change, now, actions));
+    }
+
+    /// Proposes the wish of a standby, unless this node is busy with another change.
+    ///
+    /// # Errors
+    /// The text says why the wish cannot be granted.
+    pub(crate) fn grant(&mut self, cx: &mut ControlContext<'_>, wish: StandbyWish) -> Result<(), String> {
+        let (topology, change) = (self.topology(), TopologyChange::Site(SiteChange::Wish(wish)));
+        let amended = match topology.amended(&change) {
+            Err(ChangeError::Site(SiteError::Obsolete)) => return Ok(()),
+            amended => amended.map_err(|error| error.to_string())?,
+        };
+        let others = topology.present().filter(|member| member.id() != cx.core.view().me);
+        for Member { name, .. } in others.filter(|_| amended.needs_newer_version_than(topology)) {
+            let version = cx.peers.links().last_version(NodeId::of_name(name));
+            let version =
+                version.ok_or_else(|| format!("the version of its member {name} is unknown: start that node"))?;
+            amended.features().check(name, version).map_err(|reject| reject.message)?;
+        }
+        let disks = topology.members.iter().map(|member| member.disk).collect();
+        if !self.agreement.is_busy() {
+            self.request(cx, NOBODY, TopologyChange::Checked { disks, change: Box::new(change) });
+        }
+        Ok(())
     }
 
     /// Receives the result of [`Output::Keep`].

@@ -12,3 +12,4 @@ pub(crate) mod quotas;
 pub(crate) mod readmission;
 pub(crate) mod redis_cluster;
 pub(crate) mod send_delay;
+mod site_duties;

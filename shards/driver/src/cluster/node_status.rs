@@ -10,7 +10,7 @@ use rondo_protocol::now::Now;
 use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::{HelloExtras, Limits, ServerHello, SyncState, TopologyReply};
+use rondo_protocol::wire::{HelloExtras, Limits, ServerHello, SiteSummary, SyncState, TopologyReply};
 
 use super::introduction::Introduction;
 
@@ -23,6 +23,7 @@ pub(crate) struct NodeStatus {
     troubles_of_others: Troubles,
     backup_age: BackupAge,
     move_progress: MoveProgress,
+    site: SiteSummary,
 }
 
 impl NodeStatus {
@@ -41,6 +42,10 @@ impl NodeStatus {
 
     pub(crate) fn set_move_progress(&mut self, progress: MoveProgress) {
         self.move_progress = progress;
+    }
+
+    pub(crate) fn set_site(&mut self, site: SiteSummary) {
+        self.site = site;
     }
 
     /// Builds the reply to a client's `HELLO`. `version` is the connection's protocol version.
@@ -73,6 +78,7 @@ impl NodeStatus {
                 backup: self.backup_age,
                 clock: Some(core.clock_report(now)),
                 moving: view.next.as_ref().map(|_| self.move_progress),
+                site: self.site.clone(),
             }),
         }
     }

@@ -15,6 +15,7 @@ use rondo_protocol::topology::{Agreement, Member, Topology, TopologyChange};
 use rondo_protocol::view::ClusterView;
 
 use super::introduction::Introduction;
+use super::site_duties::SiteDuties;
 use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, MOVE_REST_MAX, MOVE_REST_MIN, SWEEP_INTERVAL_FULL};
 
 /// Tracks which topology change is due, and since when.
@@ -29,16 +30,19 @@ pub(crate) struct Proposals {
     sweep_due_since: Option<Instant>,
     /// When the move in progress began to rest between two steps.
     resting_since: Option<Instant>,
+    site: SiteDuties,
 }
 
 impl Proposals {
     pub(crate) fn new(sweep_interval: Duration, now: Instant) -> Proposals {
-        Proposals { looked: now, ready_since: None, sweep_interval, sweep_due_since: None, resting_since: None }
+        let site = SiteDuties::default();
+        Proposals { looked: now, ready_since: None, sweep_interval, sweep_due_since: None, resting_since: None, site }
     }
 
     /// Returns the next topology change that is due, which is one of these:
     /// - announce this node's new data directory, TLS key or address;
     /// - retract a sweep whose time is in the future;
+    /// - end a pause for a standby, or forget an absent one;
     /// - switch to the new ring once all data has moved to it;
     /// - free the names of dropped keyspaces;
     /// - remove a member that has left the ring and handed over its data;
@@ -72,12 +76,15 @@ impl Proposals {
         }
         let said = |node| gossip.said_by(node);
         let is_settled = |member: &Member| said(member.id()).is_some_and(|said| said.settled == view.epoch);
-        let has_dead =
-            topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
+        // Sweeps limit how many objects a standby reads again after a move.
+        let has_dead = !topology.site.standbys.is_empty()
+            || topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
         let interval = self.sweep_interval.min(if is_disk_full { SWEEP_INTERVAL_FULL } else { Duration::MAX });
         let is_alone = topology.members.len() == 1 || is_planted(Planted::SweepTrustsOneClock);
         let agreed_time = if is_alone { Some(now.wall) } else { core.majority_time(now) };
+        let standby_sweep = self.site.standby_sweep(topology, interval, now.instant);
         let is_time = match view.sweeps.latest.time {
+            _ if !topology.site.is_primary() => standby_sweep.is_some(),
             // No tombstone sweep has run yet: the first is due one interval after this node's start.
             Hlc(0) => Instant(0) + interval <= now.instant,
             // A node that hears no peer proposes nothing, but it still reports that the sweep is blocked.
@@ -88,7 +95,8 @@ impl Proposals {
         self.resting_since = is_resting.then(|| self.resting_since.unwrap_or(now.instant));
         // A member that is away blocks the sweep, so the move does not wait for it.
         let is_alive = |member: MemberView| member.node == view.me || !is_away(&member);
-        let awaits_sweep = || is_sweep_due && gossip.members(now.instant).all(is_alive);
+        let is_confirmed = topology.site.unconfirmed(topology.sweeps.latest.epoch).next().is_none();
+        let awaits_sweep = || is_sweep_due && is_confirmed && gossip.members(now.instant).all(is_alive);
         let rests = |since| now.instant - since < if awaits_sweep() { MOVE_REST_MAX } else { MOVE_REST_MIN };
         let may_finish = !self.resting_since.is_some_and(rests);
         self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
@@ -108,6 +116,8 @@ impl Proposals {
         };
         let change = if topology.epoch != view.epoch {
             None
+        } else if let Some(change) = self.site.next_change(topology, agreed_time, now.instant) {
+            Some(TopologyChange::Site(change))
         } else if let Some(time) = sweep_time.filter(retracts) {
             Some(TopologyChange::RetractSweep { epoch: view.epoch, time })
         } else if may_finish && view.may_replace_ring(|node| said(node).is_some_and(|said| said.complete == view.epoch))
@@ -124,8 +134,8 @@ impl Proposals {
         } else {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
             let remove = left.map(|place| TopologyChange::Remove { name: topology.members[place].name.clone() });
-            let may_sweep = is_sweep_due && topology.members.iter().all(is_settled);
-            let time = sweep_time.filter(|_| may_sweep);
+            let may_sweep = is_sweep_due && is_confirmed && topology.members.iter().all(is_settled);
+            let time = standby_sweep.or(sweep_time).filter(|_| may_sweep);
             remove.or(time.map(|time| TopologyChange::Sweep { epoch: view.epoch, time }))
         };
         let Some(change) = change else {
@@ -158,7 +168,9 @@ impl Proposals {
             true => is_unsettled(member.id()),
             false => away.contains(&member.id()),
         };
-        topology.members.iter().filter(blocks).map(|member| (&*member.name, now - since)).collect()
+        let standbys = topology.site.unconfirmed(topology.sweeps.latest.epoch).map(|standby| &standby.address);
+        let names = topology.members.iter().filter(blocks).map(|member| &member.name).chain(standbys);
+        names.map(|name| (name.as_str(), now - since)).collect()
     }
 }
 

@@ -24,7 +24,7 @@ impl Shard {
             !matches!(&event, Event::Durable { upto } if self.store.committed_lsn() < *upto),
             "invariant 4: the core receives `Durable` for a record that the log has not synced"
         );
-        if !self.log.is_sealing() || matches!(event, Event::Request { .. }) {
+        if !self.log.is_sealing() || matches!(event, Event::Request { .. } | Event::Standby { .. }) {
             self.core.handle(now, event, &mut self.effects);
         }
     }
@@ -75,6 +75,7 @@ impl Shard {
         match effect {
             Effect::Reply { origin, reply, timings } => out.push(Output::Reply { origin, reply, timings }),
             Effect::Changes { origin, outcome } => out.push(Output::Changes { origin, outcome }),
+            Effect::Standby { origin, outcome } => out.push(Output::Standby { origin, outcome }),
             Effect::KeyInspected { origin, outcome } => out.push(Output::KeyInspected { origin, outcome }),
             Effect::Send {
                 to,

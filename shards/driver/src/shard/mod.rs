@@ -37,6 +37,7 @@ mod peer_messages;
 mod peers;
 mod reads;
 mod reports;
+mod standby;
 mod store_thread;
 mod turn;
 mod writes;

@@ -36,7 +36,8 @@ impl Shard {
     /// Passes the purge horizon to the sorted store. The store may purge tombstones up to that timestamp.
     pub(super) fn notify_horizon(&mut self) {
         let horizon = self.view().sweeps.horizon.time.0;
-        if horizon != 0 {
+        // A cluster that becomes a standby sets its horizon back to 0.
+        if horizon != 0 || self.view().site.is_used() {
             self.store_thread.run(StoreJob::new(move |store| store.set_horizon(horizon)));
             self.maintenance.mark_stale();
         }

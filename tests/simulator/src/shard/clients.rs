@@ -39,6 +39,7 @@ impl SimShard {
                 }
                 ClientWork::Script(call) => output.scripts.push(*call),
                 ClientWork::Changes(_) => unreachable!("watchers have no connection"),
+                ClientWork::Standby(..) => unreachable!("the other site has no connection"),
                 ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) | ClientWork::Inquiry(_) => {
                     unreachable!("no client here needs a database, a login or a list of clients")
                 }

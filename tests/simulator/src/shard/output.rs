@@ -9,6 +9,7 @@ use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::standby::StandbyOutcome;
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::topology::{DurableState, Topology};
 use rondo_protocol::watch::ChangesOutcome;
@@ -25,6 +26,7 @@ pub struct Output {
     pub replies: Vec<(Origin, DataReply, RequestTimings)>,
     /// Answers to the `CHANGES` requests of watchers.
     pub changes: Vec<(Origin, ChangesOutcome)>,
+    pub standby: Vec<(Origin, StandbyOutcome)>,
     /// Requests from this shard's clients, to be routed to the shard of this node that owns the key.
     pub requests: Vec<ClientRequest>,
     /// Tasks for the interpreter of the node.

@@ -121,6 +121,11 @@ impl World {
         if self.rolled_back_at.is_some() {
             return false;
         }
+        // The history has none of the keys of two sites, so it cannot tell that one of them would lose its only copy.
+        let view = self.cluster.latest_view();
+        if self.profile.site.is_some() && view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1) {
+            return false;
+        }
         self.close_repaired_losses();
         let losses: Vec<KeyLoss> = keys.iter().map(|key| self.loss_of(seat, *key)).collect();
         if !self.profile.survives_losses {

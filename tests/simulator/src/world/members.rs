@@ -256,7 +256,7 @@ impl World {
     }
 
     /// An operator sends a topology change to a random serving member.
-    pub(super) fn request(&mut self, change: TopologyChange) {
+    pub(crate) fn request(&mut self, change: TopologyChange) {
         if let Some(seat) = self.somebody() {
             self.wish_at(seat, change);
         }
@@ -268,7 +268,7 @@ impl World {
         (!asked.is_empty()).then(|| *self.random.pick(&asked))
     }
 
-    fn wish_at(&mut self, seat: Seat, change: TopologyChange) {
+    pub(crate) fn wish_at(&mut self, seat: Seat, change: TopologyChange) {
         let of = ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) };
         self.drive(of, "wish", |driver, now, out| driver.request(now, 1, change, out));
     }

@@ -22,6 +22,7 @@ mod registers;
 mod runs;
 mod shards;
 mod shortcuts;
+mod site;
 mod traffic;
 mod watch_script;
 mod watchers;
@@ -63,6 +64,7 @@ use lists::Lists;
 use load::{FIRST_PROGRAM, LoadStep, Program};
 use passing::Passing;
 use redis::{RedisOccurrence, RedisWorld};
+pub(crate) use site::SiteMail;
 pub use watch_script::WatchStep;
 use watchers::{WatchOccurrence, Watchers};
 
@@ -99,6 +101,8 @@ pub struct World {
     pub(crate) random: Random,
     pub(crate) faults_on: bool,
     pub(crate) registers: Registers,
+    /// What has left the shards for [`crate::sites`].
+    pub(crate) mail: Vec<SiteMail>,
     covers: Covers,
     passing: Passing,
     lists: Lists,
@@ -214,6 +218,7 @@ impl World {
             random,
             faults_on: true,
             registers: Registers::new(profile.registers, Random::from_seed(seed ^ 0x5e91_57e2)),
+            mail: Vec::new(),
             covers: Covers::default(),
             passing: Passing::default(),
             lists: Lists::new(Random::from_seed(seed ^ 0x1157_57e2)),

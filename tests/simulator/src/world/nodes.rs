@@ -133,7 +133,7 @@ impl World {
                 }
             }
             Fault::NewView => {
-                let known = self.cluster.latest().keyspace("lww").expect("it is never dropped");
+                let Some(known) = self.cluster.latest().keyspace("lww") else { return };
                 self.request(TopologyChange::AlterKeyspace { wanted: known.clone(), known });
             }
             Fault::Join { node } => self.knock(*node),

@@ -104,6 +104,8 @@ impl World {
             ShardEvent::Changes(request) => {
                 self.drive(of, "changes", |driver, now, out| driver.handle(now, Event::Changes(request), out));
             }
+            ShardEvent::SiteRequest(number, request) => self.serve_site(of, number, *request),
+            ShardEvent::SiteTask(number, task) => self.run_site_task(of, number, task),
             ShardEvent::StoreStep => {
                 self.nodes[of.seat.0].store_steps[usize::from(of.shard.0)] = None;
                 self.act(of, "store", SimShard::store_step);
@@ -159,7 +161,10 @@ impl World {
     }
 
     /// Performs a shard's outputs. `before` is its actor at the start of the turn, which may have changed since.
-    fn carry_out(&mut self, of: ShardLife, before: ActorId, output: Output) {
+    fn carry_out(&mut self, of: ShardLife, before: ActorId, mut output: Output) {
+        if self.profile.site.is_some() {
+            self.post_site_mail(&mut output);
+        }
         if let Some(what) = output.broken {
             self.broken("storage", what);
         }

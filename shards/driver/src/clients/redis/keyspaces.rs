@@ -13,6 +13,7 @@ use rondo_redis::{
 use super::RedisClient;
 use super::texts::{NO_RIGHT_FOR_SCRIPTS, SEQUENCE_FAILED};
 use crate::clients::limits::KEYSPACE_CREATED_WITHIN;
+use crate::clients::standby::ReadOnly;
 
 /// The replication factor N of a database created on first use; the same default as in `rondo keyspace create`.
 const DATABASE_REPLICAS: u8 = 3;
@@ -35,6 +36,11 @@ impl RedisClient<'_> {
     pub(super) fn resolve_keyspace<'a>(&mut self, step: &Step, view: &'a ClusterView) -> Resolved<'a> {
         let Some(connection) = self.connections.all.get(self.state.client) else { return Resolved::Refused };
         let selected = self.state.session.keyspace();
+        if let Some(read_only) = self.connections.read_only.as_ref().filter(|read_only| is_refused(step, read_only)) {
+            let error =
+                format!("{} {}", if read_only.refuses_reads { "LOADING" } else { "READONLY" }, read_only.reason);
+            return self.refuse(step, &error);
+        }
         if let Step::Script(task) = step
             && !view.access.allows_scripts(connection.principal, task.key().map(|_| selected.as_bytes()))
         {
@@ -73,6 +79,8 @@ impl RedisClient<'_> {
         }
         let name = Arc::clone(name);
         match self.state.keyspace_until {
+            _ if keyspace.is_none() && self.connections.read_only.is_some() => self
+                .refuse(step, &format!("READONLY this cluster is a standby, and its primary has no keyspace {name}")),
             Some(until) if until <= self.now => {
                 self.refuse(step, &format!("TRYAGAIN keyspace {name} could not be created: too few nodes answer"))
             }
@@ -104,6 +112,19 @@ impl RedisClient<'_> {
                 reply.ok();
             }
         }
+    }
+}
+
+/// True if a standby refuses `step`. A script or a transaction on one key runs as a change of that key.
+#[cold]
+fn is_refused(step: &Step, read_only: &ReadOnly) -> bool {
+    match step {
+        Step::Keys(request) => read_only.refuses_reads || request.access() == KeyAccess::Write,
+        Step::Watch(_) | Step::List(_) => read_only.refuses_reads,
+        Step::Script(task) => task.key().is_some(),
+        Step::Execute(transaction) => matches!(transaction.scope(), TransactionScope::OneKey { .. }),
+        Step::Flush(_) => true,
+        _ => false,
     }
 }
 

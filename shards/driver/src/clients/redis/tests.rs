@@ -137,7 +137,9 @@ impl World {
                 }
                 ClientWork::Script(call) => self.scripts.push(*call),
                 ClientWork::Inquiry(_) => panic!("these tests have no node to ask"),
-                ClientWork::Topology { .. } | ClientWork::Changes(_) => panic!("no Redis client asks for it"),
+                ClientWork::Topology { .. } | ClientWork::Changes(_) | ClientWork::Standby(..) => {
+                    panic!("no Redis client asks for it")
+                }
             }
         }
     }

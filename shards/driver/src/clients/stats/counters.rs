@@ -12,4 +12,6 @@ pub struct ClientCounters {
     pub slow: u64,
     /// Commands of Redis clients.
     pub redis_commands: u64,
+    /// Bytes of the replies to standbys, after compression.
+    pub standby_bytes: u64,
 }

@@ -1,0 +1,256 @@
+//! The part that one member of a standby plays, as a state machine without I/O or clock.
+//!
+//! The member learns the primary's topology (`contacts`), copies its slices of the ring (`lane`, `pass`), and reports
+//! its cursors to the keepers (`ledger`). The first keeper that reaches the primary makes the decisions of the link
+//! (`leader`). The slice of a silent member goes to another one. Two members may copy the same slice without harm.
+//!
+//! The caller performs the [`StandbyAction`]s of [`StandbyFollower::step`], and returns an outcome for each one that
+//! has an ID. It calls `step` after each outcome, and every few tens of milliseconds.
+
+mod actions;
+mod contacts;
+mod lane;
+mod leader;
+mod ledger;
+mod pass;
+mod problem;
+
+use core::num::NonZeroU16;
+use std::collections::BTreeMap;
+
+use super::limits::{HURRIED_INTERVAL, LANES_PER_MEMBER_MAX, LANES_WANTED, REPORT_INTERVAL, SILENT_AFTER};
+use super::{CopyOutcome, RingCoverage, StandbyReply};
+use crate::causality::Hlc;
+use crate::node::NodeId;
+use crate::now::{Instant, Now};
+use crate::planted::{Planted, is_planted};
+use crate::ring::TokenRange;
+use crate::topology::site::{LinkStage, PrimaryLink};
+use crate::topology::{Member, Topology};
+use crate::watch::feed::FeedSelection;
+use actions::Actions;
+pub use actions::StandbyAction;
+use contacts::Contacts;
+use lane::Lane;
+use leader::{Leader, LeaderContext};
+use ledger::Ledger;
+pub use ledger::{KeeperAnswer, MemberReport, StandbyProgress, promotion};
+use pass::PassContext;
+use problem::LinkProblem;
+
+#[derive(Debug)]
+pub struct StandbyFollower {
+    me: NodeId,
+    shards: NonZeroU16,
+    own: Topology,
+    link: PrimaryLink,
+    contacts: Contacts,
+    /// Whether passes may run, and the epochs of both clusters for which that was decided.
+    verdict: Option<((u64, u64), Result<(), LinkProblem>)>,
+    coverage: RingCoverage,
+    lanes: BTreeMap<TokenRange, Lane>,
+    /// Used only while this member is a keeper.
+    ledger: Ledger,
+    leader: Leader,
+    /// The latest answer of each keeper, and when it arrived.
+    answers: BTreeMap<NodeId, (KeeperAnswer, Instant)>,
+    reported_at: Option<Instant>,
+    actions: Actions,
+}
+
+impl StandbyFollower {
+    /// Makes `follower` that of the member `me` under its latest topology `own`, or `None` if that is not a standby's.
+    /// `shards` is the member's number of shards.
+    pub fn adopt(follower: &mut Option<StandbyFollower>, (me, shards): (NodeId, NonZeroU16), own: &Topology, now: Now) {
+        let Some(link) = own.site.link() else { return *follower = None };
+        match follower {
+            Some(known) if own.epoch <= known.own.epoch => {}
+            Some(known) if known.link.since == link.since => {
+                (known.own, known.link) = (own.clone(), link.clone());
+                known.contacts.set_addresses(link);
+                known.coverage.improve_all(&link.coverage);
+                known.ledger.coverage.improve_all(&link.coverage);
+                known.answers.retain(|keeper, _| own.keepers().contains(keeper));
+            }
+            Some(_) | None => {
+                *follower = Some(StandbyFollower {
+                    me,
+                    shards,
+                    own: own.clone(),
+                    link: link.clone(),
+                    contacts: Contacts::new(link),
+                    verdict: None,
+                    coverage: link.coverage.clone(),
+                    lanes: BTreeMap::new(),
+                    ledger: Ledger::new(link, now.instant),
+                    leader: Leader::new(now.instant),
+                    answers: BTreeMap::new(),
+                    reported_at: None,
+                    // The outcomes of an earlier follower may still arrive.
+                    actions: Actions::after(now.wall.0),
+                });
+            }
+        }
+    }
+
+    /// Returns the actions that are due.
+    pub fn step(&mut self, now: Now) -> Vec<StandbyAction> {
+        let is_hurried = matches!(self.link.stage, LinkStage::Switching(_));
+        let may_pass = self.judge().is_ok();
+        self.lead(may_pass, now);
+        if self.link.stage != LinkStage::Halted {
+            self.contacts.step(is_hurried, &mut self.actions, now.instant);
+        }
+        if self
+            .reported_at
+            .is_none_or(|at| at + if is_hurried { HURRIED_INTERVAL } else { REPORT_INTERVAL } <= now.instant)
+        {
+            self.assign_lanes(now.instant);
+            self.report(now);
+        }
+        let (grant, as_of) = (self.grant(), self.progress(now.instant).as_of);
+        let StandbyFollower { own, link, shards, contacts, coverage, lanes, actions, .. } = self;
+        match contacts.primary_mut().filter(|_| may_pass) {
+            Some(primary) => {
+                let cx = &mut PassContext { own, link, shards: *shards, primary, coverage, actions, grant, as_of, now };
+                lanes.values_mut().for_each(|lane| lane.step(cx));
+            }
+            None => lanes.values_mut().for_each(|lane| lane.abort(now.instant)),
+        }
+        self.actions.take()
+    }
+
+    /// Handles the outcome of [`StandbyAction::Ask`]. The error is a text for operators.
+    pub fn on_reply(&mut self, id: u64, reply: Result<StandbyReply, String>, now: Now) {
+        if let Some(lane) = self.lanes.values_mut().find(|lane| lane.has_request(id)) {
+            return lane.on_reply(id, reply, now.instant);
+        }
+        self.contacts.on_reply(id, reply, now.instant);
+    }
+
+    /// Handles the outcome of [`StandbyAction::Copy`].
+    pub fn on_copied(&mut self, id: u64, outcome: CopyOutcome, now: Now) {
+        let lane = self.lanes.values_mut().find(|lane| lane.has_request(id));
+        lane.into_iter().zip([outcome]).for_each(|(lane, outcome)| lane.on_copied(id, outcome, now.instant));
+    }
+
+    /// Handles the [`StandbyAction::Report`] of the member `from`. Returns `None` if it is about another link.
+    pub fn on_report(&mut self, from: NodeId, report: &MemberReport, now: Now) -> Option<KeeperAnswer> {
+        (report.since == self.link.since).then(|| {
+            self.ledger.add(from, report, now.instant);
+            self.ledger.answer(&self.own, report.epoch, now)
+        })
+    }
+
+    pub fn on_answer(&mut self, keeper: NodeId, mut answer: KeeperAnswer, now: Now) {
+        if answer.since == self.link.since && self.own.keepers().contains(&keeper) {
+            answer.grant = answer.grant.max(self.answers.get(&keeper).map_or(Hlc(0), |(known, _)| known.grant));
+            self.answers.insert(keeper, (answer, now.instant));
+        }
+    }
+
+    /// This member's part of a [`promotion`].
+    pub fn own_answer(&mut self, now: Now) -> KeeperAnswer {
+        self.ledger.answer(&self.own, self.own.epoch, now)
+    }
+
+    /// How far the whole standby is, as far as this member knows.
+    pub fn progress(&self, now: Instant) -> StandbyProgress {
+        let saved = &self.link.coverage;
+        let as_of = self.answers.values().map(|(answer, _)| answer.progress.as_of).fold(saved.as_of(), Hlc::max);
+        match self.latest_answer(now) {
+            Some(answer) => StandbyProgress { as_of, ..answer.progress.clone() },
+            None => {
+                let problem = LinkProblem::NoKeeper.to_string();
+                StandbyProgress { as_of, copied_permille: saved.copied_permille(), problem }
+            }
+        }
+    }
+
+    pub fn link(&self) -> &PrimaryLink {
+        &self.link
+    }
+
+    /// Decides whether passes may run with the latest topology of the primary.
+    fn judge(&mut self) -> Result<(), LinkProblem> {
+        let Some(primary) = self.contacts.primary() else { return Err(LinkProblem::Unheard) };
+        let epochs = (self.own.epoch, primary.topology.epoch);
+        if self.verdict.as_ref().is_none_or(|(judged, _)| *judged != epochs) {
+            self.verdict = Some((epochs, problem::judge(&self.own, &self.link, &primary.topology)));
+        }
+        self.verdict.as_ref().map_or(Ok(()), |(_, verdict)| verdict.clone())
+    }
+
+    fn lead(&mut self, may_pass: bool, now: Now) {
+        let alive = self.ledger.alive(&self.own, now.instant);
+        let is_leader = self.own.keepers().into_iter().find(|keeper| alive.contains(keeper)) == Some(self.me);
+        let wish = self.contacts.primary().filter(|_| is_leader).and_then(|primary| {
+            let (own, link, coverage) = (&self.own, &self.link, &self.ledger.coverage);
+            let cx = LeaderContext { me: self.me, own, link, primary, coverage, may_pass, now };
+            self.leader
+                .next_change(&cx)
+                .into_iter()
+                .for_each(|change| self.actions.push(StandbyAction::Propose(change)));
+            leader::next_wish(&cx)
+        });
+        self.contacts.set_wish(wish);
+    }
+
+    /// Gives this member the lanes of its own slice, and its share of those of silent members.
+    fn assign_lanes(&mut self, now: Instant) {
+        let members: Vec<NodeId> = self.own.present().map(Member::id).collect();
+        let alive = self.latest_answer(now).map(|answer| &answer.alive).filter(|alive| !alive.is_empty());
+        let per_member = (LANES_WANTED / members.len().max(1)).clamp(1, LANES_PER_MEMBER_MAX);
+        let count = members.len() * per_member;
+        let follower_of = |lane: usize| match (members[lane / per_member], alive) {
+            (owner, Some(alive)) if !alive.contains(&owner) => alive[lane % alive.len()],
+            (owner, _) => owner,
+        };
+        let own = (0..count).filter(|lane| follower_of(*lane) == self.me);
+        let ranges: Vec<TokenRange> = own.filter_map(|lane| FeedSelection::slice(lane as u16, count as u16)).collect();
+        let mut before = core::mem::take(&mut self.lanes);
+        self.lanes = ranges
+            .into_iter()
+            .map(|range| (range, before.remove(&range).unwrap_or_else(|| Lane::new(range))))
+            .collect();
+    }
+
+    fn report(&mut self, now: Now) {
+        self.reported_at = Some(now.instant);
+        let unreached = self.contacts.problem(now.instant);
+        let reaches_primary = unreached.is_none();
+        let of_lanes = self.lanes.values().find_map(|lane| lane.problem(now.instant));
+        let problem = unreached.or(self.judge().err()).or(self.contacts.objection()).or(of_lanes);
+        let pieces = self.lanes.keys().flat_map(|range| self.coverage.pieces(*range));
+        let report = MemberReport {
+            since: self.link.since,
+            epoch: self.own.epoch,
+            reaches_primary,
+            pieces: pieces.map(|(range, cursor)| (range, cursor.clone())).collect(),
+            problem: problem.map(|problem| problem.to_string()).unwrap_or_default(),
+        };
+        for keeper in self.own.keepers() {
+            if keeper != self.me {
+                self.actions.push(StandbyAction::Report { to: keeper, report: report.clone() });
+            } else if let Some(answer) = self.on_report(keeper, &report, now) {
+                self.on_answer(keeper, answer, now);
+            }
+        }
+    }
+
+    /// The time up to which most keepers have granted copies.
+    fn grant(&self) -> Hlc {
+        if is_planted(Planted::CopyNeedsNoGrant) {
+            return Hlc(u64::MAX);
+        }
+        let mut grants: Vec<Hlc> = self.answers.values().map(|(answer, _)| answer.grant).collect();
+        grants.sort_unstable_by(|one, other| other.cmp(one));
+        grants.get(self.own.keepers().len() / 2).copied().unwrap_or_default()
+    }
+
+    /// The answer of the first keeper that has answered recently.
+    fn latest_answer(&self, now: Instant) -> Option<&KeeperAnswer> {
+        let mut answers = self.answers.values().filter(|(_, at)| now - *at < SILENT_AFTER);
+        answers.next().map(|(answer, _)| answer)
+    }
+}

@@ -1,0 +1,76 @@
+//! A lane copies one range of tokens, in one pass after another.
+
+use super::pass::{Pass, PassContext, PassMemory};
+use super::problem::LinkProblem;
+use crate::now::Instant;
+use crate::ring::TokenRange;
+use crate::standby::limits::{CURSORS_APART_MAX, HURRIED_INTERVAL, PASS_INTERVAL};
+use crate::standby::{CopyOutcome, StandbyReply};
+use crate::topology::site::SiteRole;
+
+#[derive(Debug)]
+pub(super) struct Lane {
+    range: TokenRange,
+    pass: Option<Pass>,
+    begun: Option<Instant>,
+    memory: PassMemory,
+    /// Why the last pass has not advanced the standby.
+    problem: Option<LinkProblem>,
+}
+
+impl Lane {
+    pub(super) fn new(range: TokenRange) -> Lane {
+        Lane { range, pass: None, begun: None, memory: PassMemory::default(), problem: None }
+    }
+
+    pub(super) fn step(&mut self, cx: &mut PassContext<'_>) {
+        let now = cx.now.instant;
+        if self.pass.as_ref().is_some_and(|pass| pass.is_outdated(cx)) {
+            self.abort(now);
+        }
+        let is_paused = matches!(cx.primary.topology.site.role, SiteRole::Paused(_));
+        let interval = if is_paused { HURRIED_INTERVAL } else { PASS_INTERVAL };
+        if self.pass.is_none() && self.begun.is_none_or(|begun| begun + interval <= now) {
+            let range = cx.coverage.most_behind(self.range);
+            if range != self.range {
+                self.memory = PassMemory::default();
+            }
+            (self.pass, self.begun) = (Some(Pass::new(range, &self.memory, cx)), Some(now));
+        }
+        if let Some(pass) = self.pass.take_if(|pass| pass.step(&self.memory, cx)) {
+            let is_whole = pass.range() == self.range;
+            self.problem = pass.end(&mut self.memory, cx).err();
+            if !is_whole {
+                self.memory = PassMemory::default();
+            }
+        }
+    }
+
+    /// Drops the pass in progress. The cursors that it has set stay.
+    pub(super) fn abort(&mut self, now: Instant) {
+        // After a long pass these cursors are far better than the positions from before it.
+        if self.pass.take().is_some() && self.begun.take().is_some_and(|begun| begun + CURSORS_APART_MAX < now) {
+            self.memory = PassMemory::default();
+        }
+    }
+
+    pub(super) fn has_request(&self, id: u64) -> bool {
+        self.pass.as_ref().is_some_and(|pass| pass.has_request(id))
+    }
+
+    pub(super) fn on_reply(&mut self, id: u64, reply: Result<StandbyReply, String>, now: Instant) {
+        if let Some(pass) = &mut self.pass {
+            pass.on_reply(id, reply, now);
+        }
+    }
+
+    pub(super) fn on_copied(&mut self, id: u64, outcome: CopyOutcome, now: Instant) {
+        if let Some(pass) = &mut self.pass {
+            pass.copies.on_copied(id, outcome, now);
+        }
+    }
+
+    pub(super) fn problem(&self, now: Instant) -> Option<LinkProblem> {
+        self.pass.as_ref().and_then(|pass| pass.copies.problem(now)).or_else(|| self.problem.clone())
+    }
+}

@@ -1,0 +1,94 @@
+//! The objects of a pass that the standby's replicas do not hold yet. They are sent until a majority has them.
+
+use core::num::NonZeroU16;
+use std::collections::BTreeMap;
+
+use crate::causality::Hlc;
+use crate::node::ShardIndex;
+use crate::now::Instant;
+use crate::object::KeyedObject;
+use crate::ring::{Token, VNodeBits};
+use crate::standby::CopyOutcome;
+use crate::standby::follower::actions::{Actions, StandbyAction};
+use crate::standby::follower::problem::LinkProblem;
+use crate::standby::limits::{RETRY_PAUSE, SILENT_AFTER};
+use crate::wire::reply::Refusal;
+
+#[derive(Debug, Default)]
+pub(in crate::standby::follower) struct PendingCopies(Vec<PendingBatch>);
+
+#[derive(Debug)]
+struct PendingBatch {
+    shard: ShardIndex,
+    /// Empty while the shard has them.
+    objects: Vec<KeyedObject>,
+    first: Token,
+    latest: Hlc,
+    bytes: usize,
+    request: Option<u64>,
+    added_at: Instant,
+    send_at: Instant,
+    refusal: Option<Refusal>,
+}
+
+impl PendingCopies {
+    /// Divides the objects of a page among the shards of this node.
+    pub(super) fn add(&mut self, objects: Vec<KeyedObject>, (bits, shards): (VNodeBits, NonZeroU16), now: Instant) {
+        let mut batches: BTreeMap<ShardIndex, PendingBatch> = BTreeMap::new();
+        for keyed in objects {
+            let (first, shard) = (keyed.key.token(), bits.shard_at(keyed.key.token(), shards));
+            let batch = batches.entry(shard).or_insert_with(|| PendingBatch {
+                shard,
+                objects: Vec::new(),
+                first,
+                latest: Hlc(0),
+                bytes: 0,
+                request: None,
+                added_at: now,
+                send_at: now,
+                refusal: None,
+            });
+            (batch.latest, batch.bytes) = (batch.latest.max(keyed.object.latest()), batch.bytes + keyed.bytes());
+            batch.objects.push(keyed);
+        }
+        self.0.extend(batches.into_values());
+    }
+
+    /// Sends the batches that are due, unless they have times beyond `grant`.
+    pub(super) fn send(&mut self, (epoch, grant): (u64, Hlc), actions: &mut Actions, now: Instant) {
+        let is_due = |batch: &&mut PendingBatch| batch.request.is_none() && batch.send_at <= now;
+        for batch in self.0.iter_mut().filter(is_due).filter(|batch| batch.latest <= grant && grant != Hlc(0)) {
+            let (shard, objects) = (batch.shard, core::mem::take(&mut batch.objects));
+            batch.request = Some(actions.begin(|id| StandbyAction::Copy { id, shard, epoch, objects }));
+        }
+    }
+
+    pub(in crate::standby::follower) fn on_copied(&mut self, id: u64, outcome: CopyOutcome, now: Instant) {
+        let Some(index) = self.0.iter().position(|batch| batch.request == Some(id)) else { return };
+        let Err((refusal, objects)) = outcome else { return drop(self.0.remove(index)) };
+        let batch = &mut self.0[index];
+        // The pause grows with the time for which the batch has failed.
+        let pause = ((now - batch.added_at) / 8).clamp(RETRY_PAUSE, SILENT_AFTER / 4);
+        (batch.objects, batch.request, batch.send_at, batch.refusal) = (objects, None, now + pause, Some(refusal));
+    }
+
+    pub(super) fn has_request(&self, id: u64) -> bool {
+        self.0.iter().any(|batch| batch.request == Some(id))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.0.iter().map(|batch| batch.bytes).sum()
+    }
+
+    /// The first token that is not copied yet.
+    pub(super) fn first(&self) -> Option<Token> {
+        self.0.iter().map(|batch| batch.first).min()
+    }
+
+    pub(in crate::standby::follower) fn problem(&self, now: Instant) -> Option<LinkProblem> {
+        let mut stuck = self.0.iter().filter(|batch| batch.added_at + SILENT_AFTER < now);
+        stuck.find_map(|batch| {
+            batch.refusal.map(LinkProblem::CopyRefused).or(batch.request.is_none().then_some(LinkProblem::NoGrant))
+        })
+    }
+}

@@ -1,0 +1,62 @@
+//! Why a standby does not advance. Each text fits into a string of the wire, and names the remedy.
+
+use crate::planted::{Planted, is_planted};
+use crate::ring::TokenRange;
+use crate::topology::Topology;
+use crate::topology::site::{LinkStage, PrimaryLink, SiteError};
+use crate::wire::reply::Refusal;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum LinkProblem {
+    #[error("the primary has not answered yet")]
+    Unheard,
+    #[error("no node of the primary answers: {0}")]
+    Unreachable(String),
+    #[error("another cluster answers at {0}: give the primary's address to `rondo standby follow`")]
+    OtherCluster(String),
+    #[error(
+        "the primary was restored to an earlier state, so this standby has writes that it lacks: keep them with \
+         `rondo standby promote`, or copy again with `rondo standby follow --discard`"
+    )]
+    Restored,
+    #[error(
+        "the followed cluster is not the primary of this data: follow the current one with `rondo standby follow --discard`"
+    )]
+    RoleChanged,
+    #[error("{}", SiteError::Expired)]
+    Expired,
+    #[error("the primary refuses: {0}")]
+    Objection(String),
+    #[error(
+        "the keyspaces of the primary are being created; a name that is used again needs all members of this cluster"
+    )]
+    Mirroring,
+    #[error("a promotion has begun and not ended: run `rondo standby promote` again")]
+    Halted,
+    #[error("too few replicas of the primary answer: {0}")]
+    NoMajority(String),
+    #[error("this cluster refuses the copies ({0:?}); `rondo status` shows its troubles")]
+    CopyRefused(Refusal),
+    #[error("the copies are ahead of the clocks of this cluster, or too few of its voting members answer")]
+    NoGrant,
+    #[error("no voting member of this cluster answers")]
+    NoKeeper,
+}
+
+/// Checks that the standby `own` may copy from `primary`.
+pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> Result<(), LinkProblem> {
+    let saved = link.coverage.least(TokenRange::ALL).epoch;
+    if link.stage == LinkStage::Halted {
+        Err(LinkProblem::Halted)
+    } else if primary.epoch < saved.max(link.mirrored) {
+        Err(LinkProblem::Restored)
+    } else if !primary.site.is_primary() || primary.site.term != own.site.term {
+        Err(LinkProblem::RoleChanged)
+    } else if saved < primary.sweeps.swept.epoch && !is_planted(Planted::ExpiredStandbyFollows) {
+        Err(LinkProblem::Expired)
+    } else if !own.mirrors(primary) {
+        Err(LinkProblem::Mirroring)
+    } else {
+        Ok(())
+    }
+}

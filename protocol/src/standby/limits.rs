@@ -1,0 +1,72 @@
+//! The limits and intervals of standby clusters.
+
+use core::time::Duration;
+
+/// The standbys of one primary. Each of them reads all its writes.
+pub const STANDBYS_MAX: usize = 8;
+/// The addresses that a link stores of the other site, both of those given and of those learnt.
+pub const LINK_ADDRESSES_MAX: usize = 16;
+/// How long an absent standby delays the sweeps of its primary by default: a long weekend.
+pub const HOLD_DEFAULT: Duration = Duration::from_secs(3 * 86_400);
+
+/// Bytes of keys, objects and marks in a page. A shard compresses this much in about 2 ms.
+pub const PULL_BYTES_MAX: usize = 1024 * 1024;
+/// The smallest page that a pass asks for, however many shards share its memory.
+pub const PULL_BYTES_MIN: usize = 32 * 1024;
+/// Objects and marks in a page, and prefixes in a request.
+pub const PULL_ITEMS_MAX: usize = 16 * 1024;
+/// A shard replies with a partial page after this time, so that a long scan does not look like a failure.
+pub const PULL_SCAN_TIME_MAX: Duration = Duration::from_millis(500);
+/// The pulls that a shard serves at a time. Each holds a page.
+pub const PULLS_SERVED_MAX: usize = 32;
+/// The time after which a request to the other site has failed.
+pub const PULL_WITHIN: Duration = Duration::from_secs(10);
+
+/// The objects that a shard of a standby is merging at a time, and their bytes.
+pub const COPIES_MAX: usize = 4096;
+pub const COPY_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// How long an object that a majority holds waits for the other replicas. They then get it by repair.
+pub const COPY_GRACE: Duration = Duration::from_millis(200);
+
+/// The lanes of one member, and of all members together unless there are more members. A lane waits for round trips.
+pub const LANES_PER_MEMBER_MAX: usize = 4;
+pub const LANES_WANTED: usize = 64;
+/// The bytes of pages that a lane requests at a time. It may hold as many again that are not merged yet.
+pub const LANE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The requests that a lane has in progress.
+pub const LANE_REQUESTS_MAX: usize = 64;
+/// The marks of copied objects that a pass remembers behind its slowest source.
+pub const KNOWN_MARKS_MAX: usize = 128 * 1024;
+/// The time between the starts of two passes. Each pass walks the primary's memtables.
+pub const PASS_INTERVAL: Duration = Duration::from_millis(300);
+/// The interval of passes, reports and descriptions during a switch.
+pub const HURRIED_INTERVAL: Duration = Duration::from_millis(40);
+/// The pause before a refused request is repeated, and the time after which its member has failed.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(40);
+pub const RETRY_FOR: Duration = Duration::from_secs(1);
+/// The longest pause before a failed member of the primary is tried again.
+pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(8);
+/// Ranges whose cursors are closer than this count as one. Joining them repeats that much of the writes.
+pub const CURSORS_APART_MAX: Duration = Duration::from_secs(10);
+/// The ranges with different cursors in a checkpoint.
+pub const PIECES_MAX: usize = 256;
+
+/// How often a member asks the primary for its topology.
+pub const DESCRIBE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a member reports to the keepers.
+pub const REPORT_INTERVAL: Duration = Duration::from_millis(150);
+/// The time without a report, or without an answer of the primary, after which other members take over a slice.
+pub const SILENT_AFTER: Duration = Duration::from_secs(3);
+/// How far ahead of its clock a keeper grants copies. A promotion delays writes by this much.
+pub const GRANT_AHEAD: Duration = Duration::from_millis(1500);
+/// How often the cursors are saved in the topology. A restarted member repeats at most this much of the writes.
+pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The lag above which a switch does not pause the primary, because the pause would be too long.
+pub const SWITCH_LAG_MAX: Duration = Duration::from_secs(3);
+/// How long a switch waits for that lag.
+pub const SWITCH_WITHIN: Duration = Duration::from_secs(20);
+/// The time after which a paused primary takes writes again, if no standby has taken over.
+pub const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The lag from which status and alerts report a standby as behind.
+pub const BEHIND_AFTER: Duration = Duration::from_secs(60);

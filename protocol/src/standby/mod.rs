@@ -1,0 +1,66 @@
+//! Standby clusters: one cluster (the *primary*) takes writes, and others copy them asynchronously.
+//!
+//! ```text
+//! standby member ──PULL: tokens, log position──► every shard of the primary
+//!                ◄─objects, or marks of them────  the first replica sends an object, the others 12 bytes
+//!                ──PULL: unknown marks─────────►
+//!                ──merge─► a majority of its own replicas
+//! ```
+//! Each member of the standby follows a slice of the ring, in *passes* ([`follower`]). A pass asks every shard of the
+//! primary what it has stored since the previous pass (`serve`), and merges that into the standby (`copy`). The primary
+//! keeps no queue, so an absent standby costs it nothing but tombstones. A [`StandbyCursor`] records how far a range of
+//! tokens has come. The roles, and the changes between them, are part of the topology ([`crate::topology::site`]).
+//!
+//! Following one replica of each key would be wrong: an acknowledged write may have missed it, and its disk may be
+//! lost. Following timestamps would be wrong too, because hints and repairs arrive late.
+//!
+//! Invariants:
+//!
+//! 1. A page has only durable objects, and names each object that the shard has stored since the request's position.
+//! 2. A cursor advances only over tokens whose objects a majority of the standby's replicas holds durably.
+//! 3. [`StandbyCursor::as_of`] advances only if, for each key, a majority of its replicas in both rings has answered in
+//!    one epoch. It is not later than the first request. Each write that a majority acknowledged earlier is then copied.
+//! 4. The primary starts a sweep only when each standby has made a pass since the previous one. So a tombstone is
+//!    copied before it is purged. A standby that has missed two sweeps stops.
+//! 5. A standby sweeps only up to the horizon of its primary, and ignores arriving objects up to its latest sweep.
+//! 6. A pass runs only while the standby has the keyspaces of the pass's epoch.
+//! 7. A primary hands over only after two passes over all its members while it took no writes. The second pass finds
+//!    the hints that moved during the first.
+//! 8. A standby that takes over writes only after all times that it has copied or may still copy. Its ballots have a
+//!    higher *term*. A member copies only objects up to a time that most keepers have granted, so a member that misses
+//!    a promotion cannot copy later ones.
+//!
+//! The simulator's checkers `standby` and `takeover` detect violations.
+
+pub mod compare;
+pub(crate) mod copy;
+mod cursor;
+pub mod follower;
+pub mod limits;
+mod messages;
+pub(crate) mod operation;
+mod pages;
+pub(crate) mod serve;
+pub(crate) mod state;
+
+pub use cursor::{RingCoverage, StandbyCursor};
+pub use messages::{
+    DescribeQuery, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply, StandbyRequest,
+};
+pub use pages::{
+    CopyOutcome, ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,
+    StandbyTask,
+};
+
+use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::InFlight;
+use crate::ticket::Origin;
+
+/// Starts a shard's part of the work for a standby.
+pub(crate) fn begin(origin: Origin, task: StandbyTask, operations: &mut InFlight, cx: &mut Context<'_>) {
+    match task {
+        StandbyTask::Pull(query) => serve::begin(origin, query, operations, cx),
+        StandbyTask::Copy { epoch, objects } => copy::begin(origin, epoch, objects, cx),
+        StandbyTask::Note { cluster_id, as_of } => cx.state.standby.note(cluster_id, as_of, cx.state.members.view()),
+    }
+}

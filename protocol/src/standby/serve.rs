@@ -1,0 +1,221 @@
+//! Serves a pull: reads one page of objects or marks from the store.
+//!
+//! ```text
+//! begin ──► scanning ──the range has ended, the page is full, or its time is over──► syncing ──durable──► replied
+//!   ╰───────────╰──another epoch or shard, wounded, stopping, too many, a hung disk──► refused
+//! ```
+//! The shard keeps nothing between two pulls.
+
+use super::limits::{PULL_BYTES_MAX, PULL_ITEMS_MAX, PULL_SCAN_TIME_MAX, PULLS_SERVED_MAX};
+use super::operation::PageRead;
+use super::pages::{
+    ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,
+};
+use crate::causality::Hlc;
+use crate::coordinator::context::{Context, CoreState};
+use crate::coordinator::in_flight::{InFlight, Operation};
+use crate::coordinator::progress::Progress;
+use crate::effect::Effect;
+use crate::event::{ScannedObject, ScannedPage};
+use crate::limits::{PEER_WAIT_MAX, SCAN_RANGES_MAX};
+use crate::object::KeyedObject;
+use crate::probe;
+use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode};
+use crate::ticket::{Lsn, Origin, Ticket};
+use crate::view::ClusterView;
+use crate::watch::feed::serve as feed;
+use crate::wire::reply::Refusal;
+
+/// How a range is read from the store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ScanMethod {
+    /// The objects that were logged after this record.
+    After(Lsn),
+    Objects,
+    Digests,
+}
+
+pub(super) fn begin(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let has_room = cx.state.standby.pulls < PULLS_SERVED_MAX && operations.has_room();
+    let is_undone = matches!(&query.selection, PullSelection::Changes(PullSince { watermark: Some(mark), .. })
+        if feed::is_undone(mark.time, cx.state));
+    let outcome = match admit(&query, cx.state) {
+        Err(refusal) => PullOutcome::Refused(refusal),
+        Ok(()) if is_undone => PullOutcome::Undone,
+        Ok(()) if !has_room => PullOutcome::Refused(Refusal::Busy),
+        Ok(()) => return start(origin, query, operations, cx),
+    };
+    cx.effects.push(Effect::Standby { origin, outcome: Box::new(StandbyOutcome::Pulled(outcome)) });
+}
+
+fn admit(query: &PullQuery, state: &CoreState) -> Result<(), Refusal> {
+    let (members, view) = (&state.members, state.members.view());
+    if state.is_stopping {
+        return Err(Refusal::Stopping);
+    }
+    let is_sorted = !matches!(&query.selection, PullSelection::Prefixes(prefixes)
+        if !prefixes.is_sorted_by(|one, other| ObjectMark::tokens(*one).last < ObjectMark::tokens(*other).first));
+    if query.tokens.last < query.tokens.first || !is_sorted {
+        return Err(Refusal::BadRequest);
+    }
+    if (query.cluster_id, query.epoch, query.node, query.shard, query.shards)
+        != (view.cluster_id, view.epoch, view.me, members.shard(), members.shards())
+    {
+        return Err(Refusal::EpochTooOld);
+    }
+    let is_wounded = |vnode: VNode| {
+        let mut groups = view.copies().map(|copies| ReplicaGroup { vnode, copies });
+        view.ring.bits().tokens(vnode).intersection(query.tokens).is_some()
+            && groups.any(|group| state.repair.is_recovering_in(group) && view.is_present(group))
+    };
+    if state.repair.wounded_vnodes().any(is_wounded) { Err(Refusal::Unreadable) } else { Ok(()) }
+}
+
+fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let (standby, as_of) = query.progress;
+    cx.state.standby.note(standby, as_of, cx.state.members.view());
+    if feed::lacks_bound(cx) {
+        cx.raise_bound();
+    }
+    let watermark = feed::watermark(cx);
+    let page = PullPage {
+        position: PullPosition { generation: cx.state.feeds.generation(), lsn: cx.state.durability.appended() },
+        watermark,
+        wall: if watermark == Hlc(0) { watermark } else { cx.now.wall },
+        latest: cx.state.clock.last(),
+        next: Some(query.tokens.first),
+        marks: Vec::new(),
+        objects: Vec::new(),
+    };
+    let (scanned, ends_at) = (query.tokens, cx.now.instant + PULL_SCAN_TIME_MAX);
+    let read = PageRead { origin, query, page, bytes: 0, scanned, reads_all: false, width: u128::MAX, ends_at };
+    let ticket = operations.insert(Operation::StandbyPull(Box::new(read)), Some(ends_at + PEER_WAIT_MAX));
+    cx.state.standby.pulls += 1;
+    let Some(Operation::StandbyPull(read)) = operations.get_mut(ticket) else { return };
+    let progress = scan_next(ticket, read, cx);
+    operations.settle(ticket, progress);
+}
+
+/// Handles a page that the store has read.
+pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::StandbyPull(read)) = operations.get_mut(ticket) else { return };
+    let view = cx.state.members.view();
+    let lacks_only_copy = || view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);
+    let progress = match admit(&read.query, cx.state) {
+        Err(refusal) => read.refuse(refusal, cx),
+        Ok(()) if found.has_loss && lacks_only_copy() => read.refuse(Refusal::Unreadable, cx),
+        Ok(()) => {
+            let last = found.upto.unwrap_or(read.scanned.last);
+            let width = last.0.saturating_sub(read.scanned.first.0);
+            read.width = if found.upto.is_some() { width } else { read.width.saturating_add(read.width / 2 + 1) };
+            let left_out = found.objects.into_iter().find_map(|found| add(read, found, view).err());
+            read.page.next = left_out.or((last < read.query.tokens.last).then(|| Token(last.0 + 1)));
+            match left_out.is_some() || read.ends_at <= cx.now.instant {
+                true => finish(ticket, read, cx),
+                false => scan_next(ticket, read, cx),
+            }
+        }
+    };
+    operations.settle(ticket, progress);
+}
+
+/// Adds an object or its mark to the page, if the pull selects it. Returns its token as the error if the page is full.
+fn add(read: &mut PageRead, found: ScannedObject, view: &ClusterView) -> Result<(), Token> {
+    let PageRead { query, page, .. } = read;
+    let (token, keyspace) = (found.key.token(), found.key.keyspace());
+    let is_selected = query.keyspaces.is_empty() || query.keyspaces.iter().any(|name| name.as_bytes() == keyspace);
+    if !is_selected || view.keyspace(keyspace).is_none() || view.is_gone(found.purge_at) {
+        return Ok(());
+    }
+    let object = match (&query.selection, found.object) {
+        (PullSelection::Changes(since), Some(object)) if read.reads_all && object.touched() <= since.horizon => {
+            return Ok(());
+        }
+        (PullSelection::Changes(since), object) => object.filter(|_| is_lead(view.ring.vnode(token), since, view)),
+        (PullSelection::Marks | PullSelection::Prefixes(_), object) => object,
+    };
+    let keyed = object.map(|object| KeyedObject { key: found.key, object });
+    let (items, bytes) =
+        (page.marks.len() + page.objects.len(), keyed.as_ref().map_or(ObjectMark::BYTES, KeyedObject::bytes));
+    let is_full =
+        probe::small(PULL_ITEMS_MAX) <= items || PULL_BYTES_MAX.min(query.bytes_max as usize) < read.bytes + bytes;
+    if is_full && items != 0 {
+        return Err(token);
+    }
+    read.bytes += bytes;
+    match keyed {
+        Some(keyed) => page.objects.push(keyed),
+        None => page.marks.push(ObjectMark::new(token, found.digest)),
+    }
+    Ok(())
+}
+
+/// True if this node sends the objects of `vnode`, and the other replicas their marks.
+fn is_lead(vnode: VNode, since: &PullSince, view: &ClusterView) -> bool {
+    view.ring.preference_list(vnode).iter().find(|node| !since.passed_over.contains(node)) == Some(&view.me)
+}
+
+fn scan_next(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progress {
+    let Some((method, ranges)) = read.rest().and_then(|rest| next_ranges(read, rest, cx.state)) else {
+        read.page.next = None;
+        return finish(ticket, read, cx);
+    };
+    read.scanned = TokenRange { first: ranges[0].first, last: ranges[ranges.len() - 1].last };
+    read.reads_all = !matches!(method, ScanMethod::After(_));
+    match method {
+        ScanMethod::After(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: true, since }),
+        ScanMethod::Objects | ScanMethod::Digests => cx.scan(ticket, ranges, method == ScanMethod::Objects),
+    }
+    Progress::Waits
+}
+
+/// Returns the first ranges within `rest` that need the same method, or `None` if nothing is left to read.
+fn next_ranges(read: &PageRead, rest: TokenRange, state: &CoreState) -> Option<(ScanMethod, Vec<TokenRange>)> {
+    let (members, bits) = (&state.members, state.members.view().ring.bits());
+    let factors: Vec<Copies> = members.view().copies().collect();
+    let own = (bits.vnode(rest.first).0..=bits.vnode(rest.last).0).map(VNode);
+    let own = own.filter(|vnode| bits.shard_of(*vnode, members.shards()) == members.shard());
+    let part_of = |vnode| bits.tokens(vnode).intersection(rest);
+    match &read.query.selection {
+        PullSelection::Changes(since) => {
+            let parts = own.filter_map(|vnode| method_for(vnode, &factors, since, state).zip(part_of(vnode)));
+            leading(parts, read.width)
+        }
+        PullSelection::Marks => leading(own.filter_map(part_of).map(|part| (ScanMethod::Digests, part)), read.width),
+        PullSelection::Prefixes(prefixes) => {
+            let begun = prefixes.partition_point(|prefix| ObjectMark::tokens(*prefix).last < rest.first);
+            let parts = prefixes[begun..].iter().filter_map(|prefix| ObjectMark::tokens(*prefix).intersection(rest));
+            leading(parts.map(|part| (ScanMethod::Objects, part)), u128::MAX)
+        }
+    }
+}
+
+/// Takes the first of `parts`, and the following ones of its method, up to `width` tokens from its start.
+fn leading(
+    mut parts: impl Iterator<Item = (ScanMethod, TokenRange)>,
+    width: u128,
+) -> Option<(ScanMethod, Vec<TokenRange>)> {
+    let first @ (method, range) = parts.next()?;
+    let within = TokenRange::new(range.first.0, range.first.0.saturating_add(width));
+    let parts = [first].into_iter().chain(parts).take(SCAN_RANGES_MAX);
+    Some((method, parts.map_while(|(other, part)| part.intersection(within).filter(|_| other == method)).collect()))
+}
+
+/// How to find the objects of `vnode` that the standby may lack; `None` if there are none.
+fn method_for(vnode: VNode, factors: &[Copies], since: &PullSince, state: &CoreState) -> Option<ScanMethod> {
+    let view = state.members.view();
+    let is_valid = |position: &PullPosition| position.generation == state.feeds.generation();
+    let exact = since.position.filter(is_valid).map(|position| position.lsn);
+    let record = exact.or_else(|| state.feeds.record_before(vnode, since.watermark?));
+    // A future replica's fill is a copy of the current replicas. Hints have log records.
+    let is_present = || factors.iter().any(|copies| view.is_present(ReplicaGroup { vnode, copies: *copies }));
+    match record.or_else(|| (!is_present()).then_some(Lsn(0))) {
+        Some(lsn) => state.repair.has_changed(vnode, lsn).then_some(ScanMethod::After(lsn)),
+        None if since.horizon != Hlc(0) || is_lead(vnode, since, view) => Some(ScanMethod::Objects),
+        None => Some(ScanMethod::Digests),
+    }
+}
+
+fn finish(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progress {
+    if cx.await_all_durable(ticket) { read.durable(cx) } else { Progress::Waits }
+}

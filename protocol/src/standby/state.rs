@@ -1,0 +1,69 @@
+//! A shard's state for standbys, apart from its operations in progress.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::causality::Hlc;
+use crate::object::KeyedObject;
+use crate::ticket::{Origin, Ticket};
+use crate::view::ClusterView;
+use crate::wire::reply::Refusal;
+
+#[derive(Debug, Default)]
+pub(crate) struct StandbyState {
+    /// The number of pulls that this shard is serving.
+    pub(super) pulls: usize,
+    /// The batches of objects to merge, by the order of their arrival.
+    pub(super) batches: BTreeMap<u64, CopyBatch>,
+    pub(super) last_batch: u64,
+    /// The number and the bytes of the objects that are being merged.
+    pub(super) copies: usize,
+    pub(super) copy_bytes: usize,
+    /// The outcomes of the merges into this shard's own store. They are delivered at the end of the current event.
+    merged: Vec<(Ticket, Result<(), Refusal>)>,
+    /// How far the link with each other cluster is.
+    progress: BTreeMap<u64, Hlc>,
+}
+
+#[derive(Debug)]
+pub(super) struct CopyBatch {
+    pub(super) origin: Origin,
+    pub(super) epoch: u64,
+    pub(super) queued: VecDeque<KeyedObject>,
+    /// The number of objects that have started, and have no outcome yet.
+    pub(super) open: usize,
+    pub(super) failed: Vec<KeyedObject>,
+    pub(super) refusal: Option<Refusal>,
+}
+
+impl StandbyState {
+    #[inline]
+    pub(super) fn has_work(&self) -> bool {
+        self.copies != 0 || !self.batches.is_empty()
+    }
+
+    pub(crate) fn report_merged(&mut self, ticket: Ticket, outcome: Result<(), Refusal>) {
+        // A copy that has ended needs no outcome, and nothing would take it from the queue.
+        if self.copies != 0 {
+            self.merged.push((ticket, outcome));
+        }
+    }
+
+    pub(super) fn take_merged(&mut self) -> Option<(Ticket, Result<(), Refusal>)> {
+        self.merged.pop()
+    }
+
+    /// Records how far the link with `cluster_id` is, if the view has such a link.
+    pub(super) fn note(&mut self, cluster_id: u64, as_of: Hlc, view: &ClusterView) {
+        self.progress.insert(cluster_id, as_of);
+        self.progress.retain(|other, _| view.site.is_linked_with(*other));
+    }
+
+    /// Forgets the progress of the links, because the roles have changed.
+    pub(crate) fn forget_progress(&mut self) {
+        self.progress.clear();
+    }
+
+    pub(crate) fn progress(&self) -> impl Iterator<Item = (u64, Hlc)> {
+        self.progress.iter().map(|(cluster_id, as_of)| (*cluster_id, *as_of))
+    }
+}

@@ -1,0 +1,321 @@
+//! The role of a cluster among the sites that hold the same data. `site_changes` applies the changes.
+//!
+//! ```text
+//!                  ╭──────────────resume───────────────╮
+//!                  ▼                                   │
+//! fenced ◄─fence─ primary ──a standby wishes to switch──► paused ──it has everything──► standby of that cluster
+//!   │              ▲
+//! follow           ╰──take over──╮◄──────────────────────────────╮
+//!   ╰──► standby: following ──► switching ──the primary has      halted ◄──promote── following or switching
+//!                     ▲             │       handed over
+//!                     ╰──it has not─╯
+//! ```
+//! The two clusters agree on nothing together. The primary alone decides a switch: a pause ends either with the
+//! handover or with its resumption. The standby takes over only when it has seen the handover.
+
+use core::fmt;
+use core::time::Duration;
+
+use crate::causality::Hlc;
+use crate::encoding::{fields, kinds, optional};
+use crate::standby::RingCoverage;
+use crate::standby::limits::STANDBYS_MAX;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Site {
+    /// The number of times that the data has changed its primary. A standby has the term of its primary.
+    pub term: u16,
+    pub role: SiteRole,
+    pub standbys: Vec<Enrolment>,
+    /// For each keyspace, a number that differs from that of any earlier keyspace of its name. Sorted by name. It is
+    /// kept from the first link on.
+    pub births: Vec<(String, u64)>,
+    /// The writes of this term have later times.
+    pub writes_from: Hlc,
+    /// Set if this term began without the former primary.
+    pub promotion: Option<Promotion>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum SiteRole {
+    #[default]
+    Primary,
+    /// The primary takes no writes for a moment, so that a standby can catch up.
+    Paused(SitePause),
+    /// The cluster takes no writes, because an operator is about to make it a standby.
+    Fenced,
+    Standby(Box<PrimaryLink>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SitePause {
+    pub standby: u64,
+    /// The epoch in which the pause began.
+    pub since: u64,
+}
+
+/// A standby, as its primary knows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Enrolment {
+    pub cluster_id: u64,
+    /// The client address of one of its nodes, for operators.
+    pub address: String,
+    /// How long the standby may delay a sweep.
+    pub hold_seconds: u32,
+    /// The primary's epoch up to which the standby has saved its cursors.
+    pub confirmed: u64,
+    /// The ID of the last switch that has paused the primary or was cancelled.
+    pub last_switch: u64,
+}
+
+/// A primary, as its standby knows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PrimaryLink {
+    pub cluster_id: u64,
+    /// The client addresses that the operator has given. They replace those that their nodes advertise.
+    pub addresses: Vec<String>,
+    /// Advertised addresses, in case none of the given ones answers after a restart.
+    pub learnt: Vec<String>,
+    pub login: LinkLogin,
+    /// The followed keyspaces; empty for all.
+    pub keyspaces: Vec<String>,
+    pub hold_seconds: u32,
+    /// The standby's epoch in which the link was made. It identifies the link.
+    pub since: u64,
+    /// The primary's epoch from which keyspaces, users and quotas were last taken.
+    pub mirrored: u64,
+    /// The last checkpoint.
+    pub coverage: RingCoverage,
+    pub stage: LinkStage,
+}
+
+/// `USER:PASSWORD` at the other site, or nothing for an anonymous link.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct LinkLogin(pub String);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LinkStage {
+    Following,
+    Switching(SwitchRequest),
+    /// A promotion has begun, and nothing more is copied.
+    Halted,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SwitchRequest {
+    /// The standby's epoch in which the switch was requested.
+    pub id: u64,
+    /// The switch is cancelled unless the primary has paused by this time.
+    pub until: Hlc,
+    /// The addresses at which the former primary will reach this cluster.
+    pub addresses: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Promotion {
+    /// The ID of the former primary.
+    pub former: u64,
+    /// Writes that the former primary acknowledged from this time on may be missing. 0 if the first copy was incomplete.
+    pub as_of: Hlc,
+}
+
+/// A change that a standby asks of its primary.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StandbyWish {
+    /// Adds the standby, or confirms a later epoch.
+    Enrol(Enrolment),
+    /// Both have the standby's ID and that of its switch.
+    Pause((u64, u64)),
+    Cancel((u64, u64)),
+    HandOver(Box<HandOver>),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HandOver {
+    pub pause: SitePause,
+    /// Not before any time in the primary's objects.
+    pub writes_from: Hlc,
+    /// The link with which the former primary follows the new one.
+    pub link: PrimaryLink,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SiteChange {
+    Wish(StandbyWish),
+    Forget {
+        cluster_id: u64,
+    },
+    Resume(SitePause),
+    Fence,
+    Unfence,
+    /// Replaces the addresses and the login of the link with the cluster `cluster_id`.
+    Readdress {
+        cluster_id: u64,
+        addresses: Vec<String>,
+        login: LinkLogin,
+    },
+    /// `since` identifies the link, here and in `TakeOver`.
+    Checkpoint {
+        since: u64,
+        coverage: RingCoverage,
+        learnt: Vec<String>,
+    },
+    AskSwitch {
+        until: Hlc,
+        addresses: Vec<String>,
+    },
+    EndSwitch {
+        id: u64,
+    },
+    Halt,
+    /// `former` is set after a handover, and `promotion` otherwise.
+    TakeOver {
+        since: u64,
+        writes_from: Hlc,
+        former: Option<Enrolment>,
+        promotion: Option<Promotion>,
+    },
+}
+
+/// Why the role of a cluster does not allow a change. Nothing has changed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum SiteError {
+    #[error("the change is made already, or a later one has replaced it")]
+    Obsolete,
+    #[error("this cluster is a standby, and follows its primary at {primary}: make the change there")]
+    IsStandby { primary: String },
+    #[error("this cluster is not a standby; `rondo standby status` shows its role")]
+    NoStandby,
+    #[error("this cluster takes no writes while its role changes; `rondo standby status` shows its role")]
+    NotWritable,
+    #[error("a cluster cannot follow itself: give an address of the other cluster")]
+    Itself,
+    #[error(
+        "that cluster follows this one, and both would wait for each other: `rondo standby switch` there exchanges the roles"
+    )]
+    Circle,
+    #[error("that cluster is not a primary, and a standby has no standbys: follow the cluster that takes the writes")]
+    NoPrimary,
+    #[error(
+        "the standby at {address} follows this cluster, and a standby has no standbys: end that with `rondo standby forget`"
+    )]
+    HasStandbys { address: String },
+    #[error("a cluster can have at most {STANDBYS_MAX} standbys: remove one with `rondo standby forget`")]
+    TooManyStandbys,
+    #[error("there is no such standby; `rondo standby status` lists them")]
+    UnknownStandby,
+    #[error(
+        "the primary has purged deletes that this standby has not seen, because it was away for longer than its hold: \
+         copy again with `rondo standby follow --discard`"
+    )]
+    Expired,
+    #[error("a standby has not copied the last sweep yet")]
+    AwaitsStandby,
+    #[error(
+        "this standby follows only some keyspaces, so a switch would lose the others: `rondo standby promote` takes over alone"
+    )]
+    Partial,
+    #[error("the first copy has not ended; `rondo standby status` shows how far it is")]
+    Copying,
+    #[error("a switch or a promotion is in progress; `rondo standby status` shows it")]
+    InProgress,
+    #[error("the members have no TLS keys yet, so they cannot take the users of the primary: try again")]
+    NoKeys,
+}
+
+fields!(Site: term, role, standbys, births, writes_from, promotion);
+kinds!(SiteRole: Primary = 1, Paused(pause) = 2, Fenced = 3, Standby(link) = 4);
+fields!(SitePause: standby, since);
+fields!(Enrolment: cluster_id, address, hold_seconds, confirmed, last_switch);
+fields!(PrimaryLink: cluster_id, addresses, learnt, login, keyspaces, hold_seconds, since, mirrored, coverage, stage);
+crate::encoding::newtypes!(LinkLogin);
+kinds!(LinkStage: Following = 1, Switching(request) = 2, Halted = 3);
+fields!(SwitchRequest: id, until, addresses);
+fields!(Promotion: former, as_of);
+optional!(Promotion);
+kinds!(StandbyWish: Enrol(enrolment) = 1, Pause(switch) = 2, Cancel(switch) = 3, HandOver(handover) = 4);
+fields!(HandOver: pause, writes_from, link);
+
+/// The bits of a ballot's epoch below the term.
+const EPOCH_BITS: u32 = 48;
+
+impl Site {
+    /// False if the cluster has never had a link, so that all versions of rondo can read its topology.
+    pub fn is_used(&self) -> bool {
+        *self != Site::default()
+    }
+
+    pub fn link(&self) -> Option<&PrimaryLink> {
+        match &self.role {
+            SiteRole::Standby(link) => Some(link),
+            SiteRole::Primary | SiteRole::Paused(_) | SiteRole::Fenced => None,
+        }
+    }
+
+    pub fn standby(&self, cluster_id: u64) -> Option<&Enrolment> {
+        self.standbys.iter().find(|standby| standby.cluster_id == cluster_id)
+    }
+
+    pub fn is_linked_with(&self, cluster_id: u64) -> bool {
+        self.standby(cluster_id).is_some() || self.link().is_some_and(|link| link.cluster_id == cluster_id)
+    }
+
+    /// True if the cluster takes writes, or will do so again by itself.
+    #[inline]
+    pub fn is_primary(&self) -> bool {
+        matches!(self.role, SiteRole::Primary | SiteRole::Paused(_))
+    }
+
+    /// The time from which the cluster takes writes, which never comes unless it is the primary.
+    pub fn writable_from(&self) -> Hlc {
+        if self.role == SiteRole::Primary { self.writes_from } else { Hlc(u64::MAX) }
+    }
+
+    /// True during the first copy, when a key may be absent because it has not arrived.
+    pub fn is_copying(&self) -> bool {
+        self.link().is_some_and(|link| link.coverage.as_of() == Hlc(0))
+    }
+
+    /// The number that stands for this cluster's `epoch` in ballots. It is higher than all numbers of earlier terms.
+    pub fn ballot_epoch(&self, epoch: u64) -> u64 {
+        u64::from(self.term) << EPOCH_BITS | epoch
+    }
+
+    /// The standby that the sweep after the one of `epoch` waits for, if any.
+    pub fn unconfirmed(&self, epoch: u64) -> impl Iterator<Item = &Enrolment> {
+        self.standbys.iter().filter(move |standby| standby.confirmed < epoch)
+    }
+
+    /// A copy without the login of the link.
+    #[must_use]
+    pub fn without_login(&self) -> Site {
+        let mut site = self.clone();
+        if let SiteRole::Standby(link) = &mut site.role {
+            link.login = LinkLogin::default();
+        }
+        site
+    }
+}
+
+impl Enrolment {
+    pub fn hold(&self) -> Duration {
+        Duration::from_secs(self.hold_seconds.into())
+    }
+}
+
+impl PrimaryLink {
+    pub fn follows(&self, keyspace: &str) -> bool {
+        self.keyspaces.is_empty() || self.keyspaces.iter().any(|name| name == keyspace)
+    }
+
+    /// The primary's addresses, for messages.
+    pub fn name(&self) -> String {
+        self.addresses.join(",")
+    }
+}
+
+impl fmt::Debug for LinkLogin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LinkLogin(…)")
+    }
+}

@@ -1,0 +1,143 @@
+//! `/admin/standby`: shows the role of the cluster, and changes it. `follow` makes the links.
+
+mod follow;
+
+use std::time::{Instant, SystemTime};
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::{Extension, Json};
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::standby::DescribeQuery;
+use rondo_protocol::standby::follower::{KeeperAnswer, promotion};
+use rondo_protocol::standby::limits::{HURRIED_INTERVAL, LINK_ADDRESSES_MAX, SWITCH_WITHIN};
+use rondo_protocol::topology::site::{LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole};
+use rondo_protocol::topology::{Topology, TopologyChange};
+use rondo_shards::Node;
+use tokio::runtime::Handle;
+
+use super::cluster::decide;
+use super::context::Admin;
+use super::order::UnderstoodOrder;
+use super::refusals::{Refusal, conflict, refusal, silent};
+use crate::admin_api::standby::{FollowOrder, PromoteOrder, SITE, StandbyOrder, SwitchOrder};
+use crate::limits::{LINK_CONNECT_WITHIN, SITE_CHANGE_WITHIN};
+use crate::standby::calls::StandbyCall;
+use crate::standby::cluster_name;
+use crate::standby::link::SiteConnections;
+
+/// Handles `GET /admin/standby`.
+pub(super) async fn show(State(admin): State<Admin>) -> Response {
+    admin.ask_node(|node| SITE.respond(&admin.standby.report(&node.status())))
+}
+
+/// Handles `POST /admin/standby`. It does not use `Order`, which would put the password into the audit log.
+pub(super) async fn change(
+    State(admin): State<Admin>,
+    understood: Option<Extension<UnderstoodOrder>>,
+    order: Result<Json<StandbyOrder>, axum::extract::rejection::JsonRejection>,
+) -> Result<Response, Refusal> {
+    let Json(order) = order.map_err(|error| refusal(StatusCode::BAD_REQUEST, error.body_text()))?;
+    understood.inspect(|understood| understood.set(&without_secrets(&order)));
+    let host = std::sync::Arc::clone(&admin.standby);
+    Ok(admin.ask_shards(move |node| obey(node, order).map(|()| SITE.respond(&host.report(&node.status())))).await)
+}
+
+fn without_secrets(order: &StandbyOrder) -> StandbyOrder {
+    let StandbyOrder::Follow(order) = order else { return order.clone() };
+    let user = order.login.as_ref().map(|login| login.split_once(':').map_or("", |(user, _)| user).to_owned());
+    StandbyOrder::Follow(FollowOrder { login: user, ca: None, ..order.clone() })
+}
+
+fn obey(node: &Node, order: StandbyOrder) -> Result<(), Refusal> {
+    let topology = node.topology().ok_or_else(silent)?;
+    match order {
+        StandbyOrder::Follow(order) => follow::follow(node, &topology, order),
+        StandbyOrder::Fence => follow::fence(node, &topology),
+        StandbyOrder::Switch(order) => switch(node, order),
+        StandbyOrder::Promote(_) if topology.site.role == SiteRole::Fenced => change_site(node, SiteChange::Unfence),
+        StandbyOrder::Promote(order) => promote(node, &topology, &order),
+        StandbyOrder::Forget { name } => {
+            let mut standbys = topology.site.standbys.iter();
+            let standby = standbys.find(|standby| standby.address == name || cluster_name(standby.cluster_id) == name);
+            let cluster_id =
+                standby.ok_or_else(|| refusal(StatusCode::NOT_FOUND, SiteError::UnknownStandby))?.cluster_id;
+            change_site(node, SiteChange::Forget { cluster_id })
+        }
+    }
+}
+
+fn change_site(node: &Node, change: SiteChange) -> Result<(), Refusal> {
+    decide(node, TopologyChange::Site(change)).map(drop)
+}
+
+fn switch(node: &Node, SwitchOrder { mut addresses }: SwitchOrder) -> Result<(), Refusal> {
+    if addresses.is_empty() {
+        let status = node.status();
+        let others = status.peers.into_iter().filter_map(|peer| peer.client_addr);
+        addresses = [status.advertised].into_iter().chain(others).take(LINK_ADDRESSES_MAX).collect();
+    }
+    let addresses = follow::checked_addresses(&addresses)?;
+    let until = Hlc::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()).plus(SWITCH_WITHIN);
+    change_site(node, SiteChange::AskSwitch { until, addresses })
+}
+
+fn promote(node: &Node, topology: &Topology, order: &PromoteOrder) -> Result<(), Refusal> {
+    let link = topology.site.link().ok_or_else(|| conflict(SiteError::NoStandby))?;
+    if link.stage != LinkStage::Halted {
+        if topology.site.is_copying() && !order.even_if_incomplete {
+            return Err(conflict(
+                "the first copy has not ended, so keys of any age are missing: pass --even-if-incomplete to take over anyway",
+            ));
+        }
+        if let Some(address) = living_primary(topology, link).filter(|_| !order.even_if_alive) {
+            return Err(conflict(format!(
+                "the primary still answers at {address}, and both clusters would take writes: use `rondo standby \
+                 switch`, which loses nothing, or pass --even-if-alive"
+            )));
+        }
+        change_site(node, SiteChange::Halt)?;
+    }
+    let began = Instant::now();
+    while began.elapsed() < SITE_CHANGE_WITHIN {
+        let halted = node.topology().ok_or_else(silent)?;
+        if halted.site.is_primary() {
+            return Ok(());
+        }
+        let keepers = halted.keepers();
+        let answers = keepers.iter().zip(StandbyCall::OwnAnswer.ask_all(node, &keepers));
+        let answers: Vec<_> =
+            answers.filter_map(|(keeper, body)| Some((*keeper, KeeperAnswer::decode(body.ok()?).ok()?))).collect();
+        if let Some(change) = promotion(&halted, &answers) {
+            return change_site(node, change);
+        }
+        std::thread::sleep(HURRIED_INTERVAL);
+    }
+    Err(refusal(
+        StatusCode::GATEWAY_TIMEOUT,
+        "too few voting members answer; nothing is copied any more: start them, and repeat the command",
+    ))
+}
+
+/// An address at which the primary of `link` answers as a primary.
+fn living_primary(topology: &Topology, link: &PrimaryLink) -> Option<String> {
+    let connections = std::sync::Arc::new(SiteConnections::of_link(&link.login, &topology.access).ok()?);
+    let mut asked = tokio::task::JoinSet::new();
+    for address in link.addresses.iter().chain(&link.learnt).cloned() {
+        let (connections, cluster_id) = (std::sync::Arc::clone(&connections), link.cluster_id);
+        asked.spawn(async move {
+            let (described, _) =
+                connections.describe(std::slice::from_ref(&address), DescribeQuery::default()).await.ok()?;
+            (described.cluster_id == cluster_id && described.topology?.site.is_primary()).then_some(address)
+        });
+    }
+    let first = async {
+        loop {
+            if let Ok(Some(address)) = asked.join_next().await? {
+                return Some(address);
+            }
+        }
+    };
+    Handle::current().block_on(async { tokio::time::timeout(LINK_CONNECT_WITHIN, first).await.ok().flatten() })
+}

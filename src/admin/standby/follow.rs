@@ -1,0 +1,204 @@
+//! Makes this cluster the standby of another one, or gives its link other addresses and another login.
+//!
+//! The steps are ordered so that a refusal changes nothing, and so that the command can be repeated after a failure:
+//! describe the primary, check this cluster, enrol there, fence this cluster, check it again, follow.
+
+use std::time::Instant;
+
+use axum::http::StatusCode;
+use rondo_command_line::host_and_port;
+use rondo_protocol::node::NodeId;
+use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
+use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
+use rondo_protocol::topology::site::{Enrolment, LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteRole, StandbyWish};
+use rondo_protocol::topology::{Member, Topology, TopologyChange};
+use rondo_shards::Node;
+use tokio::runtime::Handle;
+
+use super::change_site;
+use crate::admin::cluster::decide;
+use crate::admin::refusals::{Refusal, conflict, refusal, silent};
+use crate::admin_api::standby::FollowOrder;
+use crate::limits::{CLIENT_PORT, SITE_CHANGE_WITHIN};
+use crate::standby::calls::StandbyCall;
+use crate::standby::link::{SiteConnections, link_login};
+
+/// The primary as it has last described itself.
+struct DescribedPrimary {
+    connections: SiteConnections,
+    addresses: Vec<String>,
+    topology: Topology,
+    advertised: Vec<String>,
+}
+
+pub(super) fn follow(node: &Node, own: &Topology, order: FollowOrder) -> Result<(), Refusal> {
+    let login = LinkLogin(order.login.clone().unwrap_or_default());
+    if order.login.as_ref().is_some_and(|login| !login.contains(':') || usize::from(u8::MAX) < login.len()) {
+        return Err(refusal(
+            StatusCode::BAD_REQUEST,
+            "the login must be USER:PASSWORD, as `rondo user create` has made it",
+        ));
+    }
+    let mut primary = DescribedPrimary::ask(checked_addresses(&order.addresses)?, &login, order.ca.as_deref())?;
+    own.check_follow(&primary.topology).map_err(conflict)?;
+    if let Some(name) = order.keyspaces.iter().find(|name| primary.topology.keyspace(name).is_none()) {
+        let known: Vec<&str> = primary.topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
+        return Err(refusal(
+            StatusCode::BAD_REQUEST,
+            format!("the primary has no keyspace {name}; it has {}", known.join(", ")),
+        ));
+    }
+    if let Some(link) = own.site.link().filter(|_| !order.discard) {
+        return readdress(node, (own, link), &order, primary, login);
+    }
+    check_members(node, own, order.discard)?;
+    give_members_keys(node, own, &primary.topology)?;
+    let hold_seconds = order.hold_seconds.unwrap_or(HOLD_DEFAULT.as_secs() as u32);
+    let confirmed = primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?;
+    if own.site.is_primary() {
+        fence(node, own)?;
+        // A program may have written since the first check.
+        check_members(node, own, order.discard)
+            .or_else(|refusal| change_site(node, SiteChange::Unfence).and(Err(refusal)))?;
+    }
+    let link = Box::new(PrimaryLink {
+        cluster_id: primary.topology.cluster_id,
+        addresses: primary.addresses,
+        learnt: primary.advertised,
+        login,
+        keyspaces: order.keyspaces,
+        hold_seconds,
+        since: node.topology().ok_or_else(silent)?.epoch,
+        mirrored: 0,
+        coverage: RingCoverage::new(StandbyCursor { epoch: confirmed, ..StandbyCursor::default() }),
+        stage: LinkStage::Following,
+    });
+    decide(node, TopologyChange::Follow { link, primary: Box::new(primary.topology) }).map(drop)
+}
+
+/// Makes the cluster refuse writes. All members must have a version with standbys.
+pub(super) fn fence(node: &Node, own: &Topology) -> Result<(), Refusal> {
+    if own.site.role == SiteRole::Fenced {
+        return Ok(());
+    }
+    check_members(node, own, true)?;
+    let disks = own.members.iter().map(|member| member.disk).collect();
+    decide(node, TopologyChange::Checked { disks, change: Box::new(TopologyChange::Site(SiteChange::Fence)) }).map(drop)
+}
+
+pub(super) fn checked_addresses(typed: &[String]) -> Result<Vec<String>, Refusal> {
+    let bad = |why: String| refusal(StatusCode::BAD_REQUEST, why);
+    if !(1..=LINK_ADDRESSES_MAX).contains(&typed.len()) {
+        return Err(bad(format!("give 1 to {LINK_ADDRESSES_MAX} addresses; the nodes there name the others")));
+    }
+    let checked = |typed: &String| match host_and_port(typed, CLIENT_PORT) {
+        Ok(address) if address.len() <= u8::MAX.into() => Ok(address),
+        Ok(_) => Err(bad("an address is too long".to_owned())),
+        Err(why) => Err(bad(format!("{:?} is not a node address: {why}", rondo_command_line::without_login(typed)))),
+    };
+    typed.iter().map(checked).collect()
+}
+
+fn readdress(
+    node: &Node,
+    (own, link): (&Topology, &PrimaryLink),
+    order: &FollowOrder,
+    DescribedPrimary { addresses, topology, .. }: DescribedPrimary,
+    login: LinkLogin,
+) -> Result<(), Refusal> {
+    let again = "pass --discard to drop all its keys and copy again";
+    if topology.cluster_id != link.cluster_id {
+        return Err(conflict(format!("this cluster is a standby of another cluster, at {}: {again}", link.name())));
+    }
+    if !order.keyspaces.is_empty() && order.keyspaces != link.keyspaces
+        || order.hold_seconds.is_some_and(|hold| hold != link.hold_seconds)
+    {
+        return Err(conflict(format!("this standby has other keyspaces or another hold: {again}")));
+    }
+    give_members_keys(node, own, &topology)?;
+    let readdress = SiteChange::Readdress { cluster_id: link.cluster_id, addresses, login };
+    // The link cannot fetch a certificate authority that it does not trust yet.
+    for change in [TopologyChange::Site(readdress), TopologyChange::Mirror(Box::new(topology))] {
+        if node.topology().ok_or_else(silent)?.amended(&change).is_ok() {
+            decide(node, change)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that all members run a version with standbys, and that they are empty unless `may_have_keys`.
+fn check_members(node: &Node, own: &Topology, may_have_keys: bool) -> Result<(), Refusal> {
+    let members: Vec<NodeId> = own.present().map(Member::id).collect();
+    let call = if may_have_keys { StandbyCall::CheckVersion } else { StandbyCall::HasKeys };
+    for (Member { name, .. }, answer) in own.present().zip(call.ask_all(node, &members)) {
+        let answer =
+            answer.map_err(|why| conflict(format!("this needs all members of this cluster; {name}: {why}")))?;
+        if answer[..] == [1] {
+            return Err(conflict(
+                "this cluster has keys of its own, which would be lost: pass --discard to drop them, or use `rondo \
+                 standby rejoin` if it was the primary",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The members of a cluster with users know each other by their keys.
+fn give_members_keys(node: &Node, own: &Topology, primary: &Topology) -> Result<(), Refusal> {
+    if own.has_keys() || primary.access.authorities.is_empty() {
+        return Ok(());
+    }
+    let (access, keys) = (&own.access, node.member_keys(own).map_err(conflict)?);
+    decide(node, TopologyChange::SetAccess { known: access.clone(), wanted: access.clone(), keys }).map(drop)
+}
+
+impl DescribedPrimary {
+    fn ask(addresses: Vec<String>, login: &LinkLogin, ca: Option<&str>) -> Result<DescribedPrimary, Refusal> {
+        let given = link_login(login, ca.unwrap_or_default()).map_err(|why| refusal(StatusCode::BAD_REQUEST, why))?;
+        let (topology, _) = describe(&SiteConnections::new(given), &addresses, DescribeQuery::default())?;
+        // The link trusts the authorities of the topology, so the command must work with those.
+        let connections = SiteConnections::of_link(login, &topology.access).map_err(conflict)?;
+        let (topology, SiteDescription { nodes, .. }) = describe(&connections, &addresses, DescribeQuery::default())?;
+        let advertised = nodes.iter().filter_map(|node| Some(node.client_addr.as_deref()?.to_owned()));
+        Ok(DescribedPrimary {
+            connections,
+            addresses,
+            topology,
+            advertised: advertised.take(LINK_ADDRESSES_MAX).collect(),
+        })
+    }
+
+    /// Makes the primary keep its tombstones for the standby `cluster_id`. Returns the epoch from which it does so.
+    fn enrol(&mut self, cluster_id: u64, address: String, hold_seconds: u32) -> Result<u64, Refusal> {
+        let (began, confirmed) = (Instant::now(), self.topology.epoch);
+        let wish = StandbyWish::Enrol(Enrolment { cluster_id, address, hold_seconds, confirmed, last_switch: 0 });
+        let query = DescribeQuery { cluster_id: self.topology.cluster_id, known_epoch: 0, wish: Some(wish) };
+        while began.elapsed() < SITE_CHANGE_WITHIN {
+            let (topology, SiteDescription { objection, .. }) =
+                describe(&self.connections, &self.addresses, query.clone())?;
+            if !objection.is_empty() {
+                return Err(conflict(format!("the primary refuses: {objection}")));
+            }
+            if topology.cluster_id == query.cluster_id
+                && topology.site.standby(cluster_id).is_some_and(|known| confirmed <= known.confirmed)
+            {
+                self.topology = topology;
+                return Ok(confirmed);
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
+        Err(conflict("the members of the primary do not agree on the standby: check `rondo status` there"))
+    }
+}
+
+fn describe(
+    connections: &SiteConnections,
+    addresses: &[String],
+    query: DescribeQuery,
+) -> Result<(Topology, SiteDescription), Refusal> {
+    let described = Handle::current().block_on(connections.describe(addresses, query));
+    let (mut description, address) = described.map_err(|why| conflict(format!("cannot ask the primary: {why}")))?;
+    let topology =
+        description.topology.take().ok_or_else(|| conflict(format!("{address} has not described its cluster")))?;
+    Ok((*topology, description))
+}

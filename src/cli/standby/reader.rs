@@ -1,0 +1,167 @@
+//! Reads what all members of a cluster hold of a range of tokens.
+//!
+//! A read returns the last token that it covers. Nothing is kept between reads, so they survive changes of the ring.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU16;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use bytes::BytesMut;
+use rondo_client::{Error, Login};
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::node::{NodeId, ShardIndex};
+use rondo_protocol::object::{EncodedObject, KeyedObject};
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
+use rondo_protocol::standby::limits::{PASS_INTERVAL, PULL_BYTES_MAX, PULL_BYTES_MIN};
+use rondo_protocol::standby::{
+    DescribeQuery, ObjectMark, PullOutcome, PullPage, PullQuery, PullSelection, SiteDescription, StandbyReply,
+    StandbyRequest,
+};
+use rondo_protocol::topology::{Member, Topology};
+use tokio::task::JoinSet;
+
+use crate::limits::{COMPARED_BYTES, SITE_CHANGE_WITHIN};
+use crate::standby::link::SiteConnections;
+
+pub(super) struct SiteReader {
+    connections: Arc<SiteConnections>,
+    addresses: Vec<String>,
+    /// Empty for all keyspaces.
+    pub(super) keyspaces: Vec<String>,
+    /// The nodes behind `addresses`, which are not asked at the addresses that they advertise.
+    given: BTreeMap<NodeId, Arc<str>>,
+    layout: Mutex<Arc<SiteLayout>>,
+}
+
+pub(super) struct SiteLayout {
+    pub(super) topology: Topology,
+    routes: BTreeMap<NodeId, (Arc<str>, NonZeroU16)>,
+}
+
+/// The merged objects of all members, up to the token `upto`.
+pub(super) struct HeldObjects {
+    pub(super) objects: BTreeMap<ObjectKey, EncodedObject>,
+    pub(super) upto: Token,
+    /// The latest wall clock of a member when it began to read.
+    pub(super) wall: Hlc,
+}
+
+impl SiteReader {
+    pub(super) async fn open(login: Login, addresses: &[String]) -> Result<SiteReader, String> {
+        let connections = Arc::new(SiteConnections::new(login));
+        let (first, _) = connections.describe(addresses, DescribeQuery::default()).await?;
+        let (mut given, mut answering) = (BTreeMap::new(), Vec::new());
+        for address in addresses {
+            let query = DescribeQuery { cluster_id: first.cluster_id, known_epoch: u64::MAX, wish: None };
+            let described = connections.describe(std::slice::from_ref(address), query).await.ok();
+            if let Some((described, at)) = described.filter(|(described, _)| described.cluster_id == first.cluster_id) {
+                given.insert(described.node, at);
+                answering.push(address.clone());
+            }
+        }
+        let layout = Mutex::new(Arc::new(SiteLayout::of(first, &given)?));
+        Ok(SiteReader { connections, addresses: answering, keyspaces: Vec::new(), given, layout })
+    }
+
+    pub(super) fn layout(&self) -> Arc<SiteLayout> {
+        Arc::clone(&self.layout.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The time before which this standby has all writes of its primary.
+    pub(super) async fn as_of(&self) -> Result<Hlc, String> {
+        let query = DescribeQuery { cluster_id: self.layout().topology.cluster_id, known_epoch: u64::MAX, wish: None };
+        let (described, _) = self.connections.describe(&self.addresses, query).await?;
+        Ok(described.progress.first().map_or(Hlc(0), |(_, as_of)| *as_of))
+    }
+
+    pub(super) async fn marks(&self, tokens: TokenRange) -> Result<(BTreeSet<ObjectMark>, Token), String> {
+        let (pages, upto) = self.read(tokens, &PullSelection::Marks).await?;
+        Ok((pages.into_iter().flat_map(|page| page.marks).collect(), upto))
+    }
+
+    /// Reads the objects within `tokens` that have one of `prefixes`.
+    pub(super) async fn objects(&self, tokens: TokenRange, prefixes: &[u64]) -> Result<HeldObjects, String> {
+        let (pages, upto) = self.read(tokens, &PullSelection::Prefixes(prefixes.to_vec())).await?;
+        let (layout, wall) = (self.layout(), pages.iter().map(|page| page.wall).max().unwrap_or_default());
+        let mut objects = BTreeMap::<ObjectKey, EncodedObject>::new();
+        for KeyedObject { key, object } in pages.into_iter().flat_map(|page| page.objects) {
+            let Some(keyspace) = layout.topology.keyspace(&String::from_utf8_lossy(key.keyspace())) else { continue };
+            let merge =
+                |known: &mut EncodedObject| *known = known.merge(&object, keyspace.policy, &mut BytesMut::new());
+            objects.entry(key).and_modify(merge).or_insert(object);
+        }
+        Ok(HeldObjects { objects, upto, wall })
+    }
+
+    async fn read(&self, tokens: TokenRange, selection: &PullSelection) -> Result<(Vec<PullPage>, Token), String> {
+        let began = Instant::now();
+        loop {
+            match self.read_once(tokens, selection).await {
+                Ok(pages) => {
+                    let next = pages.iter().filter_map(|page| page.next).min();
+                    match next.map_or(Some(tokens.last), |next| (tokens.first < next).then(|| Token(next.0 - 1))) {
+                        Some(upto) => return Ok((pages, upto)),
+                        None if SITE_CHANGE_WITHIN <= began.elapsed() => return Err("a shard reads nothing".to_owned()),
+                        None => {}
+                    }
+                }
+                Err(why) if SITE_CHANGE_WITHIN <= began.elapsed() => {
+                    return Err(format!(
+                        "{why}\n  this needs all members of both clusters: `rondo status` there says how to repair that one"
+                    ));
+                }
+                Err(_) => tokio::time::sleep(PASS_INTERVAL).await,
+            }
+            let (described, _) = self.connections.describe(&self.addresses, DescribeQuery::default()).await?;
+            if described.cluster_id == self.layout().topology.cluster_id {
+                *self.layout.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Arc::new(SiteLayout::of(described, &self.given)?);
+            }
+        }
+    }
+
+    async fn read_once(&self, tokens: TokenRange, selection: &PullSelection) -> Result<Vec<PullPage>, String> {
+        let (layout, mut asked) = (self.layout(), JoinSet::new());
+        let sources: usize = layout.routes.values().map(|(_, shards)| usize::from(shards.get())).sum();
+        for member @ Member { name, .. } in layout.topology.present() {
+            let (address, shards) = layout.routes.get(&member.id()).ok_or_else(|| format!("{name} does not answer"))?;
+            for shard in (0..shards.get()).map(ShardIndex) {
+                let request = StandbyRequest::Pull(Box::new(PullQuery {
+                    cluster_id: layout.topology.cluster_id,
+                    epoch: layout.topology.epoch,
+                    node: member.id(),
+                    shard,
+                    shards: *shards,
+                    tokens,
+                    keyspaces: self.keyspaces.clone(),
+                    selection: selection.clone(),
+                    bytes_max: (COMPARED_BYTES / sources).clamp(PULL_BYTES_MIN, PULL_BYTES_MAX) as u32,
+                    progress: (0, Hlc(0)),
+                }));
+                let (connections, address, name) = (Arc::clone(&self.connections), Arc::clone(address), name.clone());
+                asked.spawn(async move {
+                    match connections.ask(&address, shard, &request).await.map_err(|why| format!("{name} at {why}"))? {
+                        StandbyReply::Pulled(PullOutcome::Page(page)) => Ok(*page),
+                        StandbyReply::Pulled(PullOutcome::Refused(refusal)) => {
+                            Err(format!("{name} at {address}: {}", Error::Refused { refusal, retry_after: None }))
+                        }
+                        _ => Err(format!("{name} at {address} has answered another request")),
+                    }
+                });
+            }
+        }
+        asked.join_all().await.into_iter().collect()
+    }
+}
+
+impl SiteLayout {
+    fn of(described: SiteDescription, given: &BTreeMap<NodeId, Arc<str>>) -> Result<SiteLayout, String> {
+        let topology = *described.topology.ok_or("a node has not described its cluster")?;
+        let routes = described
+            .nodes
+            .into_iter()
+            .filter_map(|node| Some((node.id, (given.get(&node.id).cloned().or(node.client_addr)?, node.shards?))));
+        Ok(SiteLayout { topology, routes: routes.collect() })
+    }
+}

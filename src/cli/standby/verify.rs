@@ -1,0 +1,137 @@
+//! `rondo standby verify`: compares a standby with its primary while programs write.
+//!
+//! A key that differs is read at the primary, then at the standby once that claims to have come so far, and then at
+//! the primary again. The standby's object must lie between the two.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use indicatif::HumanCount;
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
+use rondo_protocol::standby::compare::lacks;
+use rondo_protocol::standby::limits::{BEHIND_AFTER, REPORT_INTERVAL};
+use rondo_protocol::topology::site::SiteError;
+use serde_json::{Value, json};
+
+use super::comparison::{KeyJudge, block_on, compare};
+use super::reader::{HeldObjects, SiteReader};
+use crate::admin_api::standby::SITE;
+use crate::cli::connection::admin_port::AdminTarget;
+use crate::cli::connection::http_client;
+use crate::cli::text::{key_text, set_bytes};
+use crate::cli::{Exit, Outcome, show};
+use crate::limits::DIFFERENCES_SHOWN_MAX;
+
+pub(super) const HELP: &str = "Example, at the standby:
+  RONDO_USER=link RONDO_PASSWORD=… RONDO_CACERT=ca.pem rondo standby verify
+Reads a digest of every key from every member of both clusters, so the user needs the rights --standby and --monitor. Exits with 6
+if a key differs.";
+
+struct Verification {
+    primary: SiteReader,
+    standby: SiteReader,
+    found: Mutex<Differences>,
+}
+
+#[derive(Default)]
+struct Differences {
+    count: u64,
+    /// The first ones, each with the site that lacks a write.
+    shown: Vec<(ObjectKey, &'static str)>,
+}
+
+pub(super) fn verify(target: &AdminTarget) -> Outcome {
+    let (site, login) = (target.call(&SITE, ())?.value, http_client::login()?.request_cluster_certificate());
+    let (keys, Differences { count, shown }) = block_on(async {
+        let standby = SiteReader::open(login.clone(), &[site.address]).await?;
+        let own = standby.layout();
+        let link =
+            own.topology.site.link().ok_or_else(|| format!("{}: run this at the standby", SiteError::NoStandby))?;
+        if own.topology.site.is_copying() {
+            return Err(SiteError::Copying.to_string());
+        }
+        let mut primary = SiteReader::open(login, &[&link.addresses[..], &link.learnt].concat()).await?;
+        if primary.layout().topology.cluster_id != link.cluster_id {
+            return Err(format!("another cluster answers at {}", link.name()));
+        }
+        primary.keyspaces.clone_from(&link.keyspaces);
+        let verification = Arc::new(Verification { primary, standby, found: Mutex::default() });
+        let keys = compare(&verification).await?;
+        Ok((keys, std::mem::take(&mut *verification.found.lock().unwrap_or_else(PoisonError::into_inner))))
+    })?;
+    let keyspace_of = |key: &ObjectKey| String::from_utf8_lossy(key.keyspace()).into_owned();
+    let json_of = |(key, site): &(ObjectKey, &str)| {
+        set_bytes(json!({ "keyspace": keyspace_of(key), "lacking": site }), "key", key.key())
+    };
+    let object =
+        json!({ "keys": keys, "differing": count, "first": shown.iter().map(json_of).collect::<Vec<Value>>() });
+    show(target.json, &object, |out| {
+        for (key, site) in &shown {
+            writeln!(out, "the {site} lacks a write of {} in {}", key_text(key.key()), keyspace_of(key))?;
+        }
+        match count {
+            0 => writeln!(out, "The clusters agree. Keys compared, including deleted ones: {}.", HumanCount(keys)),
+            _ => writeln!(
+                out,
+                "{} of {} keys differ. `rondo standby follow --discard` copies all again.",
+                HumanCount(count),
+                HumanCount(keys)
+            ),
+        }
+    })?;
+    Ok(if count == 0 { Exit::Done } else { Exit::Unwell })
+}
+
+impl KeyJudge for Verification {
+    fn sites(&self) -> [&SiteReader; 2] {
+        [&self.primary, &self.standby]
+    }
+
+    async fn judge(&self, tokens: TokenRange, prefixes: &[u64]) -> Result<Token, String> {
+        let before = self.primary.objects(tokens, prefixes).await?;
+        let held = self.standby.objects(TokenRange { last: before.upto, ..tokens }, prefixes).await?;
+        if self.differences([&before, &held, &before], held.upto).is_empty() {
+            return Ok(held.upto);
+        }
+        self.await_copy_of(before.wall).await?;
+        let held = self.standby.objects(TokenRange { last: held.upto, ..tokens }, prefixes).await?;
+        let after = self.primary.objects(TokenRange { last: held.upto, ..tokens }, prefixes).await?;
+        let differences = self.differences([&before, &held, &after], after.upto);
+        let found = &mut *self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        found.count += differences.len() as u64;
+        found.shown.extend(differences.into_iter().take(DIFFERENCES_SHOWN_MAX - found.shown.len()));
+        Ok(after.upto)
+    }
+}
+
+impl Verification {
+    fn differences(&self, [before, held, after]: [&HeldObjects; 3], upto: Token) -> Vec<(ObjectKey, &'static str)> {
+        let (layout, now) = (self.primary.layout(), after.wall.max(held.wall));
+        let keys: BTreeSet<&ObjectKey> = before.objects.keys().chain(held.objects.keys()).collect();
+        let lacking_site = |key: &ObjectKey| {
+            let policy = layout.topology.keyspace(&String::from_utf8_lossy(key.keyspace()))?.policy;
+            let lacks = |one: &HeldObjects, other: &HeldObjects| {
+                other.objects.get(key).is_some_and(|other| lacks(one.objects.get(key), other, policy, now))
+            };
+            let standby = (lacks(held, before) && lacks(held, after)).then_some("standby");
+            standby.or(lacks(after, held).then_some("primary"))
+        };
+        keys.into_iter()
+            .filter(|key| key.token() <= upto)
+            .filter_map(|key| Some((key.clone(), lacking_site(key)?)))
+            .collect()
+    }
+
+    async fn await_copy_of(&self, time: Hlc) -> Result<(), String> {
+        let began = Instant::now();
+        while self.standby.as_of().await? < time {
+            if BEHIND_AFTER <= began.elapsed() {
+                return Err("the standby is too far behind to be compared; `rondo standby status` says why".to_owned());
+            }
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

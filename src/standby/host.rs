@@ -1,0 +1,251 @@
+//! The thread that runs the node's [`StandbyFollower`]: it performs the follower's actions, and returns their outcomes.
+
+use std::io;
+use std::num::NonZeroU16;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Instant, SystemTime};
+
+use rondo_protocol::access::Access;
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::node::{NodeId, ShardIndex};
+use rondo_protocol::now::{self, Now};
+use rondo_protocol::standby::follower::{KeeperAnswer, MemberReport, StandbyAction, StandbyFollower};
+use rondo_protocol::standby::limits::SILENT_AFTER;
+use rondo_protocol::standby::{CopyOutcome, StandbyOutcome, StandbyReply, StandbyTask};
+use rondo_protocol::topology::site::LinkLogin;
+use rondo_protocol::wire::SiteSummary;
+use rondo_protocol::wire::reply::Refusal;
+use rondo_shards::{IncomingCall, Node, NodeStatus};
+use tokio::task::JoinSet;
+
+use super::calls::{StandbyCall, answer_of, body_of, has_keys};
+use super::link::SiteConnections;
+use super::report::{LinkProgress, site_report};
+use crate::admin_api::standby::SiteReport;
+use crate::jobs::unix_millis;
+use crate::limits::{FOLLOWER_STEP_INTERVAL, SITE_LOOK_INTERVAL, SLOW_CALLS_WAITING_MAX};
+use crate::supervisor::Lifecycle;
+
+/// The part of the thread's state that other threads read.
+#[derive(Debug, Default)]
+pub(crate) struct StandbyHost {
+    progress: Mutex<LinkProgress>,
+}
+
+struct HostThread {
+    host: Arc<StandbyHost>,
+    lifecycle: Arc<Lifecycle>,
+    me: (NodeId, NonZeroU16),
+    began: Instant,
+    /// The epoch that the follower has adopted.
+    epoch: u64,
+    follower: Option<StandbyFollower>,
+    /// The connections to the primary, and what they were made from.
+    connections: Option<(Arc<SiteConnections>, LinkTrust)>,
+    running: JoinSet<Option<ActionOutcome>>,
+    published_at: Instant,
+    /// When the follower began with its link.
+    linked_at: Instant,
+    /// The last problem that was logged.
+    problem: String,
+}
+
+type LinkTrust = (LinkLogin, Access);
+
+enum ActionOutcome {
+    Reply(u64, Result<StandbyReply, String>),
+    Copied(u64, CopyOutcome),
+    Answer(NodeId, KeeperAnswer),
+}
+
+impl StandbyHost {
+    /// Starts the thread, which ends with the node. Returns the calls of other members that are not about standbys.
+    pub(crate) fn start(self: Arc<Self>, lifecycle: Arc<Lifecycle>) -> io::Result<flume::Receiver<IncomingCall>> {
+        let (others, other_calls) = flume::bounded(SLOW_CALLS_WAITING_MAX);
+        let facts = lifecycle.with_node(|node| (node.calls(), node.view().me, node.tick_ages().len()));
+        let Some((calls, me, shards)) = facts else { return Ok(other_calls) };
+        let thread = HostThread {
+            host: self,
+            lifecycle,
+            me: (me, NonZeroU16::new(shards as u16).expect("a node has a shard")),
+            began: Instant::now(),
+            epoch: 0,
+            follower: None,
+            connections: None,
+            running: JoinSet::new(),
+            published_at: Instant::now(),
+            linked_at: Instant::now(),
+            problem: String::new(),
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        std::thread::Builder::new()
+            .name("standby".to_owned())
+            .spawn(move || runtime.block_on(thread.run(calls, others)))?;
+        Ok(other_calls)
+    }
+
+    pub(crate) fn report(&self, status: &NodeStatus) -> SiteReport {
+        let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        SiteReport { address: status.advertised.clone(), ..site_report(&status.view, &progress, unix_millis()) }
+    }
+}
+
+impl HostThread {
+    async fn run(mut self, calls: flume::Receiver<IncomingCall>, others: flume::Sender<IncomingCall>) {
+        let lifecycle = Arc::clone(&self.lifecycle);
+        while lifecycle.with_node(|node| self.step(node)).is_some() {
+            let pause = if self.follower.is_some() { FOLLOWER_STEP_INTERVAL } else { SITE_LOOK_INTERVAL };
+            tokio::select! {
+                Ok(call) = calls.recv_async() => {
+                    lifecycle.with_node(|node| self.on_call(node, call, &others));
+                }
+                Some(outcome) = self.running.join_next() => self.on_outcome(outcome.ok().flatten()),
+                () = tokio::time::sleep(pause) => {}
+            }
+            while let Some(outcome) = self.running.try_join_next() {
+                self.on_outcome(outcome.ok().flatten());
+            }
+        }
+    }
+
+    fn now(&self) -> Now {
+        let wall = Hlc::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        Now { instant: now::Instant::default() + self.began.elapsed(), wall }
+    }
+
+    fn step(&mut self, node: &Node) {
+        self.adopt(node);
+        let now = self.now();
+        for action in self.follower.as_mut().map(|follower| follower.step(now)).unwrap_or_default() {
+            self.perform(node, action);
+        }
+        if SITE_LOOK_INTERVAL <= self.published_at.elapsed() && node.view().site.is_used() {
+            self.published_at = Instant::now();
+            self.publish(node);
+        }
+    }
+
+    /// Takes the node's latest topology, if it is or was that of a standby.
+    fn adopt(&mut self, node: &Node) {
+        let view = node.view();
+        if view.epoch <= self.epoch || view.site.link().is_none() && self.follower.is_none() {
+            return;
+        }
+        let Some(topology) = node.topology() else { return };
+        let now = self.now();
+        self.epoch = topology.epoch;
+        if self.follower.as_ref().map(|follower| follower.link().since) != topology.site.link().map(|link| link.since) {
+            self.linked_at = Instant::now();
+        }
+        StandbyFollower::adopt(&mut self.follower, self.me, &topology, now);
+        let wanted = topology.site.link().map(|link| (link.login.clone(), topology.access.clone()));
+        if self.connections.as_ref().map(|(_, known)| known) != wanted.as_ref() {
+            let made = wanted.map(|wanted| Ok((Arc::new(SiteConnections::of_link(&wanted.0, &wanted.1)?), wanted)));
+            let unusable = |error: String| tracing::error!(error, "cannot use the primary's certificate authority");
+            self.connections = made.and_then(|made| made.map_err(unusable).ok());
+        }
+    }
+
+    fn perform(&mut self, node: &Node, action: StandbyAction) {
+        match action {
+            StandbyAction::Ask { id, address, shard, request } => {
+                let connections = self.connections.as_ref().map(|(connections, _)| Arc::clone(connections));
+                self.running.spawn(async move {
+                    let reply = match connections {
+                        Some(connections) => connections.ask(&address, shard, &request).await,
+                        None => Err("its certificate authority is unusable".to_owned()),
+                    };
+                    Some(ActionOutcome::Reply(id, reply))
+                });
+            }
+            StandbyAction::Copy { id, shard, epoch, objects } => {
+                // A full inbox drops the task, and the follower needs the objects to try again.
+                let outcome = node.standby_task(shard, StandbyTask::Copy { epoch, objects: objects.clone() });
+                self.running.spawn(async move {
+                    Some(match outcome.recv_async().await {
+                        Ok(StandbyOutcome::Copied(outcome)) => ActionOutcome::Copied(id, outcome),
+                        Ok(StandbyOutcome::Pulled(_)) | Err(_) => {
+                            ActionOutcome::Copied(id, Err((Refusal::Busy, objects)))
+                        }
+                    })
+                });
+            }
+            StandbyAction::Report { to, report } => {
+                let outcome = node.call(to, StandbyCall::Report as u16, report.to_bytes(), SILENT_AFTER);
+                self.running.spawn(async move {
+                    let body = body_of(outcome.recv_async().await.ok()).ok()?;
+                    Some(ActionOutcome::Answer(to, KeeperAnswer::decode(body).ok()?))
+                });
+            }
+            StandbyAction::Propose(change) => node.propose(change),
+        }
+    }
+
+    fn on_outcome(&mut self, outcome: Option<ActionOutcome>) {
+        let now = self.now();
+        let Some((follower, outcome)) = self.follower.as_mut().zip(outcome) else { return };
+        match outcome {
+            ActionOutcome::Reply(id, reply) => follower.on_reply(id, reply, now),
+            ActionOutcome::Copied(id, outcome) => follower.on_copied(id, outcome, now),
+            ActionOutcome::Answer(keeper, answer) => follower.on_answer(keeper, answer, now),
+        }
+    }
+
+    fn on_call(&mut self, node: &Node, call: IncomingCall, others: &flume::Sender<IncomingCall>) {
+        self.adopt(node);
+        let (now, follower) = (self.now(), self.follower.as_mut());
+        let answer = match StandbyCall::of(call.kind) {
+            Some(StandbyCall::Report) => follower
+                .zip(MemberReport::decode(call.body.clone()).ok())
+                .and_then(|(follower, report)| follower.on_report(call.from(), &report, now)),
+            Some(StandbyCall::OwnAnswer) => follower.map(|follower| follower.own_answer(now)),
+            Some(StandbyCall::HasKeys) => {
+                let (lifecycle, shards) = (Arc::clone(&self.lifecycle), self.me.1);
+                let answer = move |node: &Node| {
+                    node.answer(&call, answer_of(has_keys(node, shards).map(|has| vec![has.into()])))
+                };
+                return drop(tokio::task::spawn_blocking(move || lifecycle.with_node(answer)));
+            }
+            Some(StandbyCall::CheckVersion) => return node.answer(&call, answer_of(Ok(Vec::new()))),
+            None => {
+                let busy = || answer_of(Err(r#"{"error":"the node is busy with other calls"}"#.to_owned()));
+                return others.try_send(call).unwrap_or_else(|full| node.answer(&full.into_inner(), busy()));
+            }
+        };
+        let answer = answer.map(|answer| answer.to_bytes()).ok_or_else(|| "it does not know this link yet".to_owned());
+        node.answer(&call, answer_of(answer));
+    }
+
+    /// Passes the progress of the links on to the admin port and to the shards.
+    fn publish(&mut self, node: &Node) {
+        let progress = match &self.follower {
+            Some(follower) => {
+                let (link, mut progress) = (follower.link(), follower.progress(self.now().instant));
+                // A new follower has not heard anybody yet.
+                if self.linked_at.elapsed() < SILENT_AFTER {
+                    progress.problem.clear();
+                }
+                node.standby_task(
+                    ShardIndex(0),
+                    StandbyTask::Note { cluster_id: link.cluster_id, as_of: progress.as_of },
+                );
+                LinkProgress::Standby { since: link.since, progress }
+            }
+            None => LinkProgress::Primary(node.site_progress()),
+        };
+        self.connections.iter().for_each(|(connections, _)| connections.close_unused());
+        let report = site_report(&node.view(), &progress, unix_millis());
+        *self.host.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+        let problem =
+            report.links.iter().find_map(|link| link.problem.clone().filter(|_| !report.is_well)).unwrap_or_default();
+        if problem.is_empty() != self.problem.is_empty() {
+            match problem.as_str() {
+                "" => tracing::info!("this standby copies from its primary"),
+                problem => tracing::warn!(problem, "this standby does not advance"),
+            }
+        }
+        self.problem = problem;
+        let summary = SiteSummary { is_unwell: !report.is_well, sentences: report.sentences };
+        (0..self.me.1.get()).for_each(|shard| node.set_site_summary(ShardIndex(shard), summary.clone()));
+    }
+}

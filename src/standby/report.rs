@@ -1,0 +1,149 @@
+//! Describes the role of the cluster and the progress of its links, for `rondo status`, the page and the metrics.
+
+use std::time::Duration;
+
+use chrono::DateTime;
+use indicatif::HumanDuration;
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::standby::follower::StandbyProgress;
+use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER};
+use rondo_protocol::topology::site::{Enrolment, LinkStage, PrimaryLink, SiteRole};
+use rondo_protocol::view::ClusterView;
+
+use crate::admin_api::standby::{LinkReport, SiteReport};
+
+/// What a node knows beside its topology. It may be of an earlier role.
+#[derive(Debug)]
+pub(super) enum LinkProgress {
+    /// How far each standby has said that it is.
+    Primary(Vec<(u64, Hlc)>),
+    /// `since` identifies the link.
+    Standby { since: u64, progress: StandbyProgress },
+}
+
+impl Default for LinkProgress {
+    fn default() -> LinkProgress {
+        LinkProgress::Primary(Vec::new())
+    }
+}
+
+pub(crate) fn cluster_name(cluster_id: u64) -> String {
+    format!("{cluster_id:016x}")
+}
+
+/// Formats a time in UTC, rounded down to a tenth of a second.
+pub(crate) fn time_text(unix_ms: u64) -> String {
+    let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();
+    format!("{}.{} UTC", time.format("%Y-%m-%d %H:%M:%S"), unix_ms % 1000 / 100)
+}
+
+pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64) -> SiteReport {
+    let site = &view.site;
+    let mut report = SiteReport {
+        cluster_id: cluster_name(view.cluster_id),
+        term: site.term,
+        takes_writes: site.writable_from() <= Hlc::from_millis(now_ms),
+        is_well: true,
+        missing_from_unix_ms: site.promotion.map(|promotion| promotion.as_of.millis()),
+        ..SiteReport::default()
+    };
+    let (role, remark) = match &site.role {
+        SiteRole::Primary => ("primary", None),
+        SiteRole::Paused(_) => ("paused", Some("Writes are paused for a switch.")),
+        SiteRole::Fenced => {
+            report.is_well = false;
+            (
+                "fenced",
+                Some(
+                    "This cluster takes no writes. Repeat `rondo standby follow` or `rejoin`, or end that with `rondo standby promote`.",
+                ),
+            )
+        }
+        SiteRole::Standby(link) => {
+            report.add_primary(link, known, now_ms);
+            match link.stage {
+                LinkStage::Following => ("standby", None),
+                LinkStage::Switching(_) => ("switching", Some("A switch is in progress.")),
+                LinkStage::Halted => ("halted", None),
+            }
+        }
+    };
+    report.role = role.to_owned();
+    report.sentences.extend(remark.map(str::to_owned));
+    site.standbys.iter().for_each(|standby| report.add_standby(standby, known, now_ms));
+    report
+}
+
+impl SiteReport {
+    fn add_primary(&mut self, link: &PrimaryLink, known: &LinkProgress, now_ms: u64) {
+        let StandbyProgress { as_of, copied_permille, problem } = match known {
+            LinkProgress::Standby { since, progress } if *since == link.since => progress.clone(),
+            LinkProgress::Standby { .. } | LinkProgress::Primary(_) => StandbyProgress::default(),
+        };
+        let as_of = millis_of(as_of.max(link.coverage.as_of()));
+        // A failure that the link overcomes within moments is not worth an operator's look.
+        let is_stuck = as_of.is_none_or(|as_of| SILENT_AFTER <= lag_of(as_of, now_ms));
+        let problem = Some(problem).filter(|problem| is_stuck && !problem.is_empty());
+        let part =
+            if link.keyspaces.is_empty() { String::new() } else { format!(", for {}", link.keyspaces.join(", ")) };
+        self.sentences.push(format!("This cluster is a standby of {}{part}.", link.name()));
+        self.sentences.push(match as_of {
+            Some(as_of) => format!("It {}.", claim(as_of, now_ms)),
+            None => format!("Its first copy is {} % done; it serves reads afterwards.", copied_permille / 10),
+        });
+        self.sentences.extend(problem.iter().map(|problem| format!("It does not advance: {problem}.")));
+        self.is_well &= problem.is_none() && is_close(as_of, now_ms);
+        self.links.push(LinkReport {
+            cluster_id: cluster_name(link.cluster_id),
+            addresses: link.addresses.clone(),
+            as_of_unix_ms: as_of,
+            copied_permille: Some(if as_of.is_some() { 1000 } else { copied_permille }),
+            problem,
+            hold_seconds: link.hold_seconds,
+        });
+    }
+
+    fn add_standby(&mut self, standby: &Enrolment, known: &LinkProgress, now_ms: u64) {
+        let said = match known {
+            LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
+            LinkProgress::Standby { .. } => None,
+        };
+        let (as_of, address) = (said.and_then(|(_, as_of)| millis_of(*as_of)), &standby.address);
+        let is_close = is_close(as_of, now_ms);
+        let remedy = if is_close { "" } else { " `rondo standby status` there says more." };
+        self.sentences.push(match (as_of, said) {
+            (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),
+            (None, Some(_)) => format!("The standby at {address} is making its first copy.{remedy}"),
+            (None, None) => format!("The standby at {address} has not been heard by this node.{remedy}"),
+        });
+        self.is_well &= is_close;
+        self.links.push(LinkReport {
+            cluster_id: cluster_name(standby.cluster_id),
+            addresses: vec![address.clone()],
+            as_of_unix_ms: as_of,
+            copied_permille: None,
+            problem: None,
+            hold_seconds: standby.hold_seconds,
+        });
+    }
+}
+
+fn millis_of(as_of: Hlc) -> Option<u64> {
+    Some(as_of.millis()).filter(|millis| *millis != 0)
+}
+
+fn lag_of(as_of_ms: u64, now_ms: u64) -> Duration {
+    Duration::from_millis(now_ms.saturating_sub(as_of_ms))
+}
+
+fn is_close(as_of_ms: Option<u64>, now_ms: u64) -> bool {
+    as_of_ms.is_some_and(|as_of| lag_of(as_of, now_ms) < BEHIND_AFTER)
+}
+
+fn claim(as_of_ms: u64, now_ms: u64) -> String {
+    let lag = match lag_of(as_of_ms, now_ms) {
+        lag if lag < BEHIND_AFTER => format!("{:.1} s ago", lag.as_secs_f64()),
+        lag => format!("{} ago, which is too long", HumanDuration(lag)),
+    };
+    format!("has every write that was acknowledged before {}, {lag}", time_text(as_of_ms))
+}

@@ -1,0 +1,297 @@
+//! Runs the follower of each node, and carries its requests over a link that is slow, lossy, and sometimes down.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use bytes::BytesMut;
+use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
+use rondo_protocol::node::{NodeId, ShardIndex};
+use rondo_protocol::now::Instant;
+use rondo_protocol::standby::follower::{KeeperAnswer, MemberReport, StandbyAction, StandbyFollower, StandbyProgress};
+use rondo_protocol::standby::limits::PULL_WITHIN;
+use rondo_protocol::standby::{CopyOutcome, StandbyReply, StandbyRequest, StandbyTask};
+use rondo_protocol::wire::next_frame;
+
+use super::{FAULT_TIME, MILLI, QUANTUM};
+use crate::fault::Seat;
+use crate::random::{Permille, Random, perhaps};
+use crate::schedule::Schedule;
+use crate::shard_event::ShardEvent;
+use crate::world::World;
+
+/// The longest time between two steps of a follower.
+const STEP_GAP: Duration = Duration::from_millis(20);
+
+/// A node in one of its lives.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Host {
+    site: usize,
+    seat: Seat,
+    life: u64,
+}
+
+#[derive(Debug, Default)]
+struct Hosted {
+    life: u64,
+    follower: Option<StandbyFollower>,
+    step_at: Instant,
+}
+
+#[derive(Debug)]
+enum Traffic {
+    /// A request arrives at the node with this address.
+    Request {
+        number: u64,
+        site: usize,
+        address: String,
+        shard: ShardIndex,
+        request: StandbyRequest,
+    },
+    Reply {
+        number: u64,
+        reply: Result<StandbyReply, String>,
+    },
+    Report {
+        from: Host,
+        to: Seat,
+        report: MemberReport,
+    },
+    Answer {
+        to: Host,
+        from: NodeId,
+        answer: KeeperAnswer,
+    },
+}
+
+/// A time in which some nodes cannot reach the other site. `nodes` has a bit for each seat.
+#[derive(Debug)]
+pub(super) struct Outage {
+    pub(super) from: Instant,
+    pub(super) until: Instant,
+    pub(super) nodes: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct SiteLink {
+    hosts: [Vec<Hosted>; 2],
+    traffic: Schedule<Traffic>,
+    /// The host and the ID of each request and copy in progress.
+    pending: BTreeMap<u64, (Host, u64)>,
+    last_number: u64,
+    latency_max: Duration,
+    losses: Permille,
+    delays: Permille,
+    pub(super) outages: Vec<Outage>,
+    random: Random,
+}
+
+pub(super) fn address_of(node: NodeId) -> String {
+    format!("{node}:7600")
+}
+
+impl SiteLink {
+    pub(super) fn new(worlds: &[World; 2], mut random: Random) -> SiteLink {
+        let outage = |random: &mut Random| {
+            let from = Instant(0) + random.time(Duration::ZERO, FAULT_TIME);
+            let nodes = if random.happens(Permille(500)) { u64::MAX } else { random.draw() };
+            Outage { from, until: from + random.time(MILLI * 100, MILLI * 7000), nodes }
+        };
+        SiteLink {
+            hosts: worlds.each_ref().map(|world| world.nodes.iter().map(|_| Hosted::default()).collect()),
+            traffic: Schedule::default(),
+            pending: BTreeMap::new(),
+            last_number: 0,
+            latency_max: *random.pick(&[MILLI, MILLI * 10, MILLI * 50]),
+            losses: perhaps(&mut random, &[2, 20]),
+            delays: perhaps(&mut random, &[5, 30]),
+            outages: (0..random.below(3)).map(|_| outage(&mut random)).collect(),
+            random,
+        }
+    }
+
+    pub(super) fn heal(&mut self) {
+        (self.losses, self.delays, self.outages) = (Permille(0), Permille(0), Vec::new());
+    }
+
+    /// The followers of a site that have its latest link.
+    pub(super) fn followers<'a>(
+        &'a mut self,
+        world: &World,
+        site: usize,
+    ) -> impl Iterator<Item = (Seat, &'a mut StandbyFollower)> + use<'a> {
+        let since = world.cluster.latest().site.link().map(|link| link.since);
+        let all = self.hosts[site].iter_mut().enumerate();
+        all.filter_map(move |(seat, hosted)| {
+            Some((Seat(seat), hosted.follower.as_mut().filter(|known| Some(known.link().since) == since)?))
+        })
+    }
+
+    /// What each node of a site says of its latest link.
+    pub(super) fn progress(&self, worlds: &[World; 2], site: usize) -> Vec<StandbyProgress> {
+        let world = &worlds[site];
+        let since = world.cluster.latest().site.link().map(|link| link.since);
+        let of_node = |(hosted, node): (&Hosted, &crate::node::Node)| {
+            let follower = hosted
+                .follower
+                .as_ref()
+                .filter(|known| Some(known.link().since) == since && hosted.life == node.life)?;
+            Some(follower.progress(node.now(world.now()).instant))
+        };
+        self.hosts[site].iter().zip(&world.nodes).filter_map(of_node).collect()
+    }
+
+    pub(super) fn on_reply(&mut self, number: u64, reply: &StandbyReply, now: Instant) {
+        let reply = StandbyReply::decode(reply.to_bytes().into()).expect("a node's reply can be decoded");
+        if let Some((host, _)) = self.pending.get(&number) {
+            self.send(*host, number, Traffic::Reply { number, reply: Ok(reply) }, now);
+        }
+    }
+
+    pub(super) fn on_copied(&mut self, number: u64, outcome: CopyOutcome, worlds: &[World; 2]) {
+        let Some((host, id)) = self.pending.remove(&number) else { return };
+        self.wake(host, worlds, |follower, now| follower.on_copied(id, outcome, now));
+    }
+
+    pub(super) fn step(&mut self, worlds: &mut [World; 2]) {
+        let now = worlds[0].now();
+        while let Some(traffic) = self.traffic.next_until(now) {
+            self.deliver(traffic, worlds);
+        }
+        for (site, world) in worlds.iter_mut().enumerate() {
+            for seat in world.cluster.seats() {
+                let (node, hosted) = (&world.nodes[seat.0], &mut self.hosts[site][seat.0]);
+                let topology = node.shards().first().and_then(|shard| shard.driver.decided());
+                if hosted.life != node.life || topology.is_none() {
+                    *hosted = Hosted { life: node.life, ..Hosted::default() };
+                }
+                let Some(topology) = topology.filter(|_| hosted.step_at <= now) else { continue };
+                hosted.step_at = now + STEP_GAP;
+                StandbyFollower::adopt(&mut hosted.follower, (node.id, node.shards), topology, node.now(now));
+                let host = Host { site, seat, life: node.life };
+                let actions = hosted.follower.as_mut().map(|follower| follower.step(node.now(now)));
+                actions.into_iter().flatten().for_each(|action| self.perform(host, action, world));
+            }
+        }
+    }
+
+    fn perform(&mut self, host: Host, action: StandbyAction, world: &mut World) {
+        let now = world.now();
+        self.last_number += 1;
+        let number = self.last_number;
+        match action {
+            StandbyAction::Ask { id, address, shard, request } => {
+                world
+                    .trace
+                    .note(now, "ask", &[id], || format!("{} asks {address}/{}: {request:?}", host.seat, shard.0));
+                self.pending.insert(number, (host, id));
+                self.traffic.at(now + PULL_WITHIN, Traffic::Reply { number, reply: Err("timed out".to_owned()) });
+                let (site, address) = (1 - host.site, address.to_string());
+                self.send(
+                    host,
+                    number,
+                    Traffic::Request { number, site, address, shard, request: through_wire(&request) },
+                    now,
+                );
+            }
+            StandbyAction::Copy { id, shard, epoch, objects } => {
+                self.pending.insert(number, (host, id));
+                world.post(
+                    host.seat,
+                    shard,
+                    ShardEvent::SiteTask(number, Box::new(StandbyTask::Copy { epoch, objects })),
+                );
+            }
+            StandbyAction::Report { to, report } => {
+                let (to, report) =
+                    (world.cluster.seat(to), MemberReport::decode(report.to_bytes().into()).expect("a report"));
+                if !world.network.is_closed(host.seat, to) && !self.random.happens(self.losses) {
+                    let arrival = now + self.delay(QUANTUM);
+                    self.traffic.at(arrival, Traffic::Report { from: host, to, report });
+                }
+            }
+            StandbyAction::Propose(change) => world.wish_at(host.seat, change),
+        }
+    }
+
+    /// Sends a request of `host`, or its reply, over the link.
+    fn send(&mut self, host: Host, number: u64, traffic: Traffic, now: Instant) {
+        let is_down =
+            |outage: &Outage| (outage.from..outage.until).contains(&now) && outage.nodes >> host.seat.0 & 1 == 1;
+        if self.outages.iter().any(is_down) || self.random.happens(self.losses) {
+            let noticed = now + self.random.time(MILLI, MILLI * 800);
+            return self.traffic.at(noticed, Traffic::Reply { number, reply: Err("the connection broke".to_owned()) });
+        }
+        let arrival = now + self.delay(self.latency_max);
+        self.traffic.at(arrival, traffic);
+    }
+
+    fn delay(&mut self, usual_max: Duration) -> Duration {
+        let longest = if self.random.happens(self.delays) { MILLI * 2500 } else { usual_max };
+        self.random.time(Duration::ZERO, longest)
+    }
+
+    fn deliver(&mut self, traffic: Traffic, worlds: &mut [World; 2]) {
+        let now = worlds[0].now();
+        match traffic {
+            Traffic::Request { number, site, address, shard, request } => {
+                let world = &mut worlds[site];
+                let seat = world.nodes.iter().find(|node| address_of(node.id) == address).map(|node| node.seat);
+                if !seat.is_some_and(|seat| world.post(seat, shard, ShardEvent::SiteRequest(number, Box::new(request))))
+                {
+                    self.traffic
+                        .at(now + QUANTUM, Traffic::Reply { number, reply: Err("connection refused".to_owned()) });
+                }
+                // A node that crashes with the request usually resets the connection.
+                let reset = Traffic::Reply { number, reply: Err("the connection was reset".to_owned()) };
+                let has_faults = world.faults_on && self.random.happens(Permille(900));
+                has_faults.then_some(reset).into_iter().for_each(|reset| self.traffic.at(now + MILLI * 1500, reset));
+            }
+            Traffic::Reply { number, reply } => {
+                let Some((host, id)) = self.pending.remove(&number) else { return };
+                worlds[host.site]
+                    .trace
+                    .note(now, "heard", &[id], || format!("{}: {reply:?}", host.seat).chars().take(600).collect());
+                self.wake(host, worlds, |follower, now| follower.on_reply(id, reply, now));
+            }
+            Traffic::Report { from, to, report } => {
+                let world = &worlds[from.site];
+                let (keeper, member) =
+                    (Host { seat: to, life: world.nodes[to.0].life, ..from }, world.cluster.id(from.seat));
+                let answer =
+                    self.wake(keeper, worlds, |follower, now| follower.on_report(member, &report, now)).flatten();
+                if let Some(answer) = answer.filter(|_| !world.network.is_closed(to, from.seat)) {
+                    let arrival = now + self.delay(QUANTUM);
+                    self.traffic.at(arrival, Traffic::Answer { to: from, from: world.cluster.id(to), answer });
+                }
+            }
+            Traffic::Answer { to, from, answer } => {
+                _ = self.wake(to, worlds, |follower, now| follower.on_answer(from, answer, now))
+            }
+        }
+    }
+
+    /// Calls the follower of `host`, if that life still has one, and makes it step in this turn.
+    fn wake<T>(
+        &mut self,
+        host: Host,
+        worlds: &[World; 2],
+        call: impl FnOnce(&mut StandbyFollower, rondo_protocol::now::Now) -> T,
+    ) -> Option<T> {
+        let (hosted, world) = (&mut self.hosts[host.site][host.seat.0], &worlds[host.site]);
+        let node = &world.nodes[host.seat.0];
+        let follower = hosted
+            .follower
+            .as_mut()
+            .filter(|_| hosted.life == host.life && node.life == host.life && node.serving().is_some())?;
+        hosted.step_at = world.now();
+        Some(call(follower, node.now(world.now())))
+    }
+}
+
+fn through_wire(request: &StandbyRequest) -> StandbyRequest {
+    let mut bytes = Vec::new();
+    request.encode(1, &mut bytes);
+    let frame =
+        next_frame(&mut BytesMut::from(&bytes[..]), FRAME_BODY_BYTES_MAX).ok().flatten().expect("a whole frame");
+    StandbyRequest::decode(frame.body).expect("a follower's request can be decoded")
+}

@@ -1,0 +1,214 @@
+//! Two clusters, each a [`World`] with its own faults, of which one follows the other.
+//!
+//! `link` runs the followers and carries their traffic, `operator` gives the commands, and `writes` has the clients.
+//! `claims` checks what the clusters claim. The worlds advance in turns of `QUANTUM`.
+
+mod claims;
+mod link;
+mod operator;
+mod story;
+mod writes;
+
+use core::time::Duration;
+
+use rondo_protocol::limits::SWEEP_INTERVAL;
+use rondo_protocol::now::Instant;
+
+use crate::checkers::Violation;
+use crate::fault::FaultKind;
+use crate::nemesis;
+use crate::profile::Profile;
+use crate::random::{Permille, Random};
+use crate::simulation::{self, Report};
+use crate::world::{SiteMail, World};
+use link::SiteLink;
+use operator::{Operator, OperatorCommand};
+pub use story::SiteStory;
+use writes::Writes;
+
+const MILLI: Duration = Duration::from_millis(1);
+const QUANTUM: Duration = Duration::from_millis(4);
+/// The operator acts, and the claims are checked, once in this many turns.
+const TURNS_PER_LOOK: u64 = 25;
+const FAULT_TIME: Duration = Duration::from_secs(14);
+/// After the faults, each goal is reached within this time.
+const HEAL_TIME_MAX: Duration = Duration::from_secs(90);
+
+pub(crate) struct Sites {
+    worlds: [World; 2],
+    link: SiteLink,
+    operator: Operator,
+    writes: Writes,
+    random: Random,
+    /// The most that a clock of either site has been ahead.
+    clocks_ahead: Duration,
+    turns: u64,
+}
+
+/// Runs two clusters with the faults and the commands of `seed`.
+pub fn run(seed: u64, readable: bool) -> Report {
+    let story = SiteStory::ALL.get(Random::from_seed(seed).index(4 * SiteStory::ALL.len()));
+    run_sites(seed, story.copied(), true, readable)
+}
+
+/// Runs a story without other faults.
+pub fn run_calm(seed: u64, story: SiteStory) -> Report {
+    run_sites(seed, Some(story), false, false)
+}
+
+fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bool) -> Report {
+    let mut random = Random::from_seed(seed ^ 0x5173_57e2);
+    let mut script = Vec::new();
+    let worlds = [0, 1].map(|site| {
+        let mut profile = profile_of(site, &mut random);
+        if story == Some(SiteStory::LongOutage) {
+            profile.sweep_interval = MILLI * 100;
+        }
+        let mut steps = nemesis::draw(&profile, &mut random, Instant(0) + FAULT_TIME);
+        steps.retain(|_| has_faults);
+        script.extend(steps.iter().map(|step| format!("site {site} at {}ms {}", step.at.millis(), step.fault)));
+        let (mut world, offset) = (World::new(profile, random.draw(), readable), random.between(0, 300) as i64 - 150);
+        world.nodes.iter_mut().for_each(|node| node.clock_off_millis += offset);
+        steps.into_iter().for_each(|step| world.plan_fault(step.at, step.fault));
+        world.begin();
+        world
+    });
+    let (link, operator) = (SiteLink::new(&worlds, random.fork()), Operator::new(&mut random));
+    let writes = Writes::new(random.fork());
+    let mut sites = Sites { worlds, link, operator, writes, random, clocks_ahead: Duration::ZERO, turns: 0 };
+    story.into_iter().for_each(|story| story.arrange(&mut sites));
+    let verdict = sites.act();
+    let [one, other] = sites.worlds.map(|world| simulation::report(world, Ok(()), Vec::new()));
+    let of_site = |site: usize, tail: Vec<String>| tail.into_iter().map(move |line| format!("site {site} {line}"));
+    let tail = of_site(0, one.tail).chain(of_site(1, other.tail)).collect();
+    Report {
+        violation: verdict.err(),
+        hash: one.hash ^ other.hash.rotate_left(1),
+        tail,
+        script,
+        coverage: one.coverage,
+    }
+}
+
+fn profile_of(site: u64, random: &mut Random) -> Profile {
+    let mut profile = Profile::draw(random);
+    // The users are those of the primary. The other faults lose acknowledged writes, or need a version without standbys.
+    [FaultKind::NewUsers, FaultKind::NewKeyspace, FaultKind::Recovered]
+        .into_iter()
+        .for_each(|kind| profile.steps.set(kind, 0));
+    profile.vary(random);
+    (profile.survives_losses, profile.rolls_back, profile.has_old_peers) = (true, false, false);
+    (profile.site, profile.registers.keys) = (Some(site + 1), writes::KEYS_MAX);
+    // A switch needs some moments in which all members of the primary answer.
+    profile.step_gap = profile.step_gap.max(MILLI * 200) * random.between(1, 5) as u32;
+    profile.sweep_interval = *random.pick(&[SWEEP_INTERVAL, MILLI * 300, MILLI * 1000]);
+    profile
+}
+
+impl Sites {
+    fn act(&mut self) -> Result<(), Violation> {
+        self.run(FAULT_TIME, |_| false)?;
+        self.worlds.iter_mut().for_each(World::heal);
+        self.link.heal();
+        self.operator.end_script();
+        self.await_caught_up()?;
+        if self.random.happens(Permille(500)) {
+            self.switch_in_peace()?;
+        }
+        self.writes.stop();
+        self.await_caught_up()?;
+        self.reach("standby", "the clusters do not become equal", |sites| {
+            claims::difference(sites).map_or(Ok(()), Err)
+        })?;
+        self.reach("takeover", "the primary takes no changes", |sites| {
+            sites.writes.change_all_registers(&mut sites.worlds, &sites.operator)
+        })?;
+        self.await_caught_up()
+    }
+
+    /// A switch between healthy clusters succeeds.
+    fn switch_in_peace(&mut self) -> Result<(), Violation> {
+        let reigns = self.operator.reigns.len();
+        self.reach("takeover", "a switch does not succeed", |sites| {
+            if reigns < sites.operator.reigns.len() {
+                return Ok(());
+            }
+            sites.operator.give(OperatorCommand::Switch, &mut sites.worlds);
+            Err(sites.describe())
+        })
+    }
+
+    fn await_caught_up(&mut self) -> Result<(), Violation> {
+        let now = self.now();
+        self.reach("standby", "the standby does not catch up", |sites| {
+            let is_caught_up =
+                sites.operator.is_idle(&sites.worlds) && claims::claimed(sites).is_some_and(|time| now < time);
+            if is_caught_up { Ok(()) } else { Err(sites.describe()) }
+        })
+    }
+
+    /// Runs until `goal` is reached. Its error says what is missing.
+    fn reach(
+        &mut self,
+        checker: &'static str,
+        what: &str,
+        mut goal: impl FnMut(&mut Sites) -> Result<(), String>,
+    ) -> Result<(), Violation> {
+        self.run(HEAL_TIME_MAX, |sites| goal(sites).is_ok())?;
+        goal(self).map_err(|missing| Violation::new(checker, format!("{what}, long after all faults: {missing}")))
+    }
+
+    fn describe(&self) -> String {
+        let sites = self.worlds.each_ref().map(|world| (world.cluster.latest().epoch, &world.cluster.latest().site));
+        format!("{:?}; {sites:?}", self.link.progress(&self.worlds, self.operator.standby()))
+    }
+
+    fn now(&self) -> Instant {
+        self.worlds[0].now()
+    }
+
+    fn run(&mut self, time: Duration, mut is_done: impl FnMut(&mut Sites) -> bool) -> Result<(), Violation> {
+        let until = self.now() + time;
+        while self.now() < until {
+            self.take_turn()?;
+            self.turns += 1;
+            if self.turns.is_multiple_of(TURNS_PER_LOOK) {
+                self.operator.act(&mut self.worlds, &mut self.link);
+                claims::check(self)?;
+                if is_done(self) {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn take_turn(&mut self) -> Result<(), Violation> {
+        for site in 0..2 {
+            let world = &mut self.worlds[site];
+            world
+                .run(QUANTUM, |_| false)
+                .map_err(|Violation { checker, what }| Violation::new(checker, format!("site {site}: {what}")))?;
+            let ahead = world.nodes.iter().map(|node| node.clock_off_millis.max(0) as u64).max();
+            self.clocks_ahead = self.clocks_ahead.max(Duration::from_millis(ahead.unwrap_or_default()));
+        }
+        if self.operator.note_takeover(&self.worlds, self.clocks_ahead) {
+            claims::check(self)?;
+        }
+        for site in 0..2 {
+            for mail in core::mem::take(&mut self.worlds[site].mail) {
+                match mail {
+                    SiteMail::Reply(number, reply) => self.link.on_reply(number, &reply, self.now()),
+                    SiteMail::Copied(number, outcome) => self.link.on_copied(number, outcome, &self.worlds),
+                    SiteMail::Written(number, reply) => {
+                        self.writes.on_reply(number, reply, &self.worlds, &self.operator)?
+                    }
+                    SiteMail::Appended(key, object) => claims::check_time(self, site, &key, &object)?,
+                }
+            }
+        }
+        self.link.step(&mut self.worlds);
+        self.writes.step(&mut self.worlds, &self.operator);
+        Ok(())
+    }
+}

@@ -1,0 +1,214 @@
+//! The operator of two sites: links them, switches, promotes, and makes a former primary follow again.
+
+use core::time::Duration;
+
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::now::Instant;
+use rondo_protocol::standby::follower::promotion;
+use rondo_protocol::standby::{RingCoverage, StandbyCursor};
+use rondo_protocol::topology::site::{
+    Enrolment, LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteError, StandbyWish,
+};
+use rondo_protocol::topology::{Topology, TopologyChange};
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
+
+use super::link::{SiteLink, address_of};
+use super::{FAULT_TIME, MILLI};
+use crate::fault::{Fault, Seat};
+use crate::node::true_time;
+use crate::random::{Permille, Random};
+use crate::world::World;
+
+/// The keyspace that is dropped and created again.
+pub(super) const RENEWED: &str = "renewed";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OperatorCommand {
+    Switch,
+    /// The node with this number, if there is one, is cut off from its cluster at that moment.
+    Promote(usize),
+    RenewKeyspace,
+}
+
+/// The time in which one site was the primary.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reign {
+    pub(super) site: usize,
+    /// Not after the site's first epoch as the primary, and after all of its earlier reigns.
+    pub(super) from_epoch: u64,
+    pub(super) writes_from: Hlc,
+    /// Set if a promotion has ended the reign: the writes that were acknowledged from this time on may be lost.
+    pub(super) lost_from: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub(super) struct Operator {
+    pub(super) reigns: Vec<Reign>,
+    /// The commands that are still to be given, latest first.
+    pub(super) script: Vec<(Instant, OperatorCommand)>,
+    /// The `since` of the standby's link, once it has been seen.
+    link: Option<u64>,
+    /// Until this time a cluster that should follow is left alone, and its programs go on writing.
+    pub(super) follow_at: Instant,
+    pub(super) hold_seconds: u32,
+    random: Random,
+}
+
+impl Operator {
+    pub(super) fn new(random: &mut Random) -> Operator {
+        let mut script = Vec::new();
+        let counts = [
+            (OperatorCommand::Switch, 4),
+            (OperatorCommand::Promote(random.index(5)), 2),
+            (OperatorCommand::RenewKeyspace, 24),
+        ];
+        for (command, most) in counts {
+            let count = if random.happens(Permille(600)) { random.between(1, most) } else { 0 };
+            script.extend((0..count).map(|_| (Instant(0) + random.time(MILLI * 2000, FAULT_TIME), command)));
+        }
+        script.sort_by_key(|(at, _)| core::cmp::Reverse(*at));
+        Operator {
+            reigns: vec![Reign { site: 0, from_epoch: 0, writes_from: Hlc(0), lost_from: None }],
+            script,
+            link: None,
+            follow_at: Instant(0) + random.time(MILLI * 100, MILLI * 2500),
+            hold_seconds: *random.pick(&[2, 3600, 3600]),
+            random: random.fork(),
+        }
+    }
+
+    pub(super) fn reign(&self) -> &Reign {
+        self.reigns.last().expect("there is the first one")
+    }
+
+    pub(super) fn primary(&self) -> usize {
+        self.reign().site
+    }
+
+    pub(super) fn standby(&self) -> usize {
+        1 - self.primary()
+    }
+
+    /// Gives no further commands, and lets the standby delay sweeps, so that it can catch up.
+    pub(super) fn end_script(&mut self) {
+        (self.script, self.hold_seconds) = (Vec::new(), 3600);
+    }
+
+    /// True if the standby follows the primary, and no switch or promotion is in progress.
+    pub(super) fn is_idle(&self, worlds: &[World; 2]) -> bool {
+        let link = worlds[self.standby()].cluster.latest().site.link();
+        link.is_some_and(|link| link.stage == LinkStage::Following)
+            && worlds[self.primary()].cluster.latest().site.is_primary()
+    }
+
+    /// Returns true if the standby has just become the primary.
+    pub(super) fn note_takeover(&mut self, worlds: &[World; 2], clocks_ahead: Duration) -> bool {
+        let (standby, now) = (self.standby(), worlds[0].now());
+        let site = &worlds[standby].cluster.latest().site;
+        let Some(from_epoch) = self.link.take_if(|_| site.is_primary()) else {
+            self.link = site.link().map(|link| link.since);
+            return false;
+        };
+        let ended = self.reigns.len() - 1;
+        self.reigns[ended].lost_from = site.promotion.map(|promotion| true_time(promotion.as_of.minus(clocks_ahead)));
+        self.reigns.push(Reign { site: standby, from_epoch, writes_from: site.writes_from, lost_from: None });
+        self.follow_at = now + self.random.time(Duration::ZERO, MILLI * 4000);
+        true
+    }
+
+    pub(super) fn act(&mut self, worlds: &mut [World; 2], link: &mut SiteLink) {
+        let (now, standby) = (worlds[0].now(), self.standby());
+        if let Some((_, command)) = self.script.pop_if(|(at, _)| *at <= now) {
+            self.give(command, worlds);
+        }
+        let (own, primary) =
+            (worlds[standby].cluster.latest().clone(), worlds[self.primary()].cluster.latest().clone());
+        let has_expired =
+            || link.progress(worlds, standby).iter().any(|known| known.problem == SiteError::Expired.to_string());
+        let saved = |known: &PrimaryLink| known.coverage.least(rondo_protocol::ring::TokenRange::ALL).epoch;
+        match own.site.link() {
+            Some(known) if known.stage == LinkStage::Halted => {
+                let world = &worlds[standby];
+                let followers =
+                    link.followers(world, standby).filter(|(seat, _)| world.nodes[seat.0].serving().is_some());
+                let answers = followers.map(|(seat, follower)| {
+                    (world.cluster.id(seat), follower.own_answer(world.nodes[seat.0].now(now)))
+                });
+                promotion(&own, &answers.collect::<Vec<_>>())
+                    .into_iter()
+                    .for_each(|change| worlds[standby].request(TopologyChange::Site(change)));
+            }
+            Some(known)
+                if primary.sweeps.swept.epoch <= saved(known) || !primary.site.is_primary() || !has_expired() => {}
+            Some(_) | None if self.follow_at <= now => self.follow(&own, primary, worlds),
+            Some(_) | None => {}
+        }
+    }
+
+    /// Takes the next step of `rondo standby follow --discard`.
+    fn follow(&mut self, own: &Topology, primary: Topology, worlds: &mut [World; 2]) {
+        let (hold_seconds, confirmed) = (self.hold_seconds, primary.epoch);
+        if primary.site.standby(own.cluster_id).is_none_or(|known| known.confirmed < primary.sweeps.latest.epoch) {
+            let enrolment = Enrolment {
+                cluster_id: own.cluster_id,
+                address: String::new(),
+                hold_seconds,
+                confirmed,
+                last_switch: 0,
+            };
+            return worlds[self.primary()]
+                .request(TopologyChange::Site(SiteChange::Wish(StandbyWish::Enrol(enrolment))));
+        }
+        if own.site.is_primary() {
+            return worlds[self.standby()].request(TopologyChange::Site(SiteChange::Fence));
+        }
+        let link = Box::new(PrimaryLink {
+            cluster_id: primary.cluster_id,
+            addresses: addresses_of(&primary).into_iter().take(2).collect(),
+            learnt: addresses_of(&primary),
+            login: LinkLogin::default(),
+            keyspaces: Vec::new(),
+            hold_seconds,
+            since: own.epoch,
+            mirrored: 0,
+            coverage: RingCoverage::new(StandbyCursor { epoch: confirmed, ..StandbyCursor::default() }),
+            stage: LinkStage::Following,
+        });
+        self.follow_at = worlds[0].now() + MILLI * 500;
+        worlds[self.standby()].request(TopologyChange::Follow { link, primary: Box::new(primary) });
+    }
+
+    pub(super) fn give(&mut self, command: OperatorCommand, worlds: &mut [World; 2]) {
+        let (now, standby) = (worlds[0].now(), &mut worlds[self.standby()]);
+        let own = standby.cluster.latest();
+        match command {
+            OperatorCommand::Switch => {
+                let until = standby.nodes[0].now(now).wall.plus(MILLI * 4000);
+                standby.request(TopologyChange::Site(SiteChange::AskSwitch { until, addresses: addresses_of(own) }));
+            }
+            OperatorCommand::Promote(_) if own.site.link().is_none() || own.site.is_copying() => {}
+            OperatorCommand::Promote(cut_off) => {
+                let (left, right): (Vec<Seat>, Vec<Seat>) = standby.cluster.seats().partition(|seat| seat.0 == cut_off);
+                standby.plan_fault(now, Fault::Partition { left, right: right.clone() });
+                standby.plan_fault(now + MILLI * 3000, Fault::Mend);
+                standby.wish_at(*self.random.pick(&right), TopologyChange::Site(SiteChange::Halt));
+            }
+            OperatorCommand::RenewKeyspace => {
+                let primary = &mut worlds[self.primary()];
+                let latest = primary.cluster.latest();
+                match latest.keyspace(RENEWED) {
+                    // The writes are told apart by the birth of their keyspace.
+                    _ if latest.site.births.is_empty() => {}
+                    Some(_) => primary.request(TopologyChange::DropKeyspace { name: RENEWED.to_owned() }),
+                    None => {
+                        primary.request(TopologyChange::CreateKeyspace(Keyspace::new(RENEWED, 3, ConflictPolicy::Lww)))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn addresses_of(topology: &Topology) -> Vec<String> {
+    topology.members.iter().map(|member| address_of(member.id())).collect()
+}

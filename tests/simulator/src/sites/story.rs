@@ -1,0 +1,42 @@
+//! Courses of events that chance seldom produces. Each replaces the operator's commands and the link's outages.
+
+use core::time::Duration;
+
+use rondo_protocol::now::Instant;
+
+use super::link::Outage;
+use super::operator::OperatorCommand;
+use super::{FAULT_TIME, Sites};
+use crate::random::Permille;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SiteStory {
+    /// The link is down for longer than the hold, and deletes are purged meanwhile.
+    LongOutage,
+    /// A keyspace is dropped and created again while the link is down.
+    UnseenRenewal,
+    /// A member of the standby is cut off during a promotion, and still reaches the primary.
+    UnheardPromotion,
+}
+
+impl SiteStory {
+    pub(super) const ALL: [SiteStory; 3] =
+        [SiteStory::LongOutage, SiteStory::UnseenRenewal, SiteStory::UnheardPromotion];
+
+    pub(super) fn arrange(self, sites: &mut Sites) {
+        let at = |seconds| Instant(0) + Duration::from_secs(seconds);
+        let (hold_seconds, down_from, script) = match self {
+            SiteStory::LongOutage => (1, Some(4), Vec::new()),
+            SiteStory::UnseenRenewal => {
+                (3600, Some(9), [13, 10, 2].map(|time| (at(time), OperatorCommand::RenewKeyspace)).into())
+            }
+            SiteStory::UnheardPromotion => (3600, None, vec![(at(7), OperatorCommand::Promote(sites.random.index(3)))]),
+        };
+        let outage = down_from.map(|from| Outage { from: at(from), until: Instant(0) + FAULT_TIME, nodes: u64::MAX });
+        sites.link.outages = outage.into_iter().collect();
+        let operator = &mut sites.operator;
+        (operator.script, operator.hold_seconds, operator.follow_at) = (script, hold_seconds, Instant(0));
+        // A later write of a key would hide what is wrong with it.
+        sites.writes.rate = Permille(40);
+    }
+}

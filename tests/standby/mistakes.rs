@@ -1,0 +1,137 @@
+//! The mistakes that `rondo standby` refuses, each with its reason.
+
+use super::{await_copy, shell_of};
+use crate::released::{released, unpack_program};
+use crate::support::TestCluster;
+
+#[test]
+fn links_that_would_lose_data_or_form_no_chain_are_refused() {
+    let [primary, standby, third] = [(); 3].map(|()| TestCluster::start(1, 1));
+    let mut shell = shell_of(&primary, &standby);
+    shell.define("@C", third.nodes()[0].client);
+    shell.define("@HTTP", primary.nodes()[0].admin);
+    standby.put("own", "data");
+    for (command, code, words) in [
+        ("follow @B --addr @B", 3, "cannot follow itself"),
+        ("follow @A --addr @B", 3, "has keys of its own"),
+        ("follow @A --keyspace absent --discard --addr @B", 2, "no keyspace absent"),
+        ("follow @HTTP --addr @B", 3, "cannot ask the primary"),
+        ("follow @A --user link --password-file absent --addr @B", 2, "cannot use absent"),
+        ("follow @A --hold 0 --addr @B", 2, "between"),
+        ("switch --addr @B", 3, "not a standby"),
+        ("promote --addr @B", 3, "not a standby"),
+        ("verify --addr @B", 3, "not a standby"),
+        ("rejoin @A --save unsent --addr @B", 3, "has not taken over"),
+        ("forget @B", 3, "no such standby"),
+    ] {
+        shell.expect(&format!("rondo standby {command}"), code, words);
+    }
+    shell.expect("rondo put own still --addr @B && rondo standby status", 0, "has no standby");
+
+    shell.run("rondo put cart milk --keyspace carts && rondo standby follow @A --keyspace carts --discard --addr @B");
+    await_copy(&shell);
+    shell.expect("rondo get cart --keyspace carts --addr @B", 0, "milk");
+    for (command, words) in [
+        ("follow @B --discard", "follows this one"),
+        ("follow @B --addr @C", "a standby has no standbys"),
+        ("follow @C --discard", "a standby has no standbys"),
+        ("follow @C --addr @B", "standby of another cluster"),
+        ("switch --reached-at @B --addr @B", "only some keyspaces"),
+        ("promote --addr @B", "still answers"),
+    ] {
+        shell.expect(&format!("rondo standby {command}"), 3, words);
+    }
+    shell.expect("rondo standby promote --even-if-alive --addr @B", 0, "may be missing");
+    shell.expect("rondo standby forget @B", 0, "has no standby");
+}
+
+#[test]
+fn a_link_needs_its_right_and_takes_another_login() {
+    let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
+    shell.run("rondo put key value && rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    shell.run("rondo user create shop --read default > shop.password");
+    shell.wait_for("rondo standby status --addr @B", 6, "--standby");
+    shell.run(
+        r"(printf '\357\273\277'; rondo user create link --standby) > link.password; rondo cluster ca --out ca.pem",
+    );
+    shell.expect("rondo standby follow @A --user shop --password-file shop.password --addr @B", 3, "--standby");
+    shell.expect("rondo standby follow @A --user link --password-file shop.password --addr @B", 3, "password");
+    shell.expect(
+        "rondo standby follow @A --user link --password-file link.password --ca shop.password --addr @B",
+        2,
+        "PEM",
+    );
+    shell.run("rondo standby follow @A --user link --password-file link.password --ca ca.pem --addr @B");
+    shell.run(
+        "rondo cluster ca --add --out ca.pem && rondo put key later && rondo quota set --user shop --requests 1000",
+    );
+    let get = "RONDO_USER=shop RONDO_PASSWORD=$(cat shop.password) RONDO_CACERT=ca.pem rondo get key --addr @B";
+    shell.wait_for(get, 0, "later");
+    shell.wait_for("rondo quota list --addr @B", 0, "shop");
+    shell.run("rondo cluster ca --retire --out ca.pem && rondo put key last");
+    shell.wait_for(get, 0, "last");
+    let password = shell.run("tail -c +4 link.password");
+    assert!(
+        !standby.nodes()[0].log().contains(password.trim())
+            && !shell.run("rondo audit --addr @B").contains(password.trim())
+    );
+}
+
+#[test]
+fn a_standby_stops_at_a_restored_primary_and_at_another_cluster() {
+    let (mut primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
+    shell.run("rondo put key early && rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    primary.node(0).stop();
+    shell.run("cp -a n0 earlier");
+    primary.node(0).restart();
+    primary.put("key", "late");
+    shell.wait_for("rondo get key --addr @B", 0, "late");
+
+    primary.node(0).stop();
+    shell.run("rm -r n0 && mv earlier n0");
+    primary.node(0).restart();
+    shell.wait_for("rondo standby status --addr @B", 6, "restored to an earlier state");
+
+    primary.node(0).stop();
+    primary.node(0).lose_disk();
+    primary.node(0).restart();
+    primary.put("key", "foreign");
+    shell.wait_for("rondo standby status --addr @B", 6, "another cluster answers");
+    shell.expect("rondo get key --addr @B", 0, "late");
+}
+
+#[test]
+fn a_promotion_during_the_first_copy_has_to_be_confirmed() {
+    let (mut primary, standby) = (TestCluster::start(3, 1), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
+    shell.run("rondo keyspace create single --replicas 1");
+    primary.node(2).kill();
+    shell.run("rondo standby follow @A --addr @B");
+    shell.wait_for("rondo standby status --addr @B", 6, "too few replicas of the primary answer");
+    shell.expect("rondo get key --addr @B", 3, "first copy has not ended");
+    shell.expect("rondo standby switch --addr @B", 3, "first copy has not ended");
+    (0..2).for_each(|index| primary.node(index).kill());
+    shell.expect("rondo standby promote --addr @B", 3, "keys of any age");
+    shell.expect("rondo standby promote --even-if-incomplete --addr @B", 0, "keys of any age may be missing");
+    standby.put("key", "value");
+}
+
+#[test]
+#[ignore = "second tier: needs a released program"]
+fn a_member_of_an_earlier_version_is_named() {
+    let Some(folder) = released("0b0f17cd") else { return };
+    let (mut mixed, other) = (TestCluster::lay_out(3, 1), TestCluster::start(1, 1));
+    mixed.node(2).program = unpack_program(&folder, mixed.directory.path());
+    mixed.found();
+    let mut shell = shell_of(&mixed, &other);
+    shell.define("@OLD", mixed.nodes()[2].client);
+    shell.expect("rondo standby follow @OLD --addr @B", 3, "upgrade it to 0.4.0");
+    shell.expect("rondo standby follow @A --addr @B", 3, "n2");
+    shell.expect("rondo standby follow @B", 3, "n2: it runs a version without standbys");
+    shell.expect("rondo standby status --addr @OLD", 3, "does not support standbys");
+    shell.run("rondo put key value && rondo put key value --addr @B");
+}
