@@ -24,6 +24,7 @@ mod rest;
 mod rondo;
 mod shards;
 mod slo;
+mod standby;
 pub mod storage;
 mod tails;
 mod transfer;
@@ -93,6 +94,8 @@ enum Part {
     Transfer,
     /// The delay of events compared with etcd, idle watches, and the rate of a feed. Not part of the default run.
     Watch,
+    /// A standby behind a slow link: its lag, its cost, its first copy and its catching up. Not part of the default run.
+    Standby,
     /// Two shards compared with one. Not part of the default run.
     Shards,
     /// The tail latency of gets during checkpoints and merges. Not part of the default run.
@@ -132,6 +135,7 @@ fn measure(options: &BenchOptions, harness: &Harness, report: &mut Report) -> Re
         Some(Part::Clients) => clients::measure(harness, options.jedis.as_deref(), report),
         Some(Part::Transfer) => transfer::measure(harness, report),
         Some(Part::Watch) => watch::measure(harness, report),
+        Some(Part::Standby) => standby::measure(harness, report),
         Some(Part::Shards) => shards::measure(harness, report),
         Some(Part::Tails) => tails::measure(harness, report),
         Some(Part::Kills) => kills::measure(harness, report),
