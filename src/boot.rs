@@ -24,8 +24,8 @@ use rondo_storage::may_pass;
 
 use crate::admin::{self, AdminSocket};
 use crate::api::{self, Patience, RestPort, RestTotals};
-use crate::cli::{Exit, Failure, Outcome};
 use crate::config::{ListenAt, ServeFlags, Settings};
+use crate::exit::{Exit, Failure, Outcome};
 use crate::http_server::{HttpEntrance, OwnNames, log_own_command};
 use crate::insight::{Insight, commands};
 use crate::jobs::{self, Jobs};

@@ -18,6 +18,7 @@ mod cli;
 mod config;
 mod core_dumps;
 mod dev;
+mod exit;
 mod http_server;
 mod insight;
 mod jobs;
@@ -36,6 +37,7 @@ mod signals;
 mod standby;
 mod summary;
 mod supervisor;
+mod text;
 mod version;
 
 use mimalloc::MiMalloc;

@@ -12,8 +12,8 @@ use rondo_client::Operation;
 use serde::Deserialize;
 use serde_json::Number;
 
-use crate::cli::text::{parse_base64, parse_context};
 use crate::limits::BATCH_OPERATIONS_AT_ONCE;
+use crate::text::{parse_base64, parse_context};
 
 /// An operation in its JSON form, not yet validated.
 #[derive(Deserialize, Debug)]

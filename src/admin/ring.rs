@@ -5,8 +5,8 @@ use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 
 use crate::admin_api::ring::{RingKeyspace, RingMember, RingReport};
-use crate::cli::text::ttl_word;
 use crate::config::keyspaces::{level_word, policy_word, quorum_word};
+use crate::text::ttl_word;
 
 pub(super) fn ring_report(status: &NodeStatus) -> RingReport {
     let ring = &status.view.ring;

@@ -13,9 +13,9 @@ use rondo_protocol::standby::STANDBY_REFUSAL;
 use rondo_protocol::wire::quota::QuotaRefusal;
 use serde_json::{Value, json};
 
-use crate::cli::text::context_text;
 use crate::http_server::{LOGIN_SCHEME, status_of as status_of_login};
 use crate::limits::API_DETAIL_BYTES_MAX;
+use crate::text::context_text;
 
 const OVER_QUOTA: &str = "over_quota";
 const KEYSPACE_FULL: &str = "keyspace_full";

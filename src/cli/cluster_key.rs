@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use rondo_storage::backup::Repository;
 use rondo_storage::{ClusterKeys, Keyring};
 
-use super::exit::{Exit, Failure};
 use crate::backups::Location;
+use crate::exit::{Exit, Failure};
 
 /// The `--cluster-key-file` flag, shared by the commands that read a node's files.
 #[derive(clap::Args, Debug)]

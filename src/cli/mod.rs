@@ -1,11 +1,11 @@
 //! The command line: all subcommands, and the modules that run them.
 
+mod arguments;
 mod backup;
 mod cluster;
 mod cluster_key;
 pub(crate) mod connection;
-pub(crate) mod data;
-pub(crate) mod exit;
+mod data;
 mod export;
 mod import;
 mod insight;
@@ -15,7 +15,6 @@ mod output;
 mod restore;
 mod standby;
 mod status;
-pub(crate) mod text;
 mod transfer;
 
 use std::io::Write;
@@ -27,11 +26,11 @@ use clap_complete::Shell;
 
 use crate::config::ServeFlags;
 use crate::dev::DevArguments;
+pub(crate) use crate::exit::{Exit, Failure, Outcome};
 use cluster::{audit, keyspaces, members, quotas, reload, users};
 use connection::admin_port::AdminTarget;
 use connection::target::Target;
 use data::{batch, keys, single_key, watch};
-pub(crate) use exit::{Exit, Failure, Outcome};
 use insight::{big_keys, clients, hot_keys, slow, top};
 use node::engine::{self, EngineCommand};
 use node::{damage, jobs, log_level};

@@ -9,7 +9,7 @@ use toml::Value;
 
 use super::keys::KeyspaceKeys;
 use super::problem::{Complaint, Problems};
-use crate::cli::text::{parse_ttl, ttl_word};
+use crate::text::{parse_ttl, ttl_word};
 
 /// The keyspace that exists without being declared.
 pub(crate) const DEFAULT_KEYSPACE: &str = "default";

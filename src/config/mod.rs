@@ -17,7 +17,7 @@ use rondo_command_line::{TextFileError, read_text_file};
 use rondo_shards::NodeConfig;
 use rustix::thread::{CpuSet, sched_getaffinity};
 
-use crate::cli::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure};
 use crate::jobs::ScrubSchedule;
 use crate::limits::SETTINGS_BYTES_MAX;
 

@@ -381,7 +381,7 @@ fn blame<'a>(
 }
 
 fn named(key: &ShownKey) -> String {
-    let keyspace = crate::cli::text::key_text(key.keyspace.as_bytes());
+    let keyspace = crate::text::key_text(key.keyspace.as_bytes());
     key.printable()
         .map_or_else(|| format!("a key of keyspace {keyspace}"), |key| format!("the key {key} of keyspace {keyspace}"))
 }

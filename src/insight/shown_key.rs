@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use crate::admin_api::insight::ShownKey;
 use crate::admin_api::json_of;
-use crate::cli::text::key_text;
 use crate::limits::{KEY_LIST_BYTES_MAX, KEYS_LISTED_MAX};
+use crate::text::key_text;
 
 /// Returns whether the caller may read the keyspace with this name.
 pub(crate) type MayRead<'a> = &'a dyn Fn(&str) -> bool;

@@ -14,8 +14,8 @@ use rondo_protocol::wire::peer::FetchAnswer;
 use super::Query;
 use crate::admin::refusals::{Refusal, refusal};
 use crate::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64};
-use crate::cli::text::unix_millis_of;
 use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};
+use crate::text::unix_millis_of;
 
 /// Returns one page of keys, with the cursor of the next page.
 pub(crate) async fn list_keys(client: &Client, query: &Query) -> Result<KeyListing, Refusal> {

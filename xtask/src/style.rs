@@ -26,6 +26,7 @@ pub fn check() -> Result<(), String> {
         let text = fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
         for (line, number) in text.lines().zip(1..) {
             let problem = if is_prose(&name) { in_prose(line) } else { in_code(line) };
+            let problem = problem.or(in_server(&name, line));
             let stale = if name.ends_with(".md") { references::stale(root, line) } else { Vec::new() };
             let found = problem.map(str::to_owned).into_iter().chain(stale);
             problems.extend(found.map(|problem| format!("{name}:{number}: {problem}")));
@@ -85,6 +86,13 @@ fn in_code(line: &str) -> Option<&'static str> {
     comment.and_then(in_prose)
 }
 
+/// Finds a use of the commands by the server, which lies below them.
+fn in_server(name: &str, line: &str) -> Option<&'static str> {
+    let is_server = name.starts_with("src/") && !["src/cli/", "src/dev/"].iter().any(|folder| name.starts_with(folder));
+    let uses_commands = line.contains("crate::cli") && !line.trim_start().starts_with("//");
+    (is_server && uses_commands).then_some("the server uses `cli`: move what both need beside `src/text.rs`")
+}
+
 fn in_prose(text: &str) -> Option<&'static str> {
     if text.contains("Think of") {
         return Some("\"Think of\" begins a metaphor: describe the mechanism");
@@ -125,6 +133,15 @@ mod tests {
         for line in ["/// The client who asks this.", "let he = \"http://his\";", "// Whole pages of `he_said`."] {
             assert_eq!(in_code(line), None, "{line}");
         }
+    }
+
+    #[test]
+    fn only_commands_may_use_the_command_line() {
+        let is_found = |name| in_server(name, "use crate::cli::Table;").is_some();
+        assert_eq!(
+            ["src/boot.rs", "src/api/mod.rs", "src/cli/mod.rs", "src/dev/mod.rs"].map(is_found),
+            [true, true, false, false]
+        );
     }
 
     #[test]

@@ -10,11 +10,11 @@ use serde_json::Map;
 
 use crate::admin::refusals::{Refusal, refusal};
 use crate::admin_api::keyspaces::{KeyspaceOrder, KeyspaceSettings};
-use crate::cli::text::ttl_word;
 use crate::config::keyspaces::{
     compression_word, is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word,
     quorum_word, with_defaults,
 };
+use crate::text::ttl_word;
 
 /// Lists all keyspaces with their effective settings. Register (compare-and-set) keyspaces use strict majority quorums,
 /// whatever is configured. The only exception is `read = one`, which lets a single replica answer reads from Redis

@@ -22,8 +22,8 @@ use crate::api::budget::Reservation;
 use crate::api::execution::{BatchAnswer, Execution, OperationResult, raw_size};
 use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest};
-use crate::cli::text::unix_millis_of;
 use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, GRPC_WATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
+use crate::text::unix_millis_of;
 
 /// A minimal form of [`BatchRequest`], used only to count the operations. Decoding it skips their content, and
 /// allocates no memory.

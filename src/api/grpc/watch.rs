@@ -19,7 +19,7 @@ use super::steps::keyspace_of;
 use crate::api::execution::raw_size;
 use crate::api::watching::{Followed, Subscription, Update, parse_cursor};
 use crate::api::{Problem, Rest};
-use crate::cli::text::unix_millis_of;
+use crate::text::unix_millis_of;
 
 pub(super) async fn watch(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Result<Response, Problem> {
     let (keyspace, followed) = decode(message)?;

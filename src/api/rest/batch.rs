@@ -23,10 +23,10 @@ use crate::api::execution::{BatchAnswer, Execution};
 use crate::api::incoming::Received;
 use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest};
-use crate::cli::data::single_key::receipt_json;
-use crate::cli::text::context_text;
 use crate::limits::{API_OPERATION_BYTES, REST_BATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 use crate::operations::{Group, Step, WrittenOperation};
+use crate::text::context_text;
+use crate::text::receipt_json;
 
 const SHORTEST_OPERATION: &str = r#"{"op":"get","key":""}"#;
 

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::tags::{Conditions, Tags};
 use crate::api::problem::Problem;
-use crate::cli::text::parse_context;
+use crate::text::parse_context;
 
 /// The header that carries a key's causal context, in requests and responses.
 pub(super) const CONTEXT: HeaderName = HeaderName::from_static("rondo-context");

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use rondo_client::Get;
 use serde_json::{Value, json};
 
-use crate::cli::data::single_key::receipt_json;
-use crate::cli::text::{context_text, unix_millis_of};
+use crate::text::receipt_json;
+use crate::text::{context_text, unix_millis_of};
 
 /// The result of a get as JSON.
 pub(super) fn found_json(found: &Get) -> Value {

@@ -25,8 +25,8 @@ use crate::api::callers::RequestOrigin;
 use crate::api::execution::{Execution, raw_size};
 use crate::api::outgoing::{body_of, exact};
 use crate::api::{Incoming, Problem, Rest};
-use crate::cli::text::context_text;
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
+use crate::text::context_text;
 
 /// The response header with the request's receipt: the replicas that answered, the quorum size and the coordinator
 /// node.

@@ -22,8 +22,8 @@ use crate::api::incoming::Incoming;
 use crate::api::outgoing::exact;
 use crate::api::watching::{Followed, Subscription, Update, parse_cursor};
 use crate::api::{Problem, Rest};
-use crate::cli::text::parse_part;
 use crate::limits::REST_WATCH_FORM_BYTES_MAX;
+use crate::text::parse_part;
 
 const EVENT_STREAM: &str = "text/event-stream";
 const FORM: &str = "application/x-www-form-urlencoded";

@@ -11,9 +11,9 @@ use crate::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleR
 use crate::backups::retention::{self, Retention};
 use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
 use crate::cli::connection::admin_port::AdminTarget;
-use crate::cli::text::ttl_word;
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
 use crate::jobs::unix_millis;
+use crate::text::ttl_word;
 
 pub(super) const SCHEDULE_HELP: &str = "Examples:
   rondo backup schedule --to s3://acme-backups/rondo --every 1h --keep 14d

@@ -12,12 +12,12 @@ use crate::admin_api::users::{
     AnonymousCount, CREATE_USER, ListedUser, NeededConfirmation, REMOVE_USER, RemovalOrder, RightsOrder, SET_USER,
     USERS,
 };
+use crate::cli::arguments::parse_address;
 use crate::cli::connection::admin_client::{Answered, call, send};
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::admin_port::find;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::output::table::{cells, or_unknown};
-use crate::cli::text::parse_address;
 use crate::cli::{Exit, Failure, Outcome, Table, eprint_line};
 
 /// The subcommands of `rondo user`.

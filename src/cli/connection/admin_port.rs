@@ -25,7 +25,7 @@ use super::http_client::{self, AdminAddress, SOCKET_REMEDY};
 use super::target::node_addresses;
 use crate::admin_api::Route;
 use crate::admin_api::status::STATUS;
-use crate::cli::text::parse_address;
+use crate::cli::arguments::parse_address;
 use crate::cli::{Exit, Failure, Outcome};
 use crate::limits::{ADMIN_PORT, CLIENT_PORT, GREETING_WITHIN};
 

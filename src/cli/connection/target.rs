@@ -8,8 +8,8 @@ use rondo_command_line::{LOGIN_REMEDY, host_and_port, login_of_environment, with
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
 use super::admin_port::installed_client_address;
+use crate::cli::arguments::parse_duration;
 use crate::cli::output::refusal::explain;
-use crate::cli::text::parse_duration;
 use crate::cli::{Exit, Failure};
 use crate::limits::CLIENT_PORT;
 

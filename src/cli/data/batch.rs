@@ -15,10 +15,10 @@ use super::lines::{open, read_lines};
 use super::single_key::{answer_json, exit_of, get_json, written_json};
 use crate::cli::connection::target::{ReadLevel, Request, WriteLevel};
 use crate::cli::output::refusal::explain;
-use crate::cli::text::set_bytes;
 use crate::cli::{Exit, Failure, Outcome, bar_of};
 use crate::limits::{BATCH_LINE_BYTES_MAX, BATCH_WAITS_FOR_MORE};
 use crate::operations::{Group, Step, WrittenOperation, is_read};
+use crate::text::set_bytes;
 
 /// The arguments of `rondo batch`.
 #[derive(clap::Args, Debug)]

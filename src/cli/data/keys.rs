@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use crate::cli::connection::target::{ReadLevel, Target};
 use crate::cli::output::refusal::explain;
-use crate::cli::text::{key_bytes, set_bytes, whole_key_text};
 use crate::cli::{Exit, Failure, Outcome, eprint_line};
+use crate::text::{key_bytes, set_bytes, whole_key_text};
 
 pub(in crate::cli) const HELP: &str = "Examples:
   rondo keys default

@@ -9,11 +9,12 @@ use std::time::{Duration, SystemTime};
 use rondo_client::{Action, Change, Condition, Context, Get, Level, Options, Receipt, Written};
 use serde_json::{Value, json};
 
+use crate::cli::arguments::value_bytes;
 use crate::cli::connection::target::{ReadLevel, Request, WriteLevel};
-use crate::cli::text::{
-    context_text, key_bytes, key_text, parse_context, parse_ttl, set_bytes, unix_millis_of, value_bytes,
-};
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
+use crate::text::{
+    context_text, key_bytes, key_text, parse_context, parse_ttl, receipt_json, set_bytes, unix_millis_of,
+};
 
 /// The arguments that specify a key.
 #[derive(clap::Args, Debug)]
@@ -251,16 +252,4 @@ pub(crate) fn written_json(result: &str, key: &[u8], written: &Written) -> Value
 pub(crate) fn answer_json(result: &str, key: &[u8], context: &Context, receipt: &Receipt) -> Value {
     let (context, receipt) = (context_text(context), receipt_json(receipt));
     set_bytes(json!({ "result": result, "context": context, "receipt": receipt }), "key", key)
-}
-
-/// Formats a request's receipt (its coordinator, epoch and quorum counts) as JSON.
-pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
-    json!({
-        "epoch": receipt.epoch,
-        "coordinator": receipt.coordinator.to_string(),
-        "replicas": receipt.replicas,
-        "required": receipt.required,
-        "answered": receipt.answered,
-        "strict": receipt.strict,
-    })
 }

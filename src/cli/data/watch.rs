@@ -15,9 +15,9 @@ use super::single_key::get_json;
 use crate::cli::connection::target::Target;
 use crate::cli::output::refusal::explain;
 use crate::cli::output::whole_lines::WholeLines;
-use crate::cli::text::{key_bytes, parse_part};
 use crate::cli::transfer::bad_input;
 use crate::cli::{Exit, Failure, Outcome, eprint_line};
+use crate::text::{key_bytes, parse_part};
 
 pub(in crate::cli) const HELP: &str = r#"Examples:
   rondo watch config leader --keyspace registers

@@ -20,11 +20,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::connection::target::{ReadLevel, Target};
-use super::text::{key_bytes, key_text};
 use super::transfer::redis_server::STARTING_AGAIN;
 use super::transfer::{ProgressFile, bad_input, find_keyspace};
 use super::{Exit, Failure, Outcome, bar_of, eprint_line};
 use crate::limits::EXPORT_SAVE_INTERVAL;
+use crate::text::{key_bytes, key_text};
 use destination::Destination;
 use pages::{Pages, Part};
 

@@ -30,11 +30,11 @@ use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::connection::target::{Target, WriteLevel};
-use super::text::parse_ttl;
 use super::transfer::redis_server::{STARTING_AGAIN, is_redis_url};
 use super::transfer::{ProgressFile, Record, bad_input, find_keyspace};
 use super::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::limits::IMPORT_KEYS_REMEMBERED_MAX;
+use crate::text::parse_ttl;
 use chunks::{Chunk, Item, Origin, Position, Sink};
 use input::{FileFlags, Input};
 use redis_source::RedisSource;

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::chunks::{Origin, Reject};
-use crate::cli::text::{key_text, set_bytes};
 use crate::cli::transfer::bad_input;
 use crate::cli::{Exit, Failure, eprint_line};
 use crate::limits::REJECTS_SHOWN;
+use crate::text::{key_text, set_bytes};
 
 pub(super) struct Rejects {
     path: Option<PathBuf>,

@@ -13,11 +13,11 @@ use super::ImportArguments;
 use super::chunks::{Origin, Reject};
 use crate::cli::Failure;
 use crate::cli::output::refusal::explain;
-use crate::cli::text::ttl_word;
 use crate::cli::transfer::bulk::{Round, write_all};
 use crate::cli::transfer::fence_counter;
 use crate::cli::transfer::retry::Retrier;
 use crate::cli::transfer::{ExpiringValue, Record, now_millis};
+use crate::text::ttl_word;
 
 /// A record, and its position in the input.
 type Row = (Origin, Record);

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use crate::admin_api::insight::{CLUSTER_HOT_KEYS, ClusterHotKeys, KeyRate, ShownKey};
 use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
+use crate::cli::arguments::parse_address;
 use crate::cli::connection::admin_client::{call, send};
 use crate::cli::connection::admin_port::find_all;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::output::report::{bytes_cell, completeness, key_cell, name_cell};
 use crate::cli::output::table::{Table, cells, percent};
-use crate::cli::text::parse_address;
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
 
 pub(in crate::cli) const HELP: &str = "Examples:

@@ -13,7 +13,7 @@ use crate::cli::Outcome;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::output::report::{completeness, key_cell, micros_cell, name_cell, time_cell};
 use crate::cli::output::table::{Table, cells, or_unknown};
-use crate::cli::text::parse_time;
+use crate::text::parse_time;
 
 pub(in crate::cli) const HELP: &str = "Examples:
   rondo slow

@@ -14,10 +14,10 @@ use rondo_client::{Error, Options};
 
 use super::connection::target::Target;
 use super::output::refusal::explain;
-use super::text::parse_time;
 use super::{Exit, Failure, Outcome, eprint_line};
 use crate::limits::LOCK_LOST_GRACE;
 use crate::signals::die_of;
+use crate::text::parse_time;
 pub(crate) use guard::{GuardArguments, exec, guard};
 use running::{Ending, Running};
 use stop_signals::StopSignals;

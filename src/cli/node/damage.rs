@@ -20,10 +20,10 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::files::{set_aside_in, shard_path};
+use crate::cli::arguments::parse_address;
 use crate::cli::cluster_key::ClusterKeyFlag;
 use crate::cli::connection::admin_port::find;
 use crate::cli::connection::http_client::AdminAddress;
-use crate::cli::text::parse_address;
 use crate::cli::{Exit, Failure, Outcome, show};
 use crate::jobs::unix_millis;
 

@@ -6,8 +6,8 @@ use chrono::{DateTime, Local};
 use indicatif::{HumanBytes, HumanCount};
 
 use crate::admin_api::insight::{ShownKey, Unanswered};
-use crate::cli::text::key_text;
 use crate::cli::{Exit, eprint_line};
+use crate::text::key_text;
 
 /// Names the members that are missing from a report. The exit code is 0 only for a complete one.
 pub(in crate::cli) fn completeness(unanswered: &[Unanswered]) -> Exit {

@@ -14,10 +14,10 @@ use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 use super::merged::{Merged, Restored, now};
 use super::selection::Selection;
 use super::slice::Slice;
-use crate::cli::text::ttl_word;
 use crate::cli::{Exit, Failure, bar_of, eprint_line};
 use crate::config::keyspaces::policy_word;
 use crate::limits::RESTORE_END_TOLERANCE;
+use crate::text::ttl_word;
 
 /// The keyspaces of the cluster, by name.
 pub(super) type Keyspaces = HashMap<Vec<u8>, Keyspace>;

@@ -6,8 +6,8 @@ use rondo_protocol::limits::KEY_BYTES_MAX;
 use rondo_protocol::ring::ObjectKey;
 
 use super::slice::Slice;
-use crate::cli::text::key_bytes;
 use crate::cli::{Exit, Failure};
+use crate::text::key_bytes;
 
 /// The flags that limit a restore to some keys of a keyspace.
 #[derive(clap::Args, Debug)]

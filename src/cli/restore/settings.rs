@@ -19,9 +19,9 @@ use crate::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalO
 use crate::cli::connection::admin_client::{self, call};
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::connection::target::Target;
-use crate::cli::text::ttl_word;
 use crate::cli::{Exit, Failure, eprint_line};
 use crate::config::keyspaces::{parse_policy, with_defaults};
+use crate::text::ttl_word;
 
 /// The maximum number of users restored per admin request. A base64-encoded request is limited to 16 KiB, and each user
 /// takes up to 5 KiB.

@@ -6,10 +6,10 @@ use serde_json::json;
 use super::RestoreArguments;
 use super::lost::{lost_json, print_losses};
 use super::selection::SelectedKeys;
-use crate::cli::text::key_text;
 use crate::cli::{Exit, Outcome, eprint_line, show};
 use crate::jobs::coverage::Coverage;
 use crate::limits::RESTORE_TROUBLES_NAMED;
+use crate::text::key_text;
 
 /// The results of a restore: the number of keys with each outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

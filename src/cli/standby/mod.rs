@@ -18,7 +18,6 @@ use super::cluster::users::parse_user;
 use super::connection::admin_client::{Answered, call};
 use super::connection::admin_port::{AdminTarget, NodeOrder};
 use super::connection::http_client::AdminAddress;
-use super::text::parse_time;
 use super::transfer::bad_input;
 use super::{Exit, Failure, Outcome};
 use crate::admin_api::standby::{
@@ -26,6 +25,7 @@ use crate::admin_api::standby::{
 };
 use crate::limits::{ORDER_BYTES_MAX, SITE_CHANGE_WITHIN};
 use crate::standby::time_text;
+use crate::text::parse_time;
 
 /// The subcommands of `rondo standby`.
 #[derive(clap::Subcommand, Debug)]

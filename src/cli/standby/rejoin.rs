@@ -28,10 +28,10 @@ use crate::cli::connection::admin_client::call;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client;
 use crate::cli::connection::target::node_addresses;
-use crate::cli::text::set_bytes;
 use crate::cli::transfer::{ExpiringValue, Record, bad_input};
 use crate::cli::{Exit, Failure, Outcome, show};
 use crate::standby::link::link_login;
+use crate::text::set_bytes;
 
 pub(super) const HELP: &str = "Example, at the former primary:
   rondo standby rejoin 10.1.0.1 --save unsent --user link --password-file link.password --ca ca.pem

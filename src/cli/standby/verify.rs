@@ -20,9 +20,9 @@ use super::reader::{HeldObjects, SiteReader};
 use crate::admin_api::standby::SITE;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client;
-use crate::cli::text::{key_text, set_bytes};
 use crate::cli::{Exit, Outcome, show};
 use crate::limits::DIFFERENCES_SHOWN_MAX;
+use crate::text::{key_text, set_bytes};
 
 pub(super) const HELP: &str = "Example, at the standby:
   RONDO_USER=link RONDO_PASSWORD=… RONDO_CACERT=ca.pem rondo standby verify

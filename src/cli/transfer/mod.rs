@@ -21,8 +21,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::output::refusal::explain;
-use super::text::{parse_base64, unix_millis_of};
 use super::{Exit, Failure};
+use crate::text::{parse_base64, unix_millis_of};
 
 /// A key with its values.
 #[derive(Clone, PartialEq, Eq, Debug)]
