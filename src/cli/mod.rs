@@ -7,6 +7,7 @@ mod cluster_key;
 pub(crate) mod connection;
 mod data;
 mod export;
+mod help;
 mod import;
 mod insight;
 mod lock;
@@ -42,6 +43,7 @@ use status::health;
 /// A leaderless, thread-per-core key-value store.
 #[derive(Parser, Debug)]
 #[command(name = "rondo", version = crate::version::WITH_COMMIT, max_term_width = 110, after_help = EXIT_CODES)]
+#[command(help_template = help::template(&Command::augment_subcommands(clap::Command::new("rondo"))))]
 pub(crate) struct CommandLine {
     #[command(subcommand)]
     command: Command,
@@ -333,6 +335,18 @@ mod tests {
     #[test]
     fn the_command_line_contradicts_itself_nowhere() {
         CommandLine::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_lists_each_command_once() {
+        let mut command = CommandLine::command();
+        let listed = command.get_subcommands().filter(|command| !command.is_hide_set());
+        let lines: Vec<String> = listed.map(|command| format!("\n  {} ", command.get_name())).collect();
+        let help = command.render_help().to_string();
+        for line in lines {
+            assert_eq!(help.matches(&line).count(), 1, "{line:?} in {help}");
+        }
+        assert!(help.contains("\nKeys:\n  put          Store a value\n") && help.contains("Exit codes"), "{help}");
     }
 
     #[test]
