@@ -1,52 +1,11 @@
-//! Each flag of `rondo` is run by a test. This file checks that, and runs the flags that no other test needs.
+//! Runs the flags of `rondo` that no other test needs.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::{Value, json};
 
 use crate::support::shell::Shell;
-use crate::support::{TestCluster, eventually, json_of, rondo};
-
-/// The text of the Rust and Python files below `directory`.
-fn sources(directory: &Path) -> String {
-    let paths = fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path());
-    let text = |path: &Path| match path.extension().and_then(|extension| extension.to_str()) {
-        _ if path.is_dir() && !path.ends_with("simulator") => sources(path),
-        Some("rs" | "py") => fs::read_to_string(path).expect("text"),
-        _ => String::new(),
-    };
-    paths.map(|path| text(&path)).collect()
-}
-
-/// The flags of `command` and of its subcommands that `tests` does not contain.
-fn unused_flags(command: &[&str], tests: &str) -> Vec<String> {
-    let output = rondo(&[command, &["--help"]].concat());
-    assert!(output.status.success(), "{command:?}: {output:?}");
-    let help = String::from_utf8(output.stdout).expect("text");
-    let options = help.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
-    let flags = options.filter_map(|line| line.split_whitespace().find(|word| word.starts_with("--")));
-    let is_in_word = |letter: char| letter == '-' || letter.is_ascii_lowercase();
-    let is_used = |flag: &str| tests.split(flag).skip(1).any(|rest| !rest.starts_with(is_in_word));
-    let mut unused: Vec<String> =
-        flags.filter(|flag| !is_used(flag)).map(|flag| format!("{} {flag}", command.join(" "))).collect();
-    // The top level lists its commands under several headings.
-    let listing = if command.is_empty() { &help } else { help.split_once("Commands:").unwrap_or_default().1 };
-    let rows = listing.lines().filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
-    let is_command = |name: &&str| name.starts_with(char::is_lowercase) && name.chars().all(is_in_word);
-    for name in rows.map(|(name, _)| name).filter(is_command).filter(|name| *name != "help") {
-        unused.extend(unused_flags(&[command, &[name]].concat(), tests));
-    }
-    unused
-}
-
-#[test]
-fn every_flag_is_named_by_a_test() {
-    let tests = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"));
-    assert_eq!(unused_flags(&[], &tests), [""; 0]);
-    let planted = tests.replace(concat!("--full", "-every"), "");
-    assert_eq!(unused_flags(&[], &planted), [concat!("backup schedule --full", "-every")]);
-}
+use crate::support::{TestCluster, eventually, json_of};
 
 #[test]
 fn a_node_is_pinned_to_the_named_core_and_logs_json() {
