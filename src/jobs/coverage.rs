@@ -111,6 +111,19 @@ impl<'a> Source<'a> {
         list.filter(|node| !self.written_off.contains(node)).copied().collect()
     }
 
+    /// The replication factor that `keyspace` had at the time of the backup; `None` if the backup is of another one.
+    fn copies_of(&self, keyspace: &CoverKeyspace) -> Option<u8> {
+        let is_included = self.manifest.keyspace.as_ref().is_none_or(|only| *only == keyspace.name);
+        let then = self.cover.keyspaces.iter().find(|then| then.name == keyspace.name);
+        is_included.then(|| then.map_or(keyspace.replicas, |then| then.replicas))
+    }
+
+    /// True if the backup has the keys of `keyspace` in `vnode`, from a time when these had the replicas `replicas`.
+    fn holds(&self, keyspace: &CoverKeyspace, vnode: TokenRange, replicas: &BTreeSet<NodeId>) -> bool {
+        self.copies_of(keyspace).is_some_and(|copies| self.replicas(vnode, copies) == *replicas)
+            && !self.is_wounded(vnode)
+    }
+
     /// True if the backup's manifest records lost data in a token range that overlaps `tokens`.
     fn is_wounded(&self, tokens: TokenRange) -> bool {
         let mut wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
@@ -122,6 +135,58 @@ impl<'a> Source<'a> {
         let wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
         let objects = wounds.filter(|wound| wound.from == wound.to && tokens.contains(Token(wound.from)));
         objects.map(|wound| wound.from).collect()
+    }
+}
+
+/// The backups of each node.
+struct NodeBackups<'a> {
+    /// The backup with the newest ring.
+    latest: &'a Source<'a>,
+    by_node: BTreeMap<NodeId, Vec<&'a Source<'a>>>,
+    /// The nodes whose backups record no ring.
+    unknown: BTreeSet<NodeId>,
+}
+
+/// The replicas of one virtual node whose backups lack keys.
+struct Shortfall {
+    without_backup: Vec<NodeId>,
+    /// Those that could not read the object which most of them lack.
+    without_object: Vec<NodeId>,
+}
+
+impl NodeBackups<'_> {
+    /// Counts the virtual nodes in which keys of `keyspace` may be missing, and adds the replicas at fault to `absent`.
+    fn count_uncovered(&self, keyspace: &CoverKeyspace, bits: VNodeBits, absent: &mut BTreeSet<NodeId>) -> usize {
+        // An acknowledged write is on at least W replicas. It can be missing only if W or more have no backup of it.
+        let write = usize::from(keyspace.write) + usize::from(is_planted(StorageBug::AbsentQuorumIgnored));
+        let mut uncovered = 0;
+        for vnode in bits.vnodes() {
+            let Shortfall { without_backup, without_object } = self.shortfall(keyspace, bits.tokens(vnode));
+            if write <= without_backup.len() + without_object.len() {
+                uncovered += 1;
+                absent.extend(without_object);
+            }
+            absent.extend(without_backup);
+        }
+        uncovered
+    }
+
+    fn shortfall(&self, keyspace: &CoverKeyspace, vnode: TokenRange) -> Shortfall {
+        let replicas = self.latest.replicas(vnode, keyspace.replicas);
+        let mut without_backup = Vec::new();
+        let mut lacking: BTreeMap<u128, Vec<NodeId>> = BTreeMap::new();
+        for node in &replicas {
+            let all = self.by_node.get(node).into_iter().flatten();
+            let usable = all.filter(|source| source.holds(keyspace, vnode, &replicas));
+            let lost_in_all = usable.map(|source| source.lost_objects(vnode)).reduce(|one, other| &one & &other);
+            if lost_in_all.is_none() && !self.unknown.contains(node) {
+                without_backup.push(*node);
+            }
+            for token in lost_in_all.into_iter().flatten() {
+                lacking.entry(token).or_default().push(*node);
+            }
+        }
+        Shortfall { without_backup, without_object: lacking.into_values().max_by_key(Vec::len).unwrap_or_default() }
     }
 }
 
@@ -149,6 +214,7 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
     for source in &sources {
         by_node.entry(NodeId::of_name(&source.manifest.node)).or_default().push(source);
     }
+    let backups = NodeBackups { latest, by_node, unknown };
     let mut absent = BTreeSet::new();
     // Cache the number of uncovered virtual nodes. It is the same for all keyspaces with the same replication
     // parameters.
@@ -157,44 +223,12 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
     let bits =
         sources.iter().map(|source| source.ring.bits()).max_by_key(|bits| bits.get()).unwrap_or(latest.ring.bits());
     for keyspace in &latest.cover.keyspaces {
-        let is_in = |source: &Source<'_>| source.manifest.keyspace.as_ref().is_none_or(|only| *only == keyspace.name);
-        if !sources.iter().any(is_in) {
+        let copies: Vec<Option<u8>> = sources.iter().map(|source| source.copies_of(keyspace)).collect();
+        if copies.iter().all(Option::is_none) {
             continue;
         }
-        let copies_in = |source: &Source<'_>| {
-            let then = source.cover.keyspaces.iter().find(|then| then.name == keyspace.name);
-            is_in(source).then(|| then.map_or(keyspace.replicas, |then| then.replicas))
-        };
-        let copies: Vec<Option<u8>> = sources.iter().map(copies_in).collect();
-        let vnodes = *known.entry((keyspace.replicas, keyspace.write, copies)).or_insert_with(|| {
-            let vnodes = bits.vnodes().map(|vnode| bits.tokens(vnode));
-            let is_missing = |vnode: &TokenRange| {
-                let replicas = latest.replicas(*vnode, keyspace.replicas);
-                let holds = |source: &&Source<'_>| {
-                    copies_in(source).is_some_and(|copies| source.replicas(*vnode, copies) == replicas)
-                        && !source.is_wounded(*vnode)
-                };
-                let is_absent = |node: &&NodeId| {
-                    !unknown.contains(node) && !by_node.get(node).is_some_and(|of_node| of_node.iter().any(holds))
-                };
-                let missing: Vec<&NodeId> = replicas.iter().filter(is_absent).collect();
-                absent.extend(missing.iter().map(|node| **node));
-                let mut lacking: BTreeMap<u128, Vec<NodeId>> = BTreeMap::new();
-                for node in &replicas {
-                    let backups = by_node.get(node).into_iter().flatten().filter(|source| holds(source));
-                    let lost = backups.map(|source| source.lost_objects(*vnode)).reduce(|one, other| &one & &other);
-                    lost.into_iter().flatten().for_each(|token| lacking.entry(token).or_default().push(*node));
-                }
-                let lacking = lacking.into_values().max_by_key(Vec::len).unwrap_or_default();
-                // An acknowledged write is on at least W replicas. It can be missing only if W or more replicas have no
-                // backup of it.
-                let write = usize::from(keyspace.write) + usize::from(is_planted(StorageBug::AbsentQuorumIgnored));
-                let is_missing = write <= missing.len() + lacking.len();
-                absent.extend(lacking.into_iter().filter(|_| is_missing));
-                is_missing
-            };
-            vnodes.filter(is_missing).count()
-        });
+        let count = || backups.count_uncovered(keyspace, bits, &mut absent);
+        let vnodes = *known.entry((keyspace.replicas, keyspace.write, copies)).or_insert_with(count);
         if 0 < vnodes {
             coverage.gaps.push(Gap { keyspace: keyspace.name.clone(), vnodes, of: bits.count() });
         }
