@@ -65,9 +65,17 @@ fn everything_arrives_and_is_served_over_all_protocols_and_writes_are_refused() 
     for admin in [primary.nodes()[1].admin, node.admin] {
         assert!(eventually(|| 0.0 < metric(admin, "rondo_standby_as_of_timestamp_seconds")));
     }
-    if let Some(browser) = Browser::start() {
-        browser.open(&format!("http://{}/", node.admin));
-        browser.wait_for("document.getElementById('site').textContent.includes('It has every write')");
+}
+
+#[test]
+#[ignore = "second tier: needs Chromium"]
+fn the_pages_of_both_sites_say_how_far_the_standby_is() {
+    let Some(browser) = Browser::start() else { return };
+    let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    shell_of(&primary, &standby).run("rondo standby follow @A --addr @B");
+    for cluster in [&primary, &standby] {
+        browser.open(&format!("http://{}/", cluster.nodes()[0].admin));
+        browser.wait_for("document.getElementById('site').textContent.includes('has every write')");
         assert_eq!(browser.console(), [""; 0]);
     }
 }
