@@ -80,7 +80,8 @@ impl SiteReport {
             LinkProgress::Standby { since, progress } if *since == link.since => progress.clone(),
             LinkProgress::Standby { .. } | LinkProgress::Primary(_) => StandbyProgress::default(),
         };
-        let as_of = millis_of(as_of.max(link.coverage.as_of()));
+        // The first copy ends with its checkpoint: until then reads are refused, and a restart would repeat it.
+        let as_of = millis_of(link.coverage.as_of()).map(|saved| saved.max(as_of.millis()));
         // A failure that the link overcomes within moments is not worth an operator's look.
         let is_stuck = as_of.is_none_or(|as_of| SILENT_AFTER <= lag_of(as_of, now_ms));
         let problem = Some(problem).filter(|problem| is_stuck && !problem.is_empty());
