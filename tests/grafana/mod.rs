@@ -24,6 +24,9 @@ fn every_panel_variable_and_alert_finds_what_it_asks_for_while_a_node_is_missing
     // Frequent sweeps, so that a missing node soon blocks one.
     cluster.configure("sweep-interval-seconds = 1\n");
     cluster.found();
+    let standby = TestCluster::start(1, 1);
+    let followed = standby.rondo(&["standby", "follow", &cluster.addresses()[0]]);
+    assert!(followed.status.success(), "{followed:?}");
     let Some(prometheus) = cluster.start_prometheus() else {
         return skip("the dashboards against a real Prometheus: it is not installed (apt-get install prometheus)");
     };

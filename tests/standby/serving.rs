@@ -87,20 +87,23 @@ fn a_standby_goes_on_through_moves_and_kills_and_copies_only_what_it_has_missed(
     let shell = shell_of(&primary, &standby);
     let (resting, busy) = (Account::open("resting", 3000, 100), Account::open("busy", 300, 100));
     resting.write_all(&primary.connect(), &patient());
-    // A cursor goes back by this much when it resumes.
-    std::thread::sleep(FEED_OVERLAP + 3 * FEED_SAMPLE_INTERVAL);
+    // A cursor goes back by its overlap from the last write, and then to a sample that an earlier write has caused.
+    for pause in [2 * FEED_SAMPLE_INTERVAL, FEED_OVERLAP + 2 * FEED_SAMPLE_INTERVAL] {
+        std::thread::sleep(pause);
+        busy.write_all(&primary.connect(), &patient());
+    }
     shell.run("rondo standby follow @A --addr @B");
     await_copy(&shell);
 
     (0..3).for_each(|index| standby.node(index).kill());
-    let sent = |primary: &TestCluster| -> f64 {
-        primary.nodes()[..3].iter().map(|node| metric(node.admin, "rondo_standby_objects_sent_total")).sum()
-    };
     busy.write_all(&primary.connect(), &patient());
-    let before = sent(&primary);
     (0..3).for_each(|index| standby.node(index).launch());
     shell.wait_for("rondo standby verify --addr @B", 0, "deleted ones: 3,300.");
-    assert!(eventually(|| before < sent(&primary)) && sent(&primary) - before < 3000.0, "it has copied all again");
+    // The counter of sent objects would include those that the comparison has read.
+    let copied = || -> f64 {
+        standby.nodes()[..3].iter().map(|node| metric(node.admin, "rondo_standby_objects_copied_total")).sum()
+    };
+    assert!(eventually(|| 300.0 <= copied()) && copied() < 1000.0, "it has copied {} objects", copied());
 
     let load = Load::start(&busy, || primary.connect(), &patient());
     for (cluster, site) in [(&mut primary, "@A"), (&mut standby, "@B")] {
