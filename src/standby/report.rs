@@ -12,7 +12,7 @@ use rondo_protocol::view::ClusterView;
 
 use crate::admin_api::standby::{LinkReport, SiteReport};
 
-/// What a node knows beside its topology. It may be of an earlier role.
+/// The progress of the links, which the topology does not hold. It may be of an earlier role.
 #[derive(Debug)]
 pub(super) enum LinkProgress {
     /// How far each standby has said that it is.

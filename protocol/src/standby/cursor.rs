@@ -9,7 +9,7 @@ use crate::node::NodeId;
 use crate::ring::{Token, TokenRange};
 use crate::watch::feed::Watermark;
 
-/// What a standby has copied of a range of tokens.
+/// The progress of a standby in a range of tokens.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StandbyCursor {
     /// The primary's epoch during the last pass that a majority has answered, or at the start of the first copy.

@@ -180,7 +180,7 @@ pub struct HelloExtras {
     pub site: SiteSummary,
 }
 
-/// What `rondo status` says about standbys.
+/// The sentences about standbys that `rondo status` prints.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SiteSummary {
     /// True if a standby is behind or has stopped.

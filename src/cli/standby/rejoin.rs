@@ -50,7 +50,7 @@ pub(crate) struct RejoinArguments {
     save: PathBuf,
 }
 
-/// What has become of a write that the former primary has.
+/// The state, at the new primary, of a write that the former one has.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum UnsentKind {
     Missing,
@@ -66,7 +66,7 @@ struct UnsentWrites {
     files: Mutex<BTreeMap<PathBuf, (BufWriter<File>, u64)>>,
 }
 
-/// What the new primary has certainly copied of a keyspace.
+/// The times that bound the copies of a keyspace at the new primary.
 #[derive(Clone, Copy)]
 struct CopiedTimes {
     /// It had all writes up to this time.

@@ -1,4 +1,4 @@
-//! What the follower of a standby asks its caller to do.
+//! The actions that the follower of a standby returns to its caller.
 
 use std::sync::Arc;
 

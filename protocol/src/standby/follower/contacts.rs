@@ -1,4 +1,4 @@
-//! What a member of a standby knows of the primary: its topology, its addresses, and its failing members.
+//! The primary as a member of a standby knows it: its topology, its addresses, and its failing members.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;

@@ -49,7 +49,7 @@ pub(super) struct PassContext<'a> {
     pub(super) now: Now,
 }
 
-/// What a pass leaves to the next one over the same range.
+/// The state that a pass leaves to the next one over the same range.
 #[derive(Debug, Default)]
 pub(super) struct PassMemory {
     /// The position of each shard, with the number of shards that its node had.
