@@ -1,4 +1,4 @@
-//! What arrives at a standby, how it serves, and how it goes on through faults.
+//! The data that a standby copies, its reads and refusals, and its progress through faults.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

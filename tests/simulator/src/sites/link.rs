@@ -126,7 +126,7 @@ impl SiteLink {
         })
     }
 
-    /// What each node of a site says of its latest link.
+    /// The progress that each node of a site reports for its latest link.
     pub(super) fn progress(&self, worlds: &[World; 2], site: usize) -> Vec<StandbyProgress> {
         let world = &worlds[site];
         let since = world.cluster.latest().site.link().map(|link| link.since);

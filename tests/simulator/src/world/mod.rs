@@ -101,7 +101,7 @@ pub struct World {
     pub(crate) random: Random,
     pub(crate) faults_on: bool,
     pub(crate) registers: Registers,
-    /// What has left the shards for [`crate::sites`].
+    /// The mail of the shards for [`crate::sites`].
     pub(crate) mail: Vec<SiteMail>,
     covers: Covers,
     passing: Passing,
