@@ -466,6 +466,8 @@ pub(crate) const LINK_CONNECT_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) const LINK_IDLE_MAX: Duration = Duration::from_secs(20);
 /// How long a command waits until a cluster has taken a step of a change of roles, or can be read again.
 pub(crate) const SITE_CHANGE_WITHIN: Duration = Duration::from_secs(10);
+/// How long a change of roles waits for the link to a member. The members of a site that has just started dial each other.
+pub(crate) const MEMBER_LINK_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout of `rondo standby follow`, which may try 16 addresses and makes four changes.
 pub(crate) const STANDBY_ORDER_WITHIN: Duration = Duration::from_secs(180);
 /// The parts of the ring that a comparison of two clusters reads at a time. Each holds a page of every shard.

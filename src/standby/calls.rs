@@ -1,16 +1,17 @@
 //! The calls between the members of a standby. Their bodies are binary, and an error is text.
 
 use std::num::NonZeroU16;
+use std::time::Instant;
 
 use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::ring::TokenRange;
-use rondo_protocol::standby::limits::PULL_WITHIN;
+use rondo_protocol::standby::limits::{PULL_WITHIN, RETRY_PAUSE};
 use rondo_protocol::standby::{PullOutcome, PullQuery, PullSelection, StandbyOutcome, StandbyTask};
 use rondo_shards::{CallAnswer, CallFailure, Node};
 
-use crate::limits::CALL_WITHIN;
+use crate::limits::{CALL_WITHIN, MEMBER_LINK_WITHIN};
 
 /// The numbers are part of the wire format, and follow those of [`crate::jobs::calls::CallKind`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,8 +36,24 @@ impl StandbyCall {
 
     /// Calls all `members` at once with an empty body, and returns their answers in the same order.
     pub(crate) fn ask_all(self, node: &Node, members: &[NodeId]) -> Vec<Result<Bytes, String>> {
+        self.outcomes(node, members).into_iter().map(body_of).collect()
+    }
+
+    /// Like `ask_all`, but repeats the calls for some seconds while a member is unreachable.
+    pub(crate) fn ask_all_once_linked(self, node: &Node, members: &[NodeId]) -> Vec<Result<Bytes, String>> {
+        let began = Instant::now();
+        loop {
+            let outcomes = self.outcomes(node, members);
+            if !outcomes.contains(&Some(Err(CallFailure::OutOfReach))) || MEMBER_LINK_WITHIN <= began.elapsed() {
+                return outcomes.into_iter().map(body_of).collect();
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+
+    fn outcomes(self, node: &Node, members: &[NodeId]) -> Vec<Option<Result<CallAnswer, CallFailure>>> {
         let calls: Vec<_> = members.iter().map(|to| node.call(*to, self as u16, Vec::new(), CALL_WITHIN)).collect();
-        calls.into_iter().map(|call| body_of(call.recv_timeout(2 * CALL_WITHIN).ok())).collect()
+        calls.into_iter().map(|call| call.recv_timeout(2 * CALL_WITHIN).ok()).collect()
     }
 }
 

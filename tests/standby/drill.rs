@@ -138,6 +138,7 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
     let purchases = shop.close();
 
     (0..3).for_each(|index| b.node(index).launch());
+    b.nodes().iter().for_each(|node| node.wait_until_ready());
     shell.wait_for("rondo put unaware 2 --addr 10.1.0.1", 0, "");
     shell.expect(rejoin, 0, "unsent/missing/default.jsonl");
     let is_lost = |made: &Purchase| (missing_from..=killed_ms).contains(&made.ended_ms);

@@ -46,6 +46,16 @@ fn links_that_would_lose_data_or_form_no_chain_are_refused() {
 }
 
 #[test]
+fn a_link_waits_for_a_member_that_starts_and_names_one_that_does_not() {
+    let (primary, mut standby) = (TestCluster::start(1, 1), TestCluster::start(3, 1));
+    let shell = shell_of(&primary, &standby);
+    standby.node(2).stop();
+    shell.expect("rondo standby follow @A --addr @B", 3, "n2: the node is unreachable");
+    standby.node(2).launch();
+    shell.expect("rondo standby follow @A --addr @B", 0, "This cluster is a standby of");
+}
+
+#[test]
 fn a_link_needs_its_right_and_takes_another_login() {
     let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
     let shell = shell_of(&primary, &standby);

@@ -19,7 +19,7 @@ use super::change_site;
 use crate::admin::cluster::decide;
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::standby::FollowOrder;
-use crate::limits::{CLIENT_PORT, SITE_CHANGE_WITHIN};
+use crate::limits::{CLIENT_PORT, MEMBER_LINK_WITHIN, SITE_CHANGE_WITHIN};
 use crate::standby::calls::StandbyCall;
 use crate::standby::link::{SiteConnections, link_login};
 
@@ -130,7 +130,7 @@ fn readdress(
 fn check_members(node: &Node, own: &Topology, may_have_keys: bool) -> Result<(), Refusal> {
     let members: Vec<NodeId> = own.present().map(Member::id).collect();
     let call = if may_have_keys { StandbyCall::CheckVersion } else { StandbyCall::HasKeys };
-    for (Member { name, .. }, answer) in own.present().zip(call.ask_all(node, &members)) {
+    for (Member { name, .. }, answer) in own.present().zip(call.ask_all_once_linked(node, &members)) {
         let answer =
             answer.map_err(|why| conflict(format!("this needs all members of this cluster; {name}: {why}")))?;
         if answer[..] == [1] {
@@ -176,7 +176,8 @@ impl DescribedPrimary {
         while began.elapsed() < SITE_CHANGE_WITHIN {
             let (topology, SiteDescription { objection, .. }) =
                 describe(&self.connections, &self.addresses, query.clone())?;
-            if !objection.is_empty() {
+            // The primary also objects until it has links to all its members.
+            if !objection.is_empty() && MEMBER_LINK_WITHIN <= began.elapsed() {
                 return Err(conflict(format!("the primary refuses: {objection}")));
             }
             if topology.cluster_id == query.cluster_id
