@@ -1,4 +1,4 @@
-//! Runs the programs of `docs/clients.md`, in each language that this machine has.
+//! Runs the Redis programs of `docs/clients.md`, in each language that this machine has.
 
 use std::fs;
 use std::process::Command;
@@ -10,10 +10,10 @@ const PAGE: &str = include_str!("../docs/clients.md");
 /// The output of each program.
 const OUTPUT: &str = "ada\n1\nlocked for 30 s\n";
 
-/// The program for a language, for this node.
+/// The last program for a language, for this node.
 fn program(language: &str, cluster: &TestCluster) -> String {
     let begin = format!("```{language}\n");
-    let (_, rest) = PAGE.split_once(&begin).expect("the page has a program for it");
+    let (_, rest) = PAGE.rsplit_once(&begin).expect("the page has a program for it");
     let (program, _) = rest.split_once("\n```").expect("it ends");
     let node = &cluster.nodes()[0];
     program.replace("localhost", &node.http.ip().to_string()).replace("6379", &node.redis.port().to_string())
