@@ -14,7 +14,7 @@ import (
 
 const (
 	protocolVersionMax = 5
-	clientName         = "rondo-go/0.3.0"
+	clientName         = "rondo-go/0.4.0"
 )
 
 // Codes of ERROR frames.
