@@ -21,7 +21,10 @@ use crate::proc::output;
 const SOURCES: &str = "xtask/src/bench/clients";
 const CALLERS: [usize; 2] = [1, 64];
 const ROUNDS: usize = 7;
-/// Rounds that do not count, in which pools fill and the JVM compiles.
+/// The gets of each client and case before any is measured. The JVM compiles a method fully after some 15,000 calls, on
+/// the one core that the client has.
+const WARM_UP_GETS: f64 = 200_000.0;
+/// Rounds that do not count, in which pools fill.
 const WARM_UP_ROUNDS: usize = 2;
 
 /// The program of one language, and the names of its clients.
@@ -51,6 +54,9 @@ pub fn measure(harness: &Harness, jedis: Option<&str>, report: &mut Report) -> R
     let cluster = harness.cluster(1, &[&format!("--redis-listen={redis}")])?;
     for mut contest in contests {
         let mut program = Dialogue::start(contest.command.args([cluster.addresses(), redis.to_string()]))?;
+        if !harness.is_quick {
+            contest.warm_up(&mut program)?;
+        }
         for callers in CALLERS {
             contest.compare(&mut program, callers, harness.seconds() * 75, report)?;
         }
@@ -91,6 +97,19 @@ fn beside_node(program: &Path) -> Command {
 }
 
 impl Contest {
+    fn warm_up(&self, program: &mut Dialogue) -> Result<(), String> {
+        say(&format!("{} warms up", self.language));
+        for callers in CALLERS.into_iter().rev() {
+            for client in [self.ours, self.theirs].concat() {
+                let mut gets = 0.0;
+                while gets < WARM_UP_GETS {
+                    gets += take_turn(program, client, callers, 1000)?.rate;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Lets the clients take turns of `millis`, and compares ours with the best of the others in each round.
     fn compare(&self, program: &mut Dialogue, callers: usize, millis: u64, report: &mut Report) -> Result<(), String> {
         let case = format!("{}, {callers} at once", self.language);

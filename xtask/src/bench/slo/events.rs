@@ -8,11 +8,13 @@ use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::process::Signal;
+use serde_json::Value;
 
 use super::picture::Band;
 use super::row::{PhaseRow, Tails};
 use super::scenario::{NODES, READS};
 use super::{Phase, Run, VICTIM, pause, wait_for};
+use crate::bench::harness::interrupt::check_interrupt;
 use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::grouped;
 use crate::bench::report::Report;
@@ -26,6 +28,9 @@ const WARMUP: Duration = Duration::from_secs(1);
 const EVENT_AFTER: Duration = Duration::from_millis(1300);
 /// The bound of a load that ends by an interrupt, beyond the waits of its phase.
 const LOAD_MARGIN: Duration = Duration::from_secs(120);
+/// A phase is repeated if the host has withheld more than this percentage of a core.
+const STEAL_PERCENT_MAX: f64 = 10.0;
+const ATTEMPTS_MAX: usize = 3;
 const HANG: Duration = Duration::from_secs(5);
 /// The node that restarts.
 const RESTARTED: usize = 1;
@@ -36,15 +41,54 @@ const MEMBER_CHANGE_WITHIN: Duration = Duration::from_secs(20);
 const BACKUP: &str = "backup";
 const LOST_DISK: &str = "lost-disk";
 
+/// One measurement of a phase.
+struct Attempt {
+    /// The result of the load generator.
+    result: Value,
+    remark: Result<String, String>,
+    band: Band,
+}
+
 impl Run<'_> {
-    /// Measures the fixed rate while `event` happens, and adds the row.
+    /// Measures the fixed rate while `event` happens, and adds the row. The report also names each spoilt attempt.
     pub(super) fn measure_beside(
         &mut self,
         phase: Phase,
         report: &mut Report,
-        event: impl FnOnce(&mut Self) -> Result<String, String>,
+        event: impl Fn(&mut Self) -> Result<String, String>,
     ) -> Result<(), String> {
         let rate = self.fixed_rate(report)?;
+        let mut attempt = self.attempt(phase, rate, &event)?;
+        for _ in 1..ATTEMPTS_MAX {
+            if !phase.is_repeatable() || attempt.remark.is_err() || !is_spoilt(&attempt.result) {
+                break;
+            }
+            report.note(&format!(
+                "`{}` was repeated after {:.0} % of steal time, with a P99 of gets of {:.1} ms.",
+                phase.name(),
+                number(&attempt.result, "steal_percent"),
+                number(&attempt.result["get"], "p99_micros") / 1e3,
+            ));
+            self.prepare(phase, report)?;
+            attempt = self.attempt(phase, rate, &event)?;
+        }
+        let Attempt { result, remark, band } = attempt;
+        self.keep(&phase.name(), &result);
+        if phase == Phase::Steady {
+            self.steady = Some(Tails::of(&result));
+        }
+        let shown = remark.clone().unwrap_or_else(|_| "**the event failed**".to_owned());
+        report.add_phase(PhaseRow::new(phase, shown, &result, self.steady, rate));
+        self.bands.push(band);
+        remark.and(check_interrupt())
+    }
+
+    fn attempt(
+        &mut self,
+        phase: Phase,
+        rate: u64,
+        event: impl Fn(&mut Self) -> Result<String, String>,
+    ) -> Result<Attempt, String> {
         let time = if phase == Phase::Steady { self.steady_time } else { self.phase_time };
         let load = Background::start(&mut self.fixed_load(rate, time + self.short_wait() + self.resources.wait_limit))?;
         pause(EVENT_AFTER)?;
@@ -52,24 +96,15 @@ impl Run<'_> {
         let remark = event(self);
         let event_took = began.elapsed();
         // After an interrupt, the seconds so far still make a row.
-        let paused = pause(time.saturating_sub(began.elapsed()));
+        _ = pause(time.saturating_sub(began.elapsed()));
         let result = load.interrupt()?;
-        self.keep(&phase.name(), &result);
-        if phase == Phase::Steady {
-            self.steady = Some(Tails::of(&result));
-        }
-        let shown = remark.clone().unwrap_or_else(|_| "**the event failed**".to_owned());
-        report.add_phase(PhaseRow::new(phase, shown, &result, self.steady, rate));
-        self.bands.push(Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took))));
+        let band = Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took)));
         for leftover in [BACKUP, LOST_DISK].map(|name| self.cluster.directory.path().join(name)) {
             if leftover.exists() {
                 fs::remove_dir_all(&leftover).map_err(|error| format!("{}: {error}", leftover.display()))?;
             }
         }
-        if matches!(phase, Phase::Ingest | Phase::Wipe | Phase::Join) {
-            self.let_merges_settle(self.phase_time, phase, report);
-        }
-        remark.and(paused)
+        Ok(Attempt { result, remark, band })
     }
 
     fn fixed_load(&self, rate: u64, longest: Duration) -> Command {
@@ -185,5 +220,28 @@ impl Run<'_> {
             Some(time) => format!("in sync after {:.0} s", time.as_secs_f64()),
             None => format!("**not in sync after {} s**", limit.as_secs()),
         })
+    }
+}
+
+/// True if the host has disturbed the latencies. A result with a failed request always counts.
+fn is_spoilt(result: &Value) -> bool {
+    let failed = number(&result["get"], "failed") + number(&result["put"], "failed") + number(result, "not_found");
+    STEAL_PERCENT_MAX < number(result, "steal_percent") && failed == 0.0
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn steal_time_spoils_a_result_unless_a_request_has_failed() {
+        let spoilt = |steal: u8, failed: u8| {
+            is_spoilt(
+                &json!({ "steal_percent": steal, "not_found": 0, "get": { "failed": 0 }, "put": { "failed": failed } }),
+            )
+        };
+        assert_eq!([spoilt(2, 0), spoilt(30, 0), spoilt(30, 1)], [false, true, false]);
     }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::events::PREFIXES;
 use super::scenario::READS;
-use super::{Phase, Run, VICTIM, start_cluster};
+use super::{Run, VICTIM, start_cluster};
 use crate::bench::harness::load_generator::{LoadGenerator, number, result_of, without_failures};
 use crate::bench::harness::resources::Resources;
 use crate::bench::harness::table::{Goal, Row, grouped};
@@ -21,8 +21,6 @@ use crate::servers::Server;
 const PROBE_TIME_MAX: Duration = Duration::from_secs(5);
 /// The fixed rate is the highest one divided by this.
 const RATE_DIVISOR: f64 = 4.0;
-/// The merges after the load get this many times the duration of a phase.
-const SETTLE_PHASES_MAX: u32 = 3;
 const IN_SYNC_SECONDS_MAX: f64 = 10.0;
 const SLOWEST_PUT_MILLIS_MAX: f64 = 500.0;
 /// The least rate of the load, as a multiple of that of the other program.
@@ -42,7 +40,6 @@ impl Run<'_> {
         );
         report.add_row(Row::new("its puts that were repeated", number(&result, "retries"), ""));
         report.add_row(self.time_until_in_sync("in sync after its end", IN_SYNC_SECONDS_MAX)?);
-        self.let_merges_settle(SETTLE_PHASES_MAX * self.phase_time, Phase::Load, report);
         self.save(report);
         Ok(rate_of(&result))
     }
@@ -83,7 +80,6 @@ impl Run<'_> {
         self.keep("away", &written);
         let what = format!("a node was away for {} puts: from its start until in sync", grouped(puts as i64));
         report.add_row(self.time_until_in_sync(&what, number(&written, "seconds"))?);
-        self.let_merges_settle(self.phase_time, Phase::Away, report);
         Ok(())
     }
 

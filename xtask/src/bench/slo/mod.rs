@@ -4,7 +4,7 @@
 //! ```text
 //! load ──► phases ──► verify ──► the same load on the program of --beside
 //!            │
-//!            ╰─ start the nodes that are down ──► wait until in sync ──► measure ──► write table and picture
+//!            ╰─ start the nodes that are down ──► wait until in sync and idle ──► measure ──► write table and picture
 //! ```
 //!
 //! A phase that fails is named in the report, and the run goes on. `events` has the phases at the fixed rate,
@@ -210,6 +210,9 @@ impl<'a> Run<'a> {
         if !self.began_in_sync {
             report.note(&format!("`{}` began while the nodes were not in sync.", phase.name()));
         }
+        if settle(&self.cluster.pids(), QUIET_FOR, self.resources.wait_limit).is_err() {
+            report.note(&format!("**`{}` began while merges still ran.**", phase.name()));
+        }
         Ok(())
     }
 
@@ -256,13 +259,6 @@ impl<'a> Run<'a> {
                 None if limit < began.elapsed() => return Ok(None),
                 Some(_) | None => pause(LOOK_INTERVAL)?,
             }
-        }
-    }
-
-    /// Gives the merges after many writes up to `limit`, so that they do not count against the next phase.
-    fn let_merges_settle(&self, limit: Duration, after: Phase, report: &mut Report) {
-        if settle(&self.cluster.pids(), QUIET_FOR, limit).is_err() {
-            report.note(&format!("The nodes were still busy {} s after `{}`.", limit.as_secs(), after.name()));
         }
     }
 

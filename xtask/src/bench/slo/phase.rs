@@ -44,6 +44,11 @@ impl Phase {
         format!("{self:?}").to_lowercase()
     }
 
+    /// False if the phase changes the members or the amount of data.
+    pub fn is_repeatable(self) -> bool {
+        !matches!(self, Phase::Load | Phase::Ingest | Phase::Join | Phase::Leave)
+    }
+
     /// The sentence of `--help`, as the title of a row.
     pub fn title(self) -> String {
         let help = self.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
