@@ -297,6 +297,10 @@ pub enum Planted {
     ExpiredStandbyFollows,
     /// Planted bug: a standby keeps the keys of a keyspace that its primary has dropped and created again.
     BirthsIgnored,
+    /// Planted bug: a standby keeps its cursors after most replicas of some keys were declared lost.
+    RecoveredStandbyFollows,
+    /// Planted bug: a standby keeps a user that its primary has removed.
+    StandbyKeepsUsers,
     /// Planted bug: a paused primary hands over before the standby has everything.
     SwitchBeforeDrained,
     /// Planted bug: a new primary writes at once, although the clocks of the former one may have been ahead.

@@ -91,6 +91,12 @@ fn promote(node: &Node, topology: &Topology, order: &PromoteOrder) -> Result<(),
                 "the first copy has not ended, so keys of any age are missing: pass --even-if-incomplete to take over anyway",
             ));
         }
+        if link.has_lost_copies && !order.even_if_incomplete {
+            return Err(conflict(format!(
+                "{}, or pass --even-if-incomplete to take over anyway",
+                SiteError::LostCopies
+            )));
+        }
         if let Some(address) = living_primary(topology, link).filter(|_| !order.even_if_alive) {
             return Err(conflict(format!(
                 "the primary still answers at {address}, and both clusters would take writes: use `rondo standby \

@@ -81,7 +81,7 @@ impl SiteReport {
             LinkProgress::Standby { .. } | LinkProgress::Primary(_) => StandbyProgress::default(),
         };
         // The first copy ends with its checkpoint: until then reads are refused, and a restart would repeat it.
-        let as_of = millis_of(link.coverage.as_of()).map(|saved| saved.max(as_of.millis()));
+        let as_of = millis_of(link.as_of([])).map(|saved| saved.max(as_of.millis()));
         // A failure that the link overcomes within moments is not worth an operator's look.
         let is_stuck = as_of.is_none_or(|as_of| SILENT_AFTER <= lag_of(as_of, now_ms));
         let problem = Some(problem).filter(|problem| is_stuck && !problem.is_empty());
@@ -90,6 +90,7 @@ impl SiteReport {
         self.sentences.push(format!("This cluster is a standby of {}{part}.", link.name()));
         self.sentences.push(match as_of {
             Some(as_of) => format!("It {}.", claim(as_of, now_ms)),
+            None if link.has_lost_copies => "Its copy is incomplete.".to_owned(),
             None => format!("Its first copy is {} % done; it serves reads afterwards.", copied_permille / 10),
         });
         self.sentences.extend(problem.iter().map(|problem| format!("It does not advance: {problem}.")));

@@ -131,6 +131,36 @@ fn a_promotion_during_the_first_copy_has_to_be_confirmed() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
+fn a_standby_that_has_lost_most_replicas_claims_nothing_until_it_has_copied_again() {
+    let (primary, mut standby) = (TestCluster::start(1, 1), TestCluster::start(3, 1));
+    let mut shell = shell_of(&primary, &standby);
+    shell.define("@OTHER", standby.nodes()[1].client);
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    standby.node(0).stop();
+    primary.put("key", "value");
+    shell.wait_for("rondo get key --addr @OTHER", 0, "value");
+    for index in 1..3 {
+        standby.node(index).kill();
+        standby.node(index).lose_disk();
+    }
+    standby.node(0).launch();
+    shell.wait_for("rondo cluster recover --lost n1,n2 --force --yes --addr @B", 0, "");
+    (1..3).for_each(|index| standby.node(index).launch());
+    standby.nodes().iter().for_each(|node| node.wait_until_ready());
+
+    let status = shell.wait_for("rondo standby status --addr @B", 6, "has lost most replicas");
+    assert!(!status.contains("has every write"), "{status}");
+    for command in ["switch", "promote --even-if-alive", "verify", "follow @A"] {
+        shell.expect(&format!("rondo standby {command} --addr @B"), 3, "follow --discard");
+    }
+    shell.run("rondo standby follow @A --discard --addr @B");
+    await_copy(&shell);
+    shell.expect("rondo get key --addr @B", 0, "value");
+}
+
+#[test]
 #[ignore = "second tier: needs a released program"]
 fn a_member_of_an_earlier_version_is_named() {
     let Some(folder) = released("0b0f17cd") else { return };

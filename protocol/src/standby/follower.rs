@@ -157,7 +157,7 @@ impl StandbyFollower {
     /// How far the whole standby is, as far as this member knows.
     pub fn progress(&self, now: Instant) -> StandbyProgress {
         let saved = &self.link.coverage;
-        let as_of = self.answers.values().map(|(answer, _)| answer.progress.as_of).fold(saved.as_of(), Hlc::max);
+        let as_of = self.link.as_of(self.answers.values().map(|(answer, _)| answer.progress.as_of));
         match self.latest_answer(now) {
             Some(answer) => StandbyProgress { as_of, ..answer.progress.clone() },
             None => {

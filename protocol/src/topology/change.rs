@@ -440,7 +440,7 @@ impl Topology {
         if by != Voters::Keepers {
             self.epoch = recovery_epoch(self.epoch - 1);
         }
-        Ok(())
+        self.note_lost_copies()
     }
 
     fn remove(&mut self, name: &str) -> Result<(), ChangeError> {

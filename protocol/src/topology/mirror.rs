@@ -99,7 +99,7 @@ impl Topology {
         let births =
             primary.site.births.iter().filter(|(name, _)| self.keyspaces.iter().any(|known| known.name == *name));
         self.site.births = births.cloned().collect();
-        if self.has_keys() {
+        if self.has_keys() && !(is_planted(Planted::StandbyKeepsUsers) && primary.access.users.is_empty()) {
             self.access.clone_from(&primary.access);
         } else if !primary.access.users.is_empty() {
             return Err(SiteError::NoKeys.into());

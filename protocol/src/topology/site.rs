@@ -87,6 +87,9 @@ pub struct PrimaryLink {
     /// The last checkpoint.
     pub coverage: RingCoverage,
     pub stage: LinkStage,
+    /// True if most replicas of some keys were declared lost. The cursors then claim objects that no replica may have.
+    /// Setting them back would not help, because the primary may have purged a lost tombstone.
+    pub has_lost_copies: bool,
 }
 
 /// `USER:PASSWORD` at the other site, or nothing for an anonymous link.
@@ -115,7 +118,7 @@ pub struct SwitchRequest {
 pub struct Promotion {
     /// The ID of the former primary.
     pub former: u64,
-    /// Writes that the former primary acknowledged from this time on may be missing. 0 if the first copy was incomplete.
+    /// Writes that the former primary acknowledged from this time on may be missing. 0 if the copy was incomplete.
     pub as_of: Hlc,
 }
 
@@ -209,6 +212,11 @@ pub enum SiteError {
          copy again with `rondo standby follow --discard`"
     )]
     Expired,
+    #[error(
+        "this standby has lost most replicas of some keys, and may lack writes of any age: copy again with `rondo \
+         standby follow --discard`"
+    )]
+    LostCopies,
     #[error("a standby has not copied the last sweep yet")]
     AwaitsStandby,
     #[error(
@@ -227,7 +235,10 @@ fields!(Site: term, role, standbys, births, writes_from, promotion);
 kinds!(SiteRole: Primary = 1, Paused(pause) = 2, Fenced = 3, Standby(link) = 4);
 fields!(SitePause: standby, since);
 fields!(Enrolment: cluster_id, address, hold_seconds, confirmed, last_switch);
-fields!(PrimaryLink: cluster_id, addresses, learnt, login, keyspaces, hold_seconds, since, mirrored, coverage, stage);
+fields!(
+    PrimaryLink: cluster_id, addresses, learnt, login, keyspaces, hold_seconds, since, mirrored, coverage, stage,
+    has_lost_copies
+);
 crate::encoding::newtypes!(LinkLogin);
 kinds!(LinkStage: Following = 1, Switching(request) = 2, Halted = 3);
 fields!(SwitchRequest: id, until, addresses);
@@ -306,6 +317,11 @@ impl Enrolment {
 impl PrimaryLink {
     pub fn follows(&self, keyspace: &str) -> bool {
         self.keyspaces.is_empty() || self.keyspaces.iter().any(|name| name == keyspace)
+    }
+
+    /// The time before which the standby has all writes, given that its members report `reached`. 0 if there is none.
+    pub fn as_of(&self, reached: impl IntoIterator<Item = Hlc>) -> Hlc {
+        if self.has_lost_copies { Hlc(0) } else { reached.into_iter().fold(self.coverage.as_of(), Hlc::max) }
     }
 
     /// The primary's addresses, for messages.

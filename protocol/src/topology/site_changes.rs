@@ -1,12 +1,15 @@
 //! Applies the changes of a cluster's role ([`super::site`]), and refuses the other changes that its role forbids.
 
+use std::collections::BTreeSet;
+
 use super::site::{
     Enrolment, HandOver, LinkStage, PrimaryLink, Site, SiteChange, SiteError, SitePause, SiteRole, StandbyWish,
     SwitchRequest,
 };
 use super::{ChangeError, Topology, TopologyChange};
+use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
-use crate::ring::TokenRange;
+use crate::ring::{TokenRange, VNode};
 use crate::standby::limits::{LINK_ADDRESSES_MAX, STANDBYS_MAX};
 use crate::view::Keyspace;
 
@@ -63,6 +66,7 @@ impl Topology {
                 let link = site.link_where(|_| true)?;
                 match link.stage {
                     _ if !link.keyspaces.is_empty() => return Err(SiteError::Partial.into()),
+                    _ if link.has_lost_copies => return Err(SiteError::LostCopies.into()),
                     _ if is_copying => return Err(SiteError::Copying.into()),
                     LinkStage::Switching(_) | LinkStage::Halted => return Err(SiteError::InProgress.into()),
                     LinkStage::Following => {}
@@ -135,6 +139,21 @@ impl Topology {
             }
             None if STANDBYS_MAX <= site.standbys.len() => return Err(SiteError::TooManyStandbys),
             None => site.standbys.push(enrolment.clone()),
+        }
+        Ok(())
+    }
+
+    /// Stops a standby if its lost members were a majority of the replicas of any key.
+    pub(super) fn note_lost_copies(&mut self) -> Result<(), ChangeError> {
+        let view = self.view(self.members[0].id())?;
+        let is_lost = |node: &&NodeId| self.member(**node).is_some_and(|member| self.lost(member).is_some());
+        let factors: BTreeSet<usize> = self.keyspaces.iter().map(|keyspace| view.copies_of(keyspace).into()).collect();
+        let has_lost_most = (0..view.ring.bits().count()).any(|vnode| {
+            let nodes = view.ring.preference_list(VNode(vnode as u16));
+            factors.iter().any(|copies| copies / 2 < nodes.iter().take(*copies).filter(is_lost).count())
+        });
+        if let SiteRole::Standby(link) = &mut self.site.role {
+            link.has_lost_copies |= has_lost_most && !is_planted(Planted::RecoveredStandbyFollows);
         }
         Ok(())
     }

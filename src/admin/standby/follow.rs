@@ -10,7 +10,9 @@ use rondo_command_line::host_and_port;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
-use rondo_protocol::topology::site::{Enrolment, LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteRole, StandbyWish};
+use rondo_protocol::topology::site::{
+    Enrolment, LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole, StandbyWish,
+};
 use rondo_protocol::topology::{Member, Topology, TopologyChange};
 use rondo_shards::Node;
 use tokio::runtime::Handle;
@@ -72,6 +74,7 @@ pub(super) fn follow(node: &Node, own: &Topology, order: FollowOrder) -> Result<
         mirrored: 0,
         coverage: RingCoverage::new(StandbyCursor { epoch: confirmed, ..StandbyCursor::default() }),
         stage: LinkStage::Following,
+        has_lost_copies: false,
     });
     decide(node, TopologyChange::Follow { link, primary: Box::new(primary.topology) }).map(drop)
 }
@@ -109,6 +112,9 @@ fn readdress(
     let again = "pass --discard to drop all its keys and copy again";
     if topology.cluster_id != link.cluster_id {
         return Err(conflict(format!("this cluster is a standby of another cluster, at {}: {again}", link.name())));
+    }
+    if link.has_lost_copies {
+        return Err(conflict(SiteError::LostCopies));
     }
     if !order.keyspaces.is_empty() && order.keyspaces != link.keyspaces
         || order.hold_seconds.is_some_and(|hold| hold != link.hold_seconds)

@@ -121,7 +121,7 @@ pub(crate) struct PromoteArguments {
     /// Take over although the primary answers
     #[arg(long)]
     even_if_alive: bool,
-    /// Take over although the first copy has not ended
+    /// Take over although the first copy has not ended, or copies were lost
     #[arg(long)]
     even_if_incomplete: bool,
 }
@@ -192,7 +192,7 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
     }
     site.sentences.iter().try_for_each(|sentence| writeln!(out, "{sentence}"))?;
     match site.missing_from_unix_ms {
-        Some(0) => writeln!(out, "It was promoted during its first copy: keys of any age may be missing."),
+        Some(0) => writeln!(out, "It was promoted with an incomplete copy: keys of any age may be missing."),
         Some(time) => writeln!(
             out,
             "It was promoted: writes that the former primary acknowledged from {} on may be missing.",

@@ -49,6 +49,9 @@ pub(super) fn verify(target: &AdminTarget) -> Outcome {
         let own = standby.layout();
         let link =
             own.topology.site.link().ok_or_else(|| format!("{}: run this at the standby", SiteError::NoStandby))?;
+        if link.has_lost_copies {
+            return Err(SiteError::LostCopies.to_string());
+        }
         if own.topology.site.is_copying() {
             return Err(SiteError::Copying.to_string());
         }

@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 148] = [
+    pub const ALL: [Bug; 150] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -183,6 +183,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::FailedCopyCounts),
         Bug::Protocol(ProtocolBug::ExpiredStandbyFollows),
         Bug::Protocol(ProtocolBug::BirthsIgnored),
+        Bug::Protocol(ProtocolBug::RecoveredStandbyFollows),
+        Bug::Protocol(ProtocolBug::StandbyKeepsUsers),
         Bug::Protocol(ProtocolBug::SwitchBeforeDrained),
         Bug::Protocol(ProtocolBug::TakeoverLacksMargin),
         Bug::Protocol(ProtocolBug::TakeoverKeepsTerm),
@@ -220,6 +222,8 @@ impl Bug {
         match self {
             Bug::Protocol(ProtocolBug::ExpiredStandbyFollows) => Some(SiteStory::LongOutage),
             Bug::Protocol(ProtocolBug::BirthsIgnored) => Some(SiteStory::UnseenRenewal),
+            Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
+            Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),
             Bug::Protocol(ProtocolBug::CopyNeedsNoGrant) => Some(SiteStory::UnheardPromotion),
             _ => None,
         }

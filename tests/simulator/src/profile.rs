@@ -176,6 +176,16 @@ impl Profile {
             .for_each(|kind| self.steps.set(kind, 0));
     }
 
+    /// Allows the loss of most keepers, and disables the faults that need a cluster which survives its losses.
+    pub fn lose_keepers(&mut self) {
+        self.steps.set(FaultKind::NewCopies, 0);
+        self.loses_nothing = false;
+        self.survives_losses = false;
+        self.loses_files = false;
+        self.clones = false;
+        self.rolls_back = false;
+    }
+
     /// Makes epoch changes frequent, by altering a keyspace without moving keys, while many registers are changed.
     pub fn change_epochs(&mut self) {
         self.steps.set(FaultKind::NewView, 30);

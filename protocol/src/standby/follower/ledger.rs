@@ -124,7 +124,7 @@ pub fn promotion(own: &Topology, answers: &[(NodeId, KeeperAnswer)]) -> Option<S
     };
     let halted: Vec<&KeeperAnswer> = keepers.iter().filter_map(answer_of).collect();
     let granted = halted.iter().map(|answer| answer.granted_upto).max().filter(|_| keepers.len() / 2 < halted.len())?;
-    let as_of = halted.iter().map(|answer| answer.progress.as_of).fold(link.coverage.as_of(), Hlc::max);
+    let as_of = link.as_of(halted.iter().map(|answer| answer.progress.as_of));
     let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { granted };
     let promotion = Some(Promotion { former: link.cluster_id, as_of });
     Some(SiteChange::TakeOver { since: link.since, writes_from, former: None, promotion })

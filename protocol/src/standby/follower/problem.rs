@@ -25,6 +25,8 @@ pub(super) enum LinkProblem {
     RoleChanged,
     #[error("{}", SiteError::Expired)]
     Expired,
+    #[error("{}", SiteError::LostCopies)]
+    LostCopies,
     #[error("the primary refuses: {0}")]
     Objection(String),
     #[error(
@@ -48,6 +50,8 @@ pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> R
     let saved = link.coverage.least(TokenRange::ALL).epoch;
     if link.stage == LinkStage::Halted {
         Err(LinkProblem::Halted)
+    } else if link.has_lost_copies {
+        Err(LinkProblem::LostCopies)
     } else if primary.epoch < saved.max(link.mirrored) {
         Err(LinkProblem::Restored)
     } else if !primary.site.is_primary() || primary.site.term != own.site.term {

@@ -1,11 +1,12 @@
 //! The checkers `standby` and `takeover`.
 //!
 //! - `standby`: a majority of the standby's replicas has each write that a majority acknowledged before the claimed
-//!   time, and no value that such a write has replaced. In the end both clusters have the same values.
+//!   time, and no value that such a write has replaced. In the end both clusters have the same values and
+//!   users. No cluster is linked while a member has an earlier version.
 //! - `takeover`: the same holds for a new primary and the writes of earlier ones. After a switch these are all writes,
 //!   and after a promotion those before its time. Each write of a primary is later than all that it has copied.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use rondo_protocol::now::Instant;
 use rondo_protocol::object::{EncodedObject, Sibling};
 use rondo_protocol::register::RegisterRecord;
@@ -25,6 +26,13 @@ pub(super) fn claimed(sites: &Sites) -> Option<Instant> {
 }
 
 pub(super) fn check(sites: &mut Sites) -> Result<(), Violation> {
+    let primary = &sites.worlds[sites.operator.primary()];
+    if let Some(seat) = primary.old_node().filter(|_| primary.cluster.latest().site.is_used()) {
+        return Err(Violation::new(
+            "standby",
+            format!("the primary has a link, which the version of {seat} cannot read"),
+        ));
+    }
     let (claimed, reigns) = (claimed(sites), sites.operator.reigns.clone());
     let (primary, current) = (sites.operator.primary(), reigns.len() - 1);
     // A write of a single replica may be lost with its disk before the switch.
@@ -46,12 +54,14 @@ fn check_site(
     checker: &'static str,
     is_owed: impl Fn(&WriteAck) -> bool,
 ) -> Result<(), Violation> {
-    let Sites { worlds, writes, operator, .. } = sites;
+    let Sites { worlds, writes, operator, losses, .. } = sites;
+    let held_from = if site == operator.primary() { losses.of_primary } else { losses.of_standby() }.held_from;
     let horizon = worlds.iter().map(|world| world.horizons.iter().map(|(_, time)| *time).max()).max().flatten();
     for (key, history) in &writes.keys {
         let birth = birth_of(worlds[operator.primary()].cluster.latest(), key);
         let acks = history.acknowledged.iter().filter_map(|number| Some((number, writes.all[*number].ack.as_ref()?)));
-        let owed: Vec<_> = acks.filter(|(_, ack)| ack.birth == birth && is_owed(ack)).collect();
+        let owed: Vec<_> =
+            acks.filter(|(number, ack)| held_from <= **number && ack.birth == birth && is_owed(ack)).collect();
         if owed.is_empty() {
             continue;
         }
@@ -109,8 +119,7 @@ pub(super) fn check_time(sites: &Sites, site: usize, key: &ObjectKey, object: &E
         return Ok(());
     }
     for sibling in object.siblings().filter(|sibling| reign.writes_from < sibling.dot.hlc) {
-        let number = sibling.kind.value().and_then(|value| core::str::from_utf8(value).ok()?.parse::<usize>().ok());
-        if let Some(number) = number.filter(|number| sites.writes.all[*number].site != site) {
+        if let Some(number) = number_of(sibling).filter(|number| sites.writes.all[*number].site != site) {
             let what =
                 format!("site {site} has copied write {number} on {key:?}, which is later than its own writes may be");
             return Err(Violation::new("takeover", what));
@@ -119,9 +128,14 @@ pub(super) fn check_time(sites: &Sites, site: usize, key: &ObjectKey, object: &E
     Ok(())
 }
 
-/// Describes a key whose values differ between the clusters, if there is one.
+/// Describes a difference between the users or the values of the clusters, if there is one.
 pub(super) fn difference(sites: &mut Sites) -> Option<String> {
-    let Sites { worlds, writes, operator, .. } = sites;
+    let Sites { worlds, writes, operator, losses, .. } = sites;
+    let [one, other] = worlds.each_ref().map(|world| &world.cluster.latest().access);
+    if one != other {
+        return Some(format!("the users are {one:?} and {other:?}"));
+    }
+    let kept_from = losses.of_standby().kept_from;
     // The standby may have a version that a minority of the primary has lost.
     let is_exact = worlds.iter().all(|world| world.profile.loses_nothing);
     writes.keys.iter().find_map(|(key, history)| {
@@ -133,7 +147,7 @@ pub(super) fn difference(sites: &mut Sites) -> Option<String> {
             .cloned()
             .reduce(|one, other| one.merge(&other, history.policy, &mut BytesMut::new()));
         let [of_primary, of_standby, of_both] =
-            [&primary, &standby, &both].map(|object| values(object.as_ref(), &worlds[0]));
+            [&primary, &standby, &both].map(|object| values(object.as_ref(), kept_from, &worlds[0]));
         // After a switch only new writes go back, so the former primary does not regain a version that it has lost.
         let reign = operator.reign();
         let is_inherited = primary.as_ref().is_some_and(|object| object.latest() <= reign.writes_from);
@@ -141,10 +155,7 @@ pub(super) fn difference(sites: &mut Sites) -> Option<String> {
             return None;
         }
         let birth = birth_of(worlds[operator.primary()].cluster.latest(), key);
-        let is_former = |value: &Bytes| {
-            let number = core::str::from_utf8(value).ok().and_then(|number| number.parse::<usize>().ok());
-            number.and_then(|number| writes.all[number].ack.as_ref()).is_some_and(|ack| ack.birth != birth)
-        };
+        let is_former = |number: &usize| writes.all[*number].ack.as_ref().is_some_and(|ack| ack.birth != birth);
         let differs = of_standby != of_both || is_exact && of_standby != of_primary || of_standby.iter().any(is_former);
         differs.then(|| format!("{key:?} is {primary:?} at the primary, and {standby:?} at the standby"))
     })
@@ -155,9 +166,15 @@ fn merged(world: &mut World, key: &ObjectKey, history: &KeyHistory) -> Option<En
     copies.reduce(|one, other| one.merge(&other, history.policy, &mut BytesMut::new()))
 }
 
-fn values(object: Option<&EncodedObject>, world: &World) -> Vec<Bytes> {
+/// The numbers of the writes from `first` on whose values the object shows.
+fn values(object: Option<&EncodedObject>, first: usize, world: &World) -> Vec<usize> {
     let is_live =
         |sibling: &Sibling<'_>| sibling.kind.expires_at().is_none_or(|expiry| world.now() < true_time(expiry));
     let siblings = object.into_iter().flat_map(EncodedObject::siblings).filter(is_live);
-    siblings.filter_map(|sibling| sibling.kind.value().map(Bytes::copy_from_slice)).collect()
+    siblings.filter_map(number_of).filter(|number| first <= *number).collect()
+}
+
+fn number_of(sibling: Sibling<'_>) -> Option<usize> {
+    let text = String::from_utf8_lossy(sibling.kind.value()?);
+    Some(text.parse().expect("each value is the number of its write"))
 }

@@ -10,6 +10,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::standby::follower::{KeeperAnswer, MemberReport, StandbyAction, StandbyFollower, StandbyProgress};
 use rondo_protocol::standby::limits::PULL_WITHIN;
 use rondo_protocol::standby::{CopyOutcome, StandbyReply, StandbyRequest, StandbyTask};
+use rondo_protocol::topology::site::PrimaryLink;
 use rondo_protocol::wire::next_frame;
 
 use super::{FAULT_TIME, MILLI, QUANTUM};
@@ -129,12 +130,13 @@ impl SiteLink {
     /// The progress that each node of a site reports for its latest link.
     pub(super) fn progress(&self, worlds: &[World; 2], site: usize) -> Vec<StandbyProgress> {
         let world = &worlds[site];
-        let since = world.cluster.latest().site.link().map(|link| link.since);
+        let state_of = |link: &PrimaryLink| (link.since, link.has_lost_copies);
+        let latest = world.cluster.latest().site.link().map(state_of);
         let of_node = |(hosted, node): (&Hosted, &crate::node::Node)| {
             let follower = hosted
                 .follower
                 .as_ref()
-                .filter(|known| Some(known.link().since) == since && hosted.life == node.life)?;
+                .filter(|known| Some(state_of(known.link())) == latest && hosted.life == node.life)?;
             Some(follower.progress(node.now(world.now()).instant))
         };
         self.hosts[site].iter().zip(&world.nodes).filter_map(of_node).collect()

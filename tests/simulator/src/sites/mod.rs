@@ -1,10 +1,12 @@
 //! Two clusters, each a [`World`] with its own faults, of which one follows the other.
 //!
 //! `link` runs the followers and carries their traffic, `operator` gives the commands, and `writes` has the clients.
-//! `claims` checks what the clusters claim. The worlds advance in turns of `QUANTUM`.
+//! `claims` checks what the clusters claim, and `losses` has the conditions of those claims. The worlds advance in turns
+//! of `QUANTUM`.
 
 mod claims;
 mod link;
+mod losses;
 mod operator;
 mod story;
 mod writes;
@@ -15,13 +17,14 @@ use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::now::Instant;
 
 use crate::checkers::Violation;
-use crate::fault::FaultKind;
-use crate::nemesis;
+use crate::fault::{Fault, FaultKind, Seat};
+use crate::nemesis::{self, Step};
 use crate::profile::Profile;
 use crate::random::{Permille, Random};
 use crate::simulation::{self, Report};
 use crate::world::{SiteMail, World};
 use link::SiteLink;
+use losses::SiteLosses;
 use operator::{Operator, OperatorCommand};
 pub use story::SiteStory;
 use writes::Writes;
@@ -39,6 +42,7 @@ pub(crate) struct Sites {
     link: SiteLink,
     operator: Operator,
     writes: Writes,
+    losses: SiteLosses,
     random: Random,
     /// The most that a clock of either site has been ahead.
     clocks_ahead: Duration,
@@ -64,8 +68,17 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         if story == Some(SiteStory::LongOutage) {
             profile.sweep_interval = MILLI * 100;
         }
+        if story == Some(SiteStory::LostCopies) {
+            // The keepers are lost only while all members know the latest epoch.
+            profile.sweep_interval = SWEEP_INTERVAL;
+            profile.lose_keepers();
+        }
+        profile.has_old_peers &= has_faults;
         let mut steps = nemesis::draw(&profile, &mut random, Instant(0) + FAULT_TIME);
         steps.retain(|_| has_faults);
+        if profile.has_old_peers {
+            steps.extend(upgrades(&profile, &mut random));
+        }
         script.extend(steps.iter().map(|step| format!("site {site} at {}ms {}", step.at.millis(), step.fault)));
         let (mut world, offset) = (World::new(profile, random.draw(), readable), random.between(0, 300) as i64 - 150);
         world.nodes.iter_mut().for_each(|node| node.clock_off_millis += offset);
@@ -75,7 +88,16 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
     });
     let (link, operator) = (SiteLink::new(&worlds, random.fork()), Operator::new(&mut random));
     let writes = Writes::new(random.fork());
-    let mut sites = Sites { worlds, link, operator, writes, random, clocks_ahead: Duration::ZERO, turns: 0 };
+    let mut sites = Sites {
+        worlds,
+        link,
+        operator,
+        writes,
+        losses: SiteLosses::default(),
+        random,
+        clocks_ahead: Duration::ZERO,
+        turns: 0,
+    };
     story.into_iter().for_each(|story| story.arrange(&mut sites));
     let verdict = sites.act();
     let [one, other] = sites.worlds.map(|world| simulation::report(world, Ok(()), Vec::new()));
@@ -92,17 +114,25 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
 
 fn profile_of(site: u64, random: &mut Random) -> Profile {
     let mut profile = Profile::draw(random);
-    // The users are those of the primary. The other faults lose acknowledged writes, or need a version without standbys.
-    [FaultKind::NewUsers, FaultKind::NewKeyspace, FaultKind::Recovered]
-        .into_iter()
-        .for_each(|kind| profile.steps.set(kind, 0));
+    // The operator renews a keyspace whose writes have a history.
+    profile.steps.set(FaultKind::NewKeyspace, 0);
     profile.vary(random);
-    (profile.survives_losses, profile.rolls_back, profile.has_old_peers) = (true, false, false);
     (profile.site, profile.registers.keys) = (Some(site + 1), writes::KEYS_MAX);
     // A switch needs some moments in which all members of the primary answer.
     profile.step_gap = profile.step_gap.max(MILLI * 200) * random.between(1, 5) as u32;
     profile.sweep_interval = *random.pick(&[SWEEP_INTERVAL, MILLI * 300, MILLI * 1000]);
     profile
+}
+
+/// Restarts each founder, which upgrades it. The operator tries to link the clusters meanwhile.
+fn upgrades(profile: &Profile, random: &mut Random) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for seat in (0..profile.shards.len() - profile.joining).map(Seat) {
+        let at = Instant(0) + random.time(MILLI * 1000, MILLI * 5000);
+        steps.push(Step { at, fault: Fault::Crash { nodes: vec![seat] } });
+        steps.push(Step { at: at + MILLI * 100, fault: Fault::Start { nodes: vec![seat] } });
+    }
+    steps
 }
 
 impl Sites {
@@ -192,7 +222,9 @@ impl Sites {
             let ahead = world.nodes.iter().map(|node| node.clock_off_millis.max(0) as u64).max();
             self.clocks_ahead = self.clocks_ahead.max(Duration::from_millis(ahead.unwrap_or_default()));
         }
+        self.losses.update(&mut self.worlds, self.operator.standby(), self.writes.all.len());
         if self.operator.note_takeover(&self.worlds, self.clocks_ahead) {
+            self.losses.on_takeover();
             claims::check(self)?;
         }
         for site in 0..2 {

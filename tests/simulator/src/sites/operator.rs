@@ -3,20 +3,24 @@
 use core::time::Duration;
 
 use rondo_protocol::causality::Hlc;
+use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
 use rondo_protocol::standby::follower::promotion;
-use rondo_protocol::standby::{RingCoverage, StandbyCursor};
+use rondo_protocol::standby::{DescribeQuery, RingCoverage, StandbyCursor, StandbyRequest};
 use rondo_protocol::topology::site::{
     Enrolment, LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteError, StandbyWish,
 };
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::wire::PeerVersion;
 
 use super::link::{SiteLink, address_of};
 use super::{FAULT_TIME, MILLI};
+use crate::cluster::node_key;
 use crate::fault::{Fault, Seat};
 use crate::node::true_time;
 use crate::random::{Permille, Random};
+use crate::shard_event::ShardEvent;
 use crate::world::World;
 
 /// The keyspace that is dropped and created again.
@@ -138,8 +142,17 @@ impl Operator {
                     .into_iter()
                     .for_each(|change| worlds[standby].request(TopologyChange::Site(change)));
             }
-            Some(known)
-                if primary.sweeps.swept.epoch <= saved(known) || !primary.site.is_primary() || !has_expired() => {}
+            Some(_) | None if !own.has_keys() && !primary.access.users.is_empty() => {
+                let keys = own.members.iter().map(|member| (member.disk, node_key(member.disk))).collect();
+                worlds[standby].request(TopologyChange::SetAccess {
+                    known: own.access.clone(),
+                    wanted: own.access.clone(),
+                    keys,
+                });
+            }
+            Some(_) if !primary.site.is_primary() => {}
+            Some(known) if !known.has_lost_copies && (primary.sweeps.swept.epoch <= saved(known) || !has_expired()) => {
+            }
             Some(_) | None if self.follow_at <= now => self.follow(&own, primary, worlds),
             Some(_) | None => {}
         }
@@ -156,8 +169,10 @@ impl Operator {
                 confirmed,
                 last_switch: 0,
             };
-            return worlds[self.primary()]
-                .request(TopologyChange::Site(SiteChange::Wish(StandbyWish::Enrol(enrolment))));
+            return self.send_wish(StandbyWish::Enrol(enrolment), &mut worlds[self.primary()]);
+        }
+        if worlds[self.standby()].old_node().is_some() {
+            return;
         }
         if own.site.is_primary() {
             return worlds[self.standby()].request(TopologyChange::Site(SiteChange::Fence));
@@ -173,9 +188,21 @@ impl Operator {
             mirrored: 0,
             coverage: RingCoverage::new(StandbyCursor { epoch: confirmed, ..StandbyCursor::default() }),
             stage: LinkStage::Following,
+            has_lost_copies: false,
         });
         self.follow_at = worlds[0].now() + MILLI * 500;
         worlds[self.standby()].request(TopologyChange::Follow { link, primary: Box::new(primary) });
+    }
+
+    /// Sends a wish to a member of the primary, which checks the versions of the others.
+    fn send_wish(&mut self, wish: StandbyWish, primary: &mut World) {
+        let seat = *self.random.pick(&primary.cluster.members());
+        let query =
+            DescribeQuery { cluster_id: primary.cluster.latest().cluster_id, known_epoch: u64::MAX, wish: Some(wish) };
+        if PeerVersion::Six <= primary.nodes[seat.0].peer_version {
+            let request = Box::new(StandbyRequest::Describe(Box::new(query)));
+            primary.post(seat, ShardIndex(0), ShardEvent::SiteRequest(0, request));
+        }
     }
 
     pub(super) fn give(&mut self, command: OperatorCommand, worlds: &mut [World; 2]) {

@@ -7,6 +7,7 @@ use rondo_protocol::now::Instant;
 use super::link::Outage;
 use super::operator::OperatorCommand;
 use super::{FAULT_TIME, Sites};
+use crate::fault::{Fault, Mood};
 use crate::random::Permille;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,11 +18,20 @@ pub enum SiteStory {
     UnseenRenewal,
     /// A member of the standby is cut off during a promotion, and still reaches the primary.
     UnheardPromotion,
+    /// Most keepers of the standby lose their disks, after those of the other members were full for a while.
+    LostCopies,
+    /// The primary gets its first user, and removes it while the link is down.
+    RemovedUser,
 }
 
 impl SiteStory {
-    pub(super) const ALL: [SiteStory; 3] =
-        [SiteStory::LongOutage, SiteStory::UnseenRenewal, SiteStory::UnheardPromotion];
+    pub(super) const ALL: [SiteStory; 5] = [
+        SiteStory::LongOutage,
+        SiteStory::UnseenRenewal,
+        SiteStory::UnheardPromotion,
+        SiteStory::LostCopies,
+        SiteStory::RemovedUser,
+    ];
 
     pub(super) fn arrange(self, sites: &mut Sites) {
         let at = |seconds| Instant(0) + Duration::from_secs(seconds);
@@ -31,6 +41,23 @@ impl SiteStory {
                 (3600, Some(9), [13, 10, 2].map(|time| (at(time), OperatorCommand::RenewKeyspace)).into())
             }
             SiteStory::UnheardPromotion => (3600, None, vec![(at(7), OperatorCommand::Promote(sites.random.index(3)))]),
+            SiteStory::LostCopies => {
+                let standby = &mut sites.worlds[1];
+                let keepers = standby.cluster.founded().keepers();
+                let most = &keepers[..=keepers.len() / 2];
+                for node in standby.cluster.seats() {
+                    if !most.contains(&standby.cluster.id(node)) {
+                        standby.plan_fault(at(5), Fault::Disk { node, mood: Mood::Full });
+                    }
+                }
+                standby.plan_fault(at(11), Fault::LoseKeepers);
+                (3600, None, Vec::new())
+            }
+            SiteStory::RemovedUser => {
+                sites.worlds[0].plan_fault(at(3), Fault::ChangeUsers);
+                sites.worlds[0].plan_fault(at(11), Fault::ChangeUsers);
+                (3600, Some(10), Vec::new())
+            }
         };
         let outage = down_from.map(|from| Outage { from: at(from), until: Instant(0) + FAULT_TIME, nodes: u64::MAX });
         sites.link.outages = outage.into_iter().collect();

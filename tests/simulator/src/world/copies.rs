@@ -6,7 +6,7 @@
 
 use rondo_protocol::topology::{DurableState, Member};
 
-use super::World;
+use super::{MajorityLoss, World};
 use crate::cluster::original;
 use crate::fault::{FaultKind, Seat};
 
@@ -39,6 +39,7 @@ impl World {
         node.become_copy();
         self.dots.forget_clocks(node.id);
         (self.rolled_back_at, self.has_lost_majority) = (Some(self.now()), true);
+        self.majority_loss = Some(MajorityLoss::Rollback);
         self.coverage.met(FaultKind::RolledBack);
     }
 

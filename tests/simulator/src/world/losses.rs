@@ -7,7 +7,7 @@ use rondo_protocol::causality::VersionVector;
 use rondo_protocol::ring::ObjectKey;
 use rondo_storage::Wounds;
 
-use super::World;
+use super::{MajorityLoss, World};
 use crate::checkers::losses::KeyLoss;
 use crate::cluster::Cluster;
 use crate::disk::contents::Contents;
@@ -167,7 +167,10 @@ impl World {
     /// majority may have lost the state.
     fn lose_registers(&mut self, seat: Seat) {
         self.lost_registers.insert(seat);
-        self.has_lost_majority |= 1 < self.lost_registers.len();
+        if 1 < self.lost_registers.len() {
+            self.has_lost_majority = true;
+            self.majority_loss = Some(MajorityLoss::Overlapping);
+        }
     }
 
     fn register_keys(&self) -> impl Iterator<Item = ObjectKey> + use<> {

@@ -64,7 +64,7 @@ use lists::Lists;
 use load::{FIRST_PROGRAM, LoadStep, Program};
 use passing::Passing;
 use redis::{RedisOccurrence, RedisWorld};
-pub(crate) use site::SiteMail;
+pub(crate) use site::{MajorityLoss, SiteMail};
 pub use watch_script::WatchStep;
 use watchers::{WatchOccurrence, Watchers};
 
@@ -103,6 +103,8 @@ pub struct World {
     pub(crate) registers: Registers,
     /// The mail of the shards for [`crate::sites`].
     pub(crate) mail: Vec<SiteMail>,
+    /// The latest such loss, until [`crate::sites`] takes it.
+    pub(crate) majority_loss: Option<MajorityLoss>,
     covers: Covers,
     passing: Passing,
     lists: Lists,
@@ -213,6 +215,7 @@ impl World {
             lost_registers: BTreeSet::new(),
             has_lost_majority: false,
             rolled_back_at: None,
+            majority_loss: None,
             ring_changes: Vec::new(),
             horizons: Vec::new(),
             random,

@@ -213,7 +213,10 @@ impl World {
         let (store, wal) = (self.store_limits(), self.wal_limits());
         let node = &mut self.nodes[seat.0];
         node.durable_state = Some(durable_state);
-        if self.profile.has_old_peers && !self.has_split {
+        if self.profile.site.is_some() && !is_founding {
+            // No earlier version starts on a topology with a link.
+            node.peer_version = PeerVersion::HIGHEST;
+        } else if self.profile.has_old_peers && !self.has_split {
             node.peer_version = *self.version_random.pick(&PEER_VERSIONS);
         }
         node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));

@@ -8,6 +8,7 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::standby::{CopyOutcome, StandbyOutcome, StandbyReply, StandbyRequest, StandbyTask};
 use rondo_protocol::ticket::Origin;
+use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::{ClientRequest, Event};
@@ -26,7 +27,21 @@ pub(crate) enum SiteMail {
     Appended(ObjectKey, EncodedObject),
 }
 
+/// A loss of data after which a majority may lack a write that it has acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MajorityLoss {
+    /// A node has lost data while another one was still being repaired.
+    Overlapping,
+    Rollback,
+}
+
 impl World {
+    /// A serving node whose version has no standbys, if there is one.
+    pub(crate) fn old_node(&self) -> Option<Seat> {
+        let mut members = self.cluster.members().into_iter().map(|seat| &self.nodes[seat.0]);
+        members.find(|node| node.serving().is_some() && node.peer_version < PeerVersion::Six).map(|node| node.seat)
+    }
+
     /// Delivers an event to a shard of a node's current life. Returns false if the node does not serve.
     pub(crate) fn post(&mut self, seat: Seat, shard: ShardIndex, event: ShardEvent) -> bool {
         let node = &self.nodes[seat.0];
