@@ -1,12 +1,10 @@
 //! Lets operators inspect and control repair on a running node.
 
-use rondo_protocol::Event;
 use rondo_protocol::repair::{RepairCommand, Wounded};
 use rondo_protocol::ring::TokenRange;
 use rondo_protocol::stats::Stats;
 
 use crate::node::Node;
-use crate::shard::reactor::Reactor;
 
 /// The state of a shard's repair.
 #[derive(Clone, Debug, Default)]
@@ -26,19 +24,5 @@ impl Node {
     /// order. Returns `None` if a shard does not answer in time; that shard may still run the command later.
     pub fn repair(&self, order: Option<RepairCommand>) -> Option<Vec<RepairView>> {
         self.ask_each(move |reactor| reactor.command_repair(order.clone()))
-    }
-}
-
-impl Reactor {
-    fn command_repair(&mut self, order: Option<RepairCommand>) -> RepairView {
-        if let Some(order) = order {
-            self.deliver(Event::Ordered { order });
-        }
-        let core = self.driver.core();
-        RepairView {
-            stats: core.stats(),
-            wounded: core.wounded().collect(),
-            uncertain: core.healed_uncertainly().values().flatten().copied().collect(),
-        }
     }
 }

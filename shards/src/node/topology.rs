@@ -20,7 +20,6 @@ use rondo_storage::{Keyring, write_topology};
 
 use crate::security::certificate::ServerCertificate;
 use crate::shard::mesh::{FIRST_SHARD, Mesh, WaitForRoom};
-use crate::shard::reactor::Reactor;
 
 /// A task for the thread that persists the topology.
 #[derive(Debug)]
@@ -130,15 +129,5 @@ pub(crate) fn keep(
                 }
             },
         }
-    }
-}
-
-impl Reactor {
-    fn adopt(&mut self, view: &Arc<ClusterView>) {
-        self.clients.await_keyspaces(&view.keyspaces, &self.driver.view().keyspaces);
-        self.clients.set_users(view, self.now.instant);
-        self.drive(|driver, now, out| driver.adopt(now, view, out));
-        self.clients.set_layout(self.driver.view().ring.bits(), self.local.shards);
-        self.note_racks();
     }
 }

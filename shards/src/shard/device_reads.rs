@@ -26,12 +26,4 @@ impl Reactor {
             self.drive(|driver, now, out| driver.read_done(now, id, Err(io::ErrorKind::WouldBlock.into()), out));
         }
     }
-
-    fn take_reads(&mut self) {
-        let Reactor { device_reader, driver, now, outputs, is_inside_core, .. } = self;
-        *is_inside_core = true;
-        device_reader.completed(|id, pages| driver.read_done(*now, id, pages, outputs));
-        // Call `drive` with an empty closure, only to carry out the actions that `read_done` has queued in `outputs`.
-        self.drive(|_, _, _| ());
-    }
 }

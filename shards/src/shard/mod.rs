@@ -1,6 +1,7 @@
 //! One shard at run time: its executor, its event loop, and the tasks around them.
 
 pub(crate) mod cache_limit;
+mod commands;
 mod device_reads;
 pub(crate) mod executor;
 pub(crate) mod free_space;

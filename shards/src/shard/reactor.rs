@@ -317,6 +317,14 @@ impl Reactor {
         outcome
     }
 
+    pub(super) fn take_reads(&mut self) {
+        let Reactor { device_reader, driver, now, outputs, is_inside_core, .. } = self;
+        *is_inside_core = true;
+        device_reader.completed(|id, pages| driver.read_done(*now, id, pages, outputs));
+        // Call `drive` with an empty closure, only to carry out the actions that `read_done` has queued in `outputs`.
+        self.drive(|_, _, _| ());
+    }
+
     /// Passes an event to the driver.
     pub(crate) fn deliver(&mut self, event: Event) {
         self.drive(|driver, now, out| driver.handle(now, event, out));

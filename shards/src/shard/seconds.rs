@@ -11,6 +11,8 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::now::Instant;
 
 use crate::limits::{LATE_PEERS_KEPT, SECOND};
+use crate::shard::reactor::Reactor;
+use crate::shard::slow_requests;
 
 #[derive(Clone, Debug)]
 pub struct ShardSecond {
@@ -99,5 +101,42 @@ impl Seconds {
             self.recent.pop_front();
         }
         self.recent.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
+    }
+}
+
+impl Reactor {
+    /// Ends the current second if it has lasted that long, and logs its slow requests.
+    pub(super) fn end_second_if_due(&mut self) {
+        let now = self.now.instant;
+        if !self.seconds.is_due(now) {
+            return;
+        }
+        let clients = self.clients.end_second(now);
+        slow_requests::log(self.index, &clients.slow, self.tuning.slow_after);
+        let troubles = self.clients.troubles();
+        let former = self.driver.set_request_troubles(troubles);
+        slow_requests::log_setbacks(
+            self.index,
+            &clients.setbacks,
+            troubles.iter().filter(|new| !former.contains(*new)),
+        );
+        let late_peers = self.driver.take_link_delays(now).into_iter().collect();
+        self.seconds.end(clients, late_peers, self.total_work());
+    }
+
+    fn total_work(&self) -> ShardWork {
+        let ([running, waiting], store) = (self.load.times().unwrap_or_default(), self.driver.counters());
+        let (commits, commit_time) = self.log_times.totals();
+        ShardWork {
+            running,
+            waiting,
+            commits,
+            commit_time,
+            log_bytes: store.wal_bytes,
+            reads: store.timed_reads,
+            read_time: Duration::from_micros(store.read_micros),
+            repair_bytes: self.driver.core().stats().repair_moved_bytes,
+            throttled: Duration::from_micros(store.writes_delayed_micros),
+        }
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod catch_up;
 pub(crate) mod counters;
 pub(crate) mod node_status;
 pub(crate) mod redis;
+pub(crate) mod reporter;
 pub(crate) mod watch;
 
 use core::num::NonZeroU16;
