@@ -71,8 +71,8 @@ impl Reactor {
         match read {
             Some(Ok(0)) => self.clients.end_of_stream(client, self.now.instant),
             Some(Ok(count)) => {
-                let is_first = self.received == 0;
-                self.received += count;
+                let is_first = !self.turn.has_received();
+                self.turn.count_received(count);
                 self.clients.take_received(client, self.now.instant);
                 // Process the first input of an event-loop iteration at once. Holding it back for batching would be
                 // wasted if no other input follows.
@@ -108,7 +108,7 @@ impl Reactor {
     pub(super) fn process_client(&mut self, client: Ticket) {
         let now = self.now.instant;
         while let Some(asked) = self.clients.next_request(client, self.now, &mut self.driver) {
-            self.begun += 1;
+            self.turn.count_request();
             match asked {
                 ClientWork::Request(request) => self.route(request),
                 ClientWork::Changes(request) => self.deliver(Event::Changes(request)),

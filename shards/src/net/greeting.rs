@@ -68,9 +68,9 @@ impl DialError {
 
 /// Task that opens the peer links that the driver requests. Runs for the lifetime of the executor.
 pub(crate) async fn dial_loop(reactor: SharedReactor) {
-    let notify = reactor.with(|reactor| Rc::clone(&reactor.peers.dial_notify));
+    let notify = reactor.with(|reactor| reactor.peers.dial_signal());
     loop {
-        let dials = reactor.with(|reactor| core::mem::take(&mut reactor.peers.dials));
+        let dials = reactor.with(|reactor| reactor.peers.take_dials());
         dials.into_iter().for_each(|wanted| spawn_detached(dial(reactor.clone(), wanted)));
         notify.wait().await;
     }
@@ -110,7 +110,7 @@ async fn greet(
     poll_fn(|cx| socket.poll_handshake(cx)).await?;
     let binding = socket.binding();
     reactor.with(|reactor| {
-        let attempt = reactor.peers.failed_proofs.get(to).copied().unwrap_or(0);
+        let attempt = reactor.peers.failed_proofs(*to);
         let proof = binding.as_ref().and_then(|binding| reactor.local.proof.call(binding, attempt));
         socket.push(|out| {
             proof.iter().for_each(|proof| proof.encode(out));
@@ -170,13 +170,11 @@ impl Reactor {
             error,
             DialError::Unproved | DialError::Rejected(PeerReject { reason: RejectReason::NoClusterKey, .. })
         ) {
-            *self.peers.failed_proofs.entry(to).or_default() += 1;
+            self.peers.count_failed_proof(to);
         }
         let trouble = error.to_string();
-        let troubles = self.peers.troubles.entry(to).or_default();
-        if troubles.get(&address) != Some(&trouble) {
+        if self.peers.note_dial_error(to, &address, &trouble) {
             tracing::info!(node = %to.node, shard = to.shard.0, %address, trouble, "cannot connect to a peer; trying again");
-            troubles.insert(address, trouble);
         }
         self.driver.dial_failed(self.now, to, error.failure());
     }
@@ -242,7 +240,7 @@ impl Reactor {
         let (peer, version) = (caller.0.from, caller.1);
         let welcome = PeerWelcome { version, greeting: self.driver.greeting(self.now) };
         if socket.push(|out| welcome.encode(out)) {
-            self.list(&socket);
+            self.peers.list(&socket);
         }
         let link = self.driver.accept_link(self.now, caller);
         self.add_link(link, peer, socket, received)

@@ -34,6 +34,6 @@ pub(crate) use listener::accept_loop;
 pub(crate) use peers::Peers;
 pub(crate) use port::{ListenerKind, Port};
 pub(crate) use reader::{Source, read_loop};
-pub(crate) use socket::Socket;
+use socket::Socket;
 pub use tls_session::TlsSession;
 pub use vanished::notice_vanished_peers;

@@ -9,36 +9,39 @@ use ahash::AHashMap;
 use bytes::BytesMut;
 use rondo_driver::{ExpectedKey, ReceiveBuffer, SendDelay};
 use rondo_protocol::cluster::{LinkAction, LinkState};
-use rondo_protocol::node::{NodeId, PeerShard};
+use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::encode_envelope;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 
 use super::Socket;
 use super::reader::{Next, Source};
 use super::socket::Traffic;
+use crate::limits::PEER_UNSENT_BYTES_MAX;
 use crate::runtime::Notify;
 use crate::shard::reactor::Reactor;
 use crate::status::LinkStatus;
-use crate::status::watch::PeerReport;
 
 /// The sockets between one shard and other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     pub(crate) traffic: Rc<Traffic>,
-    pub(crate) send_delay: SendDelay,
+    send_delay: SendDelay,
+    /// The sockets with unsent messages. `send_delay` decides at the end of which turn they are flushed.
+    listed: Vec<Rc<Socket>>,
     sockets: AHashMap<Ticket, LinkSocket>,
     received: ReceiveBuffer,
     /// Pending requests to connect to shards of other nodes. `dial_notify` wakes the task that opens the connections.
-    pub(super) dials: Vec<Dial>,
-    pub(super) dial_notify: Rc<Notify>,
+    dials: Vec<Dial>,
+    dial_notify: Rc<Notify>,
     /// The last connection error for each peer shard, keyed by the address that was dialled. The empty address is a
     /// special key: it holds the reason why an established link was closed.
-    pub(super) troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
+    troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
     /// For each peer shard, how often authentication with a cluster key (a shared secret) has failed. A node can have
     /// several cluster keys, and this count selects the one to try next.
-    pub(super) failed_proofs: AHashMap<PeerShard, usize>,
+    failed_proofs: AHashMap<PeerShard, usize>,
 }
 
 /// A request to connect to one shard of a peer. `at` is the timestamp to put in the handshake message.
@@ -62,6 +65,33 @@ struct LinkSocket {
 }
 
 impl Peers {
+    /// The signal that [`Peers::take_dials`] has something to return.
+    pub(super) fn dial_signal(&self) -> Rc<Notify> {
+        Rc::clone(&self.dial_notify)
+    }
+
+    pub(super) fn take_dials(&mut self) -> Vec<Dial> {
+        core::mem::take(&mut self.dials)
+    }
+
+    pub(super) fn failed_proofs(&self, peer: PeerShard) -> usize {
+        self.failed_proofs.get(&peer).copied().unwrap_or(0)
+    }
+
+    pub(super) fn count_failed_proof(&mut self, peer: PeerShard) {
+        *self.failed_proofs.entry(peer).or_default() += 1;
+    }
+
+    /// Records why a dial has failed. Returns false if the last dial of this address has failed for the same reason.
+    pub(super) fn note_dial_error(&mut self, to: PeerShard, address: &Arc<str>, trouble: &str) -> bool {
+        let troubles = self.troubles.entry(to).or_default();
+        let is_new = troubles.get(address).is_none_or(|last| last != trouble);
+        if is_new {
+            troubles.insert(Arc::clone(address), trouble.to_owned());
+        }
+        is_new
+    }
+
     pub(super) fn socket(&self, link: Ticket) -> Option<Rc<Socket>> {
         self.sockets.get(&link).map(|link| Rc::clone(&link.socket))
     }
@@ -72,29 +102,44 @@ impl Peers {
         self.received.room(self.sockets.get(&link).map_or(&[], |link| &link.received))
     }
 
-    pub(crate) fn close_all(&mut self) {
-        self.sockets.drain().for_each(|(_, link)| link.socket.shutdown());
+    /// Notes that `socket` has messages to flush.
+    pub(super) fn list(&mut self, socket: &Rc<Socket>) {
+        self.listed.push(Rc::clone(socket));
     }
-}
 
-impl Reactor {
-    /// Returns the state of the peer `node`, for this shard's status report.
-    pub(crate) fn report_of(&self, node: NodeId) -> PeerReport {
-        let links = self.driver.links();
-        let (shards, client_addr) = links.told_by(node).unzip();
-        PeerReport {
-            node,
-            client_addr: client_addr.flatten().map(str::to_owned),
-            shards,
-            version: links.last_version(node),
-            is_up: links.is_up(node),
-            phi: links.phi(node),
+    #[inline]
+    pub(crate) fn has_much_to_send(&self) -> bool {
+        self.listed.iter().any(|socket| PEER_UNSENT_BYTES_MAX <= socket.unsent())
+    }
+
+    /// Sends the unsent messages, unless [`SendDelay`] holds them back until the log begins its next batch.
+    #[inline]
+    pub(crate) fn flush_if_due(&mut self, has_pending_records: bool) {
+        if self.send_delay.take_due(has_pending_records) {
+            for socket in self.listed.drain(..) {
+                socket.flush();
+            }
+        }
+    }
+
+    pub(crate) fn expire_send_delay(&mut self) {
+        self.send_delay.expire();
+    }
+
+    pub(crate) fn note_load(&mut self, busy_percent: u8) {
+        self.send_delay.note_load(busy_percent);
+    }
+
+    /// Finds the links to other racks again, after the view has changed.
+    pub(crate) fn note_racks(&mut self, view: &ClusterView) {
+        for link in self.sockets.values_mut() {
+            link.crosses_racks = view.is_in_other_rack(link.peer.node);
         }
     }
 
     /// Returns the state of each connection to a peer, for this shard's status report.
-    pub(crate) fn link_statuses(&self) -> Vec<LinkStatus> {
-        let Peers { sockets, troubles, .. } = &self.peers;
+    pub(crate) fn link_statuses(&self, driver: &rondo_driver::Shard) -> Vec<LinkStatus> {
+        let Peers { sockets, troubles, .. } = self;
         let status = |LinkState { peer, link, is_up, opened, .. }| LinkStatus {
             node: peer.node,
             shard: peer.shard.0,
@@ -104,9 +149,15 @@ impl Reactor {
             outbox_bytes: link.and_then(|link| sockets.get(&link)).map_or(0, |link| link.socket.unsent()),
             trouble: troubles.get(&peer).filter(|_| !is_up).map(in_one_line),
         };
-        self.driver.links().states().map(status).collect()
+        driver.links().states().map(status).collect()
     }
 
+    pub(crate) fn close_all(&mut self) {
+        self.sockets.drain().for_each(|(_, link)| link.socket.shutdown());
+    }
+}
+
+impl Reactor {
     /// Performs an action that the driver has requested on a peer link: dial, send, drain or close.
     pub(crate) fn perform_link(&mut self, action: LinkAction) {
         match action {
@@ -154,8 +205,7 @@ impl Reactor {
         }
         self.peers.send_delay.note_message(message, socket.unsent());
         if is_first {
-            let socket = Rc::clone(socket);
-            self.list(&socket);
+            self.peers.listed.push(Rc::clone(socket));
         }
     }
 
@@ -168,13 +218,6 @@ impl Reactor {
         self.peers.room(link).extend_from_slice(received);
         self.on_link_bytes(link);
         Source::Link(link)
-    }
-
-    /// Finds the links to other racks again, after the view has changed.
-    pub(crate) fn note_racks(&mut self) {
-        for link in self.peers.sockets.values_mut() {
-            link.crosses_racks = self.driver.view().is_in_other_rack(link.peer.node);
-        }
     }
 
     /// Handles the bytes that a peer has sent.

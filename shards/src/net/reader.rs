@@ -87,7 +87,7 @@ impl Reactor {
             Ok(0) => self.end_of_stream(source),
             Err(_) => self.close(source),
             Ok(count) => {
-                self.received += count;
+                self.turn.count_received(count);
                 self.take_received(source)
             }
         };

@@ -37,12 +37,7 @@ impl Node {
     /// Returns the last `window` of each shard, or `None` for a shard that does not answer in time.
     pub fn past(&self, window: Duration) -> Vec<Option<ShardPast>> {
         let from = Instant(self.now().0.saturating_sub(window.as_nanos() as u64));
-        let ask = |shard| {
-            self.ask(shard, move |reactor| ShardPast {
-                seconds: reactor.seconds.after(from),
-                hottest: reactor.hottest(),
-            })
-        };
+        let ask = |shard| self.ask(shard, move |reactor| reactor.past(from));
         let answers: Vec<_> = self.mesh.shards().map(ask).collect();
         let until = std::time::Instant::now() + TELL_LIMIT;
         answers.into_iter().map(|answer| answer.recv_deadline(until).ok()).collect()
@@ -50,7 +45,7 @@ impl Node {
 
     /// Returns the users and connections of each shard. `user` selects the connections of one user.
     pub fn census(&self, user: Option<String>) -> Option<Vec<ClientCensus>> {
-        self.ask_each(move |reactor| reactor.clients.census(user.as_deref()))
+        self.ask_each(move |reactor| reactor.census(user.as_deref()))
     }
 
     /// Closes a client's connection. Returns whether it was open, or `None` if its shard does not answer.
@@ -61,23 +56,22 @@ impl Node {
 
     /// Returns the keys with most bytes in the last minute, as the clients of each shard have moved them.
     pub fn heaviest_keys(&self) -> Option<Vec<Hottest>> {
-        self.ask_each(|reactor| reactor.clients.heaviest_keys(reactor.now.instant))
+        self.ask_each(|reactor| reactor.heaviest_keys())
     }
 
     pub fn sibling_keys(&self) -> Option<Vec<Vec<SiblingKey>>> {
-        self.ask_each(|reactor| reactor.driver.sibling_keys())
+        self.ask_each(|reactor| reactor.sibling_keys())
     }
 
     /// The size that counts for the quota of each of these keyspaces, once it is known.
     pub fn sizes_for_quotas(&self, keyspaces: Vec<String>) -> Option<Vec<Option<u64>>> {
-        let sizes = self.ask(FIRST_SHARD, move |reactor| {
-            keyspaces.iter().map(|name| reactor.driver.size_for_quota(name)).collect()
-        });
+        let sizes =
+            self.ask(FIRST_SHARD, move |reactor| keyspaces.iter().map(|name| reactor.size_for_quota(name)).collect());
         sizes.recv_timeout(TELL_LIMIT).ok()
     }
 
     /// Runs a job on a shard's store thread. The job is dropped if the shard does not take it.
     pub fn run_on_store(&self, shard: ShardIndex, job: StoreJob) {
-        self.mesh.run(shard, WaitForRoom::Briefly, |reactor| reactor.driver.run_on_store(job));
+        self.mesh.run(shard, WaitForRoom::Briefly, |reactor| reactor.run_on_store(job));
     }
 }

@@ -18,10 +18,7 @@ impl Node {
     pub fn call(&self, to: NodeId, kind: u16, body: Vec<u8>, within: Duration) -> Receiver<CallOutcome> {
         let (sender, answer) = flume::bounded(1);
         let call = Call { to, kind, body: body.into(), within };
-        self.mesh.run(FIRST_SHARD, WaitForRoom::Briefly, move |reactor| {
-            let id = reactor.calls.add(sender);
-            reactor.drive(|driver, now, out| driver.call(now, id, call, out));
-        });
+        self.mesh.run(FIRST_SHARD, WaitForRoom::Briefly, move |reactor| reactor.call(call, sender));
         answer
     }
 

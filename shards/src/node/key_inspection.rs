@@ -1,9 +1,7 @@
 //! Lets a thread outside the executors ask all replicas of a key what they store for it.
 
-use rondo_protocol::Event;
 use rondo_protocol::limits::KEY_INSPECTION_WITHIN;
 use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::ticket::Origin;
 
 use crate::limits::TELL_LIMIT;
 use crate::node::Node;
@@ -16,10 +14,7 @@ impl Node {
     pub fn key_inspection(&self, key: ObjectKey) -> Option<KeyInspected> {
         let owner = self.view().ring.bits().shard_at(key.token(), self.local.shards);
         let (sender, outcome) = flume::bounded(1);
-        self.mesh.run(owner, WaitForRoom::Briefly, move |reactor| {
-            let origin = Origin(reactor.inspections.add(sender), 0);
-            reactor.deliver(Event::KeyInspection { origin, key });
-        });
+        self.mesh.run(owner, WaitForRoom::Briefly, move |reactor| reactor.inspect_key(key, sender));
         outcome.recv_timeout(KEY_INSPECTION_WITHIN + TELL_LIMIT).ok()
     }
 }

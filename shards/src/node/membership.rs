@@ -24,7 +24,7 @@ impl Node {
 
     /// The latest decided topology that this node knows. `None` if its first shard does not answer.
     pub fn topology(&self) -> Option<Topology> {
-        let topology = self.ask(FIRST_SHARD, |reactor| reactor.driver.decided().cloned());
+        let topology = self.ask(FIRST_SHARD, |reactor| reactor.decided_topology());
         topology.recv_timeout(TELL_LIMIT).ok()?
     }
 
@@ -32,10 +32,7 @@ impl Node {
     /// answer; the change may still take effect.
     pub fn change(&self, change: TopologyChange) -> Option<ChangeOutcome> {
         let (sender, outcome) = flume::bounded(1);
-        let proposed = self.ask(FIRST_SHARD, move |reactor| {
-            let id = reactor.changes.add(sender);
-            reactor.drive(|driver, now, out| driver.request(now, id, change, out));
-        });
+        let proposed = self.ask(FIRST_SHARD, move |reactor| reactor.propose(change, sender));
         proposed.recv_timeout(TELL_LIMIT).ok()?;
         outcome.recv_timeout(AGREE_WITHIN + TELL_LIMIT + Duration::from_secs(1)).ok()
     }

@@ -159,7 +159,7 @@ impl Node {
     pub fn run_on_shards(&self, make: impl Fn(ShardIndex) -> ShardJob) {
         for shard in self.mesh.shards() {
             let job = make(shard);
-            self.mesh.run(shard, WaitForRoom::Briefly, move |reactor| reactor.driver.run(job));
+            self.mesh.run(shard, WaitForRoom::Briefly, move |reactor| reactor.run_job(job));
         }
     }
 

@@ -18,7 +18,6 @@ use rondo_script::Interpreter;
 
 use crate::limits::{SCRIPTS_STUCK_AFTER, SCRIPTS_WAITING_MAX};
 use crate::shard::mesh::{Mesh, WaitForRoom};
-use crate::shard::reactor::Reactor;
 
 const STUCK: &[u8] = b"-BUSY the script thread of this node is stuck; try another node\r\n";
 
@@ -28,6 +27,14 @@ pub(crate) struct ScriptThread {
     calls: Sender<Box<ScriptCall>>,
     counts: Arc<CallCounts>,
     progress: ScriptProgress,
+}
+
+/// A script that the interpreter thread has not taken.
+#[derive(Debug)]
+pub(crate) struct RefusedScript {
+    pub(crate) call: Box<ScriptCall>,
+    /// The error for the client. `None` if the thread's queue is full.
+    pub(crate) reply: Option<Vec<u8>>,
 }
 
 /// Counts of the script calls sent and finished, over all shards.
@@ -53,6 +60,16 @@ impl ScriptThread {
         let shared = Arc::clone(&counts);
         thread::Builder::new().name("scripts".to_owned()).spawn(move || run(&calls, &shared, &mesh))?;
         Ok(ScriptThread { calls: sender, counts, progress: ScriptProgress::default() })
+    }
+
+    /// Queues a script. The thread sends its reply to the client's shard.
+    pub(crate) fn submit(&self, call: Box<ScriptCall>) -> Result<(), RefusedScript> {
+        if self.progress.is_stuck {
+            return Err(RefusedScript { call, reply: Some(STUCK.to_vec()) });
+        }
+        self.calls.try_send(call).map_err(|error| RefusedScript { call: error.into_inner(), reply: None })?;
+        self.counts.sent.fetch_add(1, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Checks the interpreter thread's progress, and returns a health problem if it is stuck. A shard calls this for
@@ -84,22 +101,6 @@ fn run(calls: &Receiver<Box<ScriptCall>>, counts: &CallCounts, mesh: &Mesh) {
         });
         counts.finished.fetch_add(1, Ordering::Relaxed);
         mesh.run(call.home, WaitForRoom::Always, move |reactor| reactor.finish_script(*call, Some(reply)));
-    }
-}
-
-impl Reactor {
-    pub(crate) fn interpret(&mut self, call: Box<ScriptCall>) {
-        if self.scripts.progress.is_stuck {
-            return self.finish_script(*call, Some(STUCK.to_vec()));
-        }
-        match self.scripts.calls.try_send(call) {
-            Ok(()) => _ = self.scripts.counts.sent.fetch_add(1, Ordering::Relaxed),
-            Err(error) => self.finish_script(*error.into_inner(), None),
-        }
-    }
-
-    fn finish_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>) {
-        self.clients.answer_script(call, reply, self.now.instant);
     }
 }
 

@@ -66,9 +66,7 @@ impl Outlook {
             // requests, and they must not reach any shard before the view does.
             for shard in mesh.shards() {
                 let view = Arc::clone(&current);
-                mesh.run(shard, WaitForRoom::Always, move |reactor| {
-                    reactor.clients.set_keyspaces(&view.keyspaces, reactor.now.instant)
-                });
+                mesh.run(shard, WaitForRoom::Always, move |reactor| reactor.open_keyspaces(&view));
             }
         }
     }

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::vec::IntoIter;
 
-use flume::Sender;
+use flume::{Receiver, Sender};
 use rondo_driver::{Introduction, ShardLog};
 use rondo_protocol::causality::ActorId;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::topology::DurableState;
 use rondo_protocol::view::ClusterView;
-use rondo_storage::{FETCHED_TOGETHER_MAX, WalLimits};
+use rondo_storage::{FETCHED_TOGETHER_MAX, StoreAnswer, WalLimits};
 
 use crate::limits::INBOX_BATCHES_A_TURN;
 use crate::net::{Port, Source, accept_loop, dial_loop, read_loop};
@@ -75,12 +75,13 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     if local.rewinds_clock && driver.rewind_clock(local.clock.now()) {
         tracing::warn!(shard = index.0, "the log has timestamps in the future; continuing at the wall clock's time");
     }
+    let store_answers = open.store_thread.answers().clone();
     let reactor = Reactor::assemble(reactor_parts, driver, open.store_thread, open.maintenance);
 
     spawn_detached(tick_loop(reactor.clone()));
     spawn_detached(super::wake_timer::wake_loop(reactor.clone()));
     spawn_detached(housekeeping_loop(reactor.clone(), housekeeper));
-    spawn_detached(answer_pump(reactor.clone()));
+    spawn_detached(answer_pump(reactor.clone(), store_answers));
     spawn_detached(super::device_reads::read_pump(reactor.clone()));
     spawn_detached(reply_pump(reactor.clone(), inbox.clone()));
     spawn_detached(work_pump(reactor.clone(), inbox));
@@ -103,8 +104,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
 }
 
 /// The task that passes the store thread's results to the shard. It runs until the store thread ends.
-async fn answer_pump(reactor: SharedReactor) {
-    let answers = reactor.with(|reactor| reactor.store_thread.answers().clone());
+async fn answer_pump(reactor: SharedReactor, answers: Receiver<StoreAnswer>) {
     while let Ok(answer) = answers.recv_async().await {
         reactor.turn(|reactor| reactor.drive(|driver, now, out| driver.store_answered(now, answer, out)));
         yield_if_needed().await;

@@ -8,7 +8,7 @@ use crate::shard::reactor::{Reactor, SharedReactor};
 /// Performs the tasks of the log's writer, one at a time, until the shard stops. Returns true if all
 /// appended records are durable.
 pub(crate) async fn log_loop(reactor: SharedReactor, mut log: LogWriter<ThreadDisk>) -> bool {
-    let notify = reactor.with(|reactor| reactor.log_notify.clone());
+    let notify = reactor.with(|reactor| reactor.log_task.signal());
     loop {
         let Some(task) = reactor.with(|reactor| reactor.log_task.take()) else {
             // Do not end the loop while a connection is being kept open so that its client can read a final message.
@@ -25,7 +25,7 @@ pub(crate) async fn log_loop(reactor: SharedReactor, mut log: LogWriter<ThreadDi
             if matches!(done, LogDone::Written { .. }) {
                 reactor.counters.commit_latency.record(reactor.now.instant - began);
             }
-            reactor.peers.send_delay.expire();
+            reactor.peers.expire_send_delay();
             reactor.drive(|driver, now, out| driver.log_done(now, done, out));
         });
     }
@@ -33,7 +33,7 @@ pub(crate) async fn log_loop(reactor: SharedReactor, mut log: LogWriter<ThreadDi
 
 /// Performs the tasks of the log's housekeeper, one at a time, for as long as the executor runs.
 pub(crate) async fn housekeeping_loop(reactor: SharedReactor, mut housekeeper: LogHousekeeper<ThreadDisk>) {
-    let notify = reactor.with(|reactor| reactor.housekeeping_notify.clone());
+    let notify = reactor.with(|reactor| reactor.housekeeping_task.signal());
     loop {
         let Some(task) = reactor.with(|reactor| reactor.housekeeping_task.take()) else {
             notify.wait().await;

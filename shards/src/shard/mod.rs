@@ -14,6 +14,8 @@ pub(crate) mod reactor;
 mod rounds;
 pub(crate) mod seconds;
 pub(crate) mod slow_requests;
+mod task_slot;
 pub(crate) mod tick;
+mod turn;
 pub(crate) mod waiting_threads;
 pub(crate) mod wake_timer;

@@ -7,6 +7,9 @@
 //! per client, one send per peer, one batch per other shard and one batch for the log.
 //!
 //! Tasks borrow the reactor (the loop's state) only for the duration of a call, never across an `await`.
+//!
+//! The reactor routes between parts, each of which owns the state of one job. Only this folder and [`crate::net`] use
+//! its fields. Other threads call its methods, mainly those in `commands.rs`.
 
 use core::any::Any;
 use core::cell::RefCell;
@@ -17,7 +20,7 @@ use std::sync::Arc;
 
 use flume::Sender;
 use rondo_driver::calls::CallAnswer;
-use rondo_driver::clients::{Clients, Destination, busy};
+use rondo_driver::clients::{Clients, Destination, ScriptCall, busy};
 use rondo_driver::{HousekeepingTask, LogTask, Output, Outputs, ReadId, WriterTask};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::Event;
@@ -29,95 +32,69 @@ use rondo_protocol::standby::{StandbyOutcome, StandbyReply, StandbyRequest};
 use rondo_protocol::ticket::Origin;
 use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
 
-use crate::config::Tuning;
-use crate::limits::{LONG_TURN, PEER_UNSENT_BYTES_MAX, TURN_BYTES_MAX, TURN_REQUESTS_MAX};
-use crate::net::{Arrivals, ClientSockets, Peers, Socket};
+use crate::limits::LONG_TURN;
+use crate::net::{Arrivals, ClientSockets, Peers};
 use crate::node::call_queue::IncomingCall;
 use crate::node::local_node::LocalNode;
-use crate::node::scripts::ScriptThread;
+use crate::node::scripts::{RefusedScript, ScriptThread};
 use crate::node::topology::TopologyTask;
-use crate::runtime::{DeviceReader, DeviceTimes, Notify};
+use crate::runtime::{DeviceReader, DeviceTimes};
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::FreeSpace;
-use crate::shard::load::Load;
-use crate::shard::losses::Losses;
 use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
 use crate::shard::seconds::Seconds;
+use crate::shard::task_slot::TaskSlot;
 use crate::shard::tick::Ticks;
-use crate::shard::waiting_threads::{CallOutcome, ChangeOutcome, KeyInspected, OF_THREAD, WaitingThreads};
+use crate::shard::turn::Turn;
+use crate::shard::waiting_threads::{WaitingThreads, is_of_thread};
 use crate::shard::wake_timer::WakeTimer;
-use crate::status::catch_up::CatchUp;
 use crate::status::counters::IoCounters;
+use crate::status::reporter::Reporter;
 use crate::status::watch::ShardWatch;
 
-/// The state of one shard's event loop: its driver (the I/O-free logic), connections, channels and counters.
+/// The state of one shard's event loop.
 #[derive(Debug)]
 pub(crate) struct Reactor {
     pub(crate) index: ShardIndex,
     pub(crate) local: Arc<LocalNode>,
-    pub(crate) watch: Arc<ShardWatch>,
-    /// The shared status of every shard of the node.
-    pub(crate) watches: Vec<Arc<ShardWatch>>,
+    pub(crate) turn: Turn,
+    /// The time at which the current turn started.
+    pub(crate) now: Now,
+
     pub(crate) driver: rondo_driver::Shard,
-    pub(crate) store_thread: StoreThread,
+    /// True during a call into the driver. A panic during such a call terminates the whole shard, instead of just
+    /// closing one connection.
+    is_inside_core: bool,
+    outputs: Outputs,
+    /// Requests collected by [`Reactor::gather`], to be handled as one batch.
+    gathered: Vec<ClientRequest>,
+
+    store_thread: StoreThread,
     pub(super) device_reader: DeviceReader<ReadId>,
     device: SharedDevice,
-    pub(crate) maintenance: Maintenance,
+    pub(super) maintenance: Maintenance,
+    pub(super) log_task: TaskSlot<WriterTask>,
+    pub(super) housekeeping_task: TaskSlot<HousekeepingTask>,
+
     pub(crate) mesh: Mesh,
+    /// Reusable buffer for the requests that a full inbox has refused.
+    refused: Vec<ClientRequest>,
     pub(crate) arrivals: Arrivals,
-    /// The I/O-free state of the client connections; `client_sockets` holds their sockets.
+    /// The protocol state of the client connections; `client_sockets` holds their sockets.
     pub(crate) clients: Clients,
     pub(crate) client_sockets: ClientSockets,
     pub(crate) peers: Peers,
-    pub(crate) counters: IoCounters,
-    /// The time at which the current turn of the event loop started.
-    pub(crate) now: Now,
-    pub(crate) ticks: Ticks,
+
+    pub(super) scripts: ScriptThread,
+    pub(super) waiting_threads: WaitingThreads,
+    topology_thread: Sender<TopologyTask>,
+
+    pub(super) ticks: Ticks,
     pub(super) wake_timer: WakeTimer,
-    is_in_turn: bool,
-    /// Wakes the task `turn_loop`, which ends the current event-loop iteration and flushes the buffered output.
-    turn_notify: Rc<Notify>,
-    /// Bytes received in the current turn of the event loop.
-    pub(crate) received: usize,
-    /// The number of client requests started in the current turn of the event loop.
-    pub(crate) begun: usize,
-    pub(crate) space: Arc<FreeSpace>,
-    pub(crate) cache_limit: CacheLimit,
-    pub(crate) scripts: ScriptThread,
-    pub(crate) catch_up: CatchUp,
-    pub(crate) losses: Losses,
-    pub(crate) load: Load,
-    pub(crate) log_times: Arc<DeviceTimes>,
-    pub(crate) seconds: Seconds,
-    pub(crate) tuning: Tuning,
-    /// Threads that wait for a key inspection, which reports what each replica stores for a key. The protocol's limit
-    /// on concurrent operations bounds their number.
-    pub(crate) inspections: WaitingThreads<KeyInspected>,
-    pub(crate) standby_tasks: WaitingThreads<StandbyOutcome>,
-    /// Threads that wait for the outcome of a topology change.
-    pub(crate) changes: WaitingThreads<ChangeOutcome>,
-    /// Threads that wait for the answer to a call to another node.
-    pub(crate) calls: WaitingThreads<CallOutcome>,
-    /// The channel to the thread that persists the topology.
-    tasks: Sender<TopologyTask>,
-    /// The next disk operation for the write-ahead log, such as writing a batch. `log_notify` wakes the task that
-    /// performs it.
-    pub(crate) log_task: Option<WriterTask>,
-    pub(crate) log_notify: Rc<Notify>,
-    /// The same for the log's housekeeper.
-    pub(crate) housekeeping_task: Option<HousekeepingTask>,
-    pub(crate) housekeeping_notify: Rc<Notify>,
-    /// True during a call into the driver (the shard's I/O-free logic). A panic during such a call terminates the whole
-    /// shard, instead of just closing one connection.
-    pub(crate) is_inside_core: bool,
-    pub(super) outputs: Outputs,
-    /// Peer sockets with unsent messages, to be flushed at the end of a turn of the event loop. See
-    /// [`rondo_driver::SendDelay`].
-    listed: Vec<Rc<Socket>>,
-    refused: Vec<ClientRequest>,
-    /// Requests collected by [`Reactor::gather`], to be handled as one batch.
-    gathered: Vec<ClientRequest>,
+    pub(crate) counters: IoCounters,
+    pub(super) seconds: Seconds,
+    pub(super) reporter: Reporter,
 }
 
 /// The handles that connect a shard's reactor to the rest of its node.
@@ -175,11 +152,11 @@ impl SharedReactor {
 /// The task that ends each turn (iteration) of the event loop and flushes its output. It is woken when a turn begins.
 /// Tasks run in the order in which they were woken, so it runs after all tasks that had input at that moment.
 pub(crate) async fn turn_loop(reactor: SharedReactor) {
-    let notify = reactor.with(|reactor| Rc::clone(&reactor.turn_notify));
+    let notify = reactor.with(|reactor| reactor.turn.signal());
     loop {
         notify.wait().await;
         reactor.guarded(|reactor| {
-            if reactor.is_in_turn {
+            if reactor.turn.is_open() {
                 reactor.end_turn();
             }
         });
@@ -202,63 +179,47 @@ impl Reactor {
         clients.set_slow_after(parts.local.tuning.slow_after);
         let device_reader = DeviceReader::new(&format!("read-{}", parts.index.0))
             .unwrap_or_else(|error| panic!("the shard cannot read from its disk: {error}"));
+        let watch = Arc::clone(&parts.watches[usize::from(parts.index.0)]);
         SharedReactor(Rc::new(RefCell::new(Reactor {
             index: parts.index,
-            peers: Peers::default(),
+            local: Arc::clone(&parts.local),
+            turn: Turn::default(),
             now: parts.local.clock.now(),
-            seconds: Seconds::default(),
-            tuning: parts.local.tuning,
-            local: parts.local,
-            watch: Arc::clone(&parts.watches[usize::from(parts.index.0)]),
-            watches: parts.watches,
             driver,
+            is_inside_core: false,
+            outputs: Outputs::new(),
+            gathered: Vec::new(),
             store_thread,
             device_reader,
             device: parts.device,
             maintenance,
+            log_task: TaskSlot::empty(),
+            housekeeping_task: TaskSlot::empty(),
             mesh: parts.mesh,
+            refused: Vec::new(),
             arrivals: Arrivals::default(),
             clients,
             client_sockets: ClientSockets::default(),
-            counters: IoCounters::default(),
-            ticks: Ticks::default(),
-            wake_timer: WakeTimer::default(),
-            is_in_turn: false,
-            turn_notify: Rc::default(),
-            received: 0,
-            begun: 0,
-            space: parts.space,
-            cache_limit: parts.cache_limit,
+            peers: Peers::default(),
             scripts: parts.scripts,
-            catch_up: CatchUp::default(),
-            losses: Losses::default(),
-            load: Load::new(),
-            log_times: parts.log_times,
-            inspections: WaitingThreads::default(),
-            standby_tasks: WaitingThreads::default(),
-            changes: WaitingThreads::default(),
-            calls: WaitingThreads::default(),
-            tasks: parts.tasks,
-            log_task: None,
-            log_notify: Rc::default(),
-            housekeeping_task: None,
-            housekeeping_notify: Rc::default(),
-            is_inside_core: false,
-            outputs: Outputs::new(),
-            listed: Vec::new(),
-            refused: Vec::new(),
-            gathered: Vec::new(),
+            waiting_threads: WaitingThreads::default(),
+            topology_thread: parts.tasks,
+            ticks: Ticks::new(watch, parts.space, parts.cache_limit),
+            wake_timer: WakeTimer::default(),
+            counters: IoCounters::default(),
+            seconds: Seconds::new(parts.index, parts.log_times, parts.local.tuning.slow_after),
+            reporter: Reporter::new(parts.index, parts.local, parts.watches),
         })))
     }
 
     /// Starts a turn of the event loop, unless one is in progress. Must be called before each input is handled.
     pub(crate) fn begin_turn(&mut self) {
-        if !core::mem::replace(&mut self.is_in_turn, true) {
+        if !self.turn.is_open() {
             self.now = self.local.clock.now();
-            self.turn_notify.notify();
+            self.turn.open();
         }
         // Woken last, so that a tick delays no reply of this turn.
-        self.ticks.rest.end();
+        self.ticks.end_rest();
     }
 
     /// Ends the current turn of the event loop early if the turn has accumulated too much input or output. Must be
@@ -267,26 +228,20 @@ impl Reactor {
     /// A longer turn would not make batching more efficient, and would delay the replies to the clients served first.
     /// It could also overflow a peer's send buffer, in which case messages are dropped.
     pub(crate) fn end_turn_if_full(&mut self) {
-        if TURN_BYTES_MAX <= self.received
-            || TURN_REQUESTS_MAX <= self.begun
-            || self.clients.has_much_to_send()
-            || self.listed.iter().any(|socket| PEER_UNSENT_BYTES_MAX <= socket.unsent())
-        {
+        if self.turn.is_full() || self.clients.has_much_to_send() || self.peers.has_much_to_send() {
             self.end_turn();
         }
     }
 
     /// Ends the current turn of the event loop, and sends all output that it has buffered.
     pub(crate) fn end_turn(&mut self) {
-        self.is_in_turn = false;
+        self.turn.close();
         self.process_postponed();
-        (self.received, self.begun) = (0, 0);
+        self.turn.reset_counts();
         self.drive(|driver, now, out| driver.end_turn(now, out));
         self.device_reader.submit();
         self.flush_mesh();
-        if self.peers.send_delay.take_due(self.driver.store().has_pending()) {
-            self.listed.drain(..).for_each(|socket| socket.flush());
-        }
+        self.peers.flush_if_due(self.driver.store().has_pending());
         self.flush_clients();
         self.wake_timer.set(self.driver.next_wake());
         if self.driver.wants_device(self.now) {
@@ -317,6 +272,7 @@ impl Reactor {
         outcome
     }
 
+    /// Passes the results of finished disk reads to the driver.
     pub(super) fn take_reads(&mut self) {
         let Reactor { device_reader, driver, now, outputs, is_inside_core, .. } = self;
         *is_inside_core = true;
@@ -365,40 +321,36 @@ impl Reactor {
         }
     }
 
-    /// Adds `socket` to the list of peer sockets that have messages to flush.
-    pub(crate) fn list(&mut self, socket: &Rc<Socket>) {
-        self.listed.push(Rc::clone(socket));
+    /// Passes a script to the interpreter thread, or answers it with the reason why that is impossible.
+    pub(crate) fn interpret(&mut self, call: Box<ScriptCall>) {
+        if let Err(RefusedScript { call, reply }) = self.scripts.submit(call) {
+            self.finish_script(*call, reply);
+        }
     }
 
     fn perform(&mut self, output: Output) {
         match output {
             Output::Reply { origin, reply, timings } => self.reply((origin, reply, timings)),
             Output::Changes { origin, outcome } => self.clients.answer_changes(origin, &outcome, self.now.instant),
-            Output::KeyInspected { origin, outcome } => self.inspections.complete(origin.0, outcome),
+            Output::KeyInspected { origin, outcome } => self.waiting_threads.on_key_inspected(origin, outcome),
             Output::Standby { origin, outcome } => match *outcome {
-                StandbyOutcome::Pulled(outcome) if origin.1 != OF_THREAD => {
+                StandbyOutcome::Pulled(outcome) if !is_of_thread(origin) => {
                     self.clients.answer_standby(origin, &StandbyReply::Pulled(outcome), self.now.instant);
                 }
-                outcome => self.standby_tasks.complete(origin.0, outcome),
+                outcome => self.waiting_threads.on_standby_outcome(origin, outcome),
             },
             Output::Link(action) => self.perform_link(action),
-            Output::Log(LogTask::Housekeeping(task)) => {
-                self.housekeeping_task = Some(task);
-                self.housekeeping_notify.notify();
-            }
-            Output::Log(LogTask::Writer(task)) => {
-                self.log_task = Some(task);
-                self.log_notify.notify();
-            }
+            Output::Log(LogTask::Housekeeping(task)) => self.housekeeping_task.put(task),
+            Output::Log(LogTask::Writer(task)) => self.log_task.put(task),
             Output::Read { id, pages } => self.read_pages(id, pages),
             Output::Store(request) => self.ask_store(request),
             Output::Measure => self.maintenance.measure_files(&self.store_thread),
             // The send result can be ignored, because the topology thread runs as long as the node does.
-            Output::Keep(durable_state) => drop(self.tasks.send(TopologyTask::Keep(durable_state))),
-            Output::Adopt(topology) => drop(self.tasks.send(TopologyTask::Adopt(topology))),
-            Output::Decided { id, outcome } => self.changes.complete(id, outcome),
+            Output::Keep(durable_state) => drop(self.topology_thread.send(TopologyTask::Keep(durable_state))),
+            Output::Adopt(topology) => drop(self.topology_thread.send(TopologyTask::Adopt(topology))),
+            Output::Decided { id, outcome } => self.waiting_threads.on_decided(id, outcome),
             Output::Call { caller, kind, body } => self.hand_on_call(IncomingCall { caller, kind, body }),
-            Output::CallEnded { id, outcome } => self.calls.complete(id, outcome),
+            Output::CallEnded { id, outcome } => self.waiting_threads.on_call_ended(id, outcome),
         }
     }
 

@@ -5,13 +5,15 @@ use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use rondo_driver::clients::ClientSecond;
+use rondo_driver::Shard;
 use rondo_driver::clients::limits::SECONDS_KEPT;
-use rondo_protocol::node::NodeId;
+use rondo_driver::clients::{ClientSecond, Clients};
+use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 
 use crate::limits::{LATE_PEERS_KEPT, SECOND};
-use crate::shard::reactor::Reactor;
+use crate::runtime::DeviceTimes;
+use crate::shard::load::Load;
 use crate::shard::slow_requests;
 
 #[derive(Clone, Debug)]
@@ -40,8 +42,12 @@ pub struct ShardWork {
     pub throttled: Duration,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Seconds {
+    shard: ShardIndex,
+    log_times: Arc<DeviceTimes>,
+    /// Requests that take this long are logged.
+    slow_after: Duration,
     /// Oldest first.
     recent: VecDeque<Arc<ShardSecond>>,
     /// The work up to the end of the last second.
@@ -75,23 +81,41 @@ impl ShardWork {
 }
 
 impl Seconds {
+    pub(crate) fn new(shard: ShardIndex, log_times: Arc<DeviceTimes>, slow_after: Duration) -> Seconds {
+        Seconds { shard, log_times, slow_after, recent: VecDeque::new(), total: ShardWork::default() }
+    }
+
+    pub(crate) fn set_slow_after(&mut self, slow_after: Duration) {
+        self.slow_after = slow_after;
+    }
+
     /// The seconds that have ended after `time`, newest first.
     pub(crate) fn after(&self, time: Instant) -> Vec<Arc<ShardSecond>> {
         self.recent.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
     }
 
+    /// Ends the current second if it has lasted that long, and logs its slow requests.
+    pub(crate) fn end_if_due(&mut self, now: Instant, driver: &mut Shard, clients: &mut Clients, load: &Load) {
+        if !self.is_due(now) {
+            return;
+        }
+        let second = clients.end_second(now);
+        slow_requests::log(self.shard, &second.slow, self.slow_after);
+        let troubles = clients.troubles();
+        let former = driver.set_request_troubles(troubles);
+        let begun = troubles.iter().filter(|new| !former.contains(*new));
+        slow_requests::log_setbacks(self.shard, &second.setbacks, begun);
+        let late_peers = driver.take_link_delays(now).into_iter().collect();
+        self.record(second, late_peers, self.total_work(driver, load));
+    }
+
     /// True if the current second has lasted that long at `now`.
-    pub(crate) fn is_due(&self, now: Instant) -> bool {
+    fn is_due(&self, now: Instant) -> bool {
         SECOND <= now - self.recent.back().map_or(Instant(0), |last| last.clients.ended)
     }
 
-    /// Ends the current second. `total` is the shard's work since its start.
-    pub(crate) fn end(
-        &mut self,
-        clients: Arc<ClientSecond>,
-        mut late_peers: Vec<(NodeId, Duration)>,
-        total: ShardWork,
-    ) {
+    /// Stores the summary of a second. `total` is the shard's work since its start.
+    fn record(&mut self, clients: Arc<ClientSecond>, mut late_peers: Vec<(NodeId, Duration)>, total: ShardWork) {
         late_peers.sort_by_key(|(_, delay)| Reverse(*delay));
         late_peers.truncate(LATE_PEERS_KEPT);
         late_peers.shrink_to_fit();
@@ -102,30 +126,10 @@ impl Seconds {
         }
         self.recent.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
     }
-}
 
-impl Reactor {
-    /// Ends the current second if it has lasted that long, and logs its slow requests.
-    pub(super) fn end_second_if_due(&mut self) {
-        let now = self.now.instant;
-        if !self.seconds.is_due(now) {
-            return;
-        }
-        let clients = self.clients.end_second(now);
-        slow_requests::log(self.index, &clients.slow, self.tuning.slow_after);
-        let troubles = self.clients.troubles();
-        let former = self.driver.set_request_troubles(troubles);
-        slow_requests::log_setbacks(
-            self.index,
-            &clients.setbacks,
-            troubles.iter().filter(|new| !former.contains(*new)),
-        );
-        let late_peers = self.driver.take_link_delays(now).into_iter().collect();
-        self.seconds.end(clients, late_peers, self.total_work());
-    }
-
-    fn total_work(&self) -> ShardWork {
-        let ([running, waiting], store) = (self.load.times().unwrap_or_default(), self.driver.counters());
+    fn total_work(&self, driver: &Shard, load: &Load) -> ShardWork {
+        let [running, waiting] = load.times().unwrap_or_default();
+        let store = driver.counters();
         let (commits, commit_time) = self.log_times.totals();
         ShardWork {
             running,
@@ -135,7 +139,7 @@ impl Reactor {
             log_bytes: store.wal_bytes,
             reads: store.timed_reads,
             read_time: Duration::from_micros(store.read_micros),
-            repair_bytes: self.driver.core().stats().repair_moved_bytes,
+            repair_bytes: driver.core().stats().repair_moved_bytes,
             throttled: Duration::from_micros(store.writes_delayed_micros),
         }
     }

@@ -6,14 +6,21 @@
 
 use core::time::Duration;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rondo_driver::ShardPhase;
 use rondo_protocol::now::Instant;
 
 use crate::limits::{PART_INTERVAL, REPORT_INTERVAL};
 use crate::runtime::{Rest, sleep};
+use crate::shard::cache_limit::CacheLimit;
+use crate::shard::free_space::FreeSpace;
+use crate::shard::load::Load;
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::{Reactor, SharedReactor};
+use crate::status::counters::IoCounters;
+use crate::status::reporter::IoStatus;
+use crate::status::watch::ShardWatch;
 
 /// The interval of the shard's periodic timer (*tick*), which checks deadlines. It is short compared with the
 /// worst-case request latency of 10 ms, and long compared with the 2 microseconds that a tick costs.
@@ -25,20 +32,52 @@ const STALL: Duration = Duration::from_millis(100);
 /// Longest time between two ticks of an idle shard.
 const IDLE_BEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The schedule of a shard's ticks, and when the less frequent periodic tasks last ran.
-#[derive(Debug, Default)]
-pub(crate) struct Ticks {
-    /// When the next tick is planned. `None` before the first one.
-    due: Option<Instant>,
+/// The state that only ticks use: their schedule, and the values that they poll.
+#[derive(Debug)]
+pub(super) struct Ticks {
+    schedule: TickSchedule,
+    /// An interruptible sleep, which lets an idle shard skip ticks.
+    rest: Rc<Rest>,
     last_report: Instant,
     last_part: Instant,
+    /// Takes the shard's heartbeat, and holds the node's command to drain or stop.
+    watch: Arc<ShardWatch>,
+    space: Arc<FreeSpace>,
+    load: Load,
+    cache_limit: CacheLimit,
     is_cache_shrinking: bool,
-    /// An interruptible sleep, which lets an idle shard skip ticks of its periodic timer. Any input to the shard ends
-    /// the sleep.
-    pub(crate) rest: Rc<Rest>,
+}
+
+#[derive(Debug, Default)]
+struct TickSchedule {
+    /// When the next tick is planned. `None` before the first one.
+    due: Option<Instant>,
 }
 
 impl Ticks {
+    /// Must be called on the shard's thread, whose load the ticks measure.
+    pub(super) fn new(watch: Arc<ShardWatch>, space: Arc<FreeSpace>, cache_limit: CacheLimit) -> Ticks {
+        Ticks {
+            schedule: TickSchedule::default(),
+            rest: Rc::default(),
+            last_report: Instant::default(),
+            last_part: Instant::default(),
+            watch,
+            space,
+            load: Load::new(),
+            cache_limit,
+            is_cache_shrinking: false,
+        }
+    }
+
+    /// Resumes the ticks of an idle shard. Called for each input.
+    #[inline]
+    pub(super) fn end_rest(&self) {
+        self.rest.end();
+    }
+}
+
+impl TickSchedule {
     /// Schedules the next tick of the shard's periodic timer for `idle_time` after `now`. The delay is at least
     /// `TICK_INTERVAL`.
     fn plan(&mut self, now: Instant, idle_time: Duration) {
@@ -58,7 +97,7 @@ pub(crate) async fn tick_loop(reactor: SharedReactor) {
         reactor.turn(Reactor::tick);
         let (ticked, idle_time) = reactor.with(|reactor| {
             let idle_time = reactor.idle_time();
-            reactor.ticks.plan(reactor.now.instant, idle_time);
+            reactor.ticks.schedule.plan(reactor.now.instant, idle_time);
             (reactor.now.instant, idle_time)
         });
         if idle_time <= TICK_INTERVAL {
@@ -75,29 +114,29 @@ pub(crate) async fn tick_loop(reactor: SharedReactor) {
 
 impl Reactor {
     /// Runs the shard's periodic checks, such as those of request deadlines, once.
-    pub(crate) fn tick(&mut self) {
+    fn tick(&mut self) {
         let now = self.now.instant;
-        self.watch.tick(now);
-        self.peers.send_delay.expire();
+        self.ticks.watch.tick(now);
+        self.peers.expire_send_delay();
         self.clients.release_replies();
-        self.counters.stalls += u64::from(self.ticks.is_late(now));
-        self.obey(self.watch.ordered());
-        let look = self.space.last_look();
+        self.counters.stalls += u64::from(self.ticks.schedule.is_late(now));
+        self.obey(self.ticks.watch.ordered());
+        let look = self.ticks.space.last_look();
         self.maintenance.poll(&mut self.driver);
         self.clients.take_repeated(now).into_iter().for_each(|request| self.route(request));
         self.admit_gathered();
         self.drive(|driver, now, out| driver.tick(now, look, out));
         if self.driver.phase() >= ShardPhase::Draining {
             self.clients.send_cluster_clients_away(now);
-            self.watch.set_in_flight(self.unanswered());
+            self.ticks.watch.set_in_flight(self.unanswered());
             if self.driver.core().has_released_peers(now) {
-                self.watch.set_draining();
+                self.ticks.watch.set_draining();
             }
         }
         if self.driver.phase() == ShardPhase::Stopping {
             // Each tick, because a connection may have had a request in progress at the tick before.
             self.clients.end_idle(now);
-            self.log_notify.notify();
+            self.log_task.wake();
         }
         if self.index != FIRST_SHARD && PART_INTERVAL <= now - self.ticks.last_part {
             self.ticks.last_part = now;
@@ -109,21 +148,21 @@ impl Reactor {
             });
         }
         self.report_quota_use();
-        self.end_second_if_due();
+        self.seconds.end_if_due(now, &mut self.driver, &mut self.clients, &self.ticks.load);
         if now - self.ticks.last_report >= REPORT_INTERVAL {
             self.ticks.last_report = now;
             self.sweep();
             if self.index == FIRST_SHARD {
                 self.driver.set_anonymous_clients(self.local.anonymous_clients.count());
             }
-            if let Some(busy_percent) = self.load.look(now) {
+            if let Some(busy_percent) = self.ticks.load.look(now) {
                 self.driver.set_load(busy_percent);
-                self.peers.send_delay.note_load(busy_percent);
+                self.peers.note_load(busy_percent);
             }
-            self.cache_limit.update(&self.driver.store().stats());
+            self.ticks.cache_limit.update(&self.driver.store().stats());
             self.report();
         }
-        self.ticks.is_cache_shrinking = self.driver.resize_cache(self.cache_limit.bytes());
+        self.ticks.is_cache_shrinking = self.driver.resize_cache(self.ticks.cache_limit.bytes());
     }
 
     /// Returns how long the shard can sleep without a tick, provided that no input arrives.
@@ -153,8 +192,33 @@ impl Reactor {
         self.sweep_clients();
     }
 
+    /// Publishes a new status report of the shard, for other threads to read.
+    pub(super) fn report(&mut self) {
+        let io = IoStatus {
+            counters: self.total_counters(),
+            links: self.peers.link_statuses(&self.driver),
+            script_troubles: self.scripts.troubles(self.now.instant),
+        };
+        self.reporter.report(self.now, &mut self.driver, &mut self.clients, io);
+        self.ticks.watch.set_in_flight(self.unanswered());
+    }
+
+    /// The reactor's counters, completed with those that sockets and links keep.
+    fn total_counters(&self) -> IoCounters {
+        let mut counters = self.counters;
+        counters.client_bytes_in = self.client_sockets.traffic.bytes_in.get();
+        counters.client_bytes_out = self.client_sockets.traffic.bytes_out.get();
+        counters.peer_bytes_in = self.peers.traffic.bytes_in.get();
+        counters.peer_bytes_out = self.peers.traffic.bytes_out.get();
+        counters.outbox_drops += self.driver.links().dropped();
+        counters.link_reconnects = self.driver.links().states().map(|state| state.opened.saturating_sub(1)).sum();
+        counters.peers_silent = self.driver.links().suspicions();
+        counters.peers_lost = self.driver.links().losses();
+        counters
+    }
+
     /// Returns the number of client requests that are waiting for an answer from this shard or another one.
-    pub(crate) fn unanswered(&self) -> usize {
+    fn unanswered(&self) -> usize {
         self.clients.calls().max(self.driver.core().in_flight())
     }
 }
@@ -165,7 +229,8 @@ mod tests {
 
     #[test]
     fn an_idle_shard_does_not_count_as_stalled() {
-        let (mut ticks, start) = (Ticks::default(), Instant(1));
+        let mut ticks = TickSchedule::default();
+        let start = Instant(1);
         assert!(!ticks.is_late(start + STALL * 2), "there was no tick before");
         for idle_time in [Duration::ZERO, IDLE_BEAT_INTERVAL] {
             ticks.plan(start, idle_time);

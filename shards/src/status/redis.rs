@@ -3,63 +3,71 @@
 
 use std::sync::Arc;
 
-use rondo_driver::clients::{ClusterNodes, DatabaseKeys, NodeSnapshot, database_of};
+use rondo_driver::Shard;
+use rondo_driver::clients::{DatabaseKeys, NodeFacts, NodeSnapshot, database_of};
+use rondo_protocol::now::Now;
 use rondo_protocol::trouble::Troubles;
 use rondo_storage::catalogue::KeyspaceCount;
 
-use crate::shard::mesh::FIRST_SHARD;
-use crate::shard::reactor::Reactor;
+use crate::node::local_node::LocalNode;
+use crate::status::watch::ShardWatch;
 
-impl Reactor {
-    /// Updates the node information that this shard gives to Redis clients, and returns it for the shard's status
-    /// report. `troubles` holds the health problems of all shards.
-    pub(crate) fn update_redis_facts(&mut self, troubles: Troubles) -> (Arc<ClusterNodes>, Arc<NodeSnapshot>) {
-        let current = match self.index {
-            FIRST_SHARD if self.local.redis_port == 0 => None,
-            FIRST_SHARD => {
-                let before = Arc::clone(&self.clients.node_facts().state);
-                let nodes = self.local.redis_rules.is_cluster.then(|| self.driver.redis_nodes(self.now));
-                self.gather_node_state(troubles, &before)
-                    .map(|state| (Arc::new(nodes.unwrap_or_default()), Arc::new(state)))
-            }
-            _ => self.watches[0]
-                .try_report()
-                .map(|report| (Arc::clone(&report.redis_nodes), Arc::clone(&report.redis_state))),
-        };
-        let facts = self.clients.node_facts();
-        if let Some(current) = current {
-            (facts.cluster, facts.state) = current;
-        }
-        (Arc::clone(&facts.cluster), Arc::clone(&facts.state))
+/// Updates the `facts` of shard 0. `watches` and `troubles` are those of all shards.
+pub(super) fn collect_facts(
+    facts: &mut NodeFacts,
+    now: Now,
+    local: &LocalNode,
+    driver: &Shard,
+    watches: &[Arc<ShardWatch>],
+    troubles: Troubles,
+) {
+    if local.redis_port == 0 {
+        return;
     }
+    let nodes = local.redis_rules.is_cluster.then(|| driver.redis_nodes(now));
+    let Some(state) = gather_node_state(driver, watches, troubles, &facts.state) else { return };
+    facts.cluster = Arc::new(nodes.unwrap_or_default());
+    facts.state = Arc::new(state);
+}
 
-    /// Builds the node-wide statistics shown to Redis clients, by summing the status reports of all shards. Returns
-    /// `None` if another thread has locked one of the reports.
-    fn gather_node_state(&self, troubles: Troubles, before: &NodeSnapshot) -> Option<NodeSnapshot> {
-        let reports: Vec<_> = self.watches.iter().map(|watch| watch.try_report()).collect::<Option<_>>()?;
-        let refuses_writes = self.driver.refuses_redis_writes(troubles);
-        let mut state = NodeSnapshot { refuses_writes, ..NodeSnapshot::default() };
-        for report in &reports {
-            state.connected_clients += report.connections;
-            state.connections_opened += report.clients.opened;
-            state.connections_refused += report.clients.refused;
-            state.commands += report.clients.redis_commands;
-            state.command_stats.add(&report.command_stats);
-            state.bytes_in += report.counters.client_bytes_in;
-            state.bytes_out += report.counters.client_bytes_out;
-        }
-        // Measuring the resident memory costs CPU time, so an idle node reuses the previous value.
-        let is_idle = before.resident_bytes != 0 && before.bytes_in == state.bytes_in;
-        state.resident_bytes = if is_idle { before.resident_bytes } else { resident_bytes() };
-        for keyspace in &self.driver.view().keyspaces {
-            let Some(database) = database_of(&keyspace.name) else { continue };
-            let counts = reports.iter().filter_map(|report| report.catalogue.keyspaces.get(keyspace.name.as_bytes()));
-            let own = counts.copied().fold(KeyspaceCount::default(), KeyspaceCount::and);
-            let [keys, expiring] = [own.keys, own.expiring].map(|own| self.driver.keys_in_cluster(keyspace, own));
-            state.databases[usize::from(database)] = DatabaseKeys { keys, expiring };
-        }
-        Some(state)
+/// Updates the `facts` of another shard from the last report of shard 0, unless another thread has locked that.
+pub(super) fn copy_facts(facts: &mut NodeFacts, first_shard: &ShardWatch) {
+    let Some(report) = first_shard.try_report() else { return };
+    facts.cluster = Arc::clone(&report.redis_nodes);
+    facts.state = Arc::clone(&report.redis_state);
+}
+
+/// Builds the node-wide statistics shown to Redis clients, by summing the status reports of all shards. Returns
+/// `None` if another thread has locked one of the reports.
+fn gather_node_state(
+    driver: &Shard,
+    watches: &[Arc<ShardWatch>],
+    troubles: Troubles,
+    before: &NodeSnapshot,
+) -> Option<NodeSnapshot> {
+    let reports: Vec<_> = watches.iter().map(|watch| watch.try_report()).collect::<Option<_>>()?;
+    let refuses_writes = driver.refuses_redis_writes(troubles);
+    let mut state = NodeSnapshot { refuses_writes, ..NodeSnapshot::default() };
+    for report in &reports {
+        state.connected_clients += report.connections;
+        state.connections_opened += report.clients.opened;
+        state.connections_refused += report.clients.refused;
+        state.commands += report.clients.redis_commands;
+        state.command_stats.add(&report.command_stats);
+        state.bytes_in += report.counters.client_bytes_in;
+        state.bytes_out += report.counters.client_bytes_out;
     }
+    // Measuring the resident memory costs CPU time, so an idle node reuses the previous value.
+    let is_idle = before.resident_bytes != 0 && before.bytes_in == state.bytes_in;
+    state.resident_bytes = if is_idle { before.resident_bytes } else { resident_bytes() };
+    for keyspace in &driver.view().keyspaces {
+        let Some(database) = database_of(&keyspace.name) else { continue };
+        let counts = reports.iter().filter_map(|report| report.catalogue.keyspaces.get(keyspace.name.as_bytes()));
+        let own = counts.copied().fold(KeyspaceCount::default(), KeyspaceCount::and);
+        let [keys, expiring] = [own.keys, own.expiring].map(|own| driver.keys_in_cluster(keyspace, own));
+        state.databases[usize::from(database)] = DatabaseKeys { keys, expiring };
+    }
+    Some(state)
 }
 
 /// Returns the resident memory of the process in bytes, or 0 if it is unavailable. The kernel reads it from counters,

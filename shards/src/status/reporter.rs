@@ -2,82 +2,111 @@
 
 use std::sync::Arc;
 
+use rondo_driver::Shard;
+use rondo_driver::clients::Clients;
+use rondo_protocol::node::{NodeId, ShardIndex};
+use rondo_protocol::now::Now;
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::wire::SyncState;
 
-use crate::shard::reactor::Reactor;
-use crate::status::catch_up::SyncChange;
-use crate::status::watch::ShardReport;
+use crate::node::local_node::LocalNode;
+use crate::shard::losses::Losses;
+use crate::shard::mesh::FIRST_SHARD;
+use crate::status::catch_up::{CatchUp, SyncChange};
+use crate::status::counters::IoCounters;
+use crate::status::watch::{PeerReport, ShardReport, ShardWatch};
+use crate::status::{LinkStatus, redis};
 
-impl Reactor {
+#[derive(Debug)]
+pub(crate) struct Reporter {
+    shard: ShardIndex,
+    node: Arc<LocalNode>,
+    watch: Arc<ShardWatch>,
+    /// The shared status of every shard of the node, including `watch`.
+    watches: Vec<Arc<ShardWatch>>,
+    catch_up: CatchUp,
+    losses: Losses,
+}
+
+/// The part of a report that comes from sockets and threads.
+#[derive(Debug)]
+pub(crate) struct IoStatus {
+    pub(crate) counters: IoCounters,
+    pub(crate) links: Vec<LinkStatus>,
+    pub(crate) script_troubles: Troubles,
+}
+
+impl Reporter {
+    pub(crate) fn new(shard: ShardIndex, node: Arc<LocalNode>, watches: Vec<Arc<ShardWatch>>) -> Reporter {
+        let watch = Arc::clone(&watches[usize::from(shard.0)]);
+        Reporter { shard, node, watch, watches, catch_up: CatchUp::default(), losses: Losses::default() }
+    }
+
     /// Publishes a new status report of the shard, for other threads to read.
-    pub(crate) fn report(&mut self) {
-        let mut counters = self.counters;
-        counters.client_bytes_in = self.client_sockets.traffic.bytes_in.get();
-        counters.client_bytes_out = self.client_sockets.traffic.bytes_out.get();
-        counters.peer_bytes_in = self.peers.traffic.bytes_in.get();
-        counters.peer_bytes_out = self.peers.traffic.bytes_out.get();
-        counters.outbox_drops += self.driver.links().dropped();
-        counters.link_reconnects = self.driver.links().states().map(|state| state.opened.saturating_sub(1)).sum();
-        counters.peers_silent = self.driver.links().suspicions();
-        counters.peers_lost = self.driver.links().losses();
-        let stats = self.driver.core().stats();
-        self.watch.set_sync(self.catch_up.look(&stats, self.now.instant));
-        self.log_sync_change();
-        let of_node = self.scripts.troubles(self.now.instant).and(self.local.troubles(self.now.wall.millis()));
-        self.watch.set_troubles(self.driver.troubles(self.now).and(of_node));
+    pub(crate) fn report(&mut self, now: Now, driver: &mut Shard, clients: &mut Clients, io: IoStatus) {
+        let IoStatus { counters, links, script_troubles } = io;
+        let stats = driver.core().stats();
+        self.watch.set_sync(self.catch_up.look(&stats, now.instant));
+        self.log_sync_change(now, driver);
+        let of_node = script_troubles.and(self.node.troubles(now.wall.millis()));
+        self.watch.set_troubles(driver.troubles(now).and(of_node));
         let sync = self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and);
-        let troubles = self.watches.iter().map(|watch| watch.troubles(self.now.instant));
+        let troubles = self.watches.iter().map(|watch| watch.troubles(now.instant));
         let troubles = troubles.fold(Troubles::default(), Troubles::and);
-        self.driver.set_node_state(sync, troubles);
-        self.driver.set_backup_age(self.local.backup_age());
-        self.driver.set_move_progress(self.local.move_progress());
+        driver.set_node_state(sync, troubles);
+        driver.set_backup_age(self.node.backup_age());
+        driver.set_move_progress(self.node.move_progress());
         if let Some(report) = self.watches[0].try_report() {
-            self.driver.set_troubles_of_others(&report.members);
+            driver.set_troubles_of_others(&report.members);
         }
-        let (redis_nodes, redis_state) = self.update_redis_facts(troubles);
+        let facts = clients.node_facts();
+        match self.shard {
+            FIRST_SHARD => redis::collect_facts(facts, now, &self.node, driver, &self.watches, troubles),
+            _ => redis::copy_facts(facts, &self.watches[0]),
+        }
+        let redis_nodes = Arc::clone(&facts.cluster);
+        let redis_state = Arc::clone(&facts.state);
         self.watch.publish(ShardReport {
-            losses: self.losses.look(self.index, self.driver.store().wounds(), self.driver.core()),
-            wounded: self.driver.core().wounded_vnodes().collect(),
+            losses: self.losses.look(self.shard, driver.store().wounds(), driver.core()),
+            wounded: driver.core().wounded_vnodes().collect(),
             stats,
-            hottest_share: self.driver.core().hot_keys().hottest_share(self.now.instant),
-            store: self.driver.store().stats(),
-            storage: *self.driver.counters(),
+            hottest_share: driver.core().hot_keys().hottest_share(now.instant),
+            store: driver.store().stats(),
+            storage: *driver.counters(),
             counters,
-            connections: self.clients.len(),
-            clients: *self.clients.counters(),
-            users: self.clients.user_totals(),
-            command_stats: self.clients.command_stats().clone(),
-            answers: self.clients.answers().clone(),
-            disk: self.driver.disk_report(),
-            spare_rate: self.driver.spare_rate(),
-            store_trouble: self.driver.store_trouble().map(str::to_owned),
-            links: self.link_statuses(),
+            connections: clients.len(),
+            clients: *clients.counters(),
+            users: clients.user_totals(),
+            command_stats: clients.command_stats().clone(),
+            answers: clients.answers().clone(),
+            disk: driver.disk_report(),
+            spare_rate: driver.spare_rate(),
+            store_trouble: driver.store_trouble().map(str::to_owned),
+            links,
             peers: {
-                let view = self.driver.view();
+                let view = driver.view();
                 let others = view.ring.nodes().iter().filter(|node| node.id != view.me);
-                others.map(|node| self.report_of(node.id)).collect()
+                others.map(|node| peer_report(driver, node.id)).collect()
             },
-            members: self.driver.members(self.now).collect(),
+            members: driver.members(now).collect(),
             sweep_blockers: {
-                let blockers = self.driver.sweep_blockers(self.now).into_iter();
+                let blockers = driver.sweep_blockers(now).into_iter();
                 blockers.map(|(name, time)| (name.to_owned(), time)).collect()
             },
-            dead_objects: self.driver.dead_objects(),
-            checkpoint_at: self.driver.checkpoint_at(),
-            files: self.driver.maintenance_report(),
-            catalogue: Arc::clone(self.driver.catalogue_report()),
+            dead_objects: driver.dead_objects(),
+            checkpoint_at: driver.checkpoint_at(),
+            files: driver.maintenance_report(),
+            catalogue: Arc::clone(driver.catalogue_report()),
             redis_nodes,
             redis_state,
         });
-        self.watch.set_in_flight(self.unanswered());
     }
 
-    fn log_sync_change(&mut self) {
-        let shard = self.index.0;
-        match self.catch_up.take_change(self.now.instant) {
+    fn log_sync_change(&mut self, now: Now, driver: &Shard) {
+        let shard = self.shard.0;
+        match self.catch_up.take_change(now.instant) {
             Some(SyncChange::FellBehind) => {
-                let reason = self.driver.core().behind_cause().describe(self.driver.view());
+                let reason = driver.core().behind_cause().describe(driver.view());
                 let comparisons_left = self.watch.sync().comparisons_left;
                 tracing::info!(shard, reason, comparisons_left, "this replica is not in sync; repair is catching up");
             }
@@ -86,5 +115,18 @@ impl Reactor {
             }
             None => {}
         }
+    }
+}
+
+fn peer_report(driver: &Shard, node: NodeId) -> PeerReport {
+    let links = driver.links();
+    let (shards, client_addr) = links.told_by(node).unzip();
+    PeerReport {
+        node,
+        client_addr: client_addr.flatten().map(str::to_owned),
+        shards,
+        version: links.last_version(node),
+        is_up: links.is_up(node),
+        phi: links.phi(node),
     }
 }
