@@ -1,4 +1,4 @@
-//! Checks that the members have the same encryption keys (cluster keys), and finds data that is still unencrypted.
+//! Checks that the members have the same cluster keys, and finds data that is still unencrypted.
 //!
 //! The members exchange fingerprints of their keys. A member's keys change only when it restarts. A member is therefore
 //! queried again only after a reconnect, or while it has unencrypted data.

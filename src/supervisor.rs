@@ -1,9 +1,8 @@
 //! Supervises the shards: an unresponsive shard first makes the node unready, and later causes the process to abort.
 //!
-//! Each shard's thread signals a heartbeat (tick) many times per second. One second without a tick means that the
-//! shard's requests are stalled, so the node reports itself as unready. After ten seconds only a restart helps, so the
-//! process aborts and the other replicas take over. If a shard fails outright, the process aborts without waiting ten
-//! seconds.
+//! Each shard's thread ticks many times per second. One second without a tick means that the shard's requests are
+//! stalled, so the node reports itself as unready. After ten seconds only a restart helps, so the process aborts and
+//! the other replicas take over. If a shard fails outright, the process aborts without waiting ten seconds.
 //!
 //! [`Watchdog`] makes the decisions without I/O; the thread at the end of this file acts on them.
 

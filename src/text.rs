@@ -123,7 +123,7 @@ pub(crate) fn parse_part(typed: &str) -> Result<(u16, u16), String> {
         .ok_or_else(|| "expected INDEX/COUNT with a zero-based index, such as 0/4 to 3/4".to_owned())
 }
 
-/// Formats a request's receipt (its coordinator, epoch and quorum counts) as JSON.
+/// Formats a request's receipt as JSON.
 pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
     json!({
         "epoch": receipt.epoch,

@@ -6,14 +6,14 @@ use core::time::Duration;
 use rondo_protocol::cluster::PendingLimits;
 use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 
-/// A turn (one iteration) of the event loop is counted as long if it takes more than this duration. A long turn delays
-/// the other tasks on the same CPU core.
+/// A turn is counted as long if it takes more than this duration. A long turn delays the other tasks on the same CPU
+/// core.
 pub const LONG_TURN: Duration = Duration::from_millis(1);
 /// When this many bytes are waiting to be sent to one peer, the event loop ends its current iteration early and sends
 /// them.
 pub const PEER_UNSENT_BYTES_MAX: usize = 64 * 1024;
-/// Maximum bytes received from all sockets in one turn of the event loop. `TURN_REQUESTS_MAX` likewise limits the
-/// requests started. Each limit corresponds to about a millisecond of work.
+/// Maximum bytes received from all sockets in one turn. `TURN_REQUESTS_MAX` likewise limits the requests started. Each
+/// limit corresponds to about a millisecond of work.
 pub const TURN_BYTES_MAX: usize = 64 * 1024;
 pub const TURN_REQUESTS_MAX: usize = 1024;
 /// Maximum encrypted bytes per read from a TLS connection.
@@ -28,7 +28,7 @@ pub const SEALED_BYTES_MAX: usize = 65 * 1024;
 /// with `Busy`.
 pub const INBOX_BATCHES_MAX: usize = 256;
 /// Maximum number of reply batches in a shard's inbox. If the inbox is full, the sending shard keeps its replies and
-/// retries in each event-loop iteration. The number of requests in progress bounds the replies kept.
+/// retries in each turn. The number of requests in progress bounds the replies kept.
 pub const REPLY_BATCHES_MAX: usize = 256;
 /// How long a thread that is not a shard executor waits to send a message to a shard whose inbox is full.
 pub const TELL_LIMIT: Duration = Duration::from_secs(1);

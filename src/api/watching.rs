@@ -1,4 +1,4 @@
-//! Runs watches (of specific keys) and change feeds (of a key prefix) for REST and gRPC, within a shared memory limit.
+//! Runs watches and change feeds for REST and gRPC, within a shared memory limit.
 //!
 //! The node gets the events through an embedded instance of the Rust client library. That client logs in as the
 //! request's user, and connects to the cluster's members like any other client. Each response stream has its own watch

@@ -31,7 +31,7 @@ use crate::supervisor::Lifecycle;
 struct Scheduler {
     lifecycle: Arc<Lifecycle>,
     jobs: Arc<Jobs>,
-    /// The cached backup schedule, with the topology version (epoch) from which it was read.
+    /// The cached backup schedule, with the epoch from which it was read.
     schedule: (Option<u64>, Option<BackupSchedule>),
     /// The members that were reachable at the last check. When another member becomes reachable, this node exchanges
     /// the times of the last backups with it.

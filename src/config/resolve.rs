@@ -144,8 +144,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// Returns the rate limit for streaming whole ranges to an empty replica (a "fill"), in bytes per second per shard. If
-/// no fill rate is configured but a repair rate is, the repair rate is used.
+/// Returns the rate limit for fills, in bytes per second per shard. If no fill rate is configured but a repair rate is,
+/// the repair rate is used.
 fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
     /// The least default rate of a shard. As a repair rate it does not apply to fills, because many configuration files
     /// state it without meaning to limit them.

@@ -1,8 +1,8 @@
 //! Backs up the whole cluster: every member makes its own backup, and these backups share a name.
 //!
-//! Keys move between nodes only when the topology version (epoch) changes. The members' backups are therefore complete
-//! if they were all made in the same epoch. If the epoch changes during the job, members with a backup from an older
-//! epoch add an incremental backup.
+//! Keys move between nodes only when the epoch changes. The members' backups are therefore complete if they were all
+//! made in the same epoch. If the epoch changes during the job, members with a backup from an older epoch add an
+//! incremental backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

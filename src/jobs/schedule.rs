@@ -1,4 +1,4 @@
-//! Starts a throttled scrub (checksum verification of all data) whenever the configured interval has passed.
+//! Starts a throttled scrub whenever the configured interval has passed.
 //!
 //! A file in the data directory stores the time of the last scrub, so that frequent restarts do not postpone the next
 //! one forever. If the file is missing or invalid, the interval counts from the start of the process.

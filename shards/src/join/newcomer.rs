@@ -123,7 +123,7 @@ impl Newcomer<'_> {
     }
 
     /// Sends the join request over TLS, so that this node learns the other node's public key. `attempt` selects which
-    /// cluster key (shared secret) to authenticate with.
+    /// cluster key to authenticate with.
     ///
     /// An older node without TLS closes the connection or answers in plaintext. The request is then repeated in
     /// plaintext, unless this node has a cluster key.
@@ -194,8 +194,8 @@ impl Newcomer<'_> {
     }
 }
 
-/// Builds the rejection for a node that has not proved that it knows the cluster key (the shared secret). Such a node
-/// may belong to another cluster.
+/// Builds the rejection for a node that has not proved that it knows the cluster key. Such a node may belong to another
+/// cluster.
 fn lacks_cluster_key(remedy: &str) -> JoinAnswer {
     let message = format!("it has not proved that it knows the cluster key; {remedy}");
     JoinAnswer::Rejected(PeerReject { reason: RejectReason::NoClusterKey, message })

@@ -74,8 +74,8 @@ impl Reactor {
                 let is_first = !self.turn.has_received();
                 self.turn.count_received(count);
                 self.clients.take_received(client, self.now.instant);
-                // Process the first input of an event-loop iteration at once. Holding it back for batching would be
-                // wasted if no other input follows.
+                // Process the first input of a turn at once. Holding it back for batching would be wasted if no other
+                // input follows.
                 if is_first || !self.clients.postpone(client, self.now.instant) {
                     self.process_client(client);
                 } else if self.clients.has_many_postponed() {
@@ -126,8 +126,8 @@ impl Reactor {
         self.admit_gathered();
     }
 
-    /// Processes the client requests that were held back during this event-loop iteration. They were held back so that
-    /// their keys can be looked up as one batch.
+    /// Processes the client requests that were held back during this turn. They were held back so that their keys can
+    /// be looked up as one batch.
     pub(crate) fn process_postponed(&mut self) {
         while let Some(client) = self.clients.next_postponed(self.now.instant, &self.driver) {
             self.process_client(client);
@@ -150,7 +150,7 @@ impl Reactor {
     }
 
     /// Sends the new replies with one write per client, and wakes the read tasks that can continue. Called at the end
-    /// of each event loop turn.
+    /// of each turn.
     pub(crate) fn flush_clients(&mut self) {
         let now = self.now.instant;
         while let Some(client) = self.clients.next_listed(now) {

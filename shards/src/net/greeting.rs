@@ -1,4 +1,4 @@
-//! Opens connections (links) between nodes, both outgoing and incoming. Each link connects two shards.
+//! Opens links between nodes, both outgoing and incoming. Each link connects two shards.
 //!
 //! ```text
 //! dial ─► connect ─► PEER_HELLO ──► checked by shard 0 of the peer, accepted by the dialled shard ──► PEER_WELCOME ─► link

@@ -1,9 +1,8 @@
 //! Reads the first frame of each connection, which identifies the other side and names the shard that it wants.
 //!
 //! Shard 0 accepts the connections of both ports and reads their first frames. A connection for another shard is handed
-//! over: a duplicate of its descriptor and the bytes read so far are sent through the mesh (the channels between
-//! shards), and that shard replies. An unidentified connection has a few seconds to send one small frame, and is
-//! evicted earlier if many others arrive.
+//! over: a duplicate of its descriptor and the bytes read so far are sent through the mesh, and that shard replies. An
+//! unidentified connection has a few seconds to send one small frame, and is evicted earlier if many others arrive.
 
 use std::net::SocketAddr;
 use std::rc::Rc;

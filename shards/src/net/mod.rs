@@ -1,4 +1,4 @@
-//! The sockets of a shard: client connections, and connections to other nodes (links).
+//! The sockets of a shard: client connections, and links to other nodes.
 //!
 //! Shard 0 accepts all connections. The first frame shows whether the other side is a client or a peer, and which shard
 //! should serve it. The last line of the diagram shows the handshake of an outgoing link.
@@ -9,7 +9,7 @@
 //!                                    └─► handed over to the requested shard, and served there
 //! dial (greeting) ─► connect ─► PEER_HELLO ─► PEER_WELCOME ─► link
 //! ```
-//! An "arrival" is a connection that is still in its handshake. A "turn" is one event-loop iteration.
+//! An "arrival" is a connection that is still in its handshake.
 
 mod arrivals;
 mod channel;

@@ -1,5 +1,5 @@
-//! Manages the sockets of links to other nodes. The driver (the shard's I/O-free logic) decides when to dial, send or
-//! close, and this module performs those actions.
+//! Manages the sockets of links to other nodes. The driver decides when to dial, send or close, and this module
+//! performs those actions.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -39,8 +39,8 @@ pub(crate) struct Peers {
     /// The last connection error for each peer shard, keyed by the address that was dialled. The empty address is a
     /// special key: it holds the reason why an established link was closed.
     troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
-    /// For each peer shard, how often authentication with a cluster key (a shared secret) has failed. A node can have
-    /// several cluster keys, and this count selects the one to try next.
+    /// For each peer shard, how often authentication with a cluster key has failed. A node can have several cluster
+    /// keys, and this count selects the one to try next.
     failed_proofs: AHashMap<PeerShard, usize>,
 }
 

@@ -1,5 +1,5 @@
 //! The task that serves one socket. It reads the input, and sends any output that the socket did not accept at the end
-//! of an event loop turn.
+//! of a turn.
 //!
 //! The bytes of a read are processed before another task runs, so that connections can share buffers.
 //!

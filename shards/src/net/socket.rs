@@ -1,7 +1,7 @@
 //! A TCP socket of this executor.
 //!
-//! Each socket is read by one task. Bytes appended during a turn of the event loop are sent at its end with one system
-//! call. If the kernel does not accept all of them, the socket is *congested*: its task is woken and sends the rest.
+//! Each socket is read by one task. Bytes appended during a turn are sent at its end with one system call. If the
+//! kernel does not accept all of them, the socket is *congested*: its task is woken and sends the rest.
 
 use core::cell::{Cell, RefCell};
 use core::task::{Context, Poll};

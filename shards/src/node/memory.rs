@@ -51,7 +51,7 @@ pub struct MemoryBound {
     /// Memory for the object caches. The caches can also borrow memory that the Bloom filters leave unused; that memory
     /// is counted in `filter`, not here.
     pub cache: u64,
-    /// Memory for the in-memory metadata of the sorted files: Bloom filters, sparse indexes (fences) and directories.
+    /// Memory for the in-memory metadata of the sorted files: Bloom filters, fences and directories.
     pub filter: u64,
     /// Memory of the storage engines: their caches, plus 30 % for untracked overhead, and their buffers.
     pub engine: u64,

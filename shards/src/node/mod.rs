@@ -105,8 +105,7 @@ impl Node {
         SpaceWatch::of_node(&self.spaces)
     }
 
-    /// Sets or clears the health warning that this node has no cluster key (shared secret) in common with other
-    /// members.
+    /// Sets or clears the health warning that this node has no cluster key in common with other members.
     pub fn set_key_apart(&self, is_apart: bool) {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
     }

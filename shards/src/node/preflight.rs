@@ -14,7 +14,7 @@ use crate::node::boot::bind_patiently;
 
 /// The node refuses to start unless its file descriptor limit allows at least this many client connections per shard.
 const CONNECTIONS_AT_LEAST: u64 = 128;
-/// How many directory levels below the data directory are searched when its runs (sorted data files) are counted.
+/// How many directory levels below the data directory are searched when its runs are counted.
 const DATA_DEPTH_MAX: usize = 5;
 
 /// A failed startup check of ports or resource limits. Nothing was changed; the message names the remedy.

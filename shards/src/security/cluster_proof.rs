@@ -12,8 +12,8 @@ pub(crate) type Binding = [u8; 32];
 /// The label under which TLS exports the channel binding.
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// The HMAC keys with which a node proves that it knows a cluster key (a secret shared by the nodes). There is one HMAC
-/// key for each cluster key, in the same order. The list is empty if no cluster key is set.
+/// The HMAC keys with which a node proves that it knows a cluster key. There is one HMAC key for each cluster key, in
+/// the same order. The list is empty if no cluster key is set.
 #[derive(Debug)]
 pub(crate) struct ClusterProof(Vec<Key>);
 
@@ -29,8 +29,8 @@ impl ClusterProof {
         ClusterProof(keys.map(|key| Key::new(HMAC_SHA256, &key.derive("rondo join"))).collect())
     }
 
-    /// True if this node has a cluster key (a shared secret). In that case, any node that the cluster does not know yet
-    /// must prove that it has the same key.
+    /// True if this node has a cluster key. In that case, any node that the cluster does not know yet must prove that
+    /// it has the same key.
     pub(crate) fn is_needed(&self) -> bool {
         !self.0.is_empty()
     }

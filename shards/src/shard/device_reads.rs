@@ -19,7 +19,7 @@ pub(crate) async fn read_pump(reactor: SharedReactor) {
 }
 
 impl Reactor {
-    /// Queues a disk read, which is submitted at the end of the current turn of the event loop.
+    /// Queues a disk read, which is submitted at the end of the current turn.
     pub(super) fn read_pages(&mut self, id: ReadId, pages: PageRead) {
         let (offset, bytes) = (pages.offset, pages.bytes);
         if let Err(QueueFull(id)) = self.device_reader.read(pages, offset, bytes, id) {

@@ -25,8 +25,8 @@ impl Maintenance {
         drop(store_thread.ask(StoreRequest::Run(job)));
     }
 
-    /// Polls for the result of a background measurement of the shard's file sizes, and passes it to the shard's
-    /// I/O-free logic (the driver). Called from the shard's periodic timer.
+    /// Polls for the result of a background measurement of the shard's file sizes, and passes it to the driver. Called
+    /// at each tick.
     pub(crate) fn poll(&mut self, driver: &mut rondo_driver::Shard) {
         let Some(answer) = &self.sizes else { return };
         let sizes = match answer.try_recv() {

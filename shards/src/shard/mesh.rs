@@ -1,7 +1,7 @@
 //! Message passing between the shards of one node, each of which runs on its own CPU core.
 //!
-//! Each shard has one inbox for work and one for replies, so that queued work never blocks replies. In each turn of its
-//! event loop, a shard sends every other shard at most one batch of each kind.
+//! Each shard has one inbox for work and one for replies, so that queued work never blocks replies. In each turn, a
+//! shard sends every other shard at most one batch of each kind.
 //!
 //! Sending never blocks. If the work inbox is full, the requests are answered with `Busy`. If the reply inbox is full,
 //! the sender keeps the replies and retries. It cannot hold more replies than there are requests in progress.
@@ -47,7 +47,7 @@ pub(crate) enum FirstMessage {
     Peer(Box<rondo_protocol::cluster::links::Caller>),
 }
 
-/// A closure sent to another shard, which runs it in the next turn of its event loop.
+/// A closure sent to another shard, which runs it in the next turn.
 pub(crate) struct ShardTask(Box<dyn FnOnce(&mut Reactor) + Send>);
 
 impl ShardTask {
@@ -63,7 +63,7 @@ impl fmt::Debug for ShardTask {
 }
 
 /// How long a sender waits if the inbox of the receiving shard is full. If the inbox is still full after that time, the
-/// message (a closure) is dropped.
+/// task is dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WaitForRoom {
     /// Do not wait. For executors, which must not block.
@@ -94,8 +94,8 @@ pub(crate) struct Inbox {
     pub(crate) replies: Receiver<Vec<MeshReply>>,
 }
 
-/// The sending ends of the inboxes of all shards on this node. Messages for each shard are collected here during a turn
-/// of the event loop, and then sent as a batch.
+/// The sending ends of the inboxes of all shards on this node. Messages for each shard are collected here during a
+/// turn, and then sent as a batch.
 #[derive(Debug)]
 pub(crate) struct Mesh {
     routes: Vec<Route>,
@@ -137,13 +137,13 @@ impl Mesh {
         Mesh { routes: self.routes.iter().map(again).collect() }
     }
 
-    /// Queues a request for the shard `owner`. It is sent at the end of the event loop's current turn.
+    /// Queues a request for the shard `owner`. It is sent at the end of the current turn.
     pub(crate) fn forward(&mut self, owner: ShardIndex, request: ClientRequest) {
         push(&mut self.routes[usize::from(owner.0)].requests, request);
     }
 
     /// Queues a reply for the shard `home`, which owns the client's connection. The reply is sent at the end of the
-    /// current event-loop iteration.
+    /// current turn.
     pub(crate) fn reply(&mut self, home: ShardIndex, reply: MeshReply) {
         if let Some(route) = self.routes.get_mut(usize::from(home.0)) {
             push(&mut route.replies, reply);

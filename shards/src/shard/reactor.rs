@@ -1,12 +1,12 @@
-//! The event loop of one shard. The *driver*, the shard's I/O-free logic, makes all decisions; this loop only performs
-//! the actions that the driver outputs.
+//! The event loop of one shard. The driver makes all decisions; this loop only performs the actions that the driver
+//! outputs.
 //!
 //! A *turn* is one pass of the loop, in which all tasks that have input, such as those of ready sockets, run one after
 //! the other. Each input (bytes from a socket, a batch from another shard, a result of a log write) is passed to the
 //! driver, and each output is performed immediately. At the end of the turn, the buffered output is flushed: one send
 //! per client, one send per peer, one batch per other shard and one batch for the log.
 //!
-//! Tasks borrow the reactor (the loop's state) only for the duration of a call, never across an `await`.
+//! Tasks borrow the reactor only for the duration of a call, never across an `await`.
 //!
 //! The reactor routes between parts, each of which owns the state of one job. Only this folder and [`crate::net`] use
 //! its fields. Other threads call its methods, mainly those in `commands.rs`.
@@ -124,8 +124,7 @@ impl SharedReactor {
         call(&mut self.0.borrow_mut())
     }
 
-    /// Runs `call` to handle an input within the current turn of the event loop, starting a new turn if none is in
-    /// progress.
+    /// Runs `call` to handle an input within the current turn, starting a new turn if none is in progress.
     pub(crate) fn turn<R>(&self, call: impl FnOnce(&mut Reactor) -> R) -> R {
         self.with(|shard| {
             shard.begin_turn();
@@ -149,8 +148,8 @@ impl SharedReactor {
     }
 }
 
-/// The task that ends each turn (iteration) of the event loop and flushes its output. It is woken when a turn begins.
-/// Tasks run in the order in which they were woken, so it runs after all tasks that had input at that moment.
+/// The task that ends each turn and flushes its output. It is woken when a turn begins. Tasks run in the order in which
+/// they were woken, so it runs after all tasks that had input at that moment.
 pub(crate) async fn turn_loop(reactor: SharedReactor) {
     let notify = reactor.with(|reactor| reactor.turn.signal());
     loop {
@@ -212,7 +211,7 @@ impl Reactor {
         })))
     }
 
-    /// Starts a turn of the event loop, unless one is in progress. Must be called before each input is handled.
+    /// Starts a turn, unless one is in progress. Must be called before each input is handled.
     pub(crate) fn begin_turn(&mut self) {
         if !self.turn.is_open() {
             self.now = self.local.clock.now();
@@ -222,8 +221,8 @@ impl Reactor {
         self.ticks.end_rest();
     }
 
-    /// Ends the current turn of the event loop early if the turn has accumulated too much input or output. Must be
-    /// called after each input.
+    /// Ends the current turn early if the turn has accumulated too much input or output. Must be called after each
+    /// input.
     ///
     /// A longer turn would not make batching more efficient, and would delay the replies to the clients served first.
     /// It could also overflow a peer's send buffer, in which case messages are dropped.
@@ -233,7 +232,7 @@ impl Reactor {
         }
     }
 
-    /// Ends the current turn of the event loop, and sends all output that it has buffered.
+    /// Ends the current turn, and sends all output that it has buffered.
     pub(crate) fn end_turn(&mut self) {
         self.turn.close();
         self.process_postponed();
@@ -255,8 +254,7 @@ impl Reactor {
         self.driver.view().ring.bits().shard_at(key.token(), self.local.shards)
     }
 
-    /// Runs `call` on the driver (the shard's I/O-free logic), and then performs the actions that the driver has
-    /// requested.
+    /// Runs `call` on the driver, and then performs the actions that the driver has requested.
     pub(crate) fn drive<T>(&mut self, call: impl FnOnce(&mut rondo_driver::Shard, Now, &mut Outputs) -> T) -> T {
         let mut outputs = core::mem::take(&mut self.outputs);
         self.is_inside_core = true;

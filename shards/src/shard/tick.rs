@@ -22,11 +22,11 @@ use crate::status::counters::IoCounters;
 use crate::status::reporter::IoStatus;
 use crate::status::watch::ShardWatch;
 
-/// The interval of the shard's periodic timer (*tick*), which checks deadlines. It is short compared with the
-/// worst-case request latency of 10 ms, and long compared with the 2 microseconds that a tick costs.
+/// The interval between ticks, which check deadlines. It is short compared with the worst-case request latency of 10
+/// ms, and long compared with the 2 microseconds that a tick costs.
 const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The executor counts as stalled if its periodic tick is late by more than this duration.
+/// The executor counts as stalled if its tick is late by more than this duration.
 const STALL: Duration = Duration::from_millis(100);
 
 /// Longest time between two ticks of an idle shard.
@@ -78,13 +78,12 @@ impl Ticks {
 }
 
 impl TickSchedule {
-    /// Schedules the next tick of the shard's periodic timer for `idle_time` after `now`. The delay is at least
-    /// `TICK_INTERVAL`.
+    /// Schedules the next tick for `idle_time` after `now`. The delay is at least `TICK_INTERVAL`.
     fn plan(&mut self, now: Instant, idle_time: Duration) {
         self.due = Some(now + idle_time.max(TICK_INTERVAL));
     }
 
-    /// True if a periodic tick that runs at `now` is so late that the executor must have been stalled.
+    /// True if a tick that runs at `now` is so late that the executor must have been stalled.
     fn is_late(&self, now: Instant) -> bool {
         self.due.is_some_and(|due| STALL < now - due)
     }

@@ -1,7 +1,7 @@
 //! The timer that wakes a shard's requests on time, for their hedges and deadlines.
 //!
-//! One timer serves all requests. Each turn of the event loop ends by setting it to the earliest wake time. The core
-//! rounds these times to milliseconds, so the timer fires at most a thousand times a second.
+//! One timer serves all requests. Each turn ends by setting it to the earliest wake time. The core rounds these times
+//! to milliseconds, so the timer fires at most a thousand times a second.
 
 use core::time::Duration;
 use std::rc::Rc;

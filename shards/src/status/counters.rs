@@ -40,8 +40,7 @@ pub struct IoCounters {
     pub peers_silent: u64,
     /// The number of times that a link to a peer's shard broke, or that such a shard became unreachable.
     pub peers_lost: u64,
-    /// The number of times that the shard's periodic tick ran more than 100 ms late, which means that the executor was
-    /// stalled.
+    /// The number of times that the shard's tick ran more than 100 ms late, which means that the executor was stalled.
     pub stalls: u64,
     /// Turns of the event loop that took longer than a millisecond, whether the shard was working or its thread was
     /// descheduled.

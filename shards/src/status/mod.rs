@@ -51,7 +51,7 @@ pub struct NodeStatus {
     pub shards: Vec<ShardStatus>,
     /// How far the node has caught up with the other replicas of its keys.
     pub sync: SyncState,
-    /// The troubles (reported health problems) of all the node's shards, combined.
+    /// The troubles of all the node's shards, combined.
     pub troubles: Troubles,
     /// How far the node's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
@@ -142,7 +142,7 @@ pub struct StoreStatus {
     pub unencrypted_bytes: u64,
     /// The number of run files that hold the objects of the sorted store.
     pub runs: u64,
-    /// True once the sparse index of every run (sorted file) has been loaded or built. Until then, reads take longer.
+    /// True once the sparse index of every run has been loaded or built. Until then, reads take longer.
     pub is_indexed: bool,
 }
 
@@ -215,7 +215,7 @@ pub struct MemberSaid {
     pub pairs_behind: u32,
     /// Bytes of the hints that the member stores for other nodes.
     pub hint_bytes: u64,
-    /// The member's troubles (reported health problems), or `None` if its software version does not report them.
+    /// The member's troubles, or `None` if its software version does not report them.
     pub troubles: Option<Troubles>,
     /// The number of clients that have connected to the member without a login in the last hour; `None` if its version
     /// does not report that.

@@ -47,7 +47,7 @@ pub struct ShardReport {
     pub store: StoreStats,
     /// Counters for the write-ahead log and for key lookups.
     pub storage: rondo_driver::StoreCounters,
-    /// Counters for sockets, connections to peers and event-loop iterations.
+    /// Counters for sockets, connections to peers and turns.
     pub counters: IoCounters,
     pub connections: usize,
     /// Counters of client connections.
@@ -73,7 +73,7 @@ pub struct ShardReport {
     pub members: Vec<MemberView>,
     /// The members that are delaying the expiry of old tombstones, and for how long. Only shard 0 sets this field.
     pub sweep_blockers: Vec<(String, Duration)>,
-    /// The approximate number of tombstones that are waiting for the next cluster-wide tombstone expiry (*sweep*).
+    /// The approximate number of tombstones that are waiting for the next sweep.
     pub dead_objects: u64,
     pub checkpoint_at: Instant,
     pub files: MaintenanceReport,
@@ -168,8 +168,7 @@ impl ShardWatch {
         self.troubles.store(troubles.0, Ordering::Relaxed);
     }
 
-    /// Returns the shard's last reported troubles (health problems), plus `ShardSilent` if the shard has stopped
-    /// ticking.
+    /// Returns the shard's last reported troubles, plus `ShardSilent` if the shard has stopped ticking.
     pub(crate) fn troubles(&self, now: Instant) -> Troubles {
         let silent = (SHARD_SILENT_AFTER <= now - self.ticked_at()).then_some(Trouble::ShardSilent);
         Troubles(self.troubles.load(Ordering::Relaxed)).and(silent.into_iter().collect())

@@ -16,9 +16,8 @@ use crate::config::keyspaces::{
 };
 use crate::text::ttl_word;
 
-/// Lists all keyspaces with their effective settings. Register (compare-and-set) keyspaces use strict majority quorums,
-/// whatever is configured. The only exception is `read = one`, which lets a single replica answer reads from Redis
-/// clients.
+/// Lists all keyspaces with their effective settings. Register keyspaces use strict majority quorums, whatever is
+/// configured. The only exception is `read = one`, which lets a single replica answer reads from Redis clients.
 pub(super) fn keyspace_settings(topology: &Topology) -> Vec<KeyspaceSettings> {
     let goal = topology.goal();
     let keyspaces = topology.keyspaces.iter().zip(goal.replicas);

@@ -1,5 +1,4 @@
-//! Recovers a cluster from the permanent loss of members, when too few keepers (the members that vote on the topology)
-//! remain to agree on a change.
+//! Recovers a cluster from the permanent loss of members, when too few keepers remain to agree on a change.
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;

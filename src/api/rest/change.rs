@@ -46,9 +46,9 @@ impl When {
         })
     }
 
-    /// Returns the precondition to use for `action` in `keyspace`. In a keyspace of registers (compare-and-set keys), a
-    /// put or delete with a causal context is implicitly conditional. It applies only if the key has not changed since
-    /// that context was read.
+    /// Returns the precondition to use for `action` in `keyspace`. In a keyspace of registers, a put or delete with a
+    /// causal context is implicitly conditional. It applies only if the key has not changed since that context was
+    /// read.
     pub(super) fn of_action(self, action: &Action, client: &Client, keyspace: &[u8], headers: &HeaderMap) -> When {
         let is_replacement = !matches!(action, Action::Add(_)) && headers.contains_key(CONTEXT);
         match self {

@@ -1,7 +1,7 @@
 //! REST operations on a single key: `PUT`, `GET`, `HEAD`, `DELETE` and `POST` on `/v1/kv/{keyspace}/{key}`.
 //!
-//! The body is the value exactly as stored. Headers carry the causal context for the next write, and the receipt
-//! (quorum details). The response is JSON if the key has several values, or if the client prefers JSON.
+//! The body is the value exactly as stored. Headers carry the causal context for the next write, and the receipt. The
+//! response is JSON if the key has several values, or if the client prefers JSON.
 
 use std::sync::Arc;
 
@@ -182,8 +182,7 @@ fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
     response
 }
 
-/// Returns the size in bytes of a key's values in a response. A single value is sent raw. Several concurrent values
-/// (siblings) are sent as JSON.
+/// Returns the size in bytes of a key's values in a response. A single value is sent raw. Siblings are sent as JSON.
 fn size_unless_siblings(values: &[Bytes]) -> usize {
     if values.len() == 1 { raw_size(values) } else { json_size(values) }
 }

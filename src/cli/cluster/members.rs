@@ -248,8 +248,8 @@ fn print_status(out: &mut dyn Write, cluster: &ClusterReport) -> io::Result<()> 
     print_sweeps(out, &cluster.sweeps)
 }
 
-/// Prints the data movements that a cluster command causes. `plan` is the node's response. If it has an `epoch`
-/// (topology version), the movements have started; otherwise this is only a preview.
+/// Prints the data movements that a cluster command causes. `plan` is the node's response. If it has an `epoch`, the
+/// movements have started; otherwise this is only a preview.
 fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
     if plan.steps == 0 {
         return writeln!(out, "Nothing to do: the keys are already distributed according to the weights.");

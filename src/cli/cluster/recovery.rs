@@ -19,8 +19,8 @@ exist only on those nodes. With this flag the remaining copies are authoritative
 Without --yes it only prints what would happen. Afterwards let the lost nodes leave (`rondo cluster leave n1 n2 --yes`), so that all keys
 have all their copies again, and then remove them.";
 
-/// Prints the consequences of continuing without the permanently lost members. If `plan` has an `epoch`
-/// (topology version), the recovery was carried out; otherwise this is only a preview.
+/// Prints the consequences of continuing without the permanently lost members. If `plan` has an `epoch`, the recovery
+/// was carried out; otherwise this is only a preview.
 pub(super) fn print(out: &mut dyn Write, plan: &RecoveryPlan) -> io::Result<()> {
     let (names, voters, is_written_off) = (plan.lost.join(", "), &plan.decided_by, plan.is_written_off);
     if let Some(epoch) = plan.epoch {

@@ -163,8 +163,7 @@ fn write(
     })
 }
 
-/// Prints the outcome of a write to a register (a compare-and-set key). For `rondo add`, prints the new sum to standard
-/// output.
+/// Prints the outcome of a write to a register. For `rondo add`, prints the new sum to standard output.
 fn print_change(
     key: &[u8],
     Change { is_made, value, context, receipt }: Change,

@@ -130,8 +130,8 @@ impl Pages {
         Ok(Record { key, values })
     }
 
-    /// Looks up the expiry time of each of a key's concurrent values (siblings), and stores it in `values`. This uses
-    /// the admin port, because an ordinary read returns only the earliest expiry time of all siblings.
+    /// Looks up the expiry time of each of a key's siblings, and stores it in `values`. This uses the admin port,
+    /// because an ordinary read returns only the earliest expiry time of all siblings.
     ///
     /// A sibling may have expired or been replaced since it was read. The admin port then does not list it, and it
     /// keeps the expiry time from that read.

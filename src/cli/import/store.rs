@@ -111,9 +111,8 @@ impl Store {
 
     /// Makes one attempt to write `rows`.
     ///
-    /// A record's first value replaces all values (siblings) that the key currently has. Its other values are then
-    /// added one by one. A retry therefore overwrites whatever a failed attempt has written, and is safe after any
-    /// error.
+    /// A record's first value replaces all siblings that the key currently has. Its other values are then added one by
+    /// one. A retry therefore overwrites whatever a failed attempt has written, and is safe after any error.
     fn put_once<'a>(&self, rows: Vec<&'a Row>, round: &mut Round<&'a Row>) -> Result<(), Failure> {
         let with_puts = |row: &'a Row, mut context: Context| {
             let Record { key, values } = &row.1;

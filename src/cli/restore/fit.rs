@@ -29,8 +29,7 @@ struct Misfits {
     homeless: u64,
     /// The number of backed-up values whose TTL exceeds the maximum TTL of the destination keyspace.
     too_long: u64,
-    /// The number of backed-up keys with several concurrent values (siblings), if the destination keyspace keeps only
-    /// one value per key.
+    /// The number of backed-up keys with siblings, if the destination keyspace keeps only one value per key.
     versions: u64,
 }
 

@@ -113,8 +113,8 @@ impl Merged {
         let name = || format!("token {:032x}, key {}", first.0, first.1.escape_ascii());
         let key = ObjectKey::from_routed(first.1.clone()).filter(|key| key.token().0 == first.0);
         let Some(key) = key else { return Ok(Some(Err(name()))) };
-        // If the keyspace's conflict policy is unknown, keep all concurrent values (siblings). That is the safer
-        // choice: users can notice an extra value, but not a missing one.
+        // If the keyspace's conflict policy is unknown, keep all siblings. That is the safer choice: users can notice
+        // an extra value, but not a missing one.
         let policy = self.policies.get(key.keyspace()).copied().unwrap_or(ConflictPolicy::Siblings);
         let Some(object) = merge(objects, policy, &mut self.arena) else { return Ok(Some(Err(name()))) };
         let values = live_values(&object, now());

@@ -112,8 +112,8 @@ fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: E
     let ttl = |expiry: Option<Hlc>| left(expiry, now).min(keyspace.ttl_max.unwrap_or(Duration::MAX));
     let put = |(value, expiry): &(Bytes, Option<Hlc>)| {
         let put = Operation::put(Bytes::copy_from_slice(restored.key.key()), value.clone()).ttl(ttl(*expiry));
-        // For a register (a compare-and-set key), make the put conditional on the version just read. This avoids
-        // overwriting another client's concurrent change.
+        // For a register, make the put conditional on the version just read. This avoids overwriting another client's
+        // concurrent change.
         if keyspace.policy == ConflictPolicy::Register { put.seen(found.context.clone()) } else { put }
     };
     let has_others = found.values.iter().any(|value| !wanted.iter().any(|(known, _)| known == value));

@@ -39,8 +39,7 @@ pub(super) struct ExpiringValue {
     pub(super) expires_at: Option<u64>,
 }
 
-/// One JSON line of an export file. The entries of its `siblings` list (a key's concurrent values) have the same
-/// structure.
+/// One JSON line of an export file. The entries of its `siblings` list have the same structure.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields, default)]
 struct Line<'a> {

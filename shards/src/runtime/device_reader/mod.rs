@@ -153,7 +153,7 @@ impl<T> DeviceReader<T> {
     }
 
     /// Starts queued disk reads, up to the limits on the number and total size of reads in flight. Makes at most one
-    /// system call. Call it at the end of every event loop turn, even if the turn queued no read and only called
+    /// system call. Call it at the end of every turn, even if the turn queued no read and only called
     /// [`DeviceReader::completed`].
     pub(crate) fn submit(&mut self) {
         if self.unfinished() == 0 {
