@@ -128,6 +128,9 @@ impl HttpCallers {
 
     /// Finds the protocol and the address of the request for which a shard has worked on `key` for `took`, until `ago`.
     /// `key` may be cut to [`SLOW_KEY_BYTES_MAX`].
+    ///
+    /// The result is the nearest match in time, so concurrent requests of one user for one key can be confused. The
+    /// port calls the shards over the binary protocol, whose requests have no field for a sender.
     pub(crate) fn sender_of(
         &self,
         user: &str,
