@@ -259,15 +259,11 @@ impl ShardCore {
 
     /// Returns the shard's counters since startup, and the current values of its gauges.
     pub fn stats(&self) -> Stats {
-        let (watches, watch_bytes) = self.state.watches.usage();
-        self.state.repair.with_gauges(Stats {
-            feeds: self.state.feeds.requests() as u64,
-            feed_lag_millis: self.state.feeds.lag_millis(),
-            copies_unanswered: self.state.flow.windows.copies() as u64,
-            watches: watches as u64,
-            watch_bytes: watch_bytes as u64,
-            ..self.state.stats
-        })
+        let mut stats = self.state.repair.with_gauges(self.state.stats);
+        stats.copies_unanswered = self.state.flow.windows.copies() as u64;
+        self.state.watches.add_stats(&mut stats);
+        self.state.feeds.add_stats(&mut stats);
+        stats
     }
 
     /// Why this shard is not in sync. It has no meaning while the shard is in sync.

@@ -5,15 +5,19 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::tail::Tail;
-use super::{ChangesRequest, Notification, state};
+use super::tail::{Tail, TailPosition};
+use super::{ChangesReply, ChangesRequest, Notification, state};
 use crate::effect::Record;
 use crate::event::LoadResult;
-use crate::limits::{WATCH_KEY_OVERHEAD_BYTES, WATCH_REQUEST_OVERHEAD_BYTES, WATCH_WAIT_MAX};
+use crate::limits::{
+    WATCH_BYTES_MAX, WATCH_BYTES_NEW_MAX, WATCH_KEY_OVERHEAD_BYTES, WATCH_LOADS_MAX, WATCH_REQUEST_OVERHEAD_BYTES,
+    WATCH_TAIL_KEPT, WATCH_WAIT_MAX,
+};
 use crate::now::Instant;
 use crate::ring::{ObjectKey, Token};
 use crate::slab::Slab;
-use crate::ticket::Ticket;
+use crate::stats::Stats;
+use crate::ticket::{Origin, Ticket};
 
 /// The digest reported for a local copy that cannot be read. It matches no real state, so the watching client tries to
 /// read the key.
@@ -28,36 +32,53 @@ pub(super) type KeysRequest = ChangesRequest<Vec<ObjectKey>>;
 /// The `CHANGES` requests for single keys in progress on one shard.
 #[derive(Debug)]
 pub(crate) struct Watches {
-    pub(super) requests: Slab<OpenRequest>,
+    requests: Slab<OpenRequest>,
     /// The memory used by `requests` in bytes, as estimated by [`bytes_of`].
-    pub(super) bytes: usize,
-    pub(super) tail: Tail<Token>,
+    bytes: usize,
+    tail: Tail<Token>,
     /// The time until which writes are recorded for watches. `None` means that recording is off.
-    pub(super) active_until: Option<Instant>,
+    active_until: Option<Instant>,
     /// An index of the waiting requests by key: pairs of a key's token and a slot in `requests`.
-    pub(super) waiting: BTreeSet<(Token, u32)>,
+    waiting: BTreeSet<(Token, u32)>,
     /// The deadlines of the waiting requests, each with the request's slot in `requests`.
-    pub(super) wait_ends: BTreeSet<(Instant, u32)>,
+    wait_ends: BTreeSet<(Instant, u32)>,
     /// The waiting requests for which a watched key was just written. They are answered when the shard has finished
     /// handling its current event.
-    pub(super) notified: Vec<Ticket>,
+    notified: Vec<Ticket>,
     /// The requests that need to load a key from the store, and are waiting because at most
-    /// [`crate::limits::WATCH_LOADS_MAX`] loads run concurrently.
-    pub(super) load_queue: VecDeque<Ticket>,
-    pub(super) loads: usize,
+    /// [`WATCH_LOADS_MAX`] loads run concurrently.
+    load_queue: VecDeque<Ticket>,
+    loads: usize,
+    /// See [`Stats::watches_refused`].
+    refused: u64,
+    /// See [`Stats::watch_listings`].
+    listings: u64,
+    /// See [`Stats::watch_notifications`].
+    notifications: u64,
+}
+
+/// The result of [`Watches::open`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Opened {
+    /// The request waits for a write or for its deadline.
+    Waiting,
+    /// The request has keys for [`Watches::begin_load`].
+    Listing,
+    /// The request is dropped, because the requests in progress have used up their memory.
+    TooMany,
 }
 
 #[derive(Debug)]
-pub(super) struct OpenRequest {
+struct OpenRequest {
     /// The client's request, with its keys sorted by token.
-    pub(super) request: KeysRequest,
-    pub(super) is_moving: bool,
-    pub(super) notifications: Vec<Notification>,
-    pub(super) stage: RequestStage,
+    request: KeysRequest,
+    is_moving: bool,
+    notifications: Vec<Notification>,
+    stage: RequestStage,
 }
 
 #[derive(Debug)]
-pub(super) enum RequestStage {
+enum RequestStage {
     /// The request is loading its keys from the store, in order to report their digests. `left` holds the indexes of
     /// the remaining keys, in reverse order. `position` is the resume position for the reply: the end of the buffer of
     /// recent writes before loading began.
@@ -83,6 +104,9 @@ impl Watches {
             notified: Vec::new(),
             load_queue: VecDeque::new(),
             loads: 0,
+            refused: 0,
+            listings: 0,
+            notifications: 0,
         }
     }
 
@@ -90,9 +114,81 @@ impl Watches {
         self.tail.limit(writes);
     }
 
-    /// The number of requests in progress, and their memory in bytes.
-    pub(crate) fn usage(&self) -> (usize, usize) {
-        (self.requests.len(), self.bytes)
+    /// Adds the counters and gauges of watches to `stats`.
+    pub(crate) fn add_stats(&self, stats: &mut Stats) {
+        stats.watches = self.requests.len() as u64;
+        stats.watch_bytes = self.bytes as u64;
+        stats.watches_refused += self.refused;
+        stats.watch_listings += self.listings;
+        stats.watch_notifications += self.notifications;
+    }
+
+    /// Takes an admitted request. `is_moving` is true if a ring change moves any of its keys.
+    pub(super) fn open(&mut self, mut request: KeysRequest, is_moving: bool, now: Instant) -> Opened {
+        request.query.filter.sort_unstable();
+        request.query.filter.dedup();
+        request.query.filter.shrink_to_fit();
+        let bytes = bytes_of(&request);
+        let bytes_max = if request.query.position.is_empty() { WATCH_BYTES_NEW_MAX } else { WATCH_BYTES_MAX };
+        if bytes_max < self.bytes + bytes {
+            self.refused += 1;
+            return Opened::TooMany;
+        }
+        self.bytes += bytes;
+        self.active_until = Some(now + WATCH_TAIL_KEPT);
+        let query = &request.query;
+        let left = self.written_since(&query.position, &query.filter).unwrap_or_else(|| {
+            self.listings += 1;
+            (0..query.filter.len()).collect()
+        });
+        if left.is_empty() {
+            self.wait(request, is_moving, now);
+            return Opened::Waiting;
+        }
+        let stage = RequestStage::Listing { left, position: self.tail.end().to_bytes() };
+        let ticket = self.requests.insert(OpenRequest { request, is_moving, notifications: Vec::new(), stage });
+        self.load_queue.push_back(ticket);
+        Opened::Listing
+    }
+
+    /// The indexes of those of the sorted `keys` that were written after `position`. `None` if that is invalid.
+    fn written_since(&self, position: &[u8], keys: &[ObjectKey]) -> Option<Vec<usize>> {
+        let written = self.tail.after(TailPosition::from_bytes(position)?)?;
+        let indexes = written.filter_map(|token| keys.binary_search_by_key(token, ObjectKey::token).ok());
+        Some(indexes.collect::<BTreeSet<usize>>().into_iter().collect())
+    }
+
+    fn wait(&mut self, request: KeysRequest, is_moving: bool, now: Instant) {
+        let until = end_of_wait(request.query.wait, now);
+        let stage = RequestStage::Waiting { until };
+        let ticket = self.requests.insert(OpenRequest { request, is_moving, notifications: Vec::new(), stage });
+        let keys = self.requests.get(ticket).into_iter().flat_map(|open| &open.request.query.filter);
+        self.waiting.extend(keys.map(|key| (key.token(), ticket.index)));
+        self.wait_ends.insert((until, ticket.index));
+    }
+
+    /// Returns the next queued request and the key to load for it, unless [`WATCH_LOADS_MAX`] loads are in progress.
+    pub(super) fn begin_load(&mut self) -> Option<(Ticket, ObjectKey)> {
+        while self.loads < WATCH_LOADS_MAX {
+            let request = self.load_queue.pop_front()?;
+            if let Some(key) = self.requests.get(request).and_then(OpenRequest::next_key) {
+                self.loads += 1;
+                return Some((request, key.clone()));
+            }
+        }
+        None
+    }
+
+    /// Takes the result of a load. Returns true if `request` has all its keys, and must be answered.
+    pub(super) fn end_load(&mut self, request: Ticket, found: &LoadResult) -> bool {
+        self.loads -= 1;
+        let Some(open) = self.requests.get_mut(request) else { return false };
+        open.add_loaded(found);
+        let is_complete = open.next_key().is_none();
+        if !is_complete {
+            self.load_queue.push_back(request);
+        }
+        is_complete
     }
 
     /// Records a write for the watches. If there has been no recent watch request, this costs only one branch.
@@ -129,7 +225,48 @@ impl Watches {
         self.wait_ends.first().map(|(until, _)| if is_stopping { Instant(0) } else { *until })
     }
 
-    pub(super) fn remove(&mut self, ticket: Ticket) -> Option<OpenRequest> {
+    /// Returns a waiting request that a write has matched during the current event.
+    #[inline]
+    pub(super) fn take_notified(&mut self) -> Option<Ticket> {
+        self.notified.pop()
+    }
+
+    /// Returns a request whose wait has ended.
+    pub(super) fn take_due(&mut self, is_stopping: bool, now: Instant) -> Option<Ticket> {
+        while self.next_deadline(is_stopping)? <= now {
+            let (_, slot) = self.wait_ends.pop_first()?;
+            if let Some(ticket) = self.requests.ticket_at(slot as usize) {
+                return Some(ticket);
+            }
+        }
+        None
+    }
+
+    /// Ends a request, and returns its reply.
+    pub(super) fn finish(&mut self, ticket: Ticket, epoch: u64) -> Option<(Origin, Box<ChangesReply>)> {
+        let OpenRequest { request, is_moving, notifications, stage } = self.remove(ticket)?;
+        let position = match stage {
+            RequestStage::Listing { position, .. } => position,
+            RequestStage::Waiting { .. } => self.tail.end().to_bytes(),
+        };
+        self.notifications += notifications.len() as u64;
+        Some((request.origin, Box::new(ChangesReply { epoch, is_moving, position, notifications, feed: None })))
+    }
+
+    /// Ends a request without a reply, and returns it.
+    pub(super) fn cancel(&mut self, ticket: Ticket) -> Option<KeysRequest> {
+        self.remove(ticket).map(|open| open.request)
+    }
+
+    /// Invalidates all positions, and cancels all requests.
+    pub(super) fn reset(&mut self) -> Vec<KeysRequest> {
+        self.tail.reset();
+        self.load_queue.clear();
+        let tickets: Vec<Ticket> = self.requests.iter_mut().map(|(ticket, _)| ticket).collect();
+        tickets.into_iter().filter_map(|ticket| self.cancel(ticket)).collect()
+    }
+
+    fn remove(&mut self, ticket: Ticket) -> Option<OpenRequest> {
         let open = self.requests.remove(ticket)?;
         self.bytes -= bytes_of(&open.request);
         if let RequestStage::Waiting { until } = open.stage {
@@ -151,12 +288,12 @@ pub(super) fn end_of_wait(wait: Duration, now: Instant) -> Instant {
 impl OpenRequest {
     /// Returns the next key that this watch request must load from the store. Returns `None` if it is not loading keys,
     /// or has loaded them all.
-    pub(super) fn next_key(&self) -> Option<&ObjectKey> {
+    fn next_key(&self) -> Option<&ObjectKey> {
         let RequestStage::Listing { left, .. } = &self.stage else { return None };
         Some(&self.request.query.filter[*left.last()?])
     }
 
-    pub(super) fn add_loaded(&mut self, found: &LoadResult) {
+    fn add_loaded(&mut self, found: &LoadResult) {
         let RequestStage::Listing { left, .. } = &mut self.stage else { return };
         let digest = match found {
             LoadResult::Nothing => 0,
@@ -180,7 +317,7 @@ fn digest_of(record: &Record) -> u64 {
 }
 
 /// The estimated memory of a request in progress in bytes, including its index entries and notifications.
-pub(super) fn bytes_of(request: &KeysRequest) -> usize {
+fn bytes_of(request: &KeysRequest) -> usize {
     let keys = request.query.filter.iter().map(|key| WATCH_KEY_OVERHEAD_BYTES + key.routed().len());
     WATCH_REQUEST_OVERHEAD_BYTES + keys.sum::<usize>()
 }

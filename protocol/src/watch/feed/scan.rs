@@ -16,7 +16,7 @@ use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
-use crate::limits::{FEED_OVERLAP, FEED_SCANS_MAX, SCAN_RANGES_MAX};
+use crate::limits::{FEED_OVERLAP, SCAN_RANGES_MAX};
 use crate::membership::own_vnodes;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
@@ -46,11 +46,12 @@ pub(super) fn begin(
         probe::reach(Probe::FeedCursorExpired);
         return serve::reject(&request, FeedStatus::Expired, cx);
     }
-    if FEED_SCANS_MAX <= cx.state.feeds.scans || !operations.has_room() {
+    if !cx.state.feeds.may_scan() || !operations.has_room() {
         probe::reach(Probe::TooManyFeedScans);
         return serve::refuse(&request, Refusal::Busy, cx);
     }
-    let (watermark, tail) = (serve::watermark(cx), cx.state.feeds.tail.end());
+    let watermark = serve::watermark(cx);
+    let tail = cx.state.feeds.tail().end();
     let position = position.unwrap_or(ScanPosition { next: Token(0), tail, watermark });
     let Some((method, ranges)) = next_ranges(&request, position.next, cx.state) else {
         return finish(Page::new(&request.query.filter), &request, position, cx);
@@ -58,7 +59,7 @@ pub(super) fn begin(
     let (keyspace, last) = (request.query.filter.selection.keyspace.clone(), ranges[ranges.len() - 1].last);
     let scan = FeedScan { request, position, method, last, generation: tail.generation };
     let ticket = operations.insert(Operation::FeedScan(Box::new(scan)), None);
-    cx.state.feeds.scans += 1;
+    cx.state.feeds.begin_scan();
     match method {
         Method::Names => cx.scan_keyspace(ticket, ranges, keyspace),
         Method::After(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: false, since }),
@@ -79,7 +80,7 @@ fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option
             return None;
         }
         let FeedStart::After(resume) = filter.start else { return Some((Method::Names, range)) };
-        match state.feeds.timeline.record_before(vnode, resume.watermark) {
+        match state.feeds.record_before(vnode, resume.watermark) {
             Some(lsn) => state.repair.has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
             None => Some((Method::Recent, range)),
         }
@@ -93,9 +94,8 @@ fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option
 pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::FeedScan(scan)) = operations.remove(ticket) else { return };
     let FeedScan { request, position, method, last, generation } = *scan;
-    cx.state.feeds.scans -= 1;
-    cx.state.stats.feed_scanned_keys += (found.objects.len() + found.skipped) as u64;
-    if generation != cx.state.feeds.tail.end().generation || serve::admit(&request, cx.state).is_err() {
+    cx.state.feeds.end_scan(found.objects.len() + found.skipped);
+    if generation != cx.state.feeds.tail().end().generation || serve::admit(&request, cx.state).is_err() {
         probe::reach(Probe::FeedScanRestarted);
         return serve::begin(request, operations, cx);
     }
@@ -133,7 +133,7 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
 /// scan from the in-memory buffer.
 fn finish(page: Page, request: &FeedRequest, mut position: ScanPosition, cx: &mut Context<'_>) {
     if is_planted(Planted::WatermarkAtScanEnd) {
-        (position.tail, position.watermark) = (cx.state.feeds.tail.end(), serve::watermark(cx));
+        (position.tail, position.watermark) = (cx.state.feeds.tail().end(), serve::watermark(cx));
     }
     let is_listing = request.query.filter.start == FeedStart::Listing;
     let status = if is_listing { FeedStatus::Complete } else { FeedStatus::Partial };

@@ -26,7 +26,7 @@ use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::encoding::{Field, kinds, read_body};
-use crate::limits::{FEED_LAG_KEPT, FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AFTER, WATCH_TAIL_KEPT};
+use crate::limits::{FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AFTER};
 use crate::membership::own_vnodes;
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
@@ -63,17 +63,15 @@ pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Co
     if is_recreated {
         return reject(&request, FeedStatus::Recreated, cx);
     }
-    if !cx.state.feeds.has_capacity(&request.query.filter) {
-        cx.state.stats.watches_refused += 1;
+    if !cx.state.feeds.accept(&request.query.filter, cx.now.instant) {
         return cx.effects.push(Effect::Changes { origin: request.origin, outcome: ChangesOutcome::TooManyWatches });
     }
-    cx.state.feeds.active_until = Some(cx.now.instant + WATCH_TAIL_KEPT);
     let awaits_bound = lacks_bound(cx);
     if awaits_bound {
         cx.raise_bound();
     }
     let position = read_body(request.query.position.clone(), "position").ok();
-    let tail = &cx.state.feeds.tail;
+    let tail = cx.state.feeds.tail();
     let position = match (request.query.filter.start, position) {
         (FeedStart::Now, _) if cx.state.clock_skew.is_ours_off(cx.now) => {
             return refuse(&request, Refusal::ClockSkew, cx);
@@ -117,7 +115,7 @@ pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state
         return Err(Refusal::Unreadable);
     }
     Ok(match filter.start {
-        FeedStart::After(resume) => state.feeds.timeline.is_newer(&keyspace.name, resume.watermark.epoch),
+        FeedStart::After(resume) => state.feeds.is_recreated(&keyspace.name, resume.watermark.epoch),
         FeedStart::Now | FeedStart::Listing => false,
     })
 }
@@ -137,19 +135,19 @@ pub(crate) fn lacks_bound(cx: &Context<'_>) -> bool {
 /// Returns the time up to which a change feed can consider this shard's changes complete. Every write that arrived by
 /// then is already in the log. Returns 0 if this node's clock cannot be trusted.
 pub(crate) fn watermark(cx: &mut Context<'_>) -> Hlc {
-    cx.state.feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
+    cx.state.feeds.on_durable(cx.now.wall, cx.state.durability.durable());
     if cx.state.clock_skew.is_ours_off(cx.now) {
         return Hlc(0);
     }
     let watermark = signed(cx.now.wall.min(durable_bound(cx)), own_shard(cx.state));
-    cx.state.feeds.timeline.downtimes.on_issued(watermark);
+    cx.state.feeds.on_watermark_issued(watermark);
     watermark
 }
 
 /// True if this shard has issued `watermark`, and its data directory has since been replaced with an older copy.
 pub(crate) fn is_undone(watermark: Hlc, state: &CoreState) -> bool {
     is_signed_by(watermark, own_shard(state))
-        && state.feeds.timeline.downtimes.contains(watermark)
+        && state.feeds.was_down_at(watermark)
         && !is_planted(Planted::RestoreUnnoticed)
 }
 
@@ -161,24 +159,22 @@ fn own_shard(state: &CoreState) -> PeerShard {
 /// shard handles.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
-    while let Some(ticket) = cx.state.feeds.notified.pop() {
+    while let Some(ticket) = cx.state.feeds.take_notified() {
         end_wait(ticket, operations, cx);
     }
 }
 
 /// Replies to the waiting feed requests whose deadline has passed.
 pub(crate) fn end_waits(operations: &mut InFlight, cx: &mut Context<'_>) {
-    cx.state.feeds.lag.take_if(|(_, until)| *until <= cx.now.instant);
-    while cx.state.feeds.next_deadline(cx.state.is_stopping).is_some_and(|until| until <= cx.now.instant)
-        && let Some((_, slot)) = cx.state.feeds.wait_ends.pop_first()
-    {
-        cx.state.feeds.waiting.ticket_at(slot as usize).into_iter().for_each(|ticket| end_wait(ticket, operations, cx));
+    cx.state.feeds.forget_old_lag(cx.now.instant);
+    while let Some(ticket) = cx.state.feeds.take_due(cx.state.is_stopping, cx.now.instant) {
+        end_wait(ticket, operations, cx);
     }
 }
 
 fn end_wait(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some((request, position)) = cx.state.feeds.remove(ticket) else { return };
-    if cx.state.is_stopping || cx.state.feeds.tail.after(position).is_none() {
+    if cx.state.is_stopping || cx.state.feeds.tail().after(position).is_none() {
         return begin(request, operations, cx);
     }
     reply_from_tail(&request, position, cx);
@@ -186,38 +182,31 @@ fn end_wait(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Updates the feed state for a new cluster view. The waiting requests belong to an earlier epoch, so they are refused.
 pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let (state, ViewChange { before, view, .. }) = (&mut *cx.state, change);
-    state.feeds.timeline.advance(cx.now.wall, state.durability.durable());
-    state.feeds.timeline.adopt(change, own_vnodes(view, state.members.shard(), state.members.shards()));
-    if !view.keeps_as(before) || view.has_regrouped(before) {
-        state.feeds.tail.reset();
-    }
+    cx.state.feeds.on_durable(cx.now.wall, cx.state.durability.durable());
+    cx.state.feeds.adopt(change, own_vnodes(change.view, cx.state.members.shard(), cx.state.members.shards()));
     restart_all(operations, cx);
 }
 
 /// Tells the change feeds that `vnodes` have received, or will receive, objects that bypass the log, as in a bulk
 /// import.
 pub(crate) fn filled(vnodes: &[VNode], operations: &mut InFlight, cx: &mut Context<'_>) {
-    let (feeds, view) = (&mut cx.state.feeds, cx.state.members.view());
-    feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
-    feeds.timeline.fill(vnodes.iter().copied(), view.epoch);
-    if view.copies().any(|copies| vnodes.iter().any(|vnode| view.is_present(ReplicaGroup { vnode: *vnode, copies }))) {
-        feeds.tail.reset();
+    cx.state.feeds.on_durable(cx.now.wall, cx.state.durability.durable());
+    if cx.state.feeds.on_filled(vnodes, cx.state.members.view()) {
         restart_all(operations, cx);
     }
 }
 
 fn restart_all(operations: &mut InFlight, cx: &mut Context<'_>) {
-    let feeds = &mut cx.state.feeds;
-    let tickets: Vec<Ticket> = feeds.waiting.iter_mut().map(|(ticket, _)| ticket).collect();
-    let all: Vec<_> = tickets.into_iter().filter_map(|ticket| feeds.remove(ticket)).collect();
-    all.into_iter().for_each(|(request, _)| begin(request, operations, cx));
+    for request in cx.state.feeds.remove_all() {
+        begin(request, operations, cx);
+    }
 }
 
 /// Replies to a feed request from the in-memory buffer of recent writes, starting after `position`. The position must
 /// be valid.
 fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut Context<'_>) {
-    let (filter, tail) = (&request.query.filter, &cx.state.feeds.tail);
+    let filter = &request.query.filter;
+    let tail = cx.state.feeds.tail();
     // Send no keys to a new feed. It reads none until it has a start time for every shard.
     if filter.start == FeedStart::Now {
         position = tail.end();
@@ -244,7 +233,6 @@ fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut C
 
 /// Replies that the feed cannot continue, with `status` as the reason.
 pub(super) fn reject(request: &FeedRequest, status: FeedStatus, cx: &mut Context<'_>) {
-    cx.state.stats.feed_resets += u64::from(status == FeedStatus::Expired);
     let position = FeedPosition::Tail(TailPosition { generation: 0, writes: u64::MAX });
     Page::new(&request.query.filter).reply(request, position, FeedProgress { status, watermark: Hlc(0) }, cx);
 }
@@ -276,16 +264,10 @@ impl Page {
         progress: FeedProgress,
         cx: &mut Context<'_>,
     ) {
-        let (view, stats, mut bytes) = (cx.state.members.view(), &mut cx.state.stats, Vec::new());
+        cx.state.feeds.on_reply(request.query.filter.start, progress.status, self.notifications.len(), cx.now);
+        let view = cx.state.members.view();
+        let mut bytes = Vec::new();
         position.append(&mut bytes);
-        stats.watch_notifications += self.notifications.len() as u64;
-        if let FeedStart::After(resume) = request.query.filter.start
-            && progress.status == FeedStatus::Partial
-        {
-            let lag_millis = cx.now.wall.millis().saturating_sub(resume.watermark.time.millis());
-            let lag = &mut cx.state.feeds.lag;
-            *lag = (*lag).max(Some((lag_millis, cx.now.instant + FEED_LAG_KEPT)));
-        }
         let reply = ChangesReply {
             epoch: view.epoch,
             is_moving: view.is_moving(),
