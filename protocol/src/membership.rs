@@ -1,6 +1,7 @@
 //! A shard's knowledge of the cluster: its own position, the current view, and the peers that it can reach.
 //!
-//! Operations only read this state. `ShardCore` changes it when a view or a link changes.
+//! `ShardCore` owns it, and changes it when a view or a link changes. Operations get a shared reference, so it is
+//! constant while they run.
 
 use core::num::NonZeroU16;
 use std::sync::Arc;
@@ -42,6 +43,11 @@ impl Membership {
     }
 
     #[inline]
+    pub(crate) fn epoch(&self) -> u64 {
+        self.view.epoch
+    }
+
+    #[inline]
     pub(crate) fn reach(&self) -> &Reach {
         &self.reach
     }
@@ -56,6 +62,22 @@ impl Membership {
     #[inline]
     pub(crate) fn shards(&self) -> NonZeroU16 {
         self.shards
+    }
+
+    /// This shard, as its peers address it.
+    pub(crate) fn own_shard(&self) -> PeerShard {
+        PeerShard { node: self.view.me, shard: self.shard }
+    }
+
+    /// The virtual nodes that this shard owns within this node.
+    pub(crate) fn own_vnodes(&self) -> impl Iterator<Item = VNode> + use<> {
+        own_vnodes(&self.view, self.shard, self.shards)
+    }
+
+    /// Does this shard own `vnode` within this node?
+    #[inline]
+    pub(crate) fn owns_vnode(&self, vnode: VNode) -> bool {
+        self.view.ring.bits().shard_of(vnode, self.shards) == self.shard
     }
 
     /// Does this shard own the key's virtual node within this node?

@@ -40,14 +40,12 @@ pub(crate) fn fetch(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let covered_at =
-        is_covered.then(|| (cx.state.members.view().ring.vnode(key.token()), cx.state.durability.appended()));
+    let covered_at = is_covered.then(|| (cx.members.view().ring.vnode(key.token()), cx.state.durability.appended()));
     let serve = ServeFetch { question, digest_only, found: None, covered_at };
-    if !operations.has_room() || question.epoch < cx.state.members.view().epoch {
+    if !operations.has_room() || question.epoch < cx.members.epoch() {
         return serve.answer(FetchAnswer::Refused(Refusal::Busy), cx);
     }
-    let is_recovering =
-        cx.state.members.group(key).is_some_and(|group| cx.state.repair.is_recovering(group, key.token()));
+    let is_recovering = cx.members.group(key).is_some_and(|group| cx.state.repair.is_recovering(group, key.token()));
     if is_recovering {
         return serve.answer(FetchAnswer::Refused(Refusal::Unreadable), cx);
     }
@@ -75,7 +73,7 @@ pub(crate) fn absorb(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let merge_source = pull.map_or_else(|| MergeSource::ReadRepair(cx.state.members.group(&key)), MergeSource::Pull);
+    let merge_source = pull.map_or_else(|| MergeSource::ReadRepair(cx.members.group(&key)), MergeSource::Pull);
     merge(merge_source, key, (object, None), operations, cx);
 }
 
@@ -126,16 +124,16 @@ fn admit(
     operations: &InFlight,
     cx: &mut Context<'_>,
 ) -> Result<(ConflictPolicy, ReplicaGroup), Refusal> {
-    let (keyspace, group) = cx.state.members.place(key.borrowed()).ok_or(Refusal::UnknownKeyspace)?;
+    let (keyspace, group) = cx.members.place(key.borrowed()).ok_or(Refusal::UnknownKeyspace)?;
     let policy = keyspace.policy;
     if let MergeSource::Peer(question) = merge_source {
-        if question.epoch < cx.state.members.view().epoch {
+        if question.epoch < cx.members.epoch() {
             return Err(Refusal::EpochTooOld);
         }
         if cx.state.repair.is_recovering(group, key.token()) {
             return Err(Refusal::Unreadable);
         }
-        if !cx.state.members.view().is_replica(group) {
+        if !cx.members.view().is_replica(group) {
             let room = cx.state.repair.check_hint_space(group, object.bytes().len());
             cx.state.stats.hints_refused += u64::from(room.is_err());
             room?;

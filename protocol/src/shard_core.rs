@@ -3,6 +3,7 @@
 //!
 //! Each kind of operation has its own module. All of them share the `Context`.
 
+use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -59,6 +60,7 @@ pub use crate::coordinator::own_read::OwnRead;
 
 #[derive(Debug)]
 pub struct ShardCore {
+    members: Membership,
     operations: InFlight,
     state: CoreState,
 }
@@ -71,7 +73,6 @@ impl ShardCore {
         let state = CoreState {
             repair: RepairState::new(&boot),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
-            members: Membership::new(boot.shard, boot.shards, boot.view),
             clock,
             clock_skew: ClockSkew::default(),
             durability: Durability::new(boot.recovered),
@@ -94,7 +95,8 @@ impl ShardCore {
             is_stopping: false,
             stop_notice: StopNotice::default(),
         };
-        ShardCore { operations: InFlight::new(boot.salt), state }
+        let members = Membership::new(boot.shard, boot.shards, boot.view);
+        ShardCore { members, operations: InFlight::new(boot.salt), state }
     }
 
     /// Lets the shard write although the bound in its log is far in the future. Must precede the first event. Returns
@@ -110,7 +112,7 @@ impl ShardCore {
             self.on_clock(now, *from, *stamp);
         }
         let now = self.state.clock_skew.credible(now);
-        let cx = &mut Context { now, state: &mut self.state, effects };
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         let operations = &mut self.operations;
         match event {
             Event::Request(request) => coordinator::request(*request, None, operations, cx),
@@ -141,41 +143,52 @@ impl ShardCore {
             }
             Event::DiskChanged { state } => wake::disk_changed(state, operations, cx),
             Event::OverloadChanged { is_overloaded } => cx.state.is_overloaded = is_overloaded,
-            Event::LinkChanged { peer, shards, is_up } => {
-                let is_news = cx.state.members.change_link(peer, shards, is_up);
-                if is_news {
-                    cx.state.flow.windows.on_link(peer, is_up);
-                }
-                if is_news && !is_up {
-                    cx.state.late.on_link_down(peer);
-                    cx.state.stop_notice.forget(peer);
-                    wake::link_down(peer, shards, operations, cx);
-                    cx.state.repair.on_link_down(peer, shards, now.instant);
-                } else if is_news {
-                    cx.state.repair.on_link_up(peer, shards, now.instant);
-                }
-                repair::proceed(operations, cx);
-            }
-            Event::ViewChanged { view } => {
-                wake::epoch_ends(operations, cx);
-                cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
-                let before = cx.state.members.adopt(Arc::clone(&view));
-                let change = ViewChange::new(&before, &view);
-                cx.state.clock.follow_sweep(view.sweeps.latest.time.max(view.site.writes_from));
-                if view.site.term != before.site.term {
-                    cx.state.clock.change_term(before.site.term, view.site.term);
-                    cx.state.standby.forget_progress();
-                }
-                // Requests that start again consult the wounds, which must have the virtual nodes of the new view.
-                repair::view_changed(&change, operations, cx);
-                wake::view_changed(operations, cx);
-                cx.state.flow.unpark();
-                cx.state.repair.await_before_sweep(operations.tickets());
-                watch::restart_all(operations, cx);
-                feed::view_changed(&change, operations, cx);
-                repair::proceed(operations, cx);
-            }
+            Event::LinkChanged { peer, shards, is_up } => return self.on_link(now, peer, shards, is_up, effects),
+            Event::ViewChanged { view } => return self.on_view(now, view, effects),
         }
+        finish_event(operations, cx);
+    }
+
+    fn on_link(&mut self, now: Now, peer: PeerShard, shards: NonZeroU16, is_up: bool, effects: &mut Effects) {
+        let is_news = self.members.change_link(peer, shards, is_up);
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
+        let operations = &mut self.operations;
+        if is_news {
+            cx.state.flow.windows.on_link(peer, is_up);
+        }
+        if is_news && !is_up {
+            cx.state.late.on_link_down(peer);
+            cx.state.stop_notice.forget(peer);
+            wake::link_down(peer, shards, operations, cx);
+            cx.state.repair.on_link_down(peer, shards, now.instant);
+        } else if is_news {
+            cx.state.repair.on_link_up(peer, shards, now.instant);
+        }
+        repair::proceed(operations, cx);
+        finish_event(operations, cx);
+    }
+
+    fn on_view(&mut self, now: Now, view: Arc<ClusterView>, effects: &mut Effects) {
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
+        let operations = &mut self.operations;
+        wake::epoch_ends(operations, cx);
+        cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
+        let before = self.members.adopt(Arc::clone(&view));
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
+        let change = ViewChange::new(&before, &view);
+        cx.state.clock.follow_sweep(view.sweeps.latest.time.max(view.site.writes_from));
+        if view.site.term != before.site.term {
+            cx.state.clock.change_term(before.site.term, view.site.term);
+            cx.state.standby.forget_progress();
+        }
+        // Requests that start again consult the wounds, which must have the virtual nodes of the new view.
+        repair::view_changed(&change, operations, cx);
+        wake::view_changed(operations, cx);
+        cx.state.flow.unpark();
+        cx.state.repair.await_before_sweep(operations.tickets());
+        watch::restart_all(operations, cx);
+        feed::view_changed(&change, operations, cx);
+        repair::proceed(operations, cx);
         finish_event(operations, cx);
     }
 
@@ -183,7 +196,7 @@ impl ShardCore {
     /// object from memory, so that no load is needed.
     pub fn request(&mut self, now: Now, request: ClientRequest, own: Option<OwnCopy>, effects: &mut Effects) {
         let now = self.state.clock_skew.credible(now);
-        let cx = &mut Context { now, state: &mut self.state, effects };
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         coordinator::request(request, own, &mut self.operations, cx);
         finish_event(&mut self.operations, cx);
     }
@@ -200,7 +213,7 @@ impl ShardCore {
     ) {
         self.on_clock(now, from.0, from.1);
         let now = self.state.clock_skew.credible(now);
-        let cx = &mut Context { now, state: &mut self.state, effects };
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         on_message(from, message, known, &mut self.operations, cx);
         finish_event(&mut self.operations, cx);
     }
@@ -214,6 +227,10 @@ impl ShardCore {
     #[inline]
     pub fn prefetch_call(&self, ticket: Ticket) {
         self.operations.prefetch(ticket);
+    }
+
+    pub(crate) fn members(&self) -> &Membership {
+        &self.members
     }
 
     pub(crate) fn state(&self) -> &CoreState {
@@ -243,7 +260,7 @@ impl ShardCore {
 
     pub fn handle_deadline(&mut self, now: Now, effects: &mut Effects) {
         let now = self.state.clock_skew.credible(now);
-        let cx = &mut Context { now, state: &mut self.state, effects };
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         for index in 0..self.operations.places() {
             if let Some(ticket) = self.operations.take_due(index, now.instant) {
                 wake::woken(ticket, &mut self.operations, cx);
@@ -295,7 +312,7 @@ impl ShardCore {
 
     /// Advances the repair cursors for the replica group of `key` soon. A simulation is too short for the periodic pulls.
     pub fn pull_early(&mut self, key: &ObjectKey, now: Instant) {
-        self.state.members.group(key).into_iter().for_each(|group| self.state.repair.pull_early(group, now));
+        self.members.group(key).into_iter().for_each(|group| self.state.repair.pull_early(group, now));
     }
 
     /// A time that is not before any object that this shard has logged.
@@ -389,15 +406,15 @@ impl ShardCore {
 
     /// The reasons for which this shard refuses or delays requests.
     pub fn troubles(&self, now: Now) -> Troubles {
-        self.state.troubles(now)
+        self.state.troubles(&self.members, now)
     }
 
     pub fn view(&self) -> &Arc<ClusterView> {
-        self.state.members.view()
+        self.members.view()
     }
 
     pub fn epoch(&self) -> u64 {
-        self.state.members.view().epoch
+        self.members.epoch()
     }
 
     /// The number of client requests that have not been answered yet.
@@ -426,8 +443,8 @@ impl ShardCore {
         if !self.state.is_stopping || self.state.stop_notice.is_sent() {
             return;
         }
-        let cx = &mut Context { now, state: &mut self.state, effects };
-        let peers: Vec<PeerShard> = cx.state.members.reach().peers().collect();
+        let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
+        let peers: Vec<PeerShard> = cx.members.reach().peers().collect();
         for peer in &peers {
             cx.send_back(*peer, PeerMessage::Stopping);
         }
@@ -501,7 +518,7 @@ fn on_message(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    if stamp.epoch != cx.state.members.view().epoch && refuse_by_epoch((from, stamp.epoch), &message, cx) {
+    if stamp.epoch != cx.members.epoch() && refuse_by_epoch((from, stamp.epoch), &message, cx) {
         return;
     }
     if is_valid(from, &message, cx) {
@@ -528,7 +545,7 @@ fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &
         PeerMessage::HintsHeld { .. } | PeerMessage::HintsTaken { .. } => return true,
         _ => return false,
     };
-    cx.state.stats.epoch_refused += u64::from(epoch < cx.state.members.view().epoch);
+    cx.state.stats.epoch_refused += u64::from(epoch < cx.members.epoch());
     cx.state.late.on_received(from, message, cx.now.instant);
     cx.send_back(from, answer);
     true
@@ -537,13 +554,12 @@ fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &
 /// Checks that a peer's message concerns this shard's virtual nodes and is within the protocol's limits. If not,
 /// disconnects the peer and returns false.
 fn is_valid(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> bool {
-    let (members, ring) = (&cx.state.members, &cx.state.members.view().ring);
+    let ring = &cx.members.view().ring;
     let vnode = message.vnode(ring);
     let exists = vnode.is_none_or(|vnode| usize::from(vnode.0) < ring.bits().count());
     let is_sound = exists && is_within_limits(message, ring.bits());
     // A sound message reaches the wrong shard if its sender has assumed another number of shards.
-    let is_valid =
-        is_sound && vnode.is_none_or(|vnode| ring.bits().shard_of(vnode, members.shards()) == members.shard());
+    let is_valid = is_sound && vnode.is_none_or(|vnode| cx.members.owns_vnode(vnode));
     if !is_valid {
         cx.state.stats.invalid_messages += u64::from(!is_sound);
         cx.effects.push(Effect::Disconnect { peer: from });

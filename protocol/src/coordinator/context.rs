@@ -43,10 +43,9 @@ use crate::watch::watches::Watches;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::{DataReply, Refusal};
 
-/// The state of a shard, apart from its operations in progress.
+/// The state of a shard, apart from its membership and its operations in progress.
 #[derive(Debug)]
 pub(crate) struct CoreState {
-    pub(crate) members: Membership,
     pub(crate) clock: ShardClock,
     pub(crate) clock_skew: ClockSkew,
     pub(crate) durability: Durability,
@@ -84,9 +83,11 @@ pub(crate) struct CoreState {
     pub(crate) stop_notice: StopNotice,
 }
 
+/// The inputs of the current event, which operations only read, and the state and effects that they change.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
+    pub(crate) members: &'a Membership,
     pub(crate) state: &'a mut CoreState,
     pub(crate) effects: &'a mut Effects,
 }
@@ -107,7 +108,7 @@ impl Context<'_> {
     /// unreachable, or if the node is this one.
     #[inline]
     pub(crate) fn peer_at(&self, plan: &Plan, place: usize) -> Option<PeerShard> {
-        self.state.members.reach().owner(plan.nodes(self.state.members.view())[place], plan.group.vnode)
+        self.members.reach().owner(plan.nodes(self.members.view())[place], plan.group.vnode)
     }
 
     /// Returns the reachable node in `among` that is least late. Of equally late ones it prefers the local copy, and
@@ -155,7 +156,7 @@ impl Context<'_> {
     /// Sends `message` to a peer's shard, tagged with the current topology epoch.
     pub(crate) fn send_back(&mut self, to: PeerShard, message: PeerMessage) {
         self.state.late.on_sent(to, &message, self.now.instant);
-        self.effects.push(Effect::Send { to, epoch: self.state.members.view().epoch, message });
+        self.effects.push(Effect::Send { to, epoch: self.members.epoch(), message });
     }
 
     /// Requests a load of `key` from the local store. The result goes to the operation identified by `ticket`.
@@ -167,7 +168,7 @@ impl Context<'_> {
     /// Returns `found`, or nothing if it is a deleted or expired object that a sweep has purged.
     #[inline]
     pub(crate) fn unless_purged(&self, found: LoadResult) -> LoadResult {
-        let is_gone = |purge_at| self.state.members.view().is_gone(purge_at);
+        let is_gone = |purge_at| self.members.view().is_gone(purge_at);
         match &found {
             LoadResult::Object { object, .. } if object.purge_at().is_some_and(is_gone) => LoadResult::Nothing,
             LoadResult::Object { .. } | LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable => found,
@@ -187,9 +188,9 @@ impl Context<'_> {
     /// Appends the new object of `key` to the log. If the hybrid clock needs a higher upper bound, that bound is logged
     /// first. Otherwise the clock could restart after a crash at a time earlier than the object's timestamp.
     pub(crate) fn append(&mut self, group: ReplicaGroup, key: &ObjectKey, object: &EncodedObject) -> Lsn {
-        debug_assert_eq!(Some(group), self.state.members.group(key), "the group is that of the current view");
+        debug_assert_eq!(Some(group), self.members.group(key), "the group is that of the current view");
         self.raise_bound();
-        if self.state.feeds.is_active() && self.state.members.view().is_present(group) {
+        if self.state.feeds.is_active() && self.members.view().is_present(group) {
             self.state.feeds.record(key, object, self.now.instant);
         }
         self.write(group, key, Record::Object { key: key.clone(), object: object.clone() })
@@ -327,35 +328,33 @@ impl CoreState {
 
     /// True if one of this shard's virtual nodes has too few reachable replicas for a quorum. A replica counts as
     /// unreachable if its clock is too far from this node's.
-    fn lacks_quorum(&self, now: Now) -> bool {
-        let (view, far) = (self.members.view(), self.clock_skew.far_peers(now));
-        let reaches_all =
-            view.ring.nodes().iter().all(|node| node.id == view.me || self.members.reach().is_whole(node.id));
+    fn lacks_quorum(&self, members: &Membership, now: Now) -> bool {
+        let (view, far) = (members.view(), self.clock_skew.far_peers(now));
+        let reaches_all = view.ring.nodes().iter().all(|node| node.id == view.me || members.reach().is_whole(node.id));
         if reaches_all && far.is_empty() || is_planted(Planted::MissingQuorumUnreported) {
             return false;
         }
         let answers = |vnode, node| match node == view.me {
             true => !self.repair.is_wounded(vnode),
-            false => self.members.is_reachable(node, vnode) && !far.contains(&node),
+            false => members.is_reachable(node, vnode) && !far.contains(&node),
         };
-        view.vnodes_without_quorum(answers)
-            .any(|vnode| view.ring.bits().shard_of(vnode, self.members.shards()) == self.members.shard())
+        view.vnodes_without_quorum(answers).any(|vnode| members.owns_vnode(vnode))
     }
 
     /// Returns the health problems that currently make this shard refuse or delay requests.
-    pub(crate) fn troubles(&self, now: Now) -> Troubles {
+    pub(crate) fn troubles(&self, members: &Membership, now: Now) -> Troubles {
         let has_registers =
-            || self.members.view().keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
+            || members.view().keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
         let troubles = [
             (Trouble::DiskFull, self.durability.check_append(false) == Err(Refusal::DiskFull)),
             (Trouble::DiskFailing, self.durability.is_failing()),
             (Trouble::ClockApart, self.clock_skew.is_ours_off(now)),
             (Trouble::ClockAhead, self.clock.is_ahead(now)),
             (Trouble::FutureVersions, self.clock_skew.has_future_versions(now.instant)),
-            (Trouble::MovePaused, self.repair.is_move_paused(self.members.view())),
+            (Trouble::MovePaused, self.repair.is_move_paused(members.view())),
             (Trouble::Stopping, self.is_stopping),
             (Trouble::NonVoting, self.repair.is_non_voting() && has_registers()),
-            (Trouble::NoQuorum, self.lacks_quorum(now)),
+            (Trouble::NoQuorum, self.lacks_quorum(members, now)),
             (Trouble::DiskSlow, self.clock.has_slow_disk(now.instant)),
         ];
         troubles.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble)).collect()

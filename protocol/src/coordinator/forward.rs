@@ -107,7 +107,7 @@ fn stand_in(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let place = plan.place(cx.state.members.view().me, cx).filter(|place| plan.is_sloppy && !plan.is_replica(*place));
+    let place = plan.place(cx.members.view().me, cx).filter(|place| plan.is_sloppy && !plan.is_replica(*place));
     let Some(place) = place else { return cx.refuse(requester, Refusal::NotEnoughReplicas) };
     if let Err(refusal) = cx.state.repair.check_hint_space(plan.group, request.payload_bytes()) {
         return cx.refuse(requester, refusal);
@@ -135,7 +135,7 @@ pub(crate) fn answered(
         if refusal == Refusal::Stopping {
             cx.state.late.on_stopping(from, cx.now.instant);
         }
-        if forward.plan.epoch != cx.state.members.view().epoch {
+        if forward.plan.epoch != cx.members.epoch() {
             return start_over(ticket, operations, cx);
         }
         let may_be_shared = matches!(refusal, Refusal::Busy | Refusal::NotEnoughReplicas);
@@ -153,7 +153,7 @@ pub(crate) fn answered(
 /// Handles a forwarded write that never left this node, because no link to `peer` could be opened.
 pub(crate) fn not_sent(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Forward(forward)) = operations.get_mut(ticket) else { return };
-    match forward.plan.epoch == cx.state.members.view().epoch {
+    match forward.plan.epoch == cx.members.epoch() {
         _ if peer.node != forward.target => {}
         true => forward_to_next(ticket, Refusal::NotEnoughReplicas, operations, cx),
         false => start_over(ticket, operations, cx),

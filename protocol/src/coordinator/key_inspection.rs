@@ -25,10 +25,10 @@ use operation::KeyInspection;
 
 /// Starts an inspection of `key` by asking all its replicas for digests.
 pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let place = cx.state.members.place(key.borrowed()).map(|(_, group)| group);
+    let place = cx.members.place(key.borrowed()).map(|(_, group)| group);
     let refusal = match place {
         None => Some(Refusal::UnknownKeyspace),
-        Some(_) if !cx.state.members.owns(key.borrowed()) => Some(Refusal::BadRequest),
+        Some(_) if !cx.members.owns(key.borrowed()) => Some(Refusal::BadRequest),
         Some(_) if !operations.has_room() => Some(Refusal::Busy),
         Some(_) => None,
     };
@@ -36,19 +36,19 @@ pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, 
         let outcome = Err(refusal.unwrap_or(Refusal::BadRequest));
         return cx.effects.push(Effect::KeyInspected { origin, outcome });
     };
-    let nodes: Vec<NodeId> = cx.state.members.view().replicas(group).collect();
+    let nodes: Vec<NodeId> = cx.members.view().replicas(group).collect();
     let holdings = nodes.iter().map(|node| Holding { node: *node, answer: None }).collect();
     let call = KeyInspection { origin, key: key.clone(), holdings, awaited: ReplicaSet::NONE, own: None };
     let ticket = operations.insert(Operation::KeyInspection(call), Some(cx.now.instant + KEY_INSPECTION_WITHIN));
     let Some(Operation::KeyInspection(call)) = operations.get_mut(ticket) else { return };
     for (place, node) in nodes.into_iter().enumerate() {
-        if node == cx.state.members.view().me {
+        if node == cx.members.view().me {
             if cx.state.repair.is_recovering(group, key.token()) {
                 call.holdings[place].answer = Some(FetchAnswer::Refused(Refusal::Unreadable));
                 continue;
             }
             cx.load(ticket, key);
-        } else if let Some(to) = cx.state.members.reach().owner(node, group.vnode) {
+        } else if let Some(to) = cx.members.reach().owner(node, group.vnode) {
             cx.send_back(to, PeerMessage::Fetch { ticket, key: key.clone(), digest_only: true, cover: None });
         } else {
             continue;

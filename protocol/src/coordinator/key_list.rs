@@ -76,7 +76,7 @@ fn ask(mut list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) 
     let wake = list.deadline.min(cx.now.instant + KEY_LIST_SILENT_AFTER);
     let ticket = operations.insert(Operation::KeyList(list), Some(wake));
     for (peer, ask) in asks {
-        if peer.node == cx.state.members.view().me {
+        if peer.node == cx.members.view().me {
             replica::begin(KeyAsker::Own(ticket), ask, operations, cx);
         } else {
             cx.send_back(peer, PeerMessage::ListKeys { ticket, ask: ask.into() });
@@ -222,7 +222,7 @@ pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InF
 /// Restarts the current round of a key listing if the topology epoch has changed.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(Operation::KeyList(list)) = operations.get_mut(ticket)
-        && list.round.epoch != cx.state.members.view().epoch
+        && list.round.epoch != cx.members.epoch()
     {
         ask_again(ticket, operations, cx);
     }
@@ -242,8 +242,8 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) -> b
 #[inline(never)]
 fn handle_own_answers(operations: &mut InFlight, cx: &mut Context<'_>) {
     let (answers, gets) = (core::mem::take(&mut cx.state.key_answers), core::mem::take(&mut cx.state.key_gets));
-    let own = PeerShard { node: cx.state.members.view().me, shard: cx.state.members.shard() };
-    let epoch = cx.state.members.view().epoch;
+    let own = cx.members.own_shard();
+    let epoch = cx.members.epoch();
     answers.into_iter().for_each(|(ticket, answer)| on_answer(ticket, (own, epoch), answer, operations, cx));
     gets.into_iter().for_each(|(ticket, place, reply)| decide(ticket, place, &reply, operations, cx));
 }

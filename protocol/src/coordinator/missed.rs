@@ -79,7 +79,7 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     if quorum.replicas().places().all(|place| quorum.has_answered(place)) {
         return;
     }
-    let (nodes, own) = (plan.nodes(cx.state.members.view()), plan.me.map(usize::from));
+    let (nodes, own) = (plan.nodes(cx.members.view()), plan.me.map(usize::from));
     let has_own = own.filter(|place| quorum.has_answered(*place));
     let holder = has_own.or_else(|| (0..nodes.len()).find(|place| quorum.has_answered(*place))).or(own);
     let missed = quorum.replicas().places().filter(|place| !quorum.has_answered(*place));

@@ -62,7 +62,7 @@ pub(crate) fn request(request: ClientRequest, own: Option<OwnCopy>, operations: 
         DataRequest::Put { .. } | DataRequest::Change { .. } | DataRequest::Edit { .. } => stats.puts += 1,
         DataRequest::Delete { .. } => stats.deletes += 1,
     }
-    if !cx.state.members.view().access.allows(principal, action_of(&request)) {
+    if !cx.members.view().access.allows(principal, action_of(&request)) {
         // Report a permission error as `UnknownKeyspace`, which clients of all versions understand. Its message
         // mentions both causes: a missing keyspace and a missing permission.
         return cx.refuse(Requester::Client(origin), Refusal::UnknownKeyspace);
@@ -252,7 +252,7 @@ fn start_get(
 ) {
     // A standby runs no Paxos, so it reads a register like any other key.
     let is_linearizable = plan.policy == ConflictPolicy::Register && !plan.options.takes_any_copy;
-    if is_linearizable && cx.state.members.view().site.is_primary() {
+    if is_linearizable && cx.members.view().site.is_primary() {
         register::start(requester, DataRequest::Get { key, options: plan.options }, plan, operations, cx);
     } else {
         get::start(requester, (key, own), plan, operations, cx);
@@ -297,12 +297,12 @@ fn admit(
     if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
-    let plan = Plan::new(key.borrowed(), access, *options, arrived, cx.state, cx.now)?;
+    let plan = Plan::new(key.borrowed(), access, *options, arrived, cx.members, cx.state, cx.now)?;
     if plan.deadline <= cx.now.instant {
         return Err(Refusal::DeadlinePassed);
     }
     // The connections name the primary to the clients of a standby. A pause passes, and so does the start of a term.
-    let view = cx.state.members.view();
+    let view = cx.members.view();
     let is_closed = if access == Access::Write { cx.now.wall < view.writable_from } else { view.is_copying };
     if is_closed {
         return Err(Refusal::Busy);

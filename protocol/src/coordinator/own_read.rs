@@ -63,8 +63,9 @@ impl ShardCore {
     /// reply. This fast path avoids the cost of building a full `Plan`.
     #[inline]
     pub fn plan_own_read(&self, now: Now, principal: Principal, key: KeyRef<'_>, options: RequestOptions) -> OwnRead {
-        let (state, view) = (self.state(), self.state().members.view());
-        let Some((keyspace, group)) = state.members.place(key) else { return OwnRead::Unused };
+        let state = self.state();
+        let view = self.view();
+        let Some((keyspace, group)) = self.members().place(key) else { return OwnRead::Unused };
         let placement = view.placement(group);
         let replicas = placement.ring.count();
         let is_register = keyspace.policy == ConflictPolicy::Register;
@@ -78,7 +79,7 @@ impl ShardCore {
         if state.is_stopping
             || view.is_copying
             || !view.access.allows(principal, GuardedAction::Read(key.keyspace()))
-            || !state.members.owns(key)
+            || !self.members().owns(key)
             || options.ttl.is_some()
             || is_register && !wants_majority(&options)
             || is_linearizable && !state.repair.votes(group, key.token())
@@ -100,7 +101,7 @@ impl ShardCore {
     /// Computes the quorum details that the get's reply would have without the fast path. Debug builds compare them
     /// with the fast path's result. Returns `None` if the local copy alone cannot answer the get.
     fn receipt_as_planned(&self, now: Now, key: KeyRef<'_>, options: RequestOptions) -> Option<Receipt> {
-        let mut plan = Plan::new(key, Access::Read, options, now.instant, self.state(), now).ok()?;
+        let mut plan = Plan::new(key, Access::Read, options, now.instant, self.members(), self.state(), now).ok()?;
         plan.quorum.record_answer(plan.me?.into());
         plan.quorum.is_reached().then(|| plan.receipt())
     }
@@ -119,9 +120,9 @@ impl ShardCore {
     pub fn may_answer_fetch(&self, epoch: u64, key: KeyRef<'_>) -> bool {
         let state = self.state();
         let is_complete = |group| !state.repair.is_recovering(group, key.token());
-        epoch == state.members.view().epoch
-            && state.members.owns(key)
-            && state.members.place(key).is_some_and(|(_, group)| is_complete(group))
+        epoch == self.view().epoch
+            && self.members().owns(key)
+            && self.members().place(key).is_some_and(|(_, group)| is_complete(group))
     }
 
     /// Validates the cursor of a peer's fetch. Returns the local record up to which the peer has merged everything of
@@ -131,16 +132,14 @@ impl ShardCore {
         if is_planted(Planted::CoverIgnoresLineage) {
             return Some(cursor.upto);
         }
-        state.repair.merged_upto(state.members.view(), state.members.place(key)?.1, cursor)
+        state.repair.merged_upto(self.view(), self.members().place(key)?.1, cursor)
     }
 
     /// True if this node is a replica of `key`, and of two objects of it the later one always wins.
     pub fn is_lww_replica(&self, key: KeyRef<'_>) -> bool {
-        let state = self.state();
-        let is_it = |(keyspace, group): (&Keyspace, _)| {
-            keyspace.policy == ConflictPolicy::Lww && state.members.view().is_replica(group)
-        };
-        state.members.place(key).is_some_and(is_it)
+        let is_it =
+            |(keyspace, group): (&Keyspace, _)| keyspace.policy == ConflictPolicy::Lww && self.view().is_replica(group);
+        self.members().place(key).is_some_and(is_it)
     }
 
     /// Records a peer's wall clock for skew detection. Call it for a message that bypasses [`ShardCore::handle`].

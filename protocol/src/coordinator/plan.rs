@@ -7,6 +7,7 @@ use super::replica_set::ReplicaSet;
 use crate::causality::Hlc;
 use crate::deadline::Deadline;
 use crate::limits::{REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
+use crate::membership::Membership;
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
@@ -57,12 +58,13 @@ impl Plan {
         access: Access,
         options: RequestOptions,
         arrived: Instant,
+        members: &Membership,
         shard: &CoreState,
         now: Now,
     ) -> Result<Plan, Refusal> {
-        let view = shard.members.view();
-        let (keyspace, group) = shard.members.place(key).ok_or(Refusal::UnknownKeyspace)?;
-        if !shard.members.owns(key) {
+        let view = members.view();
+        let (keyspace, group) = members.place(key).ok_or(Refusal::UnknownKeyspace)?;
+        if !members.owns(key) {
             return Err(Refusal::BadRequest);
         }
         let lifetime = ValueLifetime::new(&options, keyspace)?;
@@ -93,7 +95,7 @@ impl Plan {
                 let counts = !is_wounded && (access == Access::Read || placement.ring.has(place));
                 (me, is_recovering) = (counts.then_some(place as u8), is_wounded);
             }
-            let is_there = if node == view.me { !is_wounded } else { shard.members.is_reachable(node, group.vnode) };
+            let is_there = if node == view.me { !is_wounded } else { members.is_reachable(node, group.vnode) };
             if !is_there {
                 quorum.record_failure(place);
             }
@@ -126,7 +128,7 @@ impl Plan {
 
     /// The position of `node` in [`Plan::nodes`].
     pub(crate) fn place(&self, node: NodeId, cx: &Context<'_>) -> Option<usize> {
-        self.nodes(cx.state.members.view()).iter().position(|known| *known == node)
+        self.nodes(cx.members.view()).iter().position(|known| *known == node)
     }
 
     /// Returns the index of `node` in the preference list if its answer counts towards the quorum. The answers of
@@ -154,7 +156,7 @@ impl Plan {
     pub(crate) fn add_fallback(&mut self, cx: &Context<'_>) -> Option<usize> {
         let place = self.fallbacks(cx).next()?;
         self.quorum.add_fallback(place);
-        if self.nodes(cx.state.members.view())[place] == cx.state.members.view().me {
+        if self.nodes(cx.members.view())[place] == cx.members.view().me {
             self.me = u8::try_from(place).ok();
         }
         Some(place)
@@ -162,12 +164,12 @@ impl Plan {
 
     /// The preference list indexes of the reachable fallbacks that were not asked yet, possibly including this node.
     fn fallbacks(&self, cx: &Context<'_>) -> impl Iterator<Item = usize> {
-        let (state, vnode) = (&*cx.state, self.group.vnode);
+        let members = cx.members;
+        let vnode = self.group.vnode;
         let passed_over = self.quorum.replicas().or(self.quorum.fallbacks());
-        let nodes = if self.is_sloppy { self.nodes(state.members.view()) } else { &[] };
-        let may_be = move |(place, node): &(usize, &NodeId)| {
-            !passed_over.has(*place) && state.members.is_reachable(**node, vnode)
-        };
+        let nodes = if self.is_sloppy { self.nodes(members.view()) } else { &[] };
+        let may_be =
+            move |(place, node): &(usize, &NodeId)| !passed_over.has(*place) && members.is_reachable(**node, vnode);
         nodes.iter().enumerate().filter(may_be).map(|(place, _)| place)
     }
 

@@ -66,7 +66,7 @@ pub(crate) fn start(
         cx.state.clock.observe(cx.now, seen.latest()).map_err(|_| Refusal::ContextFromFuture)?;
         check_possible(&plan, value.is_none(), cx)?;
         if is_planted(Planted::BusyWhileMemberIsDown) {
-            let (view, reach) = (cx.state.members.view(), cx.state.members.reach());
+            let (view, reach) = (cx.members.view(), cx.members.reach());
             if view.ring.nodes().iter().any(|node| node.id != view.me && !reach.is_whole(node.id)) {
                 return Err(Refusal::Busy);
             }
@@ -102,7 +102,8 @@ pub(crate) fn start(
 /// in the new one, so the write selects its replicas again and is sent to them under a new operation ID.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Put(Put { requester, plan, key, stage, .. })) = operations.remove(ticket) else { return };
-    let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.state, cx.now) else {
+    let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.members, cx.state, cx.now)
+    else {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     };
     let put = Put { requester, plan, key, stage, resend: Resend::default(), when_stuck: WhenStuck::Waits };

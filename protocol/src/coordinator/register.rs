@@ -81,7 +81,7 @@ pub(crate) fn start(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let (bytes, site) = (request.payload_bytes(), &cx.state.members.view().site);
+    let (bytes, site) = (request.payload_bytes(), &cx.members.view().site);
     let (key, purpose) = match request {
         DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => (key, Purpose::Get(requester)),
         DataRequest::Change { key, change, .. } => match Version::of_context(&change.context, key.token()) {
@@ -109,7 +109,8 @@ pub(crate) fn start(
 /// Runs a no-op Paxos round on `key`, so that the replicas agree on its value. `pull` is the ID of the repair operation
 /// that waits for the outcome, if any.
 pub(crate) fn settle(pull: Option<Ticket>, key: ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let plan = Plan::new(key.borrowed(), Access::Write, Default::default(), cx.now.instant, cx.state, cx.now);
+    let plan =
+        Plan::new(key.borrowed(), Access::Write, Default::default(), cx.now.instant, cx.members, cx.state, cx.now);
     match plan.and_then(|plan| if operations.has_room() { Ok(plan) } else { Err(Refusal::Busy) }) {
         Ok(plan) => begin(Purpose::Settle(pull), key, plan, operations, cx),
         Err(refusal) => settled(pull, &key, Err(refusal), cx),
@@ -237,12 +238,13 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
 
 /// Selects the replicas and quorum of a register operation again if the topology has changed.
 fn replan(register: &mut Register, cx: &mut Context<'_>) -> Result<(), Refusal> {
-    if register.plan.epoch == cx.state.members.view().epoch {
+    if register.plan.epoch == cx.members.epoch() {
         return Ok(());
     }
     register.is_spreading = false;
     let (deadline, options) = (register.plan.deadline, register.plan.options);
-    let plan = Plan::new(register.key.borrowed(), Access::Write, options, cx.now.instant, cx.state, cx.now)?;
+    let plan =
+        Plan::new(register.key.borrowed(), Access::Write, options, cx.now.instant, cx.members, cx.state, cx.now)?;
     register.plan = Plan { deadline, ..plan };
     Ok(())
 }
@@ -285,7 +287,7 @@ fn run_queued(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(work) = cx.state.registers.take_work() {
         match work {
             RegisterWork::CountVote { ticket, epoch, vote } => {
-                on_answer(ticket, (cx.state.members.view().me, epoch), vote, operations, cx);
+                on_answer(ticket, (cx.members.view().me, epoch), vote, operations, cx);
             }
             RegisterWork::NextTurn(key) => next_turn(&key, operations, cx),
             RegisterWork::Settle { pull, key } => settle(pull, key, operations, cx),

@@ -88,7 +88,7 @@ pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut
 
 /// Notifies the operations that wait for `peer` that its link is down. `shards` is the shard count of the peer's node.
 pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let (epoch, bits) = (cx.state.members.view().epoch, cx.state.members.view().ring.bits());
+    let (epoch, bits) = (cx.members.epoch(), cx.members.view().ring.bits());
     // The virtual node of an older plan may have been renumbered by a split.
     let is_known = |plan: &Plan| plan.epoch == epoch || bits.split() == 0;
     let is_elsewhere = |plan: &Plan| is_known(plan) && bits.shard_of(plan.group.vnode, shards) != peer.shard;
@@ -143,7 +143,7 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
         match operations.get_mut(ticket) {
             // Skip operations that are already planned for the new epoch. A restart earlier in this loop can move an
             // operation to a later slot, so the loop meets it again.
-            Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.state.members.view().epoch) => {}
+            Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.members.epoch()) => {}
             Some(Operation::Put(put)) if !put.is_waiting() => put::view_changed(ticket, operations, cx),
             Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
             Some(Operation::Register(_)) => register::view_changed(ticket, operations, cx),

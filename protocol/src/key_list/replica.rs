@@ -31,12 +31,10 @@ pub(crate) fn begin(asker: KeyAsker, ask: KeyAsk, operations: &mut InFlight, cx:
 
 /// Validates a key listing request, and returns the token range to scan.
 fn admit(ask: &KeyAsk, operations: &InFlight, cx: &Context<'_>) -> Result<TokenRange, Refusal> {
-    let (state, view) = (&*cx.state, cx.state.members.view());
+    let (state, view) = (&*cx.state, cx.members.view());
     let (keyspace, copies) = view.place(&ask.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     let bits = view.ring.bits();
-    let is_own = |vnode: &VNode| {
-        usize::from(vnode.0) < bits.count() && bits.shard_of(*vnode, state.members.shards()) == state.members.shard()
-    };
+    let is_own = |vnode: &VNode| usize::from(vnode.0) < bits.count() && cx.members.owns_vnode(*vnode);
     let (Some(first), Some(last)) = (ask.vnodes.first(), ask.vnodes.last()) else { return Err(Refusal::BadRequest) };
     let is_in_order = ask.vnodes.is_sorted_by(|one, next| one < next);
     if KEY_LIST_VNODES_MAX < ask.vnodes.len() || !is_in_order || !ask.vnodes.iter().all(is_own) || ask.keys_max == 0 {
@@ -63,7 +61,7 @@ fn admit(ask: &KeyAsk, operations: &InFlight, cx: &Context<'_>) -> Result<TokenR
 /// Handles one page of the store scan for a key listing.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyScan(scan)) = operations.get_mut(ticket) else { return };
-    if page.has_loss && cx.state.members.view().has_one_copy(&scan.ask.keyspace) {
+    if page.has_loss && cx.members.view().has_one_copy(&scan.ask.keyspace) {
         let progress = scan.refuse(Refusal::Unreadable, cx);
         return operations.settle(ticket, progress);
     }

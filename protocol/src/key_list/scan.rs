@@ -49,7 +49,7 @@ impl KeyAsker {
 impl KeyScan {
     /// Collects the matching keys from one page of the store scan. Returns true if the answer is complete.
     pub(super) fn take(&mut self, page: ScannedPage, cx: &Context<'_>) -> bool {
-        let bits = cx.state.members.view().ring.bits();
+        let bits = cx.members.view().ring.bits();
         self.entries += page.objects.len() + page.skipped;
         // With a wrong clock, this replica cannot tell which keys have expired. A get of each decides.
         let has_time = !cx.state.clock_skew.is_ours_off(cx.now);

@@ -33,20 +33,20 @@ fn admit(
     operations: &InFlight,
     cx: &mut Context<'_>,
 ) -> Result<ReplicaGroup, Refusal> {
-    let (keyspace, group) = cx.state.members.place(key.borrowed()).ok_or(Refusal::UnknownKeyspace)?;
+    let (keyspace, group) = cx.members.place(key.borrowed()).ok_or(Refusal::UnknownKeyspace)?;
     if keyspace.policy != ConflictPolicy::Register {
         return Err(Refusal::OtherPolicy);
     }
-    if !cx.state.members.view().is_replica(group) {
+    if !cx.members.view().is_replica(group) {
         return Err(Refusal::BadRequest);
     }
     if let (Asker::Peer(PeerRequest { peer, .. }), Ask::Prepare(_) | Ask::Accept(_)) = (asker, ask)
-        && !cx.state.members.view().replicas(group).any(|replica| replica == peer.node)
+        && !cx.members.view().replicas(group).any(|replica| replica == peer.node)
     {
         cx.state.repair.note_outside_coordinator(peer);
     }
     asker.check_epoch(cx)?;
-    if !matches!(ask, Ask::Read { .. }) && cx.state.members.view().site.role != SiteRole::Primary {
+    if !matches!(ask, Ask::Read { .. }) && cx.members.view().site.role != SiteRole::Primary {
         return Err(Refusal::Busy);
     }
     // A promise for a ballot in the future would lock all other coordinators out of the key.

@@ -57,7 +57,7 @@ impl Asker {
     /// Promises and acceptances count only in the epoch of the request.
     pub(super) fn check_epoch(self, cx: &Context<'_>) -> Result<(), Refusal> {
         let (Asker::Peer(PeerRequest { epoch, .. }) | Asker::Own(_, epoch)) = self;
-        if epoch == cx.state.members.view().epoch { Ok(()) } else { Err(Refusal::EpochTooOld) }
+        if epoch == cx.members.epoch() { Ok(()) } else { Err(Refusal::EpochTooOld) }
     }
 
     pub(super) fn reply(self, vote: Vote, cx: &mut Context<'_>) {

@@ -47,11 +47,11 @@ pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InF
 
 /// Handles a key found by the scan for dropped keyspaces. Removes the key, unless it belongs to an existing keyspace.
 pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
-    if cx.state.members.view().keyspace(key.keyspace()).is_some() {
+    if cx.members.view().keyspace(key.keyspace()).is_some() {
         return;
     }
     if cx.state.durability.check_append(true).is_ok() {
-        cx.remove(nowhere(cx.state.members.view().ring.vnode(key.token())), key);
+        cx.remove(nowhere(cx.members.view().ring.vnode(key.token())), key);
     } else {
         // The disk does not accept deletes at the moment, so queue the keyspace to be scanned again.
         let dropped = &mut cx.state.repair.dropped_keyspaces;

@@ -9,7 +9,6 @@
 
 pub(crate) mod state;
 
-use core::num::NonZeroU16;
 use std::collections::{BTreeSet, VecDeque};
 
 use super::messages::HintMark;
@@ -19,8 +18,8 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::event::ScannedObject;
 use crate::limits::{DROP_VNODES_AFTER, HINT_OFFER_INTERVAL};
-use crate::membership::own_vnodes;
-use crate::node::{NodeId, ShardIndex};
+use crate::membership::Membership;
+use crate::node::NodeId;
 use crate::now::Instant;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::view::ClusterView;
@@ -38,8 +37,8 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
     let mut offers = Vec::new();
     for (group, held) in &cx.state.repair.hints.held {
         let lacks = |node: &NodeId| held.handed.get(node).is_none_or(|upto| *upto < held.last);
-        let lacking = cx.state.members.view().replicas(*group).filter(lacks);
-        let reachable = lacking.filter_map(|node| cx.state.members.reach().owner(node, group.vnode));
+        let lacking = cx.members.view().replicas(*group).filter(lacks);
+        let reachable = lacking.filter_map(|node| cx.members.reach().owner(node, group.vnode));
         offers.extend(reachable.map(|to| (to, PeerMessage::HintsHeld { group: *group, bytes: held.bytes })));
     }
     offers.into_iter().for_each(|(to, offer)| cx.send_back(to, offer));
@@ -53,10 +52,10 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
 fn remove_if_delivered(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let Some(held) = state.repair.hints.held.get_mut(&group) else { return };
-    if held.is_going || !held.is_handed_over(group, state.members.view()) {
+    if held.is_going || !held.is_handed_over(group, cx.members.view()) {
         return;
     }
-    if held.is_former_copy && is_foreign(group.vnode, state.members.view()) {
+    if held.is_former_copy && is_foreign(group.vnode, cx.members.view()) {
         state.repair.hints.drop_at.get_or_insert(cx.now.instant + DROP_VNODES_AFTER);
     } else {
         held.is_going = true;
@@ -72,7 +71,7 @@ fn is_foreign(vnode: VNode, view: &ClusterView) -> bool {
 /// Asks the store to drop the data of vnodes that this node no longer replicates and has fully handed off. Does nothing
 /// before the scheduled time.
 pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
-    let (view, repair) = (cx.state.members.view(), &mut cx.state.repair);
+    let (view, repair) = (cx.members.view(), &mut cx.state.repair);
     let hints = &mut repair.hints;
     // Wait until the startup scan has counted the stored hints, because uncounted hints have not been handed off.
     if repair.ingest.is_under_way()
@@ -118,7 +117,7 @@ pub(crate) fn handed_over(
     // Ignore the acknowledged hint position `mark` if it predates this shard's restart, or lies beyond the last stored
     // hint.
     let is_possible = mark.life == hints.mark.life && mark.taken <= hints.mark.taken;
-    let counts = is_possible && state.members.view().replicas(group).any(|replica| replica == from);
+    let counts = is_possible && cx.members.view().replicas(group).any(|replica| replica == from);
     let Some(held) = hints.held.get_mut(&group).filter(|_| counts) else { return };
     let known = held.handed.entry(from).or_default();
     *known = mark.taken.max(*known);
@@ -186,8 +185,8 @@ pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Accounts for an object found by the startup scan, if it is a hint.
 pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
-    let Some(group) = cx.state.members.group(&found.key) else { return };
-    if !cx.state.members.view().is_replica(group) && !cx.state.members.view().is_gone(found.purge_at) {
+    let Some(group) = cx.members.group(&found.key) else { return };
+    if !cx.members.view().is_replica(group) && !cx.members.view().is_gone(found.purge_at) {
         let bytes = found.object.as_ref().map_or(0, |object| object.bytes().len());
         cx.state.repair.hints.take(group, bytes as u64);
     }
@@ -195,8 +194,9 @@ pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
 
 /// Returns the token ranges in which this shard may hold hints. A vnode is included unless this node is its replica for
 /// every keyspace.
-pub(super) fn places(view: &ClusterView, own: ShardIndex, shards: NonZeroU16) -> VecDeque<TokenRange> {
+pub(super) fn places(members: &Membership) -> VecDeque<TokenRange> {
+    let view = members.view();
     let is_kept = |vnode: &VNode| view.copies().all(|copies| view.is_replica(ReplicaGroup { vnode: *vnode, copies }));
-    let others = own_vnodes(view, own, shards).filter(|vnode| !is_kept(vnode));
+    let others = members.own_vnodes().filter(|vnode| !is_kept(vnode));
     others.map(|vnode| view.ring.bits().tokens(vnode)).collect()
 }

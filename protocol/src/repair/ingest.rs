@@ -97,7 +97,7 @@ fn end_fills(cx: &mut Context<'_>) {
 
 /// Asks the store to drop all its data in `vnodes`. No other bulk write may be in progress.
 pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
-    let ranges = vnodes.iter().map(|vnode| cx.state.members.view().ring.bits().tokens(*vnode)).collect();
+    let ranges = vnodes.iter().map(|vnode| cx.members.view().ring.bits().tokens(*vnode)).collect();
     cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });
     let write = BulkWrite { changed: vnodes, import: None, is_outdated: false };
     let before = cx.state.repair.ingest.under_way.replace(write);
@@ -110,7 +110,7 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
     cx.state.clock.pass(imported.latest);
     let repair = &mut cx.state.repair;
     let Some(BulkWrite { changed, import, .. }) = repair.ingest.under_way.take() else { return false };
-    let bits = cx.state.members.view().ring.bits();
+    let bits = cx.members.view().ring.bits();
     for vnode in &changed {
         repair.fingerprints.forget(*vnode, bits.tokens(*vnode));
     }

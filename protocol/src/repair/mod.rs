@@ -46,13 +46,11 @@ pub(crate) mod wounds;
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::membership::own_vnodes;
 use crate::now::Instant;
 use crate::ring::ReplicaGroup;
 pub use behind_cause::BehindCause;
 pub use command::RepairCommand;
 use state::RepairState;
-use std::sync::Arc;
 use view_change::ViewChange;
 
 pub(crate) use ingest::ingested;
@@ -137,28 +135,28 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
 
 /// Adapts the repair state to a view in which keys have other replicas, or belong to other groups.
 fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut Context<'_>) {
-    let (view, now) = (Arc::clone(cx.state.members.view()), cx.now.instant);
-    let (shard, shards, appended) =
-        (cx.state.members.shard(), cx.state.members.shards(), cx.state.durability.appended());
+    let view = cx.members.view();
+    let now = cx.now.instant;
+    let appended = cx.state.durability.appended();
     let repair = &mut cx.state.repair;
     if view.has_regrouped(change.before) || change.split != 0 {
         repair.fingerprints.forget_all(view.ring.bits());
     }
     repair.ingest.note_ring_change(change.split);
-    repair.hints.adopt(change, own_vnodes(&view, shard, shards));
-    repair.history.adopt(change, shard, appended);
-    repair.scheduler.adopt(change, own_vnodes(&view, shard, shards), fills, appended, now);
+    repair.hints.adopt(change, cx.members.own_vnodes());
+    repair.history.adopt(change, cx.members.shard(), appended);
+    repair.scheduler.adopt(change, cx.members.own_vnodes(), fills, appended, now);
     repair.wounds.split(change.split, view.ring.bits());
     // A wounded virtual node whose groups stay keeps the pulls that it has had. A group that has gone ends no pull.
     let has_lost_group = change.before.copies().any(|copies| view.copies().all(|kept| kept != copies));
     let has_changed =
         |vnode| has_lost_group || view.copies().any(|copies| !change.keeps(ReplicaGroup { vnode, copies }));
     repair.wounds.keep(|vnode| !has_changed(vnode) || repair.scheduler.owe(vnode, now));
-    repair.begin_to_complete(&view);
+    repair.begin_to_complete(view);
     // This node may have delivered and deleted hints of keys of which it becomes a replica. It then takes a new writer
     // ID, or new writes would wrongly appear to supersede those hints.
     let is_gained = |vnode| view.copies().any(|copies| change.gains(ReplicaGroup { vnode, copies }));
-    if own_vnodes(&view, shard, shards).any(is_gained) {
+    if cx.members.own_vnodes().any(is_gained) {
         cx.state.clock.stand_in(cx.now);
     }
     wounds::conclude(cx);
@@ -172,7 +170,7 @@ fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns: impl Fn(Re
         if concerns(pull.group()) {
             pull::fail(ticket, operations, cx);
         } else {
-            pull.enter_epoch(cx.state.members.view().epoch);
+            pull.enter_epoch(cx.members.epoch());
         }
     }
 }

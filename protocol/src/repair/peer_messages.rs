@@ -56,7 +56,7 @@ pub(crate) fn deliver(
         }
         PeerMessage::PullRefused { ticket, refusal } => pull::refused(ticket, peer, refusal, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {
-            let view = cx.state.members.view();
+            let view = cx.members.view();
             // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
             let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
             if view.has(group) && view.is_replica(group) && is_hint {
@@ -64,7 +64,7 @@ pub(crate) fn deliver(
             }
         }
         PeerMessage::Missed => {
-            let shards = cx.state.members.reach().shards(peer.node);
+            let shards = cx.members.reach().shards(peer.node);
             shards.into_iter().for_each(|shards| cx.state.repair.scheduler.missed_from(peer, shards, cx.now.instant));
         }
         PeerMessage::HintsTaken { group, mark } => {

@@ -67,10 +67,10 @@ impl SourceState {
     /// Returns the state that this shard reports to a replica that is repairing `group` from it.
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
-        let is_whole = repair.is_intact_source(cx.state.members.view(), group);
+        let is_whole = repair.is_intact_source(cx.members.view(), group);
         // The repair cursor may include log records that are not durable yet, because the answer is sent only after
         // they are.
-        let has_cursors = repair.has_valid_history(cx.state.members.view(), group);
+        let has_cursors = repair.has_valid_history(cx.members.view(), group);
         let cursor = has_cursors.then(|| repair.history.cursor(group, cx.state.durability.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
@@ -78,11 +78,11 @@ impl SourceState {
 
 /// Starts a pull, or postpones it if it waits for disk space, for a lane or for its source. A fill needs a `lane`.
 pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let (now, bits) = (cx.now.instant, cx.state.members.view().ring.bits());
-    if cx.state.repair.waits_for_space(cx.state.members.view(), task.group) {
+    let (now, bits) = (cx.now.instant, cx.members.view().ring.bits());
+    if cx.state.repair.waits_for_space(cx.members.view(), task.group) {
         return cx.state.repair.scheduler.postpone(task, now + FULL_DISK_PAUSE);
     }
-    let Some(source) = cx.state.members.reach().owner(task.source, task.group.vnode) else {
+    let Some(source) = cx.members.reach().owner(task.source, task.group.vnode) else {
         let was_asked = cx.state.repair.scheduler.put_off(task);
         cx.state.stats.comparisons_missed += u64::from(was_asked);
         return;
@@ -104,7 +104,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     let pull = Pull {
         task,
         source,
-        epoch: cx.state.members.view().epoch,
+        epoch: cx.members.epoch(),
         end: now + PULL_TIME_MAX,
         source_state: None,
         relayed: Vec::new(),
@@ -155,7 +155,7 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         }
         return fail(ticket, operations, cx);
     }
-    let lacks_space = cx.state.repair.waits_for_space(cx.state.members.view(), pull.task.group);
+    let lacks_space = cx.state.repair.waits_for_space(cx.members.view(), pull.task.group);
     if lacks_space && !has_filled {
         return postpone(ticket, cx.now.instant + FULL_DISK_PAUSE, operations, cx);
     }
@@ -178,8 +178,7 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     match step {
         Step::Start => cx.send_back(source, PeerMessage::WantStart { ticket, group }),
         Step::Survey => {
-            let doubted_until =
-                cx.state.repair.wounds.touch(group.vnode).then(|| cx.state.members.view().sweeps.swept.time);
+            let doubted_until = cx.state.repair.wounds.touch(group.vnode).then(|| cx.members.view().sweeps.swept.time);
             store_scan::begin(ScanRequester::Pull(ticket), group, Task::survey(doubted_until), operations, cx);
         }
         Step::Describe(parts) => cx.send_back(source, PeerMessage::Compare { ticket, group, parts }),
@@ -274,7 +273,7 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     repair.wounds.on_pulled(task.group.vnode, is_whole, has_objects);
     wounds::pulled(task.group.vnode, was_non_voting, cx);
     let repair = &mut cx.state.repair;
-    repair.recheck_complete(cx.state.members.view(), task.group.vnode);
+    repair.recheck_complete(cx.members.view(), task.group.vnode);
     if !is_whole && repair.incomplete.has(task.group) {
         repair.scheduler.pull_again(task, cx.now.instant);
     } else if !is_whole && pull.has_pages && !repair.wounds.touch(task.group.vnode) {

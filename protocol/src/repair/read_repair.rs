@@ -24,15 +24,13 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
             cx.state.stats.read_repairs += 1;
             replica::absorb(None, key, object, operations, cx);
         }
-        Finding::There { key, behind, holder } if behind == cx.state.members.view().me => {
-            begin(key, holder, operations, cx)
-        }
+        Finding::There { key, behind, holder } if behind == cx.members.view().me => begin(key, holder, operations, cx),
         Finding::There { key, behind, holder } => {
-            let (state, vnode) = (&*cx.state, cx.state.members.view().ring.vnode(key.token()));
+            let vnode = cx.members.view().ring.vnode(key.token());
             // Send the stale-key notice even if the node is unreachable. The connection then records that the node has
             // missed a message.
-            let shards = state.members.reach().shards(behind).unwrap_or(state.members.shards());
-            let to = PeerShard { node: behind, shard: cx.state.members.view().ring.bits().shard_of(vnode, shards) };
+            let shards = cx.members.reach().shards(behind).unwrap_or(cx.members.shards());
+            let to = PeerShard { node: behind, shard: cx.members.view().ring.bits().shard_of(vnode, shards) };
             cx.send_back(to, PeerMessage::Stale { key, holder });
         }
     }
@@ -46,9 +44,9 @@ pub(crate) fn on_stale(
     cx: &mut Context<'_>,
 ) {
     let state = &mut *cx.state;
-    if !state.members.group(&key).is_some_and(|group| state.members.view().is_replica(group)) {
+    if !cx.members.group(&key).is_some_and(|group| cx.members.view().is_replica(group)) {
         state.stats.read_repairs_dropped += 1;
-        if state.members.view().epoch < epoch {
+        if cx.members.epoch() < epoch {
             state.repair.read_repairs.note_early(epoch);
         }
         return;
@@ -65,7 +63,7 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
         *again = Some(holder);
         return;
     }
-    let source = state.members.reach().owner(holder, state.members.view().ring.vnode(key.token()));
+    let source = cx.members.reach().owner(holder, cx.members.view().ring.vnode(key.token()));
     match source.filter(|_| repairs.len() < READ_REPAIRS_MAX) {
         Some(source) => {
             repairs.insert(key.token(), None);
@@ -92,7 +90,7 @@ pub(crate) fn fetched(
     repair.end(cx);
     match answer {
         // Accept the object only if it was sent in the current topology epoch. Otherwise it may be out of date.
-        FetchAnswer::Object(object) if epoch == cx.state.members.view().epoch => {
+        FetchAnswer::Object(object) if epoch == cx.members.epoch() => {
             cx.state.stats.read_repairs += 1;
             replica::absorb(None, repair.key, object, operations, cx);
         }

@@ -29,7 +29,6 @@ use crate::limits::{
     OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX, PEER_SCANS_MAX, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES,
     SCANS_PER_PEER_MAX,
 };
-use crate::membership::own_vnodes;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
@@ -69,7 +68,7 @@ pub(crate) fn asked(
         PeerAsk::Page(PageAsk { tokens, dictionaries }) => Task::Export(RecordExport::new(tokens, Some(dictionaries))),
         PeerAsk::Start => Task::Start,
         PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
-            match cx.state.repair.merged_upto(cx.state.members.view(), group, cursor) {
+            match cx.state.repair.merged_upto(cx.members.view(), group, cursor) {
                 Some(since) => Task::Changes(ChangeScan::answering(since, tokens, known, cx.now.instant)),
                 None => Task::RefuseCursor,
             }
@@ -84,7 +83,7 @@ fn admit(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) -> Result<(), Refusal> {
-    if !cx.state.members.view().has(group) {
+    if !cx.members.view().has(group) {
         return Err(Refusal::UnknownKeyspace);
     }
     // A repeated request means that the peer has given up on the first one, so cancel the earlier scan. The Merkle tree
@@ -140,7 +139,7 @@ pub(crate) fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let (source_state, epoch) = (SourceState::of(group, cx), cx.state.members.view().epoch);
+    let (source_state, epoch) = (SourceState::of(group, cx), cx.members.epoch());
     let cursors = match (requester, &task) {
         (ScanRequester::Peer(_), Task::Start | Task::Changes(_)) if source_state.cursor.is_some() => {
             cx.state.repair.scheduler.cursors_for(group)
@@ -204,7 +203,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             return dropped_keyspaces::scan(ticket, ranges, operations, cx);
         }
         let needs_names = !whole && matches!(store_scan.task, Task::Forget | Task::Survey(_));
-        return match needs_names.then(|| lone_keyspace(store_scan.group, cx.state.members.view())).flatten() {
+        return match needs_names.then(|| lone_keyspace(store_scan.group, cx.members.view())).flatten() {
             Some(keyspace) => cx.scan_keyspace(ticket, ranges, keyspace),
             None => cx.scan(ticket, ranges, whole),
         };
@@ -325,10 +324,10 @@ impl StoreScan {
         if is_planted(Planted::OutdatedScanAnswered) {
             return None;
         }
-        if self.epoch != cx.state.members.view().epoch {
+        if self.epoch != cx.members.epoch() {
             return Some(Refusal::EpochTooOld);
         }
-        let is_intact = cx.state.repair.is_intact_source(cx.state.members.view(), self.group);
+        let is_intact = cx.state.repair.is_intact_source(cx.members.view(), self.group);
         (self.source_state.is_whole && !is_intact).then_some(Refusal::Unreadable)
     }
 
@@ -339,11 +338,9 @@ impl StoreScan {
 
     /// Sets `rest` to the token ranges that this scan must read next. They depend on the scan's purpose (`task`).
     fn plan(&mut self, cx: &mut Context<'_>) {
-        let (vnode, bits) = (self.group.vnode, cx.state.members.view().ring.bits());
+        let (vnode, bits) = (self.group.vnode, cx.members.view().ring.bits());
         self.rest = match &mut self.task {
-            Task::Compare(sums) => {
-                cx.state.repair.fingerprints.sum(sums, cx.state.members.view(), cx.now.instant).into()
-            }
+            Task::Compare(sums) => cx.state.repair.fingerprints.sum(sums, cx.members.view(), cx.now.instant).into(),
             Task::List { parts, .. } | Task::Doubt { parts, .. } => {
                 parts.iter().map(|part| part.tokens(vnode, bits)).collect()
             }
@@ -351,17 +348,14 @@ impl StoreScan {
             Task::Changes(scan) if cx.state.repair.history.has_changed(vnode, scan.since) => [scan.tokens].into(),
             Task::Changes(_) | Task::Export(_) | Task::RefuseCursor | Task::Start => VecDeque::new(),
             Task::Forget | Task::Survey(_) => [bits.tokens(vnode)].into(),
-            Task::Count => hints::places(cx.state.members.view(), cx.state.members.shard(), cx.state.members.shards()),
-            Task::RemoveDropped => {
-                let own = own_vnodes(cx.state.members.view(), cx.state.members.shard(), cx.state.members.shards());
-                own.map(|vnode| bits.tokens(vnode)).collect()
-            }
+            Task::Count => hints::places(cx.members),
+            Task::RemoveDropped => cx.members.own_vnodes().map(|vnode| bits.tokens(vnode)).collect(),
         };
     }
 
     /// Processes one page of scan results, and marks the page's tokens as read.
     fn take(&mut self, page: ScannedPage, cx: &mut Context<'_>) {
-        let bits = cx.state.members.view().ring.bits();
+        let bits = cx.members.view().ring.bits();
         if let Task::Compare(sums) = &mut self.task {
             let (first_page, fingerprints) =
                 ((&page, bits.tokens(self.group.vnode)), &mut cx.state.repair.fingerprints);
@@ -374,7 +368,7 @@ impl StoreScan {
                 hints::counted(&found, cx);
             } else if let Task::RemoveDropped = self.task {
                 dropped_keyspaces::found(&found.key, cx);
-            } else if cx.state.members.group(&found.key) == Some(self.group) && !self.note(found, bits, cx) {
+            } else if cx.members.group(&found.key) == Some(self.group) && !self.note(found, bits, cx) {
                 return self.rest.clear();
             }
         }
@@ -404,7 +398,7 @@ impl StoreScan {
     fn note(&mut self, found: ScannedObject, bits: VNodeBits, cx: &mut Context<'_>) -> bool {
         let gives_nothing =
             matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::WoundedGivesNothing);
-        if gives_nothing && !self.source_state.is_whole || cx.state.members.view().is_gone(found.purge_at) {
+        if gives_nothing && !self.source_state.is_whole || cx.members.view().is_gone(found.purge_at) {
             return true;
         }
         if let Some(object) = &found.object {

@@ -41,7 +41,7 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
 pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let was_non_voting = state.repair.scheduler.is_mute();
-    state.repair.scheduler.forgive(vnode, |source| state.members.reach().owner(source, vnode).is_none());
+    state.repair.scheduler.forgive(vnode, |source| cx.members.reach().owner(source, vnode).is_none());
     pulled(vnode, was_non_voting, cx);
 }
 
@@ -51,12 +51,12 @@ fn clean_up(cx: &mut Context<'_>) {
     if cx.state.durability.check_append(true).is_err() {
         return; // Later reads find them again.
     }
-    let bits = cx.state.members.view().ring.bits();
+    let bits = cx.members.view().ring.bits();
     let Wounds { ranges, damaged, .. } = &cx.state.repair.wounds;
     let damaged = damaged.iter().filter(|key| !ranges.contains_key(&bits.vnode(key.token())));
     for key in damaged.cloned().collect::<Vec<_>>() {
-        let has_others = |group: &ReplicaGroup| 1 < cx.state.members.view().placement(*group).ring.count();
-        if let Some(group) = cx.state.members.group(&key).filter(has_others) {
+        let has_others = |group: &ReplicaGroup| 1 < cx.members.view().placement(*group).ring.count();
+        if let Some(group) = cx.members.group(&key).filter(has_others) {
             probe::reach(Probe::DamagedObjectRemoved);
             cx.remove(group, &key);
         }

@@ -88,10 +88,10 @@ impl Merge {
         cx: &mut Context<'_>,
     ) -> Progress {
         // While the key was being loaded, its keyspace may have been dropped or given another replication factor.
-        let Some(group) = cx.state.members.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
+        let Some(group) = cx.members.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
         self.group = group;
         if let MergeSource::Peer(question) = self.merge_source
-            && question.epoch < cx.state.members.view().epoch
+            && question.epoch < cx.members.epoch()
         {
             return self.refuse(Refusal::EpochTooOld, cx);
         }
@@ -142,7 +142,7 @@ impl Merge {
             return Some(self.object.clone());
         };
         // The promises on a standby are copies too, so they bind nothing.
-        let votes = cx.state.repair.votes(self.group, self.key.token()) && cx.state.members.view().site.is_primary();
+        let votes = cx.state.repair.votes(self.group, self.key.token()) && cx.members.view().site.is_primary();
         own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
     }
 
@@ -200,7 +200,7 @@ impl Merge {
 
 /// Counts a newly stored object as a hint, unless this node is a replica of `group`.
 pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &EncodedObject, cx: &mut Context<'_>) {
-    if cx.state.members.view().is_replica(group) {
+    if cx.members.view().is_replica(group) {
         return;
     }
     let before = match before {

@@ -19,7 +19,7 @@ impl PeerRequest {
     /// True if the request was sent in an older topology epoch than the current one. Such a request must be refused,
     /// and is counted in the statistics.
     pub(crate) fn is_outdated(self, cx: &mut Context<'_>) -> bool {
-        let is_outdated = self.epoch < cx.state.members.view().epoch;
+        let is_outdated = self.epoch < cx.members.epoch();
         cx.state.stats.epoch_refused += u64::from(is_outdated);
         is_outdated
     }

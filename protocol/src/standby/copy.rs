@@ -76,7 +76,7 @@ fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
             batch.refusal = Some(refusal);
         }
         // Invariant 5: the standby has had this version, and may have purged the tombstone that replaced it.
-        Ok(_) if keyed.object.touched() <= cx.state.members.view().sweeps.latest.time => {}
+        Ok(_) if keyed.object.touched() <= cx.members.view().sweeps.latest.time => {}
         Ok(plan) => {
             batch.open += 1;
             send(ObjectCopy { batch: Some(number), keyed, plan, refusal: Refusal::NotEnoughReplicas }, operations, cx);
@@ -86,7 +86,7 @@ fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
 }
 
 fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>) -> Result<Plan, Refusal> {
-    let view = cx.state.members.view();
+    let view = cx.members.view();
     if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
@@ -97,7 +97,7 @@ fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>
         return Err(Refusal::Busy);
     }
     let options = RequestOptions { level: Level::Quorum, quorum: QuorumKind::Strict, ..RequestOptions::default() };
-    let plan = Plan::new(keyed.key.borrowed(), Access::Write, options, cx.now.instant, cx.state, cx.now)?;
+    let plan = Plan::new(keyed.key.borrowed(), Access::Write, options, cx.now.instant, cx.members, cx.state, cx.now)?;
     if plan.quorum.can_still_be_reached() { Ok(plan) } else { Err(Refusal::NotEnoughReplicas) }
 }
 

@@ -61,6 +61,6 @@ pub(crate) fn begin(origin: Origin, task: StandbyTask, operations: &mut InFlight
     match task {
         StandbyTask::Pull(query) => serve::begin(origin, query, operations, cx),
         StandbyTask::Copy { epoch, objects } => copy::begin(origin, epoch, objects, cx),
-        StandbyTask::Note { cluster_id, as_of } => cx.state.standby.note(cluster_id, as_of, cx.state.members.view()),
+        StandbyTask::Note { cluster_id, as_of } => cx.state.standby.note(cluster_id, as_of, cx.members.view()),
     }
 }

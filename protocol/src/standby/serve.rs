@@ -12,7 +12,7 @@ use super::pages::{
     ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,
 };
 use crate::causality::Hlc;
-use crate::coordinator::context::{Context, CoreState};
+use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::progress::Progress;
 use crate::effect::Effect;
@@ -38,8 +38,8 @@ enum ScanMethod {
 pub(super) fn begin(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let has_room = cx.state.standby.pulls < PULLS_SERVED_MAX && operations.has_room();
     let is_undone = matches!(&query.selection, PullSelection::Changes(PullSince { watermark: Some(mark), .. })
-        if feed::is_undone(mark.time, cx.state));
-    let outcome = match admit(&query, cx.state) {
+        if feed::is_undone(mark.time, cx));
+    let outcome = match admit(&query, cx) {
         Err(refusal) => PullOutcome::Refused(refusal),
         Ok(()) if is_undone => PullOutcome::Undone,
         Ok(()) if !has_room => PullOutcome::Refused(Refusal::Busy),
@@ -48,9 +48,10 @@ pub(super) fn begin(origin: Origin, query: Box<PullQuery>, operations: &mut InFl
     cx.effects.push(Effect::Standby { origin, outcome: Box::new(StandbyOutcome::Pulled(outcome)) });
 }
 
-fn admit(query: &PullQuery, state: &CoreState) -> Result<(), Refusal> {
-    let (members, view) = (&state.members, state.members.view());
-    if state.is_stopping {
+fn admit(query: &PullQuery, cx: &Context<'_>) -> Result<(), Refusal> {
+    let members = cx.members;
+    let view = members.view();
+    if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
     let is_sorted = !matches!(&query.selection, PullSelection::Prefixes(prefixes)
@@ -66,14 +67,14 @@ fn admit(query: &PullQuery, state: &CoreState) -> Result<(), Refusal> {
     let is_wounded = |vnode: VNode| {
         let mut groups = view.copies().map(|copies| ReplicaGroup { vnode, copies });
         view.ring.bits().tokens(vnode).intersection(query.tokens).is_some()
-            && groups.any(|group| state.repair.is_recovering_in(group) && view.is_present(group))
+            && groups.any(|group| cx.state.repair.is_recovering_in(group) && view.is_present(group))
     };
-    if state.repair.wounded_vnodes().any(is_wounded) { Err(Refusal::Unreadable) } else { Ok(()) }
+    if cx.state.repair.wounded_vnodes().any(is_wounded) { Err(Refusal::Unreadable) } else { Ok(()) }
 }
 
 fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let (standby, as_of) = query.progress;
-    cx.state.standby.note(standby, as_of, cx.state.members.view());
+    cx.state.standby.note(standby, as_of, cx.members.view());
     if feed::lacks_bound(cx) {
         cx.raise_bound();
     }
@@ -99,9 +100,9 @@ fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &
 /// Handles a page that the store has read.
 pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StandbyPull(read)) = operations.get_mut(ticket) else { return };
-    let view = cx.state.members.view();
+    let view = cx.members.view();
     let lacks_only_copy = || view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);
-    let progress = match admit(&read.query, cx.state) {
+    let progress = match admit(&read.query, cx) {
         Err(refusal) => read.refuse(refusal, cx),
         Ok(()) if found.has_loss && lacks_only_copy() => read.refuse(Refusal::Unreadable, cx),
         Ok(()) => {
@@ -156,7 +157,7 @@ fn is_lead(vnode: VNode, since: &PullSince, view: &ClusterView) -> bool {
 }
 
 fn scan_next(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progress {
-    let Some((method, ranges)) = read.rest().and_then(|rest| next_ranges(read, rest, cx.state)) else {
+    let Some((method, ranges)) = read.rest().and_then(|rest| next_ranges(read, rest, cx)) else {
         read.page.next = None;
         return finish(ticket, read, cx);
     };
@@ -170,15 +171,16 @@ fn scan_next(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progr
 }
 
 /// Returns the first ranges within `rest` that need the same method, or `None` if nothing is left to read.
-fn next_ranges(read: &PageRead, rest: TokenRange, state: &CoreState) -> Option<(ScanMethod, Vec<TokenRange>)> {
-    let (members, bits) = (&state.members, state.members.view().ring.bits());
+fn next_ranges(read: &PageRead, rest: TokenRange, cx: &Context<'_>) -> Option<(ScanMethod, Vec<TokenRange>)> {
+    let members = cx.members;
+    let bits = members.view().ring.bits();
     let factors: Vec<Copies> = members.view().copies().collect();
     let own = (bits.vnode(rest.first).0..=bits.vnode(rest.last).0).map(VNode);
-    let own = own.filter(|vnode| bits.shard_of(*vnode, members.shards()) == members.shard());
+    let own = own.filter(|vnode| members.owns_vnode(*vnode));
     let part_of = |vnode| bits.tokens(vnode).intersection(rest);
     match &read.query.selection {
         PullSelection::Changes(since) => {
-            let parts = own.filter_map(|vnode| method_for(vnode, &factors, since, state).zip(part_of(vnode)));
+            let parts = own.filter_map(|vnode| method_for(vnode, &factors, since, cx).zip(part_of(vnode)));
             leading(parts, read.width)
         }
         PullSelection::Marks => leading(own.filter_map(part_of).map(|part| (ScanMethod::Digests, part)), read.width),
@@ -202,15 +204,15 @@ fn leading(
 }
 
 /// How to find the objects of `vnode` that the standby may lack; `None` if there are none.
-fn method_for(vnode: VNode, factors: &[Copies], since: &PullSince, state: &CoreState) -> Option<ScanMethod> {
-    let view = state.members.view();
-    let is_valid = |position: &PullPosition| position.generation == state.feeds.generation();
+fn method_for(vnode: VNode, factors: &[Copies], since: &PullSince, cx: &Context<'_>) -> Option<ScanMethod> {
+    let view = cx.members.view();
+    let is_valid = |position: &PullPosition| position.generation == cx.state.feeds.generation();
     let exact = since.position.filter(is_valid).map(|position| position.lsn);
-    let record = exact.or_else(|| state.feeds.record_before(vnode, since.watermark?));
+    let record = exact.or_else(|| cx.state.feeds.record_before(vnode, since.watermark?));
     // A future replica's fill is a copy of the current replicas. Hints have log records.
     let is_present = || factors.iter().any(|copies| view.is_present(ReplicaGroup { vnode, copies: *copies }));
     match record.or_else(|| (!is_present()).then_some(Lsn(0))) {
-        Some(lsn) => state.repair.has_changed(vnode, lsn).then_some(ScanMethod::After(lsn)),
+        Some(lsn) => cx.state.repair.has_changed(vnode, lsn).then_some(ScanMethod::After(lsn)),
         None if since.horizon != Hlc(0) || is_lead(vnode, since, view) => Some(ScanMethod::Objects),
         None => Some(ScanMethod::Digests),
     }

@@ -21,7 +21,7 @@
 use super::watches::{KeysRequest, Opened};
 use super::{ChangesOutcome, ChangesRequest};
 use crate::access::GuardedAction;
-use crate::coordinator::context::{Context, CoreState};
+use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::LoadResult;
@@ -31,7 +31,7 @@ use crate::wire::reply::Refusal;
 /// Starts serving a client's `CHANGES` request for single keys.
 pub(crate) fn begin(request: KeysRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
     let origin = request.origin;
-    let is_moving = match admit(&request, cx.state) {
+    let is_moving = match admit(&request, cx) {
         Ok(is_moving) => is_moving,
         Err(refusal) => return cx.effects.push(Effect::Changes { origin, outcome: ChangesOutcome::Refused(refusal) }),
     };
@@ -44,28 +44,28 @@ pub(crate) fn begin(request: KeysRequest, operations: &mut InFlight, cx: &mut Co
 
 /// Checks that this shard can serve all keys of a watch request. Returns `Ok(true)` if a ring change is moving any of
 /// the keys to other replicas, and `Ok(false)` otherwise.
-fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreState) -> Result<bool, Refusal> {
+fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, cx: &Context<'_>) -> Result<bool, Refusal> {
     let keyspace = query.filter.first().ok_or(Refusal::BadRequest)?.keyspace();
-    if state.is_stopping {
+    if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
     // Check the epoch before the keyspace: this node may not know a new keyspace yet, and an unknown keyspace would end
     // the watch.
-    if state.members.view().epoch < query.epoch {
+    if cx.members.epoch() < query.epoch {
         return Err(Refusal::EpochTooOld);
     }
-    if !state.members.view().access.allows(*principal, GuardedAction::Read(keyspace)) {
+    if !cx.members.view().access.allows(*principal, GuardedAction::Read(keyspace)) {
         return Err(Refusal::UnknownKeyspace);
     }
     query.filter.iter().try_fold(false, |is_moving, key| {
-        let group = state.members.group(key).ok_or(Refusal::UnknownKeyspace)?;
-        if !state.members.owns(key.borrowed()) || !state.members.view().is_present(group) {
+        let group = cx.members.group(key).ok_or(Refusal::UnknownKeyspace)?;
+        if !cx.members.owns(key.borrowed()) || !cx.members.view().is_present(group) {
             return Err(Refusal::EpochTooOld);
         }
-        if state.repair.is_recovering(group, key.token()) {
+        if cx.state.repair.is_recovering(group, key.token()) {
             return Err(Refusal::Unreadable);
         }
-        let placement = state.members.view().placement(group);
+        let placement = cx.members.view().placement(group);
         Ok(is_moving || placement.ring != placement.next)
     })
 }
@@ -115,7 +115,7 @@ fn reply(ticket: Ticket, cx: &mut Context<'_>) {
         let Some(request) = cx.state.watches.cancel(ticket) else { return };
         (request.origin, ChangesOutcome::Refused(Refusal::Stopping))
     } else {
-        let Some((origin, reply)) = cx.state.watches.finish(ticket, cx.state.members.view().epoch) else { return };
+        let Some((origin, reply)) = cx.state.watches.finish(ticket, cx.members.epoch()) else { return };
         (origin, ChangesOutcome::Reply(reply))
     };
     cx.effects.push(Effect::Changes { origin, outcome });

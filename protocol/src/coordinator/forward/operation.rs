@@ -35,7 +35,7 @@ impl Forward {
         cx: &Context<'_>,
     ) -> Forward {
         *request.options_mut() = plan.lifetime.for_peer(plan.options, cx.now.wall);
-        let target = cx.state.members.view().me;
+        let target = cx.members.view().me;
         Forward { requester, request, plan, tried, target, begun: cx.now.instant, shared_refusal: None }
     }
 
@@ -68,7 +68,7 @@ impl Forward {
     /// to this node, or nowhere if no node is left. A node that is still becoming a replica in a ring change cannot
     /// coordinate, and a fallback node can only in a sloppy quorum.
     pub(super) fn next(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> ForwardTarget {
-        let replicas = cx.state.members.view().placement(self.plan.group).ring;
+        let replicas = cx.members.view().placement(self.plan.group).ring;
         while let Some(place) = cx.least_late(&self.plan, replicas.without(self.tried)) {
             if self.is_passed_on() && cx.rank_at(&self.plan, place) != LateRank::IN_TIME {
                 break;
@@ -83,11 +83,11 @@ impl Forward {
         if !self.plan.is_sloppy || self.shared_refusal.is_some() {
             return ForwardTarget::Nobody;
         }
-        for place in 0..self.plan.nodes(cx.state.members.view()).len() {
+        for place in 0..self.plan.nodes(cx.members.view()).len() {
             if self.tried.has(place) || self.plan.is_replica(place) {
                 continue;
             }
-            if self.plan.nodes(cx.state.members.view())[place] == cx.state.members.view().me {
+            if self.plan.nodes(cx.members.view())[place] == cx.members.view().me {
                 return ForwardTarget::Here;
             }
             if cx.rank_at(&self.plan, place) != LateRank::STOPPING && self.send_to(place, ticket, cx) {
@@ -103,7 +103,7 @@ impl Forward {
         let is_sent =
             cx.send(&self.plan, place, PeerMessage::Forward { ticket, request: Box::new(self.request.clone()) });
         if is_sent {
-            self.target = self.plan.nodes(cx.state.members.view())[place];
+            self.target = self.plan.nodes(cx.members.view())[place];
         }
         is_sent
     }

@@ -97,7 +97,7 @@ impl Get {
     /// Asks the reachable replicas that have answered in another epoch for their full objects.
     pub(super) fn ask_again_in_epoch(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
         for place in core::mem::take(&mut self.other_epoch).without(self.whole).places() {
-            if cx.state.members.is_reachable(self.plan.nodes(cx.state.members.view())[place], self.plan.group.vnode) {
+            if cx.members.is_reachable(self.plan.nodes(cx.members.view())[place], self.plan.group.vnode) {
                 let mut again = ReplicaSet::NONE;
                 again.set(place);
                 self.plan.quorum.ask_again(again);

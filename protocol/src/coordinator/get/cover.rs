@@ -47,10 +47,10 @@ impl Get {
         let has_own = plan.me.map(usize::from).is_some_and(|me| self.asked.has(me) && plan.is_replica(me));
         let needs_equal_copies =
             plan.policy == ConflictPolicy::Register || self.requester.is_watcher() || plan.options.level == Level::All;
-        if !is_in_time || !has_own || needs_equal_copies || state.members.view().moves(plan.group) {
+        if !is_in_time || !has_own || needs_equal_copies || cx.members.view().moves(plan.group) {
             return None;
         }
-        let cursor = state.repair.cursor(plan.group, plan.nodes(state.members.view())[place])?;
+        let cursor = state.repair.cursor(plan.group, plan.nodes(cx.members.view())[place])?;
         self.covers.asked.set(place);
         state.stats.reads_with_cursor += 1;
         let is_checked = state.stats.reads_with_cursor.is_multiple_of(probe::small(COVERS_PER_CHECK) as u64);
@@ -88,7 +88,7 @@ impl Get {
             if self.plan.quorum.has_answered(place) {
                 cx.state.stats.reads_covered += 1;
                 if let Some(counted) = &mut cx.state.counted_covers {
-                    let (replica, policy) = (self.plan.nodes(cx.state.members.view())[place], self.plan.policy);
+                    let (replica, policy) = (self.plan.nodes(cx.members.view())[place], self.plan.policy);
                     counted.push(CountedCover { ticket, replica, policy, object: self.object.clone() });
                 }
             }
@@ -106,7 +106,7 @@ impl Get {
         let Some(theirs) = held_by(place) else { return };
         if held_by(me).is_none_or(|own| own.merge(theirs, self.plan.policy, &mut cx.state.arena) != *own) {
             cx.state.stats.cover_misses += 1;
-            let source = self.plan.nodes(cx.state.members.view())[place];
+            let source = self.plan.nodes(cx.members.view())[place];
             cx.state.repair.distrust_cursor(self.plan.group, source, cx.now.instant);
         }
     }

@@ -258,11 +258,11 @@ impl Get {
         cx.state.stats.read_mismatches += 1;
         self.plan.quorum.recount(self.whole);
         // Until this mismatch all answers agreed, so every full object received so far equals `self.object`.
-        let agreed = (0..self.plan.nodes(cx.state.members.view()).len()).filter(|place| self.whole.has(*place));
+        let agreed = (0..self.plan.nodes(cx.members.view()).len()).filter(|place| self.whole.has(*place));
         self.told = agreed.map(|place| (place, self.object.clone())).collect();
         for place in self.plan.quorum.replicas().places() {
-            let node = self.plan.nodes(cx.state.members.view())[place];
-            if !cx.state.members.is_reachable(node, self.plan.group.vnode) {
+            let node = self.plan.nodes(cx.members.view())[place];
+            if !cx.members.is_reachable(node, self.plan.group.vnode) {
                 self.plan.quorum.record_failure(place);
             }
         }
@@ -368,7 +368,7 @@ impl Get {
             let knows_all = told.iter().find(|(_, other)| other == merged);
             let knows_else = || told.iter().find(|(_, other)| other.is_some() && other != held);
             let Some((holder, _)) = knows_all.or_else(knows_else) else { continue };
-            let nodes = self.plan.nodes(cx.state.members.view());
+            let nodes = self.plan.nodes(cx.members.view());
             let (behind, holder) = (nodes[*place], nodes[*holder]);
             cx.state.repair.report_stale(Finding::There { key, behind, holder });
         }

@@ -35,12 +35,12 @@ impl KeyInspection {
                 return Progress::Waits;
             }
         };
-        self.on_answer(ticket, cx.state.members.view().me, Some(answer), cx)
+        self.on_answer(ticket, cx.members.view().me, Some(answer), cx)
     }
 
     pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         let own = self.own.take().map(FetchAnswer::Object);
-        self.on_answer(ticket, cx.state.members.view().me, own, cx)
+        self.on_answer(ticket, cx.members.view().me, own, cx)
     }
 
     /// Records a replica's answer. `None` means that the replica will not answer.
@@ -68,7 +68,7 @@ impl KeyInspection {
     /// Fills in the full object for each replica that has answered with only a digest. If an object with that digest
     /// has already arrived, it is reused. Otherwise the object is requested from one replica that has the digest.
     fn resolve_digests(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
-        let vnode = cx.state.members.view().ring.vnode(self.key.token());
+        let vnode = cx.members.view().ring.vnode(self.key.token());
         let mut asked = Vec::new();
         for place in 0..self.holdings.len() {
             let Some(FetchAnswer::Digest(digest)) = self.holdings[place].answer else { continue };
@@ -79,7 +79,7 @@ impl KeyInspection {
             if let Some(same) = same {
                 self.holdings[place].answer = same.answer.clone();
             } else if !asked.contains(&digest)
-                && let Some(to) = cx.state.members.reach().owner(self.holdings[place].node, vnode)
+                && let Some(to) = cx.members.reach().owner(self.holdings[place].node, vnode)
             {
                 asked.push(digest);
                 cx.send_back(to, PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: false, cover: None });

@@ -78,15 +78,16 @@ pub(super) struct Found {
 impl KeyList {
     /// Selects the next batch of virtual nodes to list, and the replicas to ask for each of them.
     pub(super) fn plan(&mut self, cx: &Context<'_>) -> Result<(), Refusal> {
-        let (state, view) = (&*cx.state, cx.state.members.view());
+        let view = cx.members.view();
         let bits = view.ring.bits();
         let begun = u32::from(bits.vnode(self.position.token()).0);
         let own = (begun..bits.count() as u32).map(|vnode| VNode(vnode as u16));
-        let mut own = own.filter(|vnode| bits.shard_of(*vnode, state.members.shards()) == state.members.shard());
+        let mut own = own.filter(|vnode| cx.members.owns_vnode(*vnode));
         self.round = Round { epoch: view.epoch, ..Round::default() };
         for vnode in own.clone().take(self.span) {
             let place = ObjectKey::place(&self.keyspace, bits.tokens(vnode).first).ok_or(Refusal::UnknownKeyspace)?;
-            let mut plan = Plan::new(place.borrowed(), Access::Read, self.options, self.begun, state, cx.now)?;
+            let mut plan =
+                Plan::new(place.borrowed(), Access::Read, self.options, self.begun, cx.members, cx.state, cx.now)?;
             let asked = self.replicas(vnode, &plan, cx);
             if !plan.quorum.anew().suffice(asked) {
                 if self.round.vnodes.is_empty() {
@@ -99,8 +100,8 @@ impl KeyList {
             self.round.receipt = plan.receipt();
             for place in asked.places() {
                 let node = plan.nodes(view)[place];
-                let own = PeerShard { node, shard: state.members.shard() };
-                let Some(peer) = (if node == view.me { Some(own) } else { state.members.reach().owner(node, vnode) })
+                let own = PeerShard { node, shard: cx.members.shard() };
+                let Some(peer) = (if node == view.me { Some(own) } else { cx.members.reach().owner(node, vnode) })
                 else {
                     continue;
                 };
@@ -119,12 +120,11 @@ impl KeyList {
 
     /// Selects the fewest available replicas of `vnode` that form a read quorum, this node first.
     fn replicas(&self, vnode: VNode, plan: &Plan, cx: &Context<'_>) -> ReplicaSet {
-        let (view, quorum, own) = (cx.state.members.view(), plan.quorum.anew(), plan.me.map(usize::from));
+        let (view, quorum, own) = (cx.members.view(), plan.quorum.anew(), plan.me.map(usize::from));
         let nodes = plan.nodes(view);
         let can_answer = |place: &usize| {
             let node = nodes[*place];
-            let is_there =
-                if node == view.me { own == Some(*place) } else { cx.state.members.is_reachable(node, vnode) };
+            let is_there = if node == view.me { own == Some(*place) } else { cx.members.is_reachable(node, vnode) };
             let is_passed_over = self.silent.contains(&node) || self.too_old.contains(&node);
             is_there && !is_passed_over && !self.refusing.contains(&(node, vnode))
         };
@@ -145,13 +145,8 @@ impl KeyList {
     pub(super) fn refuse(&self, refusal: Refusal, cx: &mut Context<'_>) {
         let reply = match self.too_old.last() {
             Some(&node) if refusal == Refusal::NotEnoughReplicas => {
-                let name = cx
-                    .state
-                    .members
-                    .view()
-                    .ring
-                    .node(node)
-                    .map_or_else(|| node.to_string(), |node| node.name.to_string());
+                let name =
+                    cx.members.view().ring.node(node).map_or_else(|| node.to_string(), |node| node.name.to_string());
                 DataReply::PeerTooOld { name: name.into() }
             }
             _ => refused(refusal),
@@ -164,7 +159,7 @@ impl Round {
     /// Merges the key lists that the replicas have returned. A key exists if every asked replica reports a live value
     /// for it. Any other listed key must be checked with a get.
     pub(super) fn compare(&mut self, position: KeyCursor, cx: &Context<'_>) {
-        let bits = cx.state.members.view().ring.bits();
+        let bits = cx.members.view().ring.bits();
         let answers = || self.asked.iter().filter_map(|asked| asked.answer.as_ref());
         let cut = answers().map(|answer| answer.next).filter(|next| !next.is_end()).min();
         let cut = cut.filter(|_| !is_planted(Planted::ListSkipsKeys));

@@ -93,7 +93,7 @@ impl Put {
         {
             passed_over.set(sender);
         }
-        let replicas = cx.state.members.view().placement(self.plan.group).ring;
+        let replicas = cx.members.view().placement(self.plan.group).ring;
         let next = cx.least_late(&self.plan, replicas.without(passed_over))?;
         (cx.rank_at(&self.plan, next) == LateRank::IN_TIME).then_some(passed_over)
     }
@@ -189,7 +189,7 @@ impl Put {
     /// replicas in reserve could replace slow replicas, and at the latest at the write's deadline.
     pub(super) fn next_wake(&self, cx: &Context<'_>) -> Instant {
         let replicas = usize::from(self.plan.quorum.replicas().count());
-        let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(cx.state.members.view()).len();
+        let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(cx.members.view()).len();
         let soon = cx.now.instant + FALLBACK_AFTER;
         if may_fall_back || self.resend.has_reserve() { soon.min(self.plan.deadline) } else { self.plan.deadline }
     }

@@ -52,7 +52,7 @@ impl Put {
         match cx.state.clock.next_dot(cx.now) {
             Ok(dot) => {
                 debug_assert!(
-                    cx.state.members.view().sweeps.latest.time < dot.hlc || is_any_planted(),
+                    cx.members.view().sweeps.latest.time < dot.hlc || is_any_planted(),
                     "invariant 3 of sweeps: {dot:?} is not later than the latest sweep"
                 );
                 let kind = match (value.as_deref(), self.plan.expiry(cx.now)) {

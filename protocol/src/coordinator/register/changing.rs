@@ -74,7 +74,7 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     let refused = replan(&mut register, cx).err();
     let last = register.requests.iter().map(|request| request.deadline).max();
     register.plan.deadline = last.unwrap_or(cx.now.instant).min(cx.now.instant + attempt_time(&register.plan));
-    let view = cx.state.members.view();
+    let view = cx.members.view();
     // A get or a repair may bid too, and an attempt may outlast the role of the cluster.
     let refused = refused.or((cx.now.wall < view.writable_from).then_some(Refusal::Busy));
     let (epoch, is_first, wake) = (view.site.ballot_epoch(register.plan.epoch), register.pauses == 0, register.wake());
@@ -107,7 +107,7 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
             let Some(mut register) = take(ticket, operations) else { return };
             // A register's record remembers the outcomes of recent writes, to recognize retries. Treat outcomes from
             // before the tombstone expiry horizon as forgotten, because tombstone cleanup may have purged their record.
-            let view = cx.state.members.view();
+            let view = cx.members.view();
             let forgotten = Ballot { epoch: view.site.ballot_epoch(view.sweeps.horizon.epoch), ..Ballot::default() };
             register.stage =
                 RegisterStage::Preparing { ballot, record: RegisterRecord { forgotten, ..RegisterRecord::default() } };
@@ -144,7 +144,7 @@ pub(super) fn write(
         "invariant 1: {ballot:?} can propose a second record"
     );
     debug_assert!(
-        cx.state.members.view().sweeps.latest.time < ballot.dot.hlc || is_any_planted(),
+        cx.members.view().sweeps.latest.time < ballot.dot.hlc || is_any_planted(),
         "invariant 3 of sweeps: {ballot:?} is not later than the latest sweep"
     );
     gather(&mut register, operations, cx);

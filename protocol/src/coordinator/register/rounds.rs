@@ -58,7 +58,7 @@ pub(super) fn ask(
     let mut own = None;
     for place in asked.places() {
         let (key, question) = (register.key.clone(), question(place));
-        if register.plan.nodes(cx.state.members.view())[place] == cx.state.members.view().me {
+        if register.plan.nodes(cx.members.view())[place] == cx.members.view().me {
             own = Some((key, question));
         } else if !cx.send(&register.plan, place, message(ticket, key, question)) {
             register.plan.quorum.record_failure(place);
@@ -119,7 +119,7 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
     }
     if quorum.is_reached() {
         debug_assert!(
-            register.plan.epoch == cx.state.members.view().epoch || is_any_planted(),
+            register.plan.epoch == cx.members.epoch() || is_any_planted(),
             "invariant 3: the answers of an earlier epoch decide a round"
         );
         debug_assert!(

@@ -40,19 +40,19 @@ pub(crate) fn on_changes(
         pull.give_up_cursor(cx);
         return go_on(ticket, operations, cx);
     };
-    if objects.iter().any(|keyed| cx.state.members.group(&keyed.key) != Some(pull.task.group)) {
+    if objects.iter().any(|keyed| cx.members.group(&keyed.key) != Some(pull.task.group)) {
         cx.effects.push(Effect::Disconnect { peer: from });
         return fail(ticket, operations, cx);
     }
     pull.drop_untrusted(&mut objects, cx);
-    if first == cx.state.members.view().ring.bits().tokens(pull.task.group.vnode).first {
+    if first == cx.members.view().ring.bits().tokens(pull.task.group.vnode).first {
         pull.relayed = cursors;
     }
     let Some(changes) = &mut pull.changes else { return };
     if is_behind {
         // The source replica is behind, and is about to fetch our recent objects. They will then look new in its log.
         // The next pull must name them again, but none that the source has fetched already.
-        let view = cx.state.members.view();
+        let view = cx.members.view();
         let for_us = pull.relayed.iter().find(|(node, _)| *node == view.me);
         let fetched = for_us.and_then(|(_, cursor)| cx.state.repair.merged_upto(view, pull.task.group, *cursor));
         pull.own = pull.own.min(changes.position.own.max(fetched.unwrap_or_default()));

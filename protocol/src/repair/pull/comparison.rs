@@ -83,7 +83,7 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         return go_on(ticket, operations, cx);
     }
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
-    let (bits, vnode) = (cx.state.members.view().ring.bits(), pull.task.group.vnode);
+    let (bits, vnode) = (cx.members.view().ring.bits(), pull.task.group.vnode);
     let is_recovering = cx.state.repair.wounds.cover(bits, &bits.tokens(vnode));
     if is_recovering && is_planted(Planted::RefillOmitsKeys) {
         return go_on(ticket, operations, cx);
@@ -109,7 +109,7 @@ impl Pull {
     /// Every intact replica has received all objects of that age. If the source lacks one, it has since been replaced
     /// or purged. The local copy was then resurrected by the data loss.
     pub(super) fn has_doubts(&self, cx: &Context<'_>) -> bool {
-        let placement = cx.state.members.view().placement(self.task.group);
+        let placement = cx.members.view().placement(self.task.group);
         let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);
         let is_judge = placement.place(self.task.source).is_some_and(|place| placement.ring.has(place));
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);

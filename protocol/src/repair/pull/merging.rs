@@ -44,20 +44,20 @@ pub(crate) fn on_objects(
     let PullStage::Fetching { wanted_nodes } = &mut pull.stage else { return };
     let wanted_nodes = core::mem::take(wanted_nodes);
     let parts: Vec<TreeNode> = wanted_nodes.iter().map(|wanted| wanted.part).collect();
-    let is_news = pull.put_back(wanted_nodes, left.into(), &objects, cx.state.members.view().ring.bits());
-    if objects.iter().any(|keyed| cx.state.members.group(&keyed.key) != Some(group)) {
+    let is_news = pull.put_back(wanted_nodes, left.into(), &objects, cx.members.view().ring.bits());
+    if objects.iter().any(|keyed| cx.members.group(&keyed.key) != Some(group)) {
         cx.effects.push(Effect::Disconnect { peer: from });
         return fail(ticket, operations, cx);
     }
     if !is_news {
         return fail(ticket, operations, cx);
     }
-    let until = cx.state.members.view().sweeps.swept.time;
+    let until = cx.members.view().sweeps.swept.time;
     pull.drop_untrusted(&mut objects, cx);
     debug_assert!(
         pull.source_state.is_some_and(|first| first.is_whole)
             || cx.state.repair.wounds.touch(group.vnode)
-            || objects.iter().all(|keyed| cx.state.members.view().sweeps.swept.time < keyed.object.touched())
+            || objects.iter().all(|keyed| cx.members.view().sweeps.swept.time < keyed.object.touched())
             || is_any_planted(),
         "invariant 5 of sweeps: an intact replica takes an old object from a wounded one"
     );
@@ -144,7 +144,7 @@ impl Pull {
     /// Removes the old objects from an answer, unless this pull accepts them.
     pub(super) fn drop_untrusted(&self, objects: &mut Vec<KeyedObject>, cx: &Context<'_>) {
         if !objects.is_empty() && !self.takes_old(cx) {
-            objects.retain(|keyed| cx.state.members.view().sweeps.swept.time < keyed.object.touched());
+            objects.retain(|keyed| cx.members.view().sweeps.swept.time < keyed.object.touched());
         }
     }
 
@@ -157,9 +157,9 @@ impl Pull {
     fn takes_old(&self, cx: &Context<'_>) -> bool {
         let RepairState { wounds, scheduler, .. } = &cx.state.repair;
         let group = self.task.group;
-        let is_replica = cx.state.members.view().replicas(group).any(|replica| replica == self.task.source);
+        let is_replica = cx.members.view().replicas(group).any(|replica| replica == self.task.source);
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);
-        let placement = cx.state.members.view().placement(group);
+        let placement = cx.members.view().placement(group);
         let is_present = |node| placement.place(node).is_some_and(|place| placement.ring.has(place));
         let is_witness = |node| is_present(node) || is_planted(Planted::ComingReplicaIsWitness);
         let knows_nobody = || wounds.touch(group.vnode) && !scheduler.heard_whole(group).any(is_witness);

@@ -25,7 +25,7 @@ use crate::ticket::Ticket;
 /// True if `task` may import records without merging them: no request relies on this replica for its group. That holds
 /// for a replica of the next ring alone, and for one that has lost the whole virtual node.
 pub(super) fn may_fill(task: &PullTask, cx: &Context<'_>) -> bool {
-    let view = cx.state.members.view();
+    let view = cx.members.view();
     let bits = view.ring.bits();
     task.may_fill
         && (!view.is_present(task.group) || cx.state.repair.wounds.cover(bits, &bits.tokens(task.group.vnode)))
@@ -59,7 +59,7 @@ pub(crate) fn on_start(
         match base.imported.filter(|(origin, upto)| !has_merged(task.group, *origin, *upto, cx)) {
             None => {
                 probe::reach(Probe::BaseUsed);
-                let tokens = cx.state.members.view().ring.bits().tokens(task.group.vnode);
+                let tokens = cx.members.view().ring.bits().tokens(task.group.vnode);
                 let position = PullPosition { cursor, own: task.since };
                 pull.changes = Some(ChangePull::new(position, tokens));
             }
@@ -81,7 +81,7 @@ pub(crate) fn on_start(
 
 /// True if this replica has all that `origin` had in `group` up to the cursor `upto`.
 fn has_merged(group: ReplicaGroup, origin: NodeId, upto: RepairCursor, cx: &Context<'_>) -> bool {
-    let (view, repair) = (cx.state.members.view(), &cx.state.repair);
+    let (view, repair) = (cx.members.view(), &cx.state.repair);
     let reached = match origin == view.me {
         true => repair.merged_upto(view, group, upto).map(|shared| upto.at(shared)),
         false => repair.scheduler.position(group, origin).map(|position| position.cursor),
@@ -101,7 +101,7 @@ pub(super) fn on_survey(ticket: Ticket, survey: Survey, operations: &mut InFligh
         pull.compare_all();
     } else {
         pull.parts.clear();
-        pull.filling = Some(cx.state.members.view().ring.bits().tokens(group.vnode));
+        pull.filling = Some(cx.members.view().ring.bits().tokens(group.vnode));
         pull.is_whole_fill = true;
         cx.state.repair.begin_fill(pull.task, Some(survey.before.map_or(pull.own, |before| before.min(pull.own))));
     }

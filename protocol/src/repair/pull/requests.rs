@@ -76,7 +76,7 @@ impl Pull {
             self.stage = PullStage::FetchingChanges { first: ask.tokens.first };
             return Step::FetchChanges(ask);
         }
-        if let Some(tokens) = self.next_records(cx.state.members.view().ring.bits()) {
+        if let Some(tokens) = self.next_records(cx.members.view().ring.bits()) {
             self.stage = PullStage::FetchingRecords;
             return if self.has_pages { Step::FetchPage(tokens) } else { Step::FetchRecords(tokens) };
         }

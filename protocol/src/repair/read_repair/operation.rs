@@ -17,7 +17,7 @@ pub(crate) struct ReadRepair {
 /// from `holder`.
 pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
-    if let Some(group) = cx.state.members.group(key) {
+    if let Some(group) = cx.members.group(key) {
         cx.state.repair.scheduler.missed(group, holder, cx.now.instant);
     }
 }
@@ -26,7 +26,7 @@ pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
 /// the missing version.
 pub(crate) fn compare_with_all(key: &ObjectKey, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
-    if let Some(group) = cx.state.members.group(key) {
+    if let Some(group) = cx.members.group(key) {
         cx.state.repair.scheduler.missed_of_any(group, cx.now.instant);
     }
 }
@@ -46,7 +46,7 @@ impl ReadRepair {
     /// replica named in that report.
     pub(super) fn end(&self, cx: &mut Context<'_>) {
         if let Some(Some(holder)) = cx.state.repair.read_repairs.under_way.remove(&self.key.token()) {
-            let (key, behind) = (self.key.clone(), cx.state.members.view().me);
+            let (key, behind) = (self.key.clone(), cx.members.view().me);
             cx.state.repair.findings.push(Finding::There { key, behind, holder });
         }
     }

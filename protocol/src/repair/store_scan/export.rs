@@ -23,7 +23,7 @@ impl StoreScan {
             return false;
         }
         export.reserved = bytes_max;
-        let view = cx.state.members.view();
+        let view = cx.members.view();
         let is_of_group =
             |name: &&String| view.place(name.as_bytes()).is_some_and(|(_, copies)| copies == self.group.copies);
         let keyspaces = view.keyspaces.iter().map(|keyspace| &keyspace.name).filter(is_of_group).cloned().collect();

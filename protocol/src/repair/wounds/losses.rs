@@ -12,7 +12,7 @@ use crate::watch::feed::{self, timeline};
 /// Handles the store's report of corrupt ranges and keys. Most reports repeat known damage, because repair reads the
 /// corrupt local objects again.
 pub(crate) fn on_damage(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let bits = cx.state.members.view().ring.bits();
+    let bits = cx.members.view().ring.bits();
     let wounds = &mut cx.state.repair.wounds;
     let room = DAMAGED_KEYS_MAX.saturating_sub(wounds.damaged.len());
     let known = wounds.damaged.len();
@@ -31,7 +31,7 @@ pub(crate) fn on_damage(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations:
 pub(crate) fn on_loss(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.clock.renew_actor(cx.now);
     let state = &mut *cx.state;
-    state.repair.wound(state.members.view(), ranges, cx.now.instant);
+    state.repair.wound(cx.members.view(), ranges, cx.now.instant);
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         let wounds = &cx.state.repair.wounds;
@@ -48,7 +48,7 @@ pub(crate) fn on_loss(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut
         }
     }
     crate::watch::serve::restart_all(operations, cx);
-    let vnodes: Vec<VNode> = timeline::vnodes_of(ranges, cx.state.members.view().ring.bits()).collect();
+    let vnodes: Vec<VNode> = timeline::vnodes_of(ranges, cx.members.view().ring.bits()).collect();
     feed::serve::filled(&vnodes, operations, cx);
     conclude(cx);
     repair::proceed(operations, cx);

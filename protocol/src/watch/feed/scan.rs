@@ -12,12 +12,11 @@ use super::feeds::FeedRequest;
 use super::serve::{FeedPosition, Page};
 use super::{FeedProgress, FeedStart, FeedStatus, serve};
 use crate::causality::Hlc;
-use crate::coordinator::context::{Context, CoreState};
+use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{FEED_OVERLAP, SCAN_RANGES_MAX};
-use crate::membership::own_vnodes;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ring::{ReplicaGroup, Token, TokenRange};
@@ -33,15 +32,15 @@ pub(super) fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let swept = cx.state.members.view().sweeps.swept.time;
+    let swept = cx.members.view().sweeps.swept.time;
     let is_swept = |floor| swept != Hlc(0) && floor < swept.plus(FEED_OVERLAP) && !is_planted(Planted::NoReset);
     // The sweeps of a standby have the times of its primary, which say nothing about the arrival of a tombstone.
-    let view = cx.state.members.view();
+    let view = cx.members.view();
     let is_swept_on_standby = |epoch| view.site.link().is_some() && epoch < view.sweeps.swept.epoch;
     if let FeedStart::After(resume) = request.query.filter.start
         && (is_swept(resume.floor)
             || is_swept_on_standby(resume.watermark.epoch)
-            || serve::is_undone(resume.watermark.time, cx.state))
+            || serve::is_undone(resume.watermark.time, cx))
     {
         probe::reach(Probe::FeedCursorExpired);
         return serve::reject(&request, FeedStatus::Expired, cx);
@@ -53,7 +52,7 @@ pub(super) fn begin(
     let watermark = serve::watermark(cx);
     let tail = cx.state.feeds.tail().end();
     let position = position.unwrap_or(ScanPosition { next: Token(0), tail, watermark });
-    let Some((method, ranges)) = next_ranges(&request, position.next, cx.state) else {
+    let Some((method, ranges)) = next_ranges(&request, position.next, cx) else {
         return finish(Page::new(&request.query.filter), &request, position, cx);
     };
     let (keyspace, last) = (request.query.filter.selection.keyspace.clone(), ranges[ranges.len() - 1].last);
@@ -63,25 +62,25 @@ pub(super) fn begin(
     match method {
         Method::Names => cx.scan_keyspace(ticket, ranges, keyspace),
         Method::After(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: false, since }),
-        Method::Recent => cx.scan(ticket, ranges, cx.state.members.view().sweeps.horizon.time != Hlc(0)),
+        Method::Recent => cx.scan(ticket, ranges, cx.members.view().sweeps.horizon.time != Hlc(0)),
     }
 }
 
 /// Returns the next token ranges for a feed's scan, starting at the token `first`. Also returns the `Method` for
 /// reading them, which is the same for all. Returns `None` if nothing is left; the list is never empty.
-fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option<(Method, Vec<TokenRange>)> {
-    let (filter, view) = (&request.query.filter, state.members.view());
+fn next_ranges(request: &FeedRequest, first: Token, cx: &Context<'_>) -> Option<(Method, Vec<TokenRange>)> {
+    let (filter, view) = (&request.query.filter, cx.members.view());
     let (_, copies) = view.place(&filter.selection.keyspace)?;
     let (first, last) = (first.max(filter.selection.tokens.first), filter.selection.tokens.last);
-    let mut ranges = own_vnodes(view, state.members.shard(), state.members.shards()).filter_map(|vnode| {
+    let mut ranges = cx.members.own_vnodes().filter_map(|vnode| {
         let whole = view.ring.bits().tokens(vnode);
         let range = TokenRange { first: whole.first.max(first), last: whole.last.min(last) };
         if range.last < range.first || !view.is_present(ReplicaGroup { vnode, copies }) {
             return None;
         }
         let FeedStart::After(resume) = filter.start else { return Some((Method::Names, range)) };
-        match state.feeds.record_before(vnode, resume.watermark) {
-            Some(lsn) => state.repair.has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
+        match cx.state.feeds.record_before(vnode, resume.watermark) {
+            Some(lsn) => cx.state.repair.has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
             None => Some((Method::Recent, range)),
         }
     });
@@ -95,11 +94,11 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
     let Some(Operation::FeedScan(scan)) = operations.remove(ticket) else { return };
     let FeedScan { request, position, method, last, generation } = *scan;
     cx.state.feeds.end_scan(found.objects.len() + found.skipped);
-    if generation != cx.state.feeds.tail().end().generation || serve::admit(&request, cx.state).is_err() {
+    if generation != cx.state.feeds.tail().end().generation || serve::admit(&request, cx).is_err() {
         probe::reach(Probe::FeedScanRestarted);
         return serve::begin(request, operations, cx);
     }
-    if found.has_loss && cx.state.members.view().has_one_copy(&request.query.filter.selection.keyspace) {
+    if found.has_loss && cx.members.view().has_one_copy(&request.query.filter.selection.keyspace) {
         return serve::refuse(&request, Refusal::Unreadable, cx);
     }
     let mut page = Page::new(&request.query.filter);
@@ -111,7 +110,7 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
             break;
         }
     }
-    let Some(next) = next.filter(|next| next_ranges(&request, *next, cx.state).is_some()) else {
+    let Some(next) = next.filter(|next| next_ranges(&request, *next, cx).is_some()) else {
         return finish(page, &request, position, cx);
     };
     let progress = FeedProgress { status: FeedStatus::Partial, watermark: Hlc(0) };
@@ -122,7 +121,7 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
     match (method, &found.object) {
         (Method::Names, _) => (found.purge_at == Hlc(0) || cx.now.wall < found.purge_at).then_some(0),
         (Method::Recent, Some(object)) => {
-            (cx.state.members.view().sweeps.horizon.time < object.touched()).then(|| state::digest(object))
+            (cx.members.view().sweeps.horizon.time < object.touched()).then(|| state::digest(object))
         }
         (Method::Recent, None) | (Method::After(_), _) => Some(found.digest),
     }

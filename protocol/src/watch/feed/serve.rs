@@ -22,13 +22,11 @@ use super::scan::operation::ScanPosition;
 use super::{FeedFilter, FeedProgress, FeedStart, FeedStatus, scan};
 use crate::access::GuardedAction;
 use crate::causality::Hlc;
-use crate::coordinator::context::{Context, CoreState};
+use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::encoding::{Field, kinds, read_body};
 use crate::limits::{FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AFTER};
-use crate::membership::own_vnodes;
-use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
 use crate::repair::view_change::ViewChange;
 use crate::ring::{ObjectKey, ReplicaGroup, VNode};
@@ -56,7 +54,7 @@ pub(super) struct Page {
 
 /// Starts serving a client's feed request.
 pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let is_recreated = match admit(&request, cx.state) {
+    let is_recreated = match admit(&request, cx) {
         Ok(is_recreated) => is_recreated,
         Err(refusal) => return refuse(&request, refusal, cx),
     };
@@ -92,9 +90,9 @@ pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Co
 
 /// Checks that this shard can serve the feed request. Returns `Ok(true)` if the keyspace has been dropped and created
 /// again since the feed's resume point, and `Ok(false)` otherwise.
-pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state: &CoreState) -> Result<bool, Refusal> {
-    let (view, filter) = (state.members.view(), &query.filter);
-    if state.is_stopping {
+pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, cx: &Context<'_>) -> Result<bool, Refusal> {
+    let (view, filter) = (cx.members.view(), &query.filter);
+    if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
     // Check the epoch before the keyspace: this node may not know a new keyspace yet, and an unknown keyspace would end
@@ -105,17 +103,22 @@ pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state
     let may_read = view.access.allows(*principal, GuardedAction::Read(&filter.selection.keyspace));
     let keyspace = view.keyspace(&filter.selection.keyspace).filter(|_| may_read).ok_or(Refusal::UnknownKeyspace)?;
     if (query.epoch, filter.node, filter.shard, filter.shards)
-        != (view.epoch, view.me, state.members.shard().0, state.members.shards())
+        != (view.epoch, view.me, cx.members.shard().0, cx.members.shards())
     {
         return Err(Refusal::EpochTooOld);
     }
     let copies = view.place(&filter.selection.keyspace).map(|(_, copies)| copies).unwrap_or_default();
-    let is_wounded = |vnode| state.repair.is_recovering_in(ReplicaGroup { vnode, copies });
-    if state.repair.wounded_vnodes().any(|vnode| is_wounded(vnode) && view.is_present(ReplicaGroup { vnode, copies })) {
+    let is_wounded = |vnode| cx.state.repair.is_recovering_in(ReplicaGroup { vnode, copies });
+    if cx
+        .state
+        .repair
+        .wounded_vnodes()
+        .any(|vnode| is_wounded(vnode) && view.is_present(ReplicaGroup { vnode, copies }))
+    {
         return Err(Refusal::Unreadable);
     }
     Ok(match filter.start {
-        FeedStart::After(resume) => state.feeds.is_recreated(&keyspace.name, resume.watermark.epoch),
+        FeedStart::After(resume) => cx.state.feeds.is_recreated(&keyspace.name, resume.watermark.epoch),
         FeedStart::Now | FeedStart::Listing => false,
     })
 }
@@ -139,20 +142,16 @@ pub(crate) fn watermark(cx: &mut Context<'_>) -> Hlc {
     if cx.state.clock_skew.is_ours_off(cx.now) {
         return Hlc(0);
     }
-    let watermark = signed(cx.now.wall.min(durable_bound(cx)), own_shard(cx.state));
+    let watermark = signed(cx.now.wall.min(durable_bound(cx)), cx.members.own_shard());
     cx.state.feeds.on_watermark_issued(watermark);
     watermark
 }
 
 /// True if this shard has issued `watermark`, and its data directory has since been replaced with an older copy.
-pub(crate) fn is_undone(watermark: Hlc, state: &CoreState) -> bool {
-    is_signed_by(watermark, own_shard(state))
-        && state.feeds.was_down_at(watermark)
+pub(crate) fn is_undone(watermark: Hlc, cx: &Context<'_>) -> bool {
+    is_signed_by(watermark, cx.members.own_shard())
+        && cx.state.feeds.was_down_at(watermark)
         && !is_planted(Planted::RestoreUnnoticed)
-}
-
-fn own_shard(state: &CoreState) -> PeerShard {
-    PeerShard { node: state.members.view().me, shard: state.members.shard() }
 }
 
 /// Replies to the waiting feed requests for which a matching key was just written. Called after each event that the
@@ -183,7 +182,7 @@ fn end_wait(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 /// Updates the feed state for a new cluster view. The waiting requests belong to an earlier epoch, so they are refused.
 pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.feeds.on_durable(cx.now.wall, cx.state.durability.durable());
-    cx.state.feeds.adopt(change, own_vnodes(change.view, cx.state.members.shard(), cx.state.members.shards()));
+    cx.state.feeds.adopt(change, cx.members.own_vnodes());
     restart_all(operations, cx);
 }
 
@@ -191,7 +190,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
 /// import.
 pub(crate) fn filled(vnodes: &[VNode], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.feeds.on_durable(cx.now.wall, cx.state.durability.durable());
-    if cx.state.feeds.on_filled(vnodes, cx.state.members.view()) {
+    if cx.state.feeds.on_filled(vnodes, cx.members.view()) {
         restart_all(operations, cx);
     }
 }
@@ -265,7 +264,7 @@ impl Page {
         cx: &mut Context<'_>,
     ) {
         cx.state.feeds.on_reply(request.query.filter.start, progress.status, self.notifications.len(), cx.now);
-        let view = cx.state.members.view();
+        let view = cx.members.view();
         let mut bytes = Vec::new();
         position.append(&mut bytes);
         let reply = ChangesReply {
