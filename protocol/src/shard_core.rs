@@ -37,7 +37,7 @@ use crate::register::{Registers, acceptor};
 use crate::repair::state::RepairState;
 use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
-use crate::repair::{Wounded, order, read_repair, store_scan};
+use crate::repair::{Wounded, read_repair, store_scan};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use crate::standby::state::StandbyState;
@@ -134,7 +134,7 @@ impl ShardCore {
                     watch::restart_all(operations, cx);
                 }
             }
-            Event::Ordered { order } => order::execute(&order, operations, cx),
+            Event::Ordered { order } => repair::execute(&order, operations, cx),
             Event::Damaged { ranges, keys } => losses::on_damage(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
                 cx.state.durability.advance(upto);

@@ -19,7 +19,7 @@ use crate::coordinator::in_flight::InFlight;
 use crate::event::ScannedObject;
 use crate::limits::{DROP_VNODES_AFTER, HINT_OFFER_INTERVAL};
 use crate::membership::Membership;
-use crate::node::NodeId;
+use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::view::ClusterView;
@@ -46,6 +46,16 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
     // but that can fail.
     let held: Vec<ReplicaGroup> = cx.state.repair.hints.held.keys().copied().collect();
     held.into_iter().for_each(|group| remove_if_delivered(group, operations, cx));
+}
+
+/// Schedules a pull of the hints that `peer` holds for `group`.
+pub(super) fn on_offer(peer: PeerShard, group: ReplicaGroup, cx: &mut Context<'_>) {
+    let view = cx.members.view();
+    // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
+    let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
+    if view.has(group) && view.is_replica(group) && is_hint {
+        cx.state.repair.scheduler.offered(group, peer.node);
+    }
 }
 
 /// Starts removing the hints stored for `group`, if every replica of the group has received them.

@@ -29,7 +29,6 @@ mod history;
 mod ingest;
 mod interface;
 pub mod messages;
-pub(crate) mod order;
 pub(crate) mod peer_messages;
 pub(crate) mod pull;
 mod rate_limiter;
@@ -77,6 +76,19 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::drop_former_copies(cx);
     ingest::proceed(operations, cx);
     hints::offer(operations, cx);
+}
+
+/// Executes an operator's repair command. A comparison is only scheduled here and runs in the background.
+pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut Context<'_>) {
+    match order {
+        RepairCommand::Compare { copies, source } => {
+            cx.state.repair.scheduler.ask(*copies, *source, cx.now.instant);
+            proceed(operations, cx);
+        }
+        RepairCommand::SetRates { repair, fill } => cx.state.repair.rate_limiter.set_rates([*repair, *fill]),
+        RepairCommand::StopComparing => cx.state.repair.scheduler.stop_asked(),
+        RepairCommand::AcceptLoss { vnodes } => vnodes.iter().for_each(|vnode| wounds::accept(*vnode, cx)),
+    }
 }
 
 /// Runs the repair work queued during the current event: delivers merge results to their repair sessions, and starts

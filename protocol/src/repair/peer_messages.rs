@@ -55,18 +55,8 @@ pub(crate) fn deliver(
             pull::on_page(ticket, from, source_state, *page, operations, cx)
         }
         PeerMessage::PullRefused { ticket, refusal } => pull::refused(ticket, peer, refusal, operations, cx),
-        PeerMessage::HintsHeld { group, .. } => {
-            let view = cx.members.view();
-            // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
-            let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
-            if view.has(group) && view.is_replica(group) && is_hint {
-                cx.state.repair.scheduler.offered(group, peer.node);
-            }
-        }
-        PeerMessage::Missed => {
-            let shards = cx.members.reach().shards(peer.node);
-            shards.into_iter().for_each(|shards| cx.state.repair.scheduler.missed_from(peer, shards, cx.now.instant));
-        }
+        PeerMessage::HintsHeld { group, .. } => hints::on_offer(peer, group, cx),
+        PeerMessage::Missed => pull::on_missed(peer, cx),
         PeerMessage::HintsTaken { group, mark } => {
             hints::handed_over(peer.node, group, mark, operations, cx);
         }

@@ -76,6 +76,13 @@ impl SourceState {
     }
 }
 
+/// Schedules pulls from `peer`, which reports that this shard has missed some of its messages.
+pub(super) fn on_missed(peer: PeerShard, cx: &mut Context<'_>) {
+    if let Some(shards) = cx.members.reach().shards(peer.node) {
+        cx.state.repair.scheduler.missed_from(peer, shards, cx.now.instant);
+    }
+}
+
 /// Starts a pull, or postpones it if it waits for disk space, for a lane or for its source. A fill needs a `lane`.
 pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let (now, bits) = (cx.now.instant, cx.members.view().ring.bits());
@@ -359,4 +366,21 @@ pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
     let pause = if pull.refusal == Some(Refusal::DiskFull) { FULL_DISK_PAUSE } else { Duration::ZERO };
     cx.state.repair.scheduler.ended(pull.task, false, cx.now.instant + pause);
     cx.state.repair.scheduler.came(pull.task, false, cx.now.instant + pause);
+}
+
+impl Pull {
+    /// Discards the position in the source's log. The pull continues as one without a cursor.
+    fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
+        if self.changes.take().is_none() {
+            return;
+        }
+        match self.opening {
+            Opening::Unneeded => self.opening = Opening::Start,
+            Opening::Start | Opening::Survey | Opening::Done => self.compare_all(),
+        }
+        self.hidden.clear();
+        let repair = &mut cx.state.repair;
+        repair.ingest.resumptions.retain(|group, known| (*group, known.source) != (self.task.group, self.task.source));
+        repair.scheduler.set_position(self.task.group, self.task.source, None);
+    }
 }

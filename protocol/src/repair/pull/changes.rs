@@ -4,7 +4,7 @@
 //! Most of these objects have already arrived through ordinary replication. So each request lists the hashes of the
 //! recent local objects in its range. The list need not be complete: an omitted object is only sent needlessly.
 
-use super::operation::{Opening, Pull, PullStage};
+use super::operation::{Pull, PullStage};
 use super::{fail, go_on, merging, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
@@ -66,21 +66,6 @@ pub(crate) fn on_changes(
 }
 
 impl Pull {
-    /// Discards the position in the source's log. The pull continues as one without a cursor.
-    pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
-        if self.changes.take().is_none() {
-            return;
-        }
-        match self.opening {
-            Opening::Unneeded => self.opening = Opening::Start,
-            Opening::Start | Opening::Survey | Opening::Done => self.compare_all(),
-        }
-        self.hidden.clear();
-        let repair = &mut cx.state.repair;
-        repair.ingest.resumptions.retain(|group, known| (*group, known.source) != (self.task.group, self.task.source));
-        repair.scheduler.set_position(self.task.group, self.task.source, None);
-    }
-
     /// Returns the log positions from which the next incremental repair resumes, or `None` if the source replica
     /// provides no cursor. Save them only after everything merged in this session is durable.
     pub(super) fn reached(&self) -> Option<PullPosition> {
