@@ -34,10 +34,11 @@ use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
 use crate::register::voting::{Ask, Asker};
 use crate::register::{Registers, acceptor};
+use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
 use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
-use crate::repair::{Wounded, read_repair, store_scan};
+use crate::repair::{DroppedKeyspaces, Wounded, read_repair, store_scan};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use crate::standby::state::StandbyState;
@@ -72,6 +73,8 @@ impl ShardCore {
         clock.change_term(0, boot.view.site.term);
         let state = CoreState {
             repair: RepairState::new(&boot),
+            read_repairs: ReadRepairs::default(),
+            dropped_keyspaces: DroppedKeyspaces::new(&boot.view),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
             clock,
             clock_skew: ClockSkew::default(),
@@ -245,7 +248,11 @@ impl ShardCore {
     /// than the earliest deadline of any operation. It can be earlier only if the operation that set it has since
     /// ended.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
+        let repair = if self.state.is_stopping {
+            None
+        } else {
+            repair::next_deadline(&self.state.repair, &self.state.dropped_keyspaces)
+        };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
         let feeds = self.state.feeds.next_deadline(self.state.is_stopping);
         self.next_wake().into_iter().chain(repair).chain(watches).chain(feeds).min()
@@ -278,6 +285,7 @@ impl ShardCore {
     pub fn stats(&self) -> Stats {
         let mut stats = self.state.repair.with_gauges(self.state.stats);
         stats.copies_unanswered = self.state.flow.windows.copies() as u64;
+        self.state.read_repairs.add_stats(&mut stats);
         self.state.watches.add_stats(&mut stats);
         self.state.feeds.add_stats(&mut stats);
         stats
@@ -348,14 +356,14 @@ impl ShardCore {
 
     /// The number of dropped keyspaces whose keys this shard has removed since its start.
     pub fn keyspaces_removed(&self) -> u64 {
-        self.state.repair.keyspaces_removed()
+        self.state.dropped_keyspaces.removed()
     }
 
     /// True if this shard is ready for the next round of tombstone garbage collection. It must be fully repaired, and
     /// hold no hints and no keys of dropped keyspaces. All operations started before the last topology change must have
     /// ended.
     pub fn is_settled(&self) -> bool {
-        self.state.repair.is_settled(|ticket| self.operations.has(ticket))
+        self.state.repair.is_settled(|ticket| self.operations.has(ticket)) && self.state.dropped_keyspaces.are_gone()
     }
 
     /// Returns the wounded virtual nodes, each with the replicas from which it must still be repaired.

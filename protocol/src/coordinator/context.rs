@@ -31,6 +31,8 @@ use crate::now::{Instant, Now};
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
+use crate::repair::DroppedKeyspaces;
+use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
 use crate::standby::state::StandbyState;
@@ -58,6 +60,8 @@ pub(crate) struct CoreState {
     /// operation. If two keys have the same token, their writes share a queue, which is harmless.
     pub(crate) loading: BTreeMap<Token, Ticket>,
     pub(crate) repair: RepairState,
+    pub(crate) read_repairs: ReadRepairs,
+    pub(crate) dropped_keyspaces: DroppedKeyspaces,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
     /// This shard's answers to its own key listing requests, for when it is both coordinator and replica. They are

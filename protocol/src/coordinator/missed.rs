@@ -90,7 +90,7 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     let Some(holder) = holder else { return };
     for (behind, peer) in missed.into_iter().filter(|(behind, _)| *behind != holder) {
         if !peer.is_some_and(|peer| cx.state.flow.windows.owe_notice(peer, cx.now.instant)) {
-            cx.state.repair.report_stale(Finding::There { key: key.clone(), behind, holder });
+            cx.state.read_repairs.report_stale(Finding::There { key: key.clone(), behind, holder });
         }
     }
 }

@@ -10,7 +10,6 @@
 
 pub(crate) mod state;
 
-use super::state::RepairState;
 use super::store_scan;
 use super::store_scan::operation::{ScanRequester, Task};
 use crate::coordinator::context::Context;
@@ -19,18 +18,10 @@ use crate::limits::REMOVAL_PAUSE;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::ticket::Ticket;
 
-/// Starts removing the keys of the next dropped keyspace, if any. Does nothing while another keyspace is being removed.
-/// Also does nothing during a bulk import, which may contain keys of the dropped keyspace.
-pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
-    if is_due(&cx.state.repair) {
-        let dropped = &mut cx.state.repair.dropped_keyspaces;
-        dropped.begun = dropped.owed.pop_first();
-        store_scan::begin(ScanRequester::Own, nowhere(VNode(0)), Task::RemoveDropped, operations, cx);
-    }
-}
-
-pub(super) fn is_due(RepairState { dropped_keyspaces: dropped, ingest, .. }: &RepairState) -> bool {
-    !dropped.owed.is_empty() && dropped.begun.is_none() && !ingest.is_under_way()
+/// Starts removing the keys of the next dropped keyspace.
+pub(super) fn remove_next(operations: &mut InFlight, cx: &mut Context<'_>) {
+    cx.state.dropped_keyspaces.begin_next();
+    store_scan::begin(ScanRequester::Own, nowhere(VNode(0)), Task::RemoveDropped, operations, cx);
 }
 
 /// Requests the next page of a dropped keyspace's keys from the store, in order to remove them.
@@ -41,7 +32,7 @@ pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InF
     if cx.state.is_overloaded && cx.state.durability.check_append(false).is_ok() {
         return operations.wake_at(ticket, cx.now.instant + REMOVAL_PAUSE);
     }
-    let keyspace = cx.state.repair.dropped_keyspaces.begun.clone().unwrap_or_default();
+    let keyspace = cx.state.dropped_keyspaces.current();
     cx.scan_keyspace(ticket, ranges, keyspace);
 }
 
@@ -54,8 +45,7 @@ pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
         cx.remove(nowhere(cx.members.view().ring.vnode(key.token())), key);
     } else {
         // The disk does not accept deletes at the moment, so queue the keyspace to be scanned again.
-        let dropped = &mut cx.state.repair.dropped_keyspaces;
-        dropped.owed.extend(dropped.begun.clone());
+        cx.state.dropped_keyspaces.repeat_current();
     }
 }
 

@@ -162,7 +162,7 @@ pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'
             }
         }
         Task::Count => (hints.count, hints.offer_at) = (Count::Done, Instant(0)),
-        Task::RemoveDropped => cx.state.repair.dropped_keyspaces.on_scan_ended(),
+        Task::RemoveDropped => cx.state.dropped_keyspaces.on_scan_ended(),
         Task::Compare(_)
         | Task::Changes(_)
         | Task::RefuseCursor

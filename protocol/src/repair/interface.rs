@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use super::behind_cause::BehindCause;
 use super::messages::RepairCursor;
-use super::read_repair::state::Finding;
 use super::scheduler::Tally;
 use super::state::RepairState;
 use crate::node::{NodeId, PeerShard};
@@ -52,11 +51,6 @@ impl RepairState {
 
 /// Signs that a replica lacks data.
 impl RepairState {
-    /// Queues a read repair, which starts at the end of the current event.
-    pub(crate) fn report_stale(&mut self, finding: Finding) {
-        self.findings.push(finding);
-    }
-
     /// Queues the outcome of a merge for the pull that has fetched the object.
     pub(crate) fn report_merged(&mut self, pull: Ticket, outcome: Result<(), Refusal>) {
         self.merged.push((pull, outcome));
@@ -151,20 +145,15 @@ impl RepairState {
         self.ingest.ended_fills.replace(Vec::new()).unwrap_or_default()
     }
 
-    pub(crate) fn keyspaces_removed(&self) -> u64 {
-        self.dropped_keyspaces.removed
-    }
-
     /// Makes the next sweep wait for these operations, which have begun in an earlier epoch.
     pub(crate) fn await_before_sweep(&mut self, operations: impl Iterator<Item = Ticket>) {
         self.begun_before = operations.collect();
     }
 
-    /// True if nothing on this shard holds up the next sweep. `is_running` tells whether an operation is in progress.
+    /// True if repair does not hold up the next sweep. `is_running` tells whether an operation is in progress.
     pub(crate) fn is_settled(&self, is_running: impl Fn(Ticket) -> bool) -> bool {
         (self.is_whole() && self.scheduler.has_heard_all() || is_planted(Planted::FillSpansSweeps))
             && (self.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
-            && self.dropped_keyspaces.are_gone()
             && !self.begun_before.iter().copied().any(is_running)
     }
 

@@ -52,6 +52,7 @@ pub use command::RepairCommand;
 use state::RepairState;
 use view_change::ViewChange;
 
+pub(crate) use dropped_keyspaces::state::DroppedKeyspaces;
 pub(crate) use ingest::ingested;
 pub use messages::CursorBase;
 pub use record_check::{RecordCheck, RecordChunk, RecordVerdict};
@@ -64,7 +65,9 @@ pub use wounds::state::Wounded;
 /// that is due.
 pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::count_once(operations, cx);
-    dropped_keyspaces::remove_once(operations, cx);
+    if is_removal_due(&cx.state.repair, &cx.state.dropped_keyspaces) {
+        dropped_keyspaces::remove_next(operations, cx);
+    }
     // Unused Merkle leaves are dropped at the end of a pull, so the round rests only once there are none.
     if cx.state.repair.fingerprints.bytes() == 0 {
         cx.state.repair.scheduler.skip_quiet_pairs(cx.now.instant);
@@ -99,18 +102,23 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
         pull::merged(operations, cx);
         proceed(operations, cx);
     }
-    while let Some(finding) = cx.state.repair.findings.pop() {
+    while let Some(finding) = cx.state.read_repairs.take_finding() {
         read_repair::repair_key(finding, operations, cx);
     }
 }
 
 /// Returns the time at which repair next has work to do. [`proceed`] must be called by then.
-pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
+pub(crate) fn next_deadline(repair: &RepairState, dropped: &DroppedKeyspaces) -> Option<Instant> {
     let pulls = if repair.may_pull() { repair.scheduler.next_at() } else { None };
     let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
-    let removal = dropped_keyspaces::is_due(repair).then_some(Instant(0));
+    let removal = is_removal_due(repair, dropped).then_some(Instant(0));
     let later = [repair.hints.next_offer(), drop, removal];
     pulls.into_iter().chain(later.into_iter().flatten()).min()
+}
+
+/// True if the removal of a dropped keyspace can start. It waits for a bulk import, which may contain its keys.
+fn is_removal_due(repair: &RepairState, dropped: &DroppedKeyspaces) -> bool {
+    dropped.is_due() && !repair.ingest.is_under_way()
 }
 
 /// Adapts the repair state to a new cluster view. Replica groups whose replicas have changed are pulled again.
@@ -131,7 +139,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
         repair.ingest.forget().into_iter().for_each(|task| repair.scheduler.filled(task, false, now));
     }
     repair.ingest.resumptions.retain(|group, _| change.keeps_replicas(*group));
-    repair.dropped_keyspaces.adopt(before, view);
+    cx.state.dropped_keyspaces.adopt(before, view);
     if view.has_regrouped(before) || !view.keeps_as(before) {
         adopt_ring(change, &fills, cx);
     }
@@ -140,7 +148,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
         cx.state.stats.sweeps += 1;
         repair.scheduler.compare_anew(now);
     }
-    if repair.read_repairs.take_early(view.epoch) {
+    if cx.state.read_repairs.take_early(view.epoch) {
         repair.scheduler.missed_something(now);
     }
 }

@@ -9,7 +9,7 @@ pub(crate) mod state;
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::limits::{PEER_WAIT_MAX, READ_REPAIRS_MAX};
+use crate::limits::PEER_WAIT_MAX;
 use crate::node::{NodeId, PeerShard};
 use crate::replica;
 use crate::ring::ObjectKey;
@@ -21,7 +21,7 @@ use state::Finding;
 pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut Context<'_>) {
     match finding {
         Finding::Here { key, object } => {
-            cx.state.stats.read_repairs += 1;
+            cx.state.read_repairs.count_repaired();
             replica::absorb(None, key, object, operations, cx);
         }
         Finding::There { key, behind, holder } if behind == cx.members.view().me => begin(key, holder, operations, cx),
@@ -45,9 +45,9 @@ pub(crate) fn on_stale(
 ) {
     let state = &mut *cx.state;
     if !cx.members.group(&key).is_some_and(|group| cx.members.view().is_replica(group)) {
-        state.stats.read_repairs_dropped += 1;
+        state.read_repairs.count_dropped();
         if cx.members.epoch() < epoch {
-            state.repair.read_repairs.note_early(epoch);
+            state.read_repairs.note_early(epoch);
         }
         return;
     }
@@ -55,25 +55,18 @@ pub(crate) fn on_stale(
 }
 
 fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let state = &mut *cx.state;
-    let repairs = &mut state.repair.read_repairs.under_way;
-    if let Some(again) = repairs.get_mut(&key.token()) {
-        // The fetch in progress may return a version older than the one just reported, so fetch the key again
-        // afterwards.
-        *again = Some(holder);
+    if cx.state.read_repairs.repeat_fetch(&key, holder) {
         return;
     }
-    let source = cx.members.reach().owner(holder, cx.members.view().ring.vnode(key.token()));
-    match source.filter(|_| repairs.len() < READ_REPAIRS_MAX) {
-        Some(source) => {
-            repairs.insert(key.token(), None);
-            let repair = ReadRepair { key: key.clone(), holder };
-            let ticket = operations.insert(Operation::ReadRepair(repair), Some(cx.now.instant + PEER_WAIT_MAX));
-            cx.send_back(source, PeerMessage::Fetch { ticket, key, digest_only: false, cover: None });
-        }
-        None if source.is_none() => compare_with_all(&key, cx),
-        None => compare(&key, holder, cx),
+    let Some(source) = cx.members.reach().owner(holder, cx.members.view().ring.vnode(key.token())) else {
+        return compare_with_all(&key, cx);
+    };
+    if !cx.state.read_repairs.begin_fetch(&key) {
+        return compare(&key, holder, cx);
     }
+    let repair = ReadRepair { key: key.clone(), holder };
+    let ticket = operations.insert(Operation::ReadRepair(repair), Some(cx.now.instant + PEER_WAIT_MAX));
+    cx.send_back(source, PeerMessage::Fetch { ticket, key, digest_only: false, cover: None });
 }
 
 pub(crate) fn fetched(
@@ -91,7 +84,7 @@ pub(crate) fn fetched(
     match answer {
         // Accept the object only if it was sent in the current topology epoch. Otherwise it may be out of date.
         FetchAnswer::Object(object) if epoch == cx.members.epoch() => {
-            cx.state.stats.read_repairs += 1;
+            cx.state.read_repairs.count_repaired();
             replica::absorb(None, repair.key, object, operations, cx);
         }
         FetchAnswer::Object(_)

@@ -2,14 +2,12 @@
 //! of the shard.
 
 use super::complete::Incomplete;
-use super::dropped_keyspaces::state::DroppedKeyspaces;
 use super::fingerprints::Fingerprints;
 use super::hints::state::Hints;
 use super::history::History;
 use super::ingest::state::Ingest;
 use super::messages::RepairCursor;
 use super::rate_limiter::RepairRateLimiter;
-use super::read_repair::state::{Finding, ReadRepairs};
 use super::scheduler::{PullTask, RepairScheduler};
 use super::store_scan::peer_scan::PeerScan;
 use super::wounds::state::{Wounded, Wounds};
@@ -32,18 +30,14 @@ pub(crate) struct RepairState {
     pub(super) scheduler: RepairScheduler,
     pub(super) wounds: Wounds,
     pub(super) hints: Hints,
-    pub(super) read_repairs: ReadRepairs,
     pub(super) ingest: Ingest,
     pub(super) incomplete: Incomplete,
-    pub(super) dropped_keyspaces: DroppedKeyspaces,
     /// The results of merging objects fetched by repair, each with the ID of its repair session. They are delivered
     /// once the current event has been handled.
     pub(super) merged: Vec<(Ticket, Result<(), Refusal>)>,
     /// The IDs of the operations that were in progress at the last topology change. They may carry old versions of
     /// deleted objects, so the next tombstone garbage collection waits for them.
     pub(super) begun_before: Vec<Ticket>,
-    /// The stale replicas that reads and writes have detected during the current event.
-    pub(super) findings: Vec<Finding>,
     /// The number of repair pulls in progress.
     pub(super) pulls: usize,
     /// The store scans that this shard is running for its peers' repair requests.
@@ -65,13 +59,10 @@ impl RepairState {
             scheduler: RepairScheduler::new(view, own_vnodes(view, *shard, *shards)),
             wounds: Wounds::default(),
             hints: Hints::new(*salt, limits.hint_bytes_max),
-            read_repairs: ReadRepairs::default(),
             ingest: Ingest::default(),
             incomplete: Incomplete::default(),
-            dropped_keyspaces: DroppedKeyspaces::new(view),
             merged: Vec::new(),
             begun_before: Vec::new(),
-            findings: Vec::new(),
             pulls: 0,
             peer_scans: Vec::new(),
             rate_limiter: RepairRateLimiter::new(limits),

@@ -361,7 +361,7 @@ impl Get {
             let key = self.key.clone();
             if self.plan.me.map(usize::from) == Some(*place) {
                 if let Some(object) = merged.clone() {
-                    cx.state.repair.report_stale(Finding::Here { key, object });
+                    cx.state.read_repairs.report_stale(Finding::Here { key, object });
                 }
                 continue;
             }
@@ -370,7 +370,7 @@ impl Get {
             let Some((holder, _)) = knows_all.or_else(knows_else) else { continue };
             let nodes = self.plan.nodes(cx.members.view());
             let (behind, holder) = (nodes[*place], nodes[*holder]);
-            cx.state.repair.report_stale(Finding::There { key, behind, holder });
+            cx.state.read_repairs.report_stale(Finding::There { key, behind, holder });
         }
     }
 

@@ -9,11 +9,11 @@ use crate::view::ClusterView;
 /// The progress of removing the keys of dropped keyspaces.
 #[derive(Debug, Default)]
 pub(crate) struct DroppedKeyspaces {
-    pub(super) owed: BTreeSet<Bytes>,
+    owed: BTreeSet<Bytes>,
     /// The dropped keyspace whose keys are being removed.
-    pub(super) begun: Option<Bytes>,
+    begun: Option<Bytes>,
     /// The number of keyspaces whose removal has ended since the start.
-    pub(crate) removed: u64,
+    removed: u64,
 }
 
 fn name_of(name: &str) -> Bytes {
@@ -29,11 +29,34 @@ impl DroppedKeyspaces {
     /// Queues the data of newly dropped keyspaces for removal, by comparing the cluster views `before` and `view`. A
     /// keyspace that is simply missing from `view` counts as dropped: a node that skips topology versions may never see
     /// it marked as dropped.
-    pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView) {
+    pub(in crate::repair) fn adopt(&mut self, before: &ClusterView, view: &ClusterView) {
         let dropped = view.dropped.iter().filter(|name| !before.dropped.contains(name));
         let vanished = before.keyspaces.iter().map(|keyspace| &keyspace.name);
         let vanished = vanished.filter(|name| view.keyspace(name.as_bytes()).is_none());
         self.owed.extend(dropped.chain(vanished).map(|name| name_of(name)));
+    }
+
+    /// True if a keyspace is queued, and none is being removed.
+    pub(in crate::repair) fn is_due(&self) -> bool {
+        !self.owed.is_empty() && self.begun.is_none()
+    }
+
+    pub(super) fn begin_next(&mut self) {
+        self.begun = self.owed.pop_first();
+    }
+
+    /// The keyspace that is being removed.
+    pub(super) fn current(&self) -> Bytes {
+        self.begun.clone().unwrap_or_default()
+    }
+
+    /// Queues the keyspace that is being removed for another scan.
+    pub(super) fn repeat_current(&mut self) {
+        self.owed.extend(self.begun.clone());
+    }
+
+    pub(crate) fn removed(&self) -> u64 {
+        self.removed
     }
 
     /// True if the keys of all dropped keyspaces have been removed from this shard.
@@ -43,7 +66,7 @@ impl DroppedKeyspaces {
 
     /// Marks the dropped keyspace that is being removed as done: all its keys were scanned, and their removals are
     /// durable.
-    pub(crate) fn on_scan_ended(&mut self) {
+    pub(in crate::repair) fn on_scan_ended(&mut self) {
         self.removed += u64::from(self.begun.take().is_some());
     }
 }

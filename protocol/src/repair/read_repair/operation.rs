@@ -1,6 +1,5 @@
 //! The fetch of one stale key, and the fallback to a pull of its replica group.
 
-use super::state::Finding;
 use crate::coordinator::context::Context;
 use crate::coordinator::progress::Progress;
 use crate::node::NodeId;
@@ -16,7 +15,7 @@ pub(crate) struct ReadRepair {
 /// The fallback when read repair cannot fetch `key`: schedules anti-entropy repair of the key's whole replica group
 /// from `holder`.
 pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
-    cx.state.stats.read_repairs_dropped += 1;
+    cx.state.read_repairs.count_dropped();
     if let Some(group) = cx.members.group(key) {
         cx.state.repair.scheduler.missed(group, holder, cx.now.instant);
     }
@@ -25,7 +24,7 @@ pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
 /// Schedules pulls of the key's whole replica group from all other replicas, because it is unknown which of them has
 /// the missing version.
 pub(crate) fn compare_with_all(key: &ObjectKey, cx: &mut Context<'_>) {
-    cx.state.stats.read_repairs_dropped += 1;
+    cx.state.read_repairs.count_dropped();
     if let Some(group) = cx.members.group(key) {
         cx.state.repair.scheduler.missed_of_any(group, cx.now.instant);
     }
@@ -45,9 +44,6 @@ impl ReadRepair {
     /// Ends this read repair fetch. If the key was reported as stale again meanwhile, queues a new fetch from the
     /// replica named in that report.
     pub(super) fn end(&self, cx: &mut Context<'_>) {
-        if let Some(Some(holder)) = cx.state.repair.read_repairs.under_way.remove(&self.key.token()) {
-            let (key, behind) = (self.key.clone(), cx.members.view().me);
-            cx.state.repair.findings.push(Finding::There { key, behind, holder });
-        }
+        cx.state.read_repairs.end_fetch(&self.key, cx.members.view().me);
     }
 }
