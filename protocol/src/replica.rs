@@ -45,7 +45,8 @@ pub(crate) fn fetch(
     if !operations.has_room() || question.epoch < cx.members.epoch() {
         return serve.answer(FetchAnswer::Refused(Refusal::Busy), cx);
     }
-    let is_recovering = cx.members.group(key).is_some_and(|group| cx.state.repair.is_recovering(group, key.token()));
+    let is_recovering =
+        cx.members.group(key).is_some_and(|group| cx.state.local_replica().is_recovering(group, key.token()));
     if is_recovering {
         return serve.answer(FetchAnswer::Refused(Refusal::Unreadable), cx);
     }
@@ -130,11 +131,11 @@ fn admit(
         if question.epoch < cx.members.epoch() {
             return Err(Refusal::EpochTooOld);
         }
-        if cx.state.repair.is_recovering(group, key.token()) {
+        if cx.state.local_replica().is_recovering(group, key.token()) {
             return Err(Refusal::Unreadable);
         }
         if !cx.members.view().is_replica(group) {
-            let room = cx.state.repair.check_hint_space(group, object.bytes().len());
+            let room = cx.state.local_replica().check_hint_space(group, object.bytes().len());
             cx.state.stats.hints_refused += u64::from(room.is_err());
             room?;
         }

@@ -31,9 +31,9 @@ use crate::now::{Instant, Now};
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
-use crate::repair::DroppedKeyspaces;
 use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
+use crate::repair::{DroppedKeyspaces, LocalReplica};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
 use crate::standby::state::StandbyState;
 use crate::stats::Stats;
@@ -59,6 +59,7 @@ pub(crate) struct CoreState {
     /// The keys that are being loaded from the store for waiting writes. Maps a key's token to the ID of its load
     /// operation. If two keys have the same token, their writes share a queue, which is harmless.
     pub(crate) loading: BTreeMap<Token, Ticket>,
+    /// Operations outside `repair` use [`CoreState::local_replica`] and the reports in `repair/interface.rs`.
     pub(crate) repair: RepairState,
     pub(crate) read_repairs: ReadRepairs,
     pub(crate) dropped_keyspaces: DroppedKeyspaces,
@@ -323,6 +324,11 @@ impl Context<'_> {
 }
 
 impl CoreState {
+    #[inline]
+    pub(crate) fn local_replica(&self) -> LocalReplica<'_> {
+        LocalReplica::new(&self.repair)
+    }
+
     /// Checks that the state of the disk and the clock skew allow this shard to write.
     #[inline]
     pub(crate) fn check_write(&self, is_tombstone: bool, now: Now) -> Result<(), Refusal> {

@@ -109,7 +109,7 @@ fn stand_in(
 ) {
     let place = plan.place(cx.members.view().me, cx).filter(|place| plan.is_sloppy && !plan.is_replica(*place));
     let Some(place) = place else { return cx.refuse(requester, Refusal::NotEnoughReplicas) };
-    if let Err(refusal) = cx.state.repair.check_hint_space(plan.group, request.payload_bytes()) {
+    if let Err(refusal) = cx.state.local_replica().check_hint_space(plan.group, request.payload_bytes()) {
         return cx.refuse(requester, refusal);
     }
     plan.quorum.add_fallback(place);

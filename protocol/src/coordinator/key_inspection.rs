@@ -43,7 +43,7 @@ pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, 
     let Some(Operation::KeyInspection(call)) = operations.get_mut(ticket) else { return };
     for (place, node) in nodes.into_iter().enumerate() {
         if node == cx.members.view().me {
-            if cx.state.repair.is_recovering(group, key.token()) {
+            if cx.state.local_replica().is_recovering(group, key.token()) {
                 call.holdings[place].answer = Some(FetchAnswer::Refused(Refusal::Unreadable));
                 continue;
             }

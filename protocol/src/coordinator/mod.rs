@@ -297,7 +297,7 @@ fn admit(
     if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
-    let plan = Plan::new(key.borrowed(), access, *options, arrived, cx.members, cx.state, cx.now)?;
+    let plan = Plan::new(key.borrowed(), access, *options, arrived, cx.members, cx.state.local_replica(), cx.now)?;
     if plan.deadline <= cx.now.instant {
         return Err(Refusal::DeadlinePassed);
     }

@@ -82,8 +82,8 @@ impl ShardCore {
             || !self.members().owns(key)
             || options.ttl.is_some()
             || is_register && !wants_majority(&options)
-            || is_linearizable && !state.repair.votes(group, key.token())
-            || state.repair.is_recovering(group, key.token())
+            || is_linearizable && !state.local_replica().votes(group, key.token())
+            || state.local_replica().is_recovering(group, key.token())
             || deadline(&options, now.instant, now.instant) <= now.instant
         {
             return OwnRead::Unused;
@@ -101,7 +101,8 @@ impl ShardCore {
     /// Computes the quorum details that the get's reply would have without the fast path. Debug builds compare them
     /// with the fast path's result. Returns `None` if the local copy alone cannot answer the get.
     fn receipt_as_planned(&self, now: Now, key: KeyRef<'_>, options: RequestOptions) -> Option<Receipt> {
-        let mut plan = Plan::new(key, Access::Read, options, now.instant, self.members(), self.state(), now).ok()?;
+        let local = self.state().local_replica();
+        let mut plan = Plan::new(key, Access::Read, options, now.instant, self.members(), local, now).ok()?;
         plan.quorum.record_answer(plan.me?.into());
         plan.quorum.is_reached().then(|| plan.receipt())
     }
@@ -119,7 +120,7 @@ impl ShardCore {
     #[inline]
     pub fn may_answer_fetch(&self, epoch: u64, key: KeyRef<'_>) -> bool {
         let state = self.state();
-        let is_complete = |group| !state.repair.is_recovering(group, key.token());
+        let is_complete = |group| !state.local_replica().is_recovering(group, key.token());
         epoch == self.view().epoch
             && self.members().owns(key)
             && self.members().place(key).is_some_and(|(_, group)| is_complete(group))
@@ -132,7 +133,7 @@ impl ShardCore {
         if is_planted(Planted::CoverIgnoresLineage) {
             return Some(cursor.upto);
         }
-        state.repair.merged_upto(self.view(), self.members().place(key)?.1, cursor)
+        state.local_replica().merged_upto(self.view(), self.members().place(key)?.1, cursor)
     }
 
     /// True if this node is a replica of `key`, and of two objects of it the later one always wins.

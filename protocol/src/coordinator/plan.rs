@@ -1,6 +1,6 @@
 //! Plans a request before any work: selects its replicas, quorum and deadline, or refuses it.
 
-use super::context::{Context, CoreState};
+use super::context::Context;
 use super::lifetime::ValueLifetime;
 use super::quorum::{Quorum, Side};
 use super::replica_set::ReplicaSet;
@@ -11,6 +11,7 @@ use crate::membership::Membership;
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
+use crate::repair::LocalReplica;
 use crate::ring::{KeyRef, ReplicaGroup};
 use crate::view::{ClusterView, ConflictPolicy, Keyspace};
 use crate::wire::reply::{Receipt, Refusal};
@@ -59,7 +60,7 @@ impl Plan {
         options: RequestOptions,
         arrived: Instant,
         members: &Membership,
-        shard: &CoreState,
+        local: LocalReplica<'_>,
         now: Now,
     ) -> Result<Plan, Refusal> {
         let view = members.view();
@@ -87,7 +88,7 @@ impl Plan {
         };
         let next = if is_planted(Planted::NextRingIgnored) { placement.ring } else { placement.next };
         let mut quorum = Quorum::joint(side(placement.ring, level)?, side(next, next_level)?);
-        let is_wounded = shard.repair.is_recovering(group, key.token());
+        let is_wounded = local.is_recovering(group, key.token());
         let (mut me, mut is_recovering) = (None, false);
         for place in quorum.replicas().places() {
             let node = placement.nodes[place];

@@ -102,8 +102,15 @@ pub(crate) fn start(
 /// in the new one, so the write selects its replicas again and is sent to them under a new operation ID.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Put(Put { requester, plan, key, stage, .. })) = operations.remove(ticket) else { return };
-    let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.members, cx.state, cx.now)
-    else {
+    let Ok(plan) = Plan::new(
+        key.borrowed(),
+        Access::Write,
+        plan.options,
+        cx.now.instant,
+        cx.members,
+        cx.state.local_replica(),
+        cx.now,
+    ) else {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     };
     let put = Put { requester, plan, key, stage, resend: Resend::default(), when_stuck: WhenStuck::Waits };

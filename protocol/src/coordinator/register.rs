@@ -109,8 +109,15 @@ pub(crate) fn start(
 /// Runs a no-op Paxos round on `key`, so that the replicas agree on its value. `pull` is the ID of the repair operation
 /// that waits for the outcome, if any.
 pub(crate) fn settle(pull: Option<Ticket>, key: ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let plan =
-        Plan::new(key.borrowed(), Access::Write, Default::default(), cx.now.instant, cx.members, cx.state, cx.now);
+    let plan = Plan::new(
+        key.borrowed(),
+        Access::Write,
+        Default::default(),
+        cx.now.instant,
+        cx.members,
+        cx.state.local_replica(),
+        cx.now,
+    );
     match plan.and_then(|plan| if operations.has_room() { Ok(plan) } else { Err(Refusal::Busy) }) {
         Ok(plan) => begin(Purpose::Settle(pull), key, plan, operations, cx),
         Err(refusal) => settled(pull, &key, Err(refusal), cx),
@@ -243,8 +250,15 @@ fn replan(register: &mut Register, cx: &mut Context<'_>) -> Result<(), Refusal> 
     }
     register.is_spreading = false;
     let (deadline, options) = (register.plan.deadline, register.plan.options);
-    let plan =
-        Plan::new(register.key.borrowed(), Access::Write, options, cx.now.instant, cx.members, cx.state, cx.now)?;
+    let plan = Plan::new(
+        register.key.borrowed(),
+        Access::Write,
+        options,
+        cx.now.instant,
+        cx.members,
+        cx.state.local_replica(),
+        cx.now,
+    )?;
     register.plan = Plan { deadline, ..plan };
     Ok(())
 }

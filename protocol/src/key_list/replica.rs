@@ -31,7 +31,7 @@ pub(crate) fn begin(asker: KeyAsker, ask: KeyAsk, operations: &mut InFlight, cx:
 
 /// Validates a key listing request, and returns the token range to scan.
 fn admit(ask: &KeyAsk, operations: &InFlight, cx: &Context<'_>) -> Result<TokenRange, Refusal> {
-    let (state, view) = (&*cx.state, cx.members.view());
+    let view = cx.members.view();
     let (keyspace, copies) = view.place(&ask.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     let bits = view.ring.bits();
     let is_own = |vnode: &VNode| usize::from(vnode.0) < bits.count() && cx.members.owns_vnode(*vnode);
@@ -43,10 +43,11 @@ fn admit(ask: &KeyAsk, operations: &InFlight, cx: &Context<'_>) -> Result<TokenR
     if !operations.has_room() {
         return Err(Refusal::Busy);
     }
-    let (is_register, repair) = (keyspace.policy == ConflictPolicy::Register, &state.repair);
+    let is_register = keyspace.policy == ConflictPolicy::Register;
+    let local = cx.state.local_replica();
     let is_readable = |vnode: &VNode| {
         let group = ReplicaGroup { vnode: *vnode, copies };
-        !repair.is_recovering_in(group) && (!is_register || repair.votes(group, bits.tokens(*vnode).first))
+        !local.is_recovering_in(group) && (!is_register || local.votes(group, bits.tokens(*vnode).first))
     };
     // Stop before the first unreadable virtual node. The coordinator requests the rest afterwards, is refused, and then
     // asks another replica.

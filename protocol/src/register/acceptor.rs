@@ -43,7 +43,7 @@ fn admit(
     if let (Asker::Peer(PeerRequest { peer, .. }), Ask::Prepare(_) | Ask::Accept(_)) = (asker, ask)
         && !cx.members.view().replicas(group).any(|replica| replica == peer.node)
     {
-        cx.state.repair.note_outside_coordinator(peer);
+        cx.note_outside_coordinator(peer);
     }
     asker.check_epoch(cx)?;
     if !matches!(ask, Ask::Read { .. }) && cx.members.view().site.role != SiteRole::Primary {
@@ -53,7 +53,7 @@ fn admit(
     if matches!(ask, Ask::Prepare(ballot) if cx.state.clock_skew.is_in_future(ballot.dot.hlc, cx.now)) {
         return Err(Refusal::ClockSkew);
     }
-    if !cx.state.repair.votes(group, key.token()) {
+    if !cx.state.local_replica().votes(group, key.token()) {
         return Err(Refusal::Unreadable);
     }
     if operations.has_room_for_write(ask.bytes()) { Ok(group) } else { Err(Refusal::Busy) }

@@ -85,7 +85,7 @@ impl Voting {
         if let Err(refusal) = self.asker.check_epoch(cx) {
             return self.refuse(refusal, cx);
         }
-        if !cx.state.repair.votes(self.group, self.key.token()) {
+        if !cx.state.local_replica().votes(self.group, self.key.token()) {
             return self.refuse(Refusal::Unreadable, cx);
         }
         let Some((held, known_lsn)) = held(current.as_deref()) else { return self.refuse(Refusal::Unreadable, cx) };

@@ -1,13 +1,13 @@
-//! The interface of repair for requests, watches and the shard's driver.
+//! The reports of other operations to repair, and the interface of repair for `ShardCore`.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::behind_cause::BehindCause;
-use super::messages::RepairCursor;
 use super::scheduler::Tally;
 use super::state::RepairState;
+use crate::coordinator::context::Context;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -16,7 +16,40 @@ use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
-/// Writes and hints.
+/// All that other operations may change in the state of repair.
+impl Context<'_> {
+    /// Queues the outcome of a merge for the pull that has fetched the object.
+    pub(crate) fn report_merged(&mut self, pull: Ticket, outcome: Result<(), Refusal>) {
+        self.state.repair.merged.push((pull, outcome));
+    }
+
+    /// Schedules pulls of `group` from all other replicas, because this one has missed a write.
+    pub(crate) fn report_missed(&mut self, group: ReplicaGroup) {
+        self.state.repair.scheduler.missed_of_any(group, self.now.instant);
+    }
+
+    /// Schedules a pull of `group` from `holder`, which has a write that this replica has missed.
+    pub(super) fn report_missed_from(&mut self, group: ReplicaGroup, holder: NodeId) {
+        self.state.repair.scheduler.missed(group, holder, self.now.instant);
+    }
+
+    /// Discards a cursor that has proved wrong, and schedules a comparison of the whole group.
+    pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId) {
+        self.state.repair.scheduler.distrust_cursor(group, source, self.now.instant);
+    }
+
+    /// Records that `peer` coordinates changes of a register of which it is not a replica.
+    pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
+        self.state.repair.scheduler.note_outside_coordinator(peer);
+    }
+
+    /// Accounts for a newly stored hint, which has grown its key's object by `grown` bytes.
+    pub(crate) fn on_hint_stored(&mut self, group: ReplicaGroup, grown: u64) {
+        self.state.repair.hints.take(group, grown);
+    }
+}
+
+/// Writes.
 impl RepairState {
     /// Prefetches into the CPU cache the fingerprints that writes to these tokens will update.
     #[inline]
@@ -31,41 +64,10 @@ impl RepairState {
         self.wounds.replace(key);
         self.history.write(group.vnode, lsn);
     }
-
-    /// True if `vnode` may have been written after log record `lsn`.
-    #[inline]
-    pub(crate) fn has_changed(&self, vnode: VNode, lsn: Lsn) -> bool {
-        self.history.has_changed(vnode, lsn)
-    }
-
-    /// Checks that there is space for another hint of `bytes` bytes.
-    pub(crate) fn check_hint_space(&self, group: ReplicaGroup, bytes: usize) -> Result<(), Refusal> {
-        self.hints.check_room(group, bytes)
-    }
-
-    /// Accounts for a newly stored hint, which has grown its key's object by `grown` bytes.
-    pub(crate) fn on_hint_stored(&mut self, group: ReplicaGroup, grown: u64) {
-        self.hints.take(group, grown);
-    }
 }
 
-/// Signs that a replica lacks data.
+/// Links.
 impl RepairState {
-    /// Queues the outcome of a merge for the pull that has fetched the object.
-    pub(crate) fn report_merged(&mut self, pull: Ticket, outcome: Result<(), Refusal>) {
-        self.merged.push((pull, outcome));
-    }
-
-    /// Schedules pulls of `group` from all other replicas, because this one has missed a write.
-    pub(crate) fn report_missed(&mut self, group: ReplicaGroup, now: Instant) {
-        self.scheduler.missed_of_any(group, now);
-    }
-
-    /// Records that `peer` coordinates changes of a register of which it is not a replica.
-    pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
-        self.scheduler.note_outside_coordinator(peer);
-    }
-
     /// `shards` is the shard count of the peer's node.
     pub(crate) fn on_link_down(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         self.scheduler.lost(peer, shards, now);
@@ -80,17 +82,6 @@ impl RepairState {
 
 /// Cursors.
 impl RepairState {
-    /// The record of `source` up to which this replica has merged everything of `group`.
-    #[inline]
-    pub(crate) fn cursor(&self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
-        self.scheduler.cursor(group, source)
-    }
-
-    /// Discards a cursor that has proved wrong, and schedules a comparison of the whole group.
-    pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId, now: Instant) {
-        self.scheduler.distrust_cursor(group, source, now);
-    }
-
     /// Advances the cursors of `group` ahead of the periodic pulls.
     pub(crate) fn pull_early(&mut self, group: ReplicaGroup, now: Instant) {
         self.scheduler.pull_early(group, now);

@@ -28,6 +28,7 @@ mod hints;
 mod history;
 mod ingest;
 mod interface;
+mod local_replica;
 pub mod messages;
 pub(crate) mod peer_messages;
 pub(crate) mod pull;
@@ -54,6 +55,7 @@ use view_change::ViewChange;
 
 pub(crate) use dropped_keyspaces::state::DroppedKeyspaces;
 pub(crate) use ingest::ingested;
+pub(crate) use local_replica::LocalReplica;
 pub use messages::CursorBase;
 pub use record_check::{RecordCheck, RecordChunk, RecordVerdict};
 pub use repair_limits::RepairLimits;

@@ -1,5 +1,5 @@
-//! A shard's state for repair. Its fields are visible only within `repair`; `interface` has the methods for the rest
-//! of the shard.
+//! A shard's state for repair. Its fields are visible only within `repair`; other operations read it through
+//! `local_replica`, and report to it through `interface`.
 
 use super::complete::Incomplete;
 use super::fingerprints::Fingerprints;
@@ -17,7 +17,7 @@ use crate::membership::own_vnodes;
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ReplicaGroup, Token, TokenRange, VNode};
+use crate::ring::{ReplicaGroup, TokenRange, VNode};
 use crate::ticket::{Lsn, Ticket};
 use crate::view::{ClusterView, ConflictPolicy};
 use crate::wire::reply::Refusal;
@@ -87,7 +87,7 @@ impl RepairState {
     }
 
     /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.
-    pub(crate) fn merged_upto(&self, view: &ClusterView, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
+    pub(super) fn merged_upto(&self, view: &ClusterView, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
         self.history.since(group, cursor).filter(|_| self.has_valid_history(view, group))
     }
 
@@ -170,23 +170,5 @@ impl RepairState {
     /// True if this replica has suspended voting on some of its registers until they are repaired.
     pub(crate) fn is_non_voting(&self) -> bool {
         self.scheduler.is_mute()
-    }
-
-    /// True if this replica may vote in Paxos rounds for the key at `token`.
-    pub(crate) fn votes(&self, group: ReplicaGroup, token: Token) -> bool {
-        !self.is_recovering(group, token) && self.scheduler.votes(group.vnode)
-    }
-
-    /// True if this replica must not serve some keys of the group, because it has lost data there that repair has not
-    /// restored yet.
-    pub(crate) fn is_recovering_in(&self, group: ReplicaGroup) -> bool {
-        1 < group.copies.most() && self.wounds.touch(group.vnode) && !is_planted(Planted::WoundedAnswers)
-    }
-
-    /// True if this replica must not serve the key at `token`, because it may have lost data in that range and other
-    /// nodes have copies.
-    #[inline]
-    pub(crate) fn is_recovering(&self, group: ReplicaGroup, token: Token) -> bool {
-        1 < group.copies.most() && self.wounds.covers(group.vnode, token) && !is_planted(Planted::WoundedAnswers)
     }
 }

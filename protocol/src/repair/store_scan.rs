@@ -68,7 +68,7 @@ pub(crate) fn asked(
         PeerAsk::Page(PageAsk { tokens, dictionaries }) => Task::Export(RecordExport::new(tokens, Some(dictionaries))),
         PeerAsk::Start => Task::Start,
         PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
-            match cx.state.repair.merged_upto(cx.members.view(), group, cursor) {
+            match cx.state.local_replica().merged_upto(cx.members.view(), group, cursor) {
                 Some(since) => Task::Changes(ChangeScan::answering(since, tokens, known, cx.now.instant)),
                 None => Task::RefuseCursor,
             }

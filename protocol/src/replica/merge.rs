@@ -54,9 +54,9 @@ impl MergeSource {
     pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
             MergeSource::Peer(question) => question.reply(outcome, cx),
-            MergeSource::Pull(PulledBy { ticket, .. }) => cx.state.repair.report_merged(ticket, outcome),
+            MergeSource::Pull(PulledBy { ticket, .. }) => cx.report_merged(ticket, outcome),
             MergeSource::ReadRepair(Some(group)) if outcome.is_err() => {
-                cx.state.repair.report_missed(group, cx.now.instant);
+                cx.report_missed(group);
             }
             MergeSource::ReadRepair(_) => {}
             MergeSource::WriteBack(ticket) => cx.state.write_backs.push(WriteBackStep::Merged(ticket, outcome)),
@@ -142,7 +142,7 @@ impl Merge {
             return Some(self.object.clone());
         };
         // The promises on a standby are copies too, so they bind nothing.
-        let votes = cx.state.repair.votes(self.group, self.key.token()) && cx.members.view().site.is_primary();
+        let votes = cx.state.local_replica().votes(self.group, self.key.token()) && cx.members.view().site.is_primary();
         own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
     }
 
@@ -175,7 +175,7 @@ impl Merge {
         if matches!(self.merge_source, MergeSource::Pull(PulledBy { is_covered: true, .. })) {
             // A copy that the disk has lost since is no fault of the cursor, also if an older one has taken its place.
             let is_lost = matches!(current.as_deref(), Some(LoadResult::Lost))
-                || cx.state.repair.is_recovering(self.group, self.key.token());
+                || cx.state.local_replica().is_recovering(self.group, self.key.token());
             cx.state.stats.cursor_misses += u64::from(!is_lost);
         }
         let lsn = cx.append(self.group, &self.key, &merged);
@@ -207,6 +207,6 @@ pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &
         Some(LoadResult::Object { object, .. }) => object.bytes().len(),
         Some(LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable) | None => 0,
     };
-    cx.state.repair.on_hint_stored(group, now.bytes().len().saturating_sub(before) as u64);
+    cx.on_hint_stored(group, now.bytes().len().saturating_sub(before) as u64);
     cx.state.stats.hints_taken += 1;
 }

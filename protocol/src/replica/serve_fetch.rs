@@ -44,7 +44,7 @@ impl ServeFetch {
 
     /// Answers the fetch with the object or its digest, once the object is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
-        let is_covered = self.covered_at.is_some_and(|(vnode, lsn)| !cx.state.repair.has_changed(vnode, lsn));
+        let is_covered = self.covered_at.is_some_and(|(vnode, lsn)| !cx.state.local_replica().has_changed(vnode, lsn));
         let answer = match self.found.take() {
             Some(object) if is_covered => FetchAnswer::Checked(object),
             Some(object) if self.digest_only => FetchAnswer::Digest(object.digest()),

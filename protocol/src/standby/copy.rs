@@ -97,7 +97,15 @@ fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>
         return Err(Refusal::Busy);
     }
     let options = RequestOptions { level: Level::Quorum, quorum: QuorumKind::Strict, ..RequestOptions::default() };
-    let plan = Plan::new(keyed.key.borrowed(), Access::Write, options, cx.now.instant, cx.members, cx.state, cx.now)?;
+    let plan = Plan::new(
+        keyed.key.borrowed(),
+        Access::Write,
+        options,
+        cx.now.instant,
+        cx.members,
+        cx.state.local_replica(),
+        cx.now,
+    )?;
     if plan.quorum.can_still_be_reached() { Ok(plan) } else { Err(Refusal::NotEnoughReplicas) }
 }
 

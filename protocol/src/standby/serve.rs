@@ -64,12 +64,8 @@ fn admit(query: &PullQuery, cx: &Context<'_>) -> Result<(), Refusal> {
     {
         return Err(Refusal::EpochTooOld);
     }
-    let is_wounded = |vnode: VNode| {
-        let mut groups = view.copies().map(|copies| ReplicaGroup { vnode, copies });
-        view.ring.bits().tokens(vnode).intersection(query.tokens).is_some()
-            && groups.any(|group| cx.state.repair.is_recovering_in(group) && view.is_present(group))
-    };
-    if cx.state.repair.wounded_vnodes().any(is_wounded) { Err(Refusal::Unreadable) } else { Ok(()) }
+    let is_asked = |group: ReplicaGroup| view.ring.bits().tokens(group.vnode).intersection(query.tokens).is_some();
+    if cx.state.local_replica().is_recovering_any(view, is_asked) { Err(Refusal::Unreadable) } else { Ok(()) }
 }
 
 fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
@@ -212,7 +208,7 @@ fn method_for(vnode: VNode, factors: &[Copies], since: &PullSince, cx: &Context<
     // A future replica's fill is a copy of the current replicas. Hints have log records.
     let is_present = || factors.iter().any(|copies| view.is_present(ReplicaGroup { vnode, copies: *copies }));
     match record.or_else(|| (!is_present()).then_some(Lsn(0))) {
-        Some(lsn) => cx.state.repair.has_changed(vnode, lsn).then_some(ScanMethod::After(lsn)),
+        Some(lsn) => cx.state.local_replica().has_changed(vnode, lsn).then_some(ScanMethod::After(lsn)),
         None if since.horizon != Hlc(0) || is_lead(vnode, since, view) => Some(ScanMethod::Objects),
         None => Some(ScanMethod::Digests),
     }

@@ -62,7 +62,7 @@ fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, cx: &Context<'_>
         if !cx.members.owns(key.borrowed()) || !cx.members.view().is_present(group) {
             return Err(Refusal::EpochTooOld);
         }
-        if cx.state.repair.is_recovering(group, key.token()) {
+        if cx.state.local_replica().is_recovering(group, key.token()) {
             return Err(Refusal::Unreadable);
         }
         let placement = cx.members.view().placement(group);

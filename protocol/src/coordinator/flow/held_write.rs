@@ -22,6 +22,6 @@ impl HeldWrite {
 
     pub(super) fn plan(&self, cx: &Context<'_>) -> Option<Plan> {
         let (key, options) = (self.request.key().borrowed(), *self.request.options());
-        Plan::new(key, Access::Write, options, self.arrived, cx.members, cx.state, cx.now).ok()
+        Plan::new(key, Access::Write, options, self.arrived, cx.members, cx.state.local_replica(), cx.now).ok()
     }
 }

@@ -50,7 +50,7 @@ impl Get {
         if !is_in_time || !has_own || needs_equal_copies || cx.members.view().moves(plan.group) {
             return None;
         }
-        let cursor = state.repair.cursor(plan.group, plan.nodes(cx.members.view())[place])?;
+        let cursor = state.local_replica().cursor(plan.group, plan.nodes(cx.members.view())[place])?;
         self.covers.asked.set(place);
         state.stats.reads_with_cursor += 1;
         let is_checked = state.stats.reads_with_cursor.is_multiple_of(probe::small(COVERS_PER_CHECK) as u64);
@@ -107,7 +107,7 @@ impl Get {
         if held_by(me).is_none_or(|own| own.merge(theirs, self.plan.policy, &mut cx.state.arena) != *own) {
             cx.state.stats.cover_misses += 1;
             let source = self.plan.nodes(cx.members.view())[place];
-            cx.state.repair.distrust_cursor(self.plan.group, source, cx.now.instant);
+            cx.distrust_cursor(self.plan.group, source);
         }
     }
 }

@@ -86,8 +86,15 @@ impl KeyList {
         self.round = Round { epoch: view.epoch, ..Round::default() };
         for vnode in own.clone().take(self.span) {
             let place = ObjectKey::place(&self.keyspace, bits.tokens(vnode).first).ok_or(Refusal::UnknownKeyspace)?;
-            let mut plan =
-                Plan::new(place.borrowed(), Access::Read, self.options, self.begun, cx.members, cx.state, cx.now)?;
+            let mut plan = Plan::new(
+                place.borrowed(),
+                Access::Read,
+                self.options,
+                self.begun,
+                cx.members,
+                cx.state.local_replica(),
+                cx.now,
+            )?;
             let asked = self.replicas(vnode, &plan, cx);
             if !plan.quorum.anew().suffice(asked) {
                 if self.round.vnodes.is_empty() {

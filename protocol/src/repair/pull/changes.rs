@@ -54,7 +54,8 @@ pub(crate) fn on_changes(
         // The next pull must name them again, but none that the source has fetched already.
         let view = cx.members.view();
         let for_us = pull.relayed.iter().find(|(node, _)| *node == view.me);
-        let fetched = for_us.and_then(|(_, cursor)| cx.state.repair.merged_upto(view, pull.task.group, *cursor));
+        let fetched =
+            for_us.and_then(|(_, cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, *cursor));
         pull.own = pull.own.min(changes.position.own.max(fetched.unwrap_or_default()));
     }
     match changes.advance(next) {

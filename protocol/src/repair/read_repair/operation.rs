@@ -17,7 +17,7 @@ pub(crate) struct ReadRepair {
 pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
     cx.state.read_repairs.count_dropped();
     if let Some(group) = cx.members.group(key) {
-        cx.state.repair.scheduler.missed(group, holder, cx.now.instant);
+        cx.report_missed_from(group, holder);
     }
 }
 
@@ -26,7 +26,7 @@ pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
 pub(crate) fn compare_with_all(key: &ObjectKey, cx: &mut Context<'_>) {
     cx.state.read_repairs.count_dropped();
     if let Some(group) = cx.members.group(key) {
-        cx.state.repair.scheduler.missed_of_any(group, cx.now.instant);
+        cx.report_missed(group);
     }
 }
 

@@ -80,7 +80,7 @@ fn next_ranges(request: &FeedRequest, first: Token, cx: &Context<'_>) -> Option<
         }
         let FeedStart::After(resume) = filter.start else { return Some((Method::Names, range)) };
         match cx.state.feeds.record_before(vnode, resume.watermark) {
-            Some(lsn) => cx.state.repair.has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
+            Some(lsn) => cx.state.local_replica().has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
             None => Some((Method::Recent, range)),
         }
     });

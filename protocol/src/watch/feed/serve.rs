@@ -29,7 +29,7 @@ use crate::encoding::{Field, kinds, read_body};
 use crate::limits::{FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AFTER};
 use crate::planted::{Planted, is_planted};
 use crate::repair::view_change::ViewChange;
-use crate::ring::{ObjectKey, ReplicaGroup, VNode};
+use crate::ring::{ObjectKey, VNode};
 use crate::ticket::Ticket;
 use crate::watch::tail::TailPosition;
 use crate::watch::{ChangesOutcome, ChangesReply, ChangesRequest, Notification};
@@ -108,13 +108,7 @@ pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, cx: &
         return Err(Refusal::EpochTooOld);
     }
     let copies = view.place(&filter.selection.keyspace).map(|(_, copies)| copies).unwrap_or_default();
-    let is_wounded = |vnode| cx.state.repair.is_recovering_in(ReplicaGroup { vnode, copies });
-    if cx
-        .state
-        .repair
-        .wounded_vnodes()
-        .any(|vnode| is_wounded(vnode) && view.is_present(ReplicaGroup { vnode, copies }))
-    {
+    if cx.state.local_replica().is_recovering_any(view, |group| group.copies == copies) {
         return Err(Refusal::Unreadable);
     }
     Ok(match filter.start {
