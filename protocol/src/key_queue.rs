@@ -93,7 +93,7 @@ fn enqueue(load: Ticket, ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     let Some(Operation::KeyLoad(queue)) = operations.get_mut(load) else { return };
     if queue.others.len() < WRITERS_PER_KEY_MAX - 1 {
         queue.others.push(ticket);
-        cx.state.stats.writers_queued += 1;
+        cx.state.write_counters.writers_queued += 1;
         return;
     }
     let Some(writer) = operations.get_mut(ticket) else { return };

@@ -136,7 +136,7 @@ fn admit(
         }
         if !cx.members.view().is_replica(group) {
             let room = cx.state.local_replica().check_hint_space(group, object.bytes().len());
-            cx.state.stats.hints_refused += u64::from(room.is_err());
+            cx.state.replica_counters.hints_refused += u64::from(room.is_err());
             room?;
         }
     }
@@ -148,7 +148,7 @@ fn admit(
     // than the versions that they replace.
     let is_in_time = cx.state.clock.observe(cx.now, object.latest()).is_ok();
     if !is_in_time {
-        cx.state.stats.clock_refused += 1;
+        cx.state.replica_counters.clock_refused += 1;
         return Err(Refusal::ClockSkew);
     }
     Ok((policy, group))

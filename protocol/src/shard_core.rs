@@ -42,7 +42,7 @@ use crate::repair::{DroppedKeyspaces, Wounded, read_repair, store_scan};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use crate::standby::state::StandbyState;
-use crate::stats::Stats;
+use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, Stats, WriteCounters};
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
 use crate::view::ClusterView;
@@ -93,7 +93,10 @@ impl ShardCore {
             write_backs: Vec::new(),
             hot_keys: HotKeys::new(boot.salt),
             counted_covers: None,
-            stats: Stats::default(),
+            request_counters: RequestCounters::default(),
+            read_counters: ReadCounters::default(),
+            write_counters: WriteCounters::default(),
+            replica_counters: ReplicaCounters::default(),
             is_overloaded: false,
             is_stopping: false,
             stop_notice: StopNotice::default(),
@@ -283,8 +286,13 @@ impl ShardCore {
 
     /// Returns the shard's counters since startup, and the current values of its gauges.
     pub fn stats(&self) -> Stats {
-        let mut stats = self.state.repair.with_gauges(self.state.stats);
+        let mut stats = self.state.repair.stats();
         stats.copies_unanswered = self.state.flow.windows.copies() as u64;
+        self.state.request_counters.add_stats(&mut stats);
+        self.state.read_counters.add_stats(&mut stats);
+        self.state.write_counters.add_stats(&mut stats);
+        self.state.replica_counters.add_stats(&mut stats);
+        self.state.standby.add_stats(&mut stats);
         self.state.read_repairs.add_stats(&mut stats);
         self.state.watches.add_stats(&mut stats);
         self.state.feeds.add_stats(&mut stats);
@@ -427,7 +435,7 @@ impl ShardCore {
 
     /// The number of client requests that have not been answered yet.
     pub fn in_flight(&self) -> usize {
-        usize::try_from(self.state.stats.in_flight).expect("as many as there are places")
+        usize::try_from(self.state.request_counters.in_flight).expect("as many as there are places")
     }
 
     /// True if the operation identified by `ticket` is still waiting for a load or scan from the store.
@@ -553,7 +561,7 @@ fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &
         PeerMessage::HintsHeld { .. } | PeerMessage::HintsTaken { .. } => return true,
         _ => return false,
     };
-    cx.state.stats.epoch_refused += u64::from(epoch < cx.members.epoch());
+    cx.state.replica_counters.epoch_refused += u64::from(epoch < cx.members.epoch());
     cx.state.late.on_received(from, message, cx.now.instant);
     cx.send_back(from, answer);
     true
@@ -569,7 +577,7 @@ fn is_valid(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> boo
     // A sound message reaches the wrong shard if its sender has assumed another number of shards.
     let is_valid = is_sound && vnode.is_none_or(|vnode| cx.members.owns_vnode(vnode));
     if !is_valid {
-        cx.state.stats.invalid_messages += u64::from(!is_sound);
+        cx.state.replica_counters.invalid_messages += u64::from(!is_sound);
         cx.effects.push(Effect::Disconnect { peer: from });
     }
     is_valid

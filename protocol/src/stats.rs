@@ -1,4 +1,6 @@
 //! The counters of a shard's protocol state machine. The code that drives the state machine publishes them.
+//!
+//! Each job keeps its own counters. `ShardCore::stats` adds them up.
 
 /// The counters of a shard's protocol state machine since startup, and a few gauges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -152,4 +154,55 @@ pub struct Stats {
     pub pairs_asked: u64,
     /// Gauge: client requests that have not been answered yet.
     pub in_flight: u64,
+}
+
+/// Defines the counters of one job. Each has the name and the meaning of a field of [`Stats`].
+macro_rules! counters {
+    ($(#[$doc:meta])* $name:ident: $($field:ident),+) => {
+        $(#[$doc])*
+        #[derive(Debug, Default)]
+        pub(crate) struct $name {
+            $(pub(crate) $field: u64,)+
+        }
+
+        impl $name {
+            pub(crate) fn add_stats(&self, stats: &mut Stats) {
+                $(stats.$field += self.$field;)+
+            }
+        }
+    };
+}
+
+counters! {
+    /// Counters of all requests that this shard coordinates.
+    RequestCounters: gets, puts, deletes, replies_done, replies_refused, replies_unknown, quorum_failures, late_answers,
+        in_flight
+}
+
+counters! {
+    /// Counters of the reads that this shard coordinates.
+    ReadCounters: read_hedges, read_hedges_saved, reads_shed, reads_shared, read_mismatches, reads_with_cursor,
+        reads_covered, covers_checked, cover_misses, watch_gets, watch_write_backs
+}
+
+counters! {
+    /// Counters of the writes that this shard applies and replicates.
+    WriteCounters: lww_discarded, siblings_warned, writers_queued, writes_held, copies_withheld, copies_missed
+}
+
+counters! {
+    /// Counters of the messages and objects that this shard receives as a replica.
+    ReplicaCounters: busy, epoch_refused, invalid_messages, clock_refused, replicated_in, cursor_misses, hints_taken,
+        hints_refused
+}
+
+counters! {
+    /// Counters of pulls, scans, wounds and hinted handoff.
+    RepairCounters: pulls_by_cursor, pulls_failed, repair_scanned_keys, repair_compared_bytes, repair_moved_bytes,
+        repair_objects, sweeps, comparisons_missed, vnodes_healed, heals_uncertain, hints_handed_over, vnodes_dropped
+}
+
+counters! {
+    /// Counters of the objects that pass between a primary and its standbys.
+    StandbyCounters: standby_objects_sent, standby_objects_copied
 }

@@ -45,7 +45,7 @@ pub(crate) fn loaded(ticket: Ticket, found: LoadResult, operations: &mut InFligh
             | Operation::FeedScan(_),
         )
         | None => {
-            cx.state.stats.late_answers += 1;
+            cx.state.request_counters.late_answers += 1;
             return;
         }
     };
@@ -124,7 +124,7 @@ pub(crate) fn replicated(
             | Operation::WatchLoad(_)
             | Operation::FeedScan(_),
         )
-        | None => cx.state.stats.late_answers += 1,
+        | None => cx.state.request_counters.late_answers += 1,
     }
 }
 
@@ -167,7 +167,7 @@ pub(crate) fn fetched(
             | Operation::WatchLoad(_)
             | Operation::FeedScan(_),
         )
-        | None => cx.state.stats.late_answers += 1,
+        | None => cx.state.request_counters.late_answers += 1,
     }
 }
 

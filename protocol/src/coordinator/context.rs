@@ -36,7 +36,7 @@ use crate::repair::state::RepairState;
 use crate::repair::{DroppedKeyspaces, LocalReplica};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
 use crate::standby::state::StandbyState;
-use crate::stats::Stats;
+use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, WriteCounters};
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::{Trouble, Troubles};
 use crate::view::ConflictPolicy;
@@ -81,7 +81,10 @@ pub(crate) struct CoreState {
     pub(crate) hot_keys: HotKeys,
     /// `None` unless a simulation collects them.
     pub(crate) counted_covers: Option<Vec<CountedCover>>,
-    pub(crate) stats: Stats,
+    pub(crate) request_counters: RequestCounters,
+    pub(crate) read_counters: ReadCounters,
+    pub(crate) write_counters: WriteCounters,
+    pub(crate) replica_counters: ReplicaCounters,
     /// True while the store cannot keep up with writes. New writes are then refused.
     pub(crate) is_overloaded: bool,
     pub(crate) is_stopping: bool,
@@ -299,8 +302,8 @@ impl Context<'_> {
     }
 
     fn count(&mut self, reply: &DataReply) {
-        let stats = &mut self.state.stats;
-        stats.in_flight -= 1;
+        let counters = &mut self.state.request_counters;
+        counters.in_flight -= 1;
         match reply {
             DataReply::Found { .. }
             | DataReply::NotFound { .. }
@@ -309,15 +312,15 @@ impl Context<'_> {
             | DataReply::Conflict { .. }
             | DataReply::Edited { .. }
             | DataReply::Watched { .. }
-            | DataReply::Keys { .. } => stats.replies_done += 1,
-            DataReply::PeerTooOld { .. } => stats.replies_refused += 1,
+            | DataReply::Keys { .. } => counters.replies_done += 1,
+            DataReply::PeerTooOld { .. } => counters.replies_refused += 1,
             DataReply::Refused { refusal, .. } => {
-                stats.replies_refused += 1;
-                stats.quorum_failures += u64::from(*refusal == Refusal::NotEnoughReplicas);
+                counters.replies_refused += 1;
+                counters.quorum_failures += u64::from(*refusal == Refusal::NotEnoughReplicas);
             }
             DataReply::Unknown { .. } => {
-                stats.replies_unknown += 1;
-                stats.quorum_failures += 1;
+                counters.replies_unknown += 1;
+                counters.quorum_failures += 1;
             }
         }
     }

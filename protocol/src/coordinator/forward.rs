@@ -125,7 +125,7 @@ pub(crate) fn answered(
     cx: &mut Context<'_>,
 ) {
     let Some(Operation::Forward(forward)) = operations.get_mut(ticket) else {
-        cx.state.stats.late_answers += 1;
+        cx.state.request_counters.late_answers += 1;
         return;
     };
     if from.node != forward.target {

@@ -53,11 +53,11 @@ pub(crate) fn start(
         && get.can_share_answer(&key, &plan, cx.now.instant)
         && get.requester.is_watcher() == requester.is_watcher()
     {
-        cx.state.stats.reads_shared += 1;
+        cx.state.read_counters.reads_shared += 1;
         return get.joined.push(requester);
     }
     if cx.state.shedding.refuses(plan.deadline, cx.now.instant) {
-        cx.state.stats.reads_shed += 1;
+        cx.state.read_counters.reads_shed += 1;
         return cx.refuse(requester, Refusal::Busy);
     }
     let may_hedge = 1 < plan.quorum.replicas().count() && !is_planted(Planted::NoHedge);

@@ -101,7 +101,7 @@ pub(crate) fn on_answer(
     cx: &mut Context<'_>,
 ) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else {
-        cx.state.stats.late_answers += 1;
+        cx.state.request_counters.late_answers += 1;
         return;
     };
     let is_asked = |asked: &&mut Asked| asked.peer == from && asked.answer.is_none();

@@ -86,7 +86,7 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     let missed: Vec<(NodeId, Option<PeerShard>)> =
         missed.map(|place| (nodes[place], cx.peer_at(plan, place))).collect();
     let holder = holder.map(|place| nodes[place]);
-    cx.state.stats.copies_missed += missed.len() as u64;
+    cx.state.write_counters.copies_missed += missed.len() as u64;
     let Some(holder) = holder else { return };
     for (behind, peer) in missed.into_iter().filter(|(behind, _)| *behind != holder) {
         if !peer.is_some_and(|peer| cx.state.flow.windows.owe_notice(peer, cx.now.instant)) {

@@ -55,12 +55,12 @@ use requester::Requester;
 #[inline]
 pub(crate) fn request(request: ClientRequest, own: Option<OwnCopy>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let ClientRequest { origin, principal, arrived, request } = request;
-    let stats = &mut cx.state.stats;
-    stats.in_flight += 1;
+    let counters = &mut cx.state.request_counters;
+    counters.in_flight += 1;
     match &request {
-        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => stats.gets += 1,
-        DataRequest::Put { .. } | DataRequest::Change { .. } | DataRequest::Edit { .. } => stats.puts += 1,
-        DataRequest::Delete { .. } => stats.deletes += 1,
+        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => counters.gets += 1,
+        DataRequest::Put { .. } | DataRequest::Change { .. } | DataRequest::Edit { .. } => counters.puts += 1,
+        DataRequest::Delete { .. } => counters.deletes += 1,
     }
     if !cx.members.view().access.allows(principal, action_of(&request)) {
         // Report a permission error as `UnknownKeyspace`, which clients of all versions understand. Its message
@@ -90,7 +90,7 @@ fn begin_watch_get(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    cx.state.stats.watch_gets += 1;
+    cx.state.read_counters.watch_gets += 1;
     if !plan::wants_majority(&options) {
         return cx.refuse(Requester::Watcher(origin), Refusal::BadQuorum);
     }
@@ -309,7 +309,7 @@ fn admit(
     }
     // Check the request counter too: a get that shares another get's answer takes no slot in `operations`, but still
     // counts as in flight.
-    if !operations.has_room() || (REQUESTS_IN_FLIGHT_MAX as u64) < cx.state.stats.in_flight {
+    if !operations.has_room() || (REQUESTS_IN_FLIGHT_MAX as u64) < cx.state.request_counters.in_flight {
         return Err(Refusal::Busy);
     }
     Ok(plan)

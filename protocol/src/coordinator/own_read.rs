@@ -153,8 +153,8 @@ impl ShardCore {
     #[inline]
     pub fn count_own_read(&mut self, now: Now, key: KeyRef<'_>) {
         let state = self.state_mut();
-        state.stats.gets += 1;
-        state.stats.replies_done += 1;
+        state.request_counters.gets += 1;
+        state.request_counters.replies_done += 1;
         state.hot_keys.count(key, now.instant);
         state.late.hedging.note(Duration::ZERO);
     }

@@ -207,7 +207,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     } else if is_turned_away {
         rounds::give_up_on_silent(ticket, operations, cx);
     } else if is_stuck || is_slow && cx.state.late.hedging.spend() {
-        cx.state.stats.read_hedges += 1;
+        cx.state.read_counters.read_hedges += 1;
         read_again(ticket, operations, cx);
     } else if let Some(register) = get_mut(ticket, operations) {
         register.silent = ReplicaSet::NONE;

@@ -38,7 +38,7 @@ fn begin(mut write_back: Box<WriteBack>, operations: &mut InFlight, cx: &mut Con
         let _ = write_back.refuse(Refusal::Busy, cx);
         return;
     }
-    cx.state.stats.watch_write_backs += 1;
+    cx.state.read_counters.watch_write_backs += 1;
     if !is_planted(Planted::WriteBackCountsReads) {
         write_back.plan.quorum = write_back.plan.quorum.anew();
     }

@@ -145,7 +145,7 @@ pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>)
     }
     cx.remove(group, key);
     cx.state.clock.hand_over();
-    cx.state.stats.hints_handed_over += 1;
+    cx.state.repair.counters.hints_handed_over += 1;
     true
 }
 

@@ -106,7 +106,7 @@ pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
 
 /// Handles the end of a bulk write. `is_whole` is false if it has failed. Returns true if the stored keys may have changed.
 pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
-    cx.state.stats.repair_objects += imported.records;
+    cx.state.repair.counters.repair_objects += imported.records;
     cx.state.clock.pass(imported.latest);
     let repair = &mut cx.state.repair;
     let Some(BulkWrite { changed, import, .. }) = repair.ingest.under_way.take() else { return false };
@@ -126,7 +126,7 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
             }
         }
         None => {
-            cx.state.stats.vnodes_dropped += if is_whole { changed.len() as u64 } else { 0 };
+            repair.counters.vnodes_dropped += if is_whole { changed.len() as u64 } else { 0 };
             hints::dropped(&changed, operations, cx);
         }
     }

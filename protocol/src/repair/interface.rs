@@ -152,10 +152,13 @@ impl RepairState {
         self.hints.former_copies()
     }
 
-    /// Returns `stats` with the current values of the gauges of repair.
-    pub(crate) fn with_gauges(&self, stats: Stats) -> Stats {
+    /// The counters and gauges of repair. All other fields are 0.
+    pub(crate) fn stats(&self) -> Stats {
+        let mut stats = Stats::default();
+        self.counters.add_stats(&mut stats);
         let Tally { pairs, behind, put_off, asked, cursors, .. } = self.scheduler.tally();
         Stats {
+            pulls_done: self.pulls_done,
             fingerprint_bytes: self.fingerprints.bytes() as u64,
             fill_bytes_a_second: self.rate_limiter.fill_rate(),
             hint_bytes: self.hints.bytes(),

@@ -147,7 +147,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
     }
     let repair = &mut cx.state.repair;
     if is_swept {
-        cx.state.stats.sweeps += 1;
+        repair.counters.sweeps += 1;
         repair.scheduler.compare_anew(now);
     }
     if cx.state.read_repairs.take_early(view.epoch) {

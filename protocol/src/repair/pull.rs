@@ -91,7 +91,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     }
     let Some(source) = cx.members.reach().owner(task.source, task.group.vnode) else {
         let was_asked = cx.state.repair.scheduler.put_off(task);
-        cx.state.stats.comparisons_missed += u64::from(was_asked);
+        cx.state.repair.counters.comparisons_missed += u64::from(was_asked);
         return;
     };
     if cx.state.repair.ingest.is_filling(task.group) {
@@ -254,7 +254,7 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     if pull.lane.is_some() && is_planted(Planted::FilledBeforeStored) {
         repair.ingest.end_pages(task.group, false);
     }
-    cx.state.stats.pulls_done[task.urgency as usize] += 1;
+    repair.pulls_done[task.urgency as usize] += 1;
     repair.scheduler.set_position(task.group, task.source, pull.reached());
     if task.urgency == Urgency::Hints {
         repair.scheduler.hints_ended(task, true, cx.now.instant);
@@ -272,7 +272,7 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     if let Some(position) = pull.reached() {
         repair.scheduler.note_log_end(task, source, position.cursor);
     }
-    cx.state.stats.pulls_by_cursor += u64::from(is_caught_up);
+    repair.counters.pulls_by_cursor += u64::from(is_caught_up);
     if repair.scheduler.has_all_cursors(task.group) {
         repair.fingerprints.release(task.group, cx.now.instant);
     }
@@ -356,7 +356,7 @@ fn pull_from(from: PeerShard, ticket: Ticket, operations: &mut InFlight) -> Opti
 /// Ends a pull without success. It is retried later.
 pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(pull) = take(ticket, operations, cx) else { return };
-    cx.state.stats.pulls_failed += 1;
+    cx.state.repair.counters.pulls_failed += 1;
     // The pages so far are kept. The pull counts as failed when they are placed.
     let has_filled = pull.lane.and(cx.state.repair.ingest.source_of(pull.task.group)) == Some(pull.task.source);
     if has_filled && cx.state.repair.ingest.end_pages(pull.task.group, true) {

@@ -18,6 +18,7 @@ use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, TokenRange, VNode};
+use crate::stats::RepairCounters;
 use crate::ticket::{Lsn, Ticket};
 use crate::view::{ClusterView, ConflictPolicy};
 use crate::wire::reply::Refusal;
@@ -47,6 +48,9 @@ pub(crate) struct RepairState {
     pub(super) is_below_reserve: bool,
     /// True if the current step of a ring change is the way to more free space on this node.
     pub(super) is_relieved: bool,
+    pub(super) counters: RepairCounters,
+    /// See [`crate::stats::Stats::pulls_done`].
+    pub(super) pulls_done: [u64; 5],
 }
 
 impl RepairState {
@@ -68,6 +72,8 @@ impl RepairState {
             rate_limiter: RepairRateLimiter::new(limits),
             is_below_reserve: false,
             is_relieved: false,
+            counters: RepairCounters::default(),
+            pulls_done: [0; 5],
         };
         repair.resume(boot);
         repair.wound(view, wounded, Instant(0));

@@ -163,7 +163,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     if matches!(store_scan.task, Task::Forget | Task::RemoveDropped) {
         rate_limiter.spend_removals(page.objects.len(), cx.now.instant);
     }
-    cx.state.stats.repair_scanned_keys += page.objects.len() as u64;
+    cx.state.repair.counters.repair_scanned_keys += page.objects.len() as u64;
     store_scan.take(page, cx);
     if let Task::Changes(scan) = &mut store_scan.task {
         scan.after_page(&mut store_scan.rest, cx.now.instant);

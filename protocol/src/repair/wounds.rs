@@ -22,12 +22,12 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
     let is_whole = repair.scheduler.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
     if is_whole && let Some(ranges) = repair.wounds.ranges.remove(&vnode) {
-        cx.state.stats.vnodes_healed += 1;
+        repair.counters.vnodes_healed += 1;
         let heard = repair.wounds.heard.remove(&vnode).unwrap_or_default();
         if heard.is_doubtful && heard.has_objects {
             probe::reach(Probe::HealedFromWoundedSource);
             repair.wounds.uncertain.insert(vnode, ranges);
-            cx.state.stats.heals_uncertain += 1;
+            repair.counters.heals_uncertain += 1;
         }
         clean_up(cx);
         conclude(cx);

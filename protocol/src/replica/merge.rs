@@ -129,7 +129,7 @@ impl Merge {
                 (merged, lsn_known)
             }
         };
-        cx.state.stats.replicated_in += 1;
+        cx.state.replica_counters.replicated_in += 1;
         let lsn = lsn_known.unwrap_or_else(|| self.append(merged, current.take(), cx));
         let is_early = matches!(self.merge_source, MergeSource::Pull(_)) && is_planted(Planted::PulledBeforeSync);
         if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
@@ -170,13 +170,13 @@ impl Merge {
     fn append(&self, merged: EncodedObject, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Lsn {
         if self.policy == ConflictPolicy::Siblings {
             let is_crowded = SIBLINGS_WARN < merged.siblings().count();
-            cx.state.stats.siblings_warned += u64::from(is_crowded);
+            cx.state.write_counters.siblings_warned += u64::from(is_crowded);
         }
         if matches!(self.merge_source, MergeSource::Pull(PulledBy { is_covered: true, .. })) {
             // A copy that the disk has lost since is no fault of the cursor, also if an older one has taken its place.
             let is_lost = matches!(current.as_deref(), Some(LoadResult::Lost))
                 || cx.state.local_replica().is_recovering(self.group, self.key.token());
-            cx.state.stats.cursor_misses += u64::from(!is_lost);
+            cx.state.replica_counters.cursor_misses += u64::from(!is_lost);
         }
         let lsn = cx.append(self.group, &self.key, &merged);
         note_hint(self.group, current.as_deref(), &merged, cx);
@@ -208,5 +208,5 @@ pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &
         Some(LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable) | None => 0,
     };
     cx.on_hint_stored(group, now.bytes().len().saturating_sub(before) as u64);
-    cx.state.stats.hints_taken += 1;
+    cx.state.replica_counters.hints_taken += 1;
 }

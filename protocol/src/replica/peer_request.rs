@@ -20,14 +20,14 @@ impl PeerRequest {
     /// and is counted in the statistics.
     pub(crate) fn is_outdated(self, cx: &mut Context<'_>) -> bool {
         let is_outdated = self.epoch < cx.members.epoch();
-        cx.state.stats.epoch_refused += u64::from(is_outdated);
+        cx.state.replica_counters.epoch_refused += u64::from(is_outdated);
         is_outdated
     }
 
     /// Acknowledges or refuses a replicated object.
     pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         let outcome = if self.is_outdated(cx) { Err(Refusal::EpochTooOld) } else { outcome };
-        cx.state.stats.busy += u64::from(outcome == Err(Refusal::Busy));
+        cx.state.replica_counters.busy += u64::from(outcome == Err(Refusal::Busy));
         cx.send_back(self.peer, PeerMessage::Replicated { ticket: self.ticket, outcome });
     }
 }

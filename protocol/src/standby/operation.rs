@@ -34,7 +34,7 @@ pub(crate) struct PageRead {
 impl PageRead {
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
         let (marks, objects) = (core::mem::take(&mut self.page.marks), core::mem::take(&mut self.page.objects));
-        cx.state.stats.standby_objects_sent += objects.len() as u64;
+        cx.state.standby.counters.standby_objects_sent += objects.len() as u64;
         self.reply(PullOutcome::Page(Box::new(PullPage { marks, objects, ..self.page })), cx)
     }
 
@@ -113,7 +113,7 @@ impl ObjectCopy {
         let Some(batch) = self.batch.take().and_then(|batch| cx.state.standby.batches.get_mut(&batch)) else { return };
         batch.open -= 1;
         if self.plan.quorum.is_reached() || is_planted(Planted::FailedCopyCounts) {
-            cx.state.stats.standby_objects_copied += 1;
+            cx.state.standby.counters.standby_objects_copied += 1;
         } else {
             batch.failed.push(self.keyed.clone());
             batch.refusal = Some(self.refusal);

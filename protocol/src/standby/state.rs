@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::causality::Hlc;
 use crate::object::KeyedObject;
+use crate::stats::{StandbyCounters, Stats};
 use crate::ticket::{Origin, Ticket};
 use crate::view::ClusterView;
 use crate::wire::reply::Refusal;
@@ -22,6 +23,7 @@ pub(crate) struct StandbyState {
     merged: Vec<(Ticket, Result<(), Refusal>)>,
     /// How far the link with each other cluster is.
     progress: BTreeMap<u64, Hlc>,
+    pub(super) counters: StandbyCounters,
 }
 
 #[derive(Debug)]
@@ -61,6 +63,10 @@ impl StandbyState {
     /// Forgets the progress of the links, because the roles have changed.
     pub(crate) fn forget_progress(&mut self) {
         self.progress.clear();
+    }
+
+    pub(crate) fn add_stats(&self, stats: &mut Stats) {
+        self.counters.add_stats(stats);
     }
 
     pub(crate) fn progress(&self) -> impl Iterator<Item = (u64, Hlc)> {

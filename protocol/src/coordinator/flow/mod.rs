@@ -75,7 +75,7 @@ pub(crate) fn hold(
     let held = Box::new(HeldWrite { requester, request, arrived: now });
     let half_time = now + (plan.deadline - now) / 2;
     cx.state.flow.queued.push_back(operations.insert(Operation::Held(held), Some(half_time)));
-    cx.state.stats.writes_held += 1;
+    cx.state.write_counters.writes_held += 1;
 }
 
 /// Starts the held writes that may start after the current event.

@@ -52,8 +52,8 @@ impl Get {
         }
         let cursor = state.local_replica().cursor(plan.group, plan.nodes(cx.members.view())[place])?;
         self.covers.asked.set(place);
-        state.stats.reads_with_cursor += 1;
-        let is_checked = state.stats.reads_with_cursor.is_multiple_of(probe::small(COVERS_PER_CHECK) as u64);
+        state.read_counters.reads_with_cursor += 1;
+        let is_checked = state.read_counters.reads_with_cursor.is_multiple_of(probe::small(COVERS_PER_CHECK) as u64);
         Some(CoverAsk { cursor, is_checked })
     }
 
@@ -86,7 +86,7 @@ impl Get {
     pub(super) fn note_covers(&self, ticket: Ticket, cx: &mut Context<'_>) {
         for place in self.covers.answered.without(self.whole).places() {
             if self.plan.quorum.has_answered(place) {
-                cx.state.stats.reads_covered += 1;
+                cx.state.read_counters.reads_covered += 1;
                 if let Some(counted) = &mut cx.state.counted_covers {
                     let (replica, policy) = (self.plan.nodes(cx.members.view())[place], self.plan.policy);
                     counted.push(CountedCover { ticket, replica, policy, object: self.object.clone() });
@@ -100,12 +100,12 @@ impl Get {
     /// wrong, and the two replicas compare the whole group.
     fn judge(&self, place: usize, cx: &mut Context<'_>) {
         let Some(me) = self.plan.me.map(usize::from).filter(|me| self.whole.has(*me)) else { return };
-        cx.state.stats.covers_checked += 1;
+        cx.state.read_counters.covers_checked += 1;
         // `told` is empty if all answers are equal.
         let held_by = |wanted: usize| self.told.iter().find(|(place, _)| *place == wanted)?.1.as_ref();
         let Some(theirs) = held_by(place) else { return };
         if held_by(me).is_none_or(|own| own.merge(theirs, self.plan.policy, &mut cx.state.arena) != *own) {
-            cx.state.stats.cover_misses += 1;
+            cx.state.read_counters.cover_misses += 1;
             let source = self.plan.nodes(cx.members.view())[place];
             cx.distrust_cursor(self.plan.group, source);
         }

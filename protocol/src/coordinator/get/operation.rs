@@ -189,11 +189,11 @@ impl Get {
             || is_any_silent(&self.plan, awaited, cx)
             || cx.is_get_stuck(&self.plan, self.begun, next);
         if !may_hedge {
-            cx.state.stats.read_hedges_saved += u64::from(self.hedge == Hedge::NotDue);
+            cx.state.read_counters.read_hedges_saved += u64::from(self.hedge == Hedge::NotDue);
             self.hedge = Hedge::Denied;
             return (Progress::Waits, cx.next_hedge_at(&self.plan, self.begun));
         }
-        cx.state.stats.read_hedges += 1;
+        cx.state.read_counters.read_hedges += 1;
         (self.hedge, self.silent) = (Hedge::Sent, awaited);
         self.withdraw_covers();
         while let Some(place) = self.next_to_ask(others, cx) {
@@ -255,7 +255,7 @@ impl Get {
     #[cold]
     fn begin_merging(&mut self, cx: &mut Context<'_>) {
         self.is_merging = true;
-        cx.state.stats.read_mismatches += 1;
+        cx.state.read_counters.read_mismatches += 1;
         self.plan.quorum.recount(self.whole);
         // Until this mismatch all answers agreed, so every full object received so far equals `self.object`.
         let agreed = (0..self.plan.nodes(cx.members.view()).len()).filter(|place| self.whole.has(*place));

@@ -324,7 +324,7 @@ impl Put {
 
     /// Asks the replicas that lack the write to fetch it.
     fn notify_missed(&self, cx: &mut Context<'_>) {
-        cx.state.stats.copies_withheld += u64::from(self.resend.withheld_count());
+        cx.state.write_counters.copies_withheld += u64::from(self.resend.withheld_count());
         missed::notify(&self.plan, &self.key, cx);
     }
 

@@ -86,10 +86,10 @@ impl Put {
         let seen_here = deletes_all.then(|| before.map(EncodedObject::seen)).flatten();
         let seen = seen_here.as_ref().unwrap_or(seen);
         let outcome = EncodedObject::put(before, policy, dot, seen, kind, &mut cx.state.arena).ok()?;
-        cx.state.stats.lww_discarded += outcome.discarded as u64;
+        cx.state.write_counters.lww_discarded += outcome.discarded as u64;
         if policy == ConflictPolicy::Siblings {
             let is_crowded = SIBLINGS_WARN < outcome.object.siblings().count();
-            cx.state.stats.siblings_warned += u64::from(is_crowded);
+            cx.state.write_counters.siblings_warned += u64::from(is_crowded);
         }
         Some(outcome.object)
     }

@@ -91,7 +91,7 @@ pub(super) fn conclude_read(
         let ticket = operations.insert(Operation::Register(register), None);
         return succeed(ticket, &record, operations, cx);
     }
-    cx.state.stats.read_mismatches += 1;
+    cx.state.read_counters.read_mismatches += 1;
     register.outbid = None;
     let record = RegisterRecord { promised: newest.successor(), ..record };
     accept(register, record, false, operations, cx);

@@ -99,7 +99,7 @@ pub(crate) fn on_answer(
         woken(ticket, operations, cx);
     }
     let Some(register) = get_mut(ticket, operations) else {
-        cx.state.stats.late_answers += 1;
+        cx.state.request_counters.late_answers += 1;
         return;
     };
     let place = register.plan.place(from, cx).filter(|place| register.plan.is_replica(*place));

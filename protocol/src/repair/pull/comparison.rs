@@ -67,7 +67,7 @@ pub(crate) fn compared(
     if summaries.len() != parts.len() {
         return fail(ticket, operations, cx);
     }
-    cx.state.stats.repair_compared_bytes += (summaries.len() * size_of::<NodeDigest>()) as u64;
+    cx.state.repair.counters.repair_compared_bytes += (summaries.len() * size_of::<NodeDigest>()) as u64;
     *theirs = Some(summaries);
     compare(ticket, operations, cx);
 }

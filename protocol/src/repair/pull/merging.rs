@@ -80,8 +80,8 @@ pub(super) fn take_in(ticket: Ticket, objects: Vec<KeyedObject>, operations: &mu
         return go_on(ticket, operations, cx);
     }
     let bytes: u64 = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
-    cx.state.stats.repair_objects += objects.len() as u64;
-    cx.state.stats.repair_moved_bytes += bytes;
+    cx.state.repair.counters.repair_objects += objects.len() as u64;
+    cx.state.repair.counters.repair_moved_bytes += bytes;
     pull.unmerged = objects.into_iter().zip(covered).collect();
     merge_some(ticket, operations, cx);
 }

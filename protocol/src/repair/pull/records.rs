@@ -65,7 +65,7 @@ pub(crate) fn on_page(
     // Compressed objects are decompressed for their timestamps only if the source's clock is too far ahead.
     let latest = (!records.entries.is_empty() && cx.state.clock.observe(cx.now, latest).is_ok()).then_some(latest);
     let (now, group, repair) = (cx.now.instant, pull.task.group, &mut cx.state.repair);
-    cx.state.stats.repair_moved_bytes += bytes;
+    repair.counters.repair_moved_bytes += bytes;
     if 0 < bytes {
         repair.wounds.on_pulled(group.vnode, true, true);
     }
