@@ -140,13 +140,13 @@ fn admit(
             room?;
         }
     }
-    cx.state.durability.check_append(object.is_deleted())?;
+    cx.check_append(object)?;
     if cx.state.is_overloaded || !operations.has_room_for_write(object.bytes().len()) {
         return Err(Refusal::Busy);
     }
     // Advance the clock past the object's timestamps before storing it, so that this shard's future versions are newer
     // than the versions that they replace.
-    let is_in_time = cx.state.clock.observe(cx.now, object.latest()).is_ok();
+    let is_in_time = cx.observe(object.latest()).is_ok();
     if !is_in_time {
         cx.state.replica_counters.clock_refused += 1;
         return Err(Refusal::ClockSkew);

@@ -20,6 +20,7 @@ use super::sharing::Sharing;
 use super::shedding::Shedding;
 use super::stop_notice::StopNotice;
 use super::write_back::operation::WriteBackStep;
+use crate::causality::{ClockError, Hlc};
 use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::event::LoadResult;
 use crate::hot_keys::HotKeys;
@@ -193,6 +194,18 @@ impl Context<'_> {
         self.effects.push(Effect::Scan { ticket, ranges, whole: false, keyspace: Some(keyspace) });
     }
 
+    /// Advances the hybrid clock past `seen`, a time from a client or a peer. Fails if that is too far in the future.
+    #[inline]
+    pub(crate) fn observe(&mut self, seen: Hlc) -> Result<(), ClockError> {
+        self.state.clock.observe(self.now, seen)
+    }
+
+    /// Checks that the disk allows [`Context::append`] for `object`. A full disk still takes tombstones.
+    #[inline]
+    pub(crate) fn check_append(&self, object: &EncodedObject) -> Result<(), Refusal> {
+        self.state.durability.check_append(object.is_deleted())
+    }
+
     /// Appends the new object of `key` to the log. If the hybrid clock needs a higher upper bound, that bound is logged
     /// first. Otherwise the clock could restart after a crash at a time earlier than the object's timestamp.
     pub(crate) fn append(&mut self, group: ReplicaGroup, key: &ObjectKey, object: &EncodedObject) -> Lsn {
@@ -207,6 +220,11 @@ impl Context<'_> {
     /// Copies `key` into the arena that holds the objects.
     pub(crate) fn copy_key(&mut self, key: &ObjectKey) -> ObjectKey {
         key.copied_to(&mut self.state.arena)
+    }
+
+    /// True if the disk allows [`Context::remove`].
+    pub(crate) fn may_remove(&self) -> bool {
+        self.state.durability.check_append(true).is_ok()
     }
 
     /// Appends a log record that removes `key`.
@@ -238,6 +256,11 @@ impl Context<'_> {
         if state.clock.wants_renewal() && !state.is_stopping && state.durability.check_append(false).is_ok() {
             self.raise_bound();
         }
+    }
+
+    /// Resumes the operation of `ticket` when the hybrid clock has a higher durable bound, or the disk refuses writes.
+    pub(super) fn await_bound(&mut self, ticket: Ticket) {
+        self.state.clock.await_bound(ticket);
     }
 
     /// Returns true if record `lsn` is durable. Otherwise the operation of `ticket` is resumed once it is.

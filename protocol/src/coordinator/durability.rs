@@ -45,7 +45,7 @@ impl Durability {
     }
 
     /// Assigns the next log sequence number.
-    pub(crate) fn count_append(&mut self) -> Lsn {
+    pub(super) fn count_append(&mut self) -> Lsn {
         assert_ne!(self.disk, DiskState::Failing, "an append while the disk fails");
         self.appended = self.appended.next();
         self.appended
@@ -60,7 +60,7 @@ impl Durability {
     /// Queues `waiter` until log record `lsn` is durable. The queue is sorted by log sequence number. A write waits for
     /// the newest record, so it goes to the end. A read may wait for an older record, and is then inserted in the
     /// middle.
-    pub(crate) fn park(&mut self, lsn: Lsn, waiter: Waiter) {
+    pub(super) fn park(&mut self, lsn: Lsn, waiter: Waiter) {
         match self.parked.back() {
             Some((last, _)) if lsn < *last => {
                 let place = self.parked.partition_point(|(parked, _)| *parked <= lsn);
@@ -77,7 +77,7 @@ impl Durability {
     }
 
     /// Removes and returns the next waiter whose log record is durable.
-    pub(crate) fn pop_durable(&mut self) -> Option<Waiter> {
+    pub(super) fn pop_durable(&mut self) -> Option<Waiter> {
         let (lsn, _) = self.parked.front()?;
         if self.durable < *lsn {
             return None;
@@ -87,11 +87,11 @@ impl Durability {
 
     /// Peeks at the queue of waiters: returns the one that has `others` waiters ahead of it.
     #[inline]
-    pub(crate) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
+    pub(super) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
         self.parked.get(others).map(|(_, waiter)| *waiter)
     }
 
-    pub(crate) fn change_disk(&mut self, state: DiskState) {
+    pub(super) fn change_disk(&mut self, state: DiskState) {
         self.disk = state;
     }
 

@@ -63,7 +63,7 @@ pub(crate) fn start(
         }
     };
     let admitted = decode_context(&context, key.token()).map_err(|_| Refusal::BadContext).and_then(|seen| {
-        cx.state.clock.observe(cx.now, seen.latest()).map_err(|_| Refusal::ContextFromFuture)?;
+        cx.observe(seen.latest()).map_err(|_| Refusal::ContextFromFuture)?;
         check_possible(&plan, value.is_none(), cx)?;
         if is_planted(Planted::BusyWhileMemberIsDown) {
             let (view, reach) = (cx.members.view(), cx.members.reach());

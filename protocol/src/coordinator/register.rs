@@ -167,7 +167,7 @@ fn attempt_time(plan: &Plan) -> Duration {
 fn back_off(ticket: Ticket, ballot: Ballot, operations: &mut InFlight, cx: &mut Context<'_>) {
     // Advance the clock, so that the next ballot is higher than the competing one. If the competing ballot is too far
     // in the future, the clock stays unchanged.
-    let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
+    let _ = cx.observe(ballot.dot.hlc);
     pause(ticket, operations, cx);
 }
 

@@ -94,7 +94,7 @@ impl Voting {
         self.vote = vote;
         let mut lsn = known_lsn;
         if let Some(object) = news {
-            if let Err(refusal) = cx.state.durability.check_append(object.is_deleted()) {
+            if let Err(refusal) = cx.check_append(&object) {
                 return self.refuse(refusal, cx);
             }
             lsn = cx.append(self.group, &self.key, &object);

@@ -41,7 +41,7 @@ pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
     if cx.members.view().keyspace(key.keyspace()).is_some() {
         return;
     }
-    if cx.state.durability.check_append(true).is_ok() {
+    if cx.may_remove() {
         cx.remove(nowhere(cx.members.view().ring.vnode(key.token())), key);
     } else {
         // The disk does not accept deletes at the moment, so queue the keyspace to be scanned again.

@@ -137,7 +137,7 @@ pub(crate) fn handed_over(
 /// Deletes the fully delivered hint for `key`. Returns false instead if a new hint has arrived for `group`, or the disk
 /// accepts no writes. The caller must then stop deleting the group's hints.
 pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>) -> bool {
-    let can_write = cx.state.durability.check_append(true).is_ok();
+    let can_write = cx.may_remove();
     let Some(held) = cx.state.repair.hints.held.get_mut(&group) else { return false };
     held.is_going &= can_write;
     if !held.is_going {

@@ -441,7 +441,7 @@ impl StoreScan {
             }
             Task::Doubt { marks, until, .. } => {
                 let is_old = found.object.is_some_and(|object| object.touched() <= *until);
-                if marks.contains(&mark) && is_old && cx.state.durability.check_append(true).is_ok() {
+                if marks.contains(&mark) && is_old && cx.may_remove() {
                     probe::reach(Probe::ResurrectedObjectRemoved);
                     cx.remove(self.group, &found.key);
                 }

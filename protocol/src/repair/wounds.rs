@@ -48,7 +48,7 @@ pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
 /// Deletes the corrupt objects that repair could not replace, because no other replica has them or they were hints.
 /// Skips vnodes that still await repair.
 fn clean_up(cx: &mut Context<'_>) {
-    if cx.state.durability.check_append(true).is_err() {
+    if !cx.may_remove() {
         return; // Later reads find them again.
     }
     let bits = cx.members.view().ring.bits();

@@ -95,7 +95,7 @@ impl Merge {
         {
             return self.refuse(Refusal::EpochTooOld, cx);
         }
-        if let Err(refusal) = cx.state.durability.check_append(self.object.is_deleted()) {
+        if let Err(refusal) = cx.check_append(&self.object) {
             return self.refuse(refusal, cx);
         }
         let (merged, lsn_known) = match current.as_deref() {

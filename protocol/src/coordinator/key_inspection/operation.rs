@@ -28,9 +28,8 @@ impl KeyInspection {
         let answer = match found {
             LoadResult::Nothing => FetchAnswer::Nothing,
             LoadResult::Lost | LoadResult::Unreadable => FetchAnswer::Refused(Refusal::Unreadable),
-            LoadResult::Object { object, lsn } if cx.state.durability.is_durable(lsn) => FetchAnswer::Object(object),
-            LoadResult::Object { object, lsn } => {
-                cx.await_durable(lsn, ticket);
+            LoadResult::Object { object, lsn } if cx.await_durable(lsn, ticket) => FetchAnswer::Object(object),
+            LoadResult::Object { object, .. } => {
                 self.own = Some(object);
                 return Progress::Waits;
             }

@@ -130,7 +130,7 @@ impl Put {
         let object = match self.make(current.as_deref(), cx) {
             Ok(Some(object)) => object,
             Ok(None) => {
-                cx.state.clock.await_bound(ticket);
+                cx.await_bound(ticket);
                 return Progress::Waits;
             }
             Err(refusal) => return self.refuse(refusal, cx),

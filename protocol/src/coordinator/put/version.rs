@@ -41,7 +41,7 @@ impl Put {
             Some(LoadResult::Lost | LoadResult::Unreadable | LoadResult::Nothing) | None => None,
         };
         if let Some(before) = before
-            && cx.state.clock.observe(cx.now, before.latest()).is_err()
+            && cx.observe(before.latest()).is_err()
         {
             cx.state.clock_skew.on_stored(before.latest(), cx.now);
             return Err(Refusal::ClockSkew);

@@ -117,7 +117,7 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         Err(ClockError::TooFarAhead) => give_up(ticket, Refusal::ClockSkew, operations, cx),
         Err(ClockError::BoundReached) => match cx.state.durability.check_append(true) {
             Ok(()) => {
-                cx.state.clock.await_bound(ticket);
+                cx.await_bound(ticket);
                 cx.raise_bound();
             }
             Err(refusal) => give_up(ticket, refusal, operations, cx),

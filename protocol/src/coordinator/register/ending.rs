@@ -44,7 +44,7 @@ pub(super) fn give_way(key: &ObjectKey, ballot: Ballot, cx: &mut Context<'_>) {
     cx.state.registers.take_lead(key);
     // Ignore a failure: if `ballot` is too far in the future, the clock stays unchanged. The replica then rejects this
     // shard's next ballot too, but accepts later ones.
-    let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
+    let _ = cx.observe(ballot.dot.hlc);
 }
 
 /// Replies to all batched requests once a majority has accepted `record`, and releases the key for the next operation.

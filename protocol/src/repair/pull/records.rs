@@ -63,7 +63,7 @@ pub(crate) fn on_page(
     // The deadline should catch a slow source, and not interrupt the fill of a large virtual node.
     pull.end = pull.end + PULL_ANSWER_MIN.mul_f64(bytes as f64 / OBJECTS_ANSWER_BYTES as f64);
     // Compressed objects are decompressed for their timestamps only if the source's clock is too far ahead.
-    let latest = (!records.entries.is_empty() && cx.state.clock.observe(cx.now, latest).is_ok()).then_some(latest);
+    let latest = (!records.entries.is_empty() && cx.observe(latest).is_ok()).then_some(latest);
     let (now, group, repair) = (cx.now.instant, pull.task.group, &mut cx.state.repair);
     repair.counters.repair_moved_bytes += bytes;
     if 0 < bytes {
