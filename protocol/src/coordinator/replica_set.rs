@@ -53,6 +53,10 @@ impl ReplicaSet {
         self.0 == 0
     }
 
+    pub(crate) fn is_subset(self, other: ReplicaSet) -> bool {
+        self.without(other).is_empty()
+    }
+
     /// The intersection of the two sets.
     #[must_use]
     pub fn and(self, other: ReplicaSet) -> ReplicaSet {

@@ -7,6 +7,20 @@
 //! The full object is the local one whenever possible, because only then can the peers answer without reading their
 //! disks ([`super::cover`]). Such answers never make a peer overdue, so under load the local disk always looks like the
 //! latest one. Bypassing it for that reason alone would double the reads just when capacity runs out.
+//!
+//! A get has several sets of indexes into the preference list of its plan. It never changes its plan: after a change of
+//! the topology a new get starts, with empty sets. Invariants, which `assert_sets` checks:
+//!
+//! 1. `asked`, `asked_whole` and `whole` hold only replicas and fallbacks of the quorum. `other_epoch` holds only
+//!    replicas.
+//! 2. `asked_whole` is a subset of `asked` until the get withdraws its cursors. That removes the silent replicas with a
+//!    cursor from `asked` alone, even if they have since been asked for the full object.
+//! 3. Every fallback is in `asked_whole`. So is the local copy, if it is in `asked`.
+//! 4. Every node in `whole` has answered in the quorum. While the get merges, no other node has.
+//! 5. `covers.asked` holds only replicas in `asked`, and `covers.checked` is a subset of `whole`.
+//!
+//! `whole` is not a subset of `asked_whole`: a replica that is asked for a digest may answer `Nothing` or `Checked`.
+//! Nor is it a subset of `asked`, because that answer may arrive after the cursors are withdrawn.
 
 use super::operation::{Get, Hedge};
 use crate::coordinator::context::Context;
@@ -38,6 +52,7 @@ impl Get {
         }
         self.ask_enough(ticket, cx);
         self.covers.is_starting = false;
+        self.assert_sets();
     }
 
     /// True if the get loads the local copy, which has the index `me` in the preference list.
@@ -153,5 +168,31 @@ impl Get {
         let cover = if whole { None } else { self.cover_for(place, cx) };
         let message = PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: !whole, cover };
         cx.send(&self.plan, place, message);
+    }
+
+    /// Asserts the invariants of this module in debug builds. They hold for any answers of the peers.
+    #[inline]
+    pub(super) fn assert_sets(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let Get { asked, asked_whole, whole, covers, .. } = *self;
+        let quorum = &self.plan.quorum;
+        let nodes = quorum.replicas().or(quorum.fallbacks());
+        debug_assert!(asked.or(asked_whole).or(whole).is_subset(nodes), "invariant 1: a node outside the quorum");
+        debug_assert!(self.other_epoch.is_subset(quorum.replicas()), "invariant 1: a fallback is to be asked again");
+        debug_assert!(covers.is_withdrawn || asked_whole.is_subset(asked), "invariant 2: a fetch is forgotten");
+        debug_assert!(quorum.fallbacks().is_subset(asked_whole), "invariant 3: a fallback sends no full object");
+        debug_assert!(
+            self.plan.me.map(usize::from).is_none_or(|me| asked.has(me) == asked_whole.has(me)),
+            "invariant 3: the local copy is asked for a digest"
+        );
+        debug_assert!(whole.places().all(|place| quorum.has_answered(place)), "invariant 4: an object does not count");
+        debug_assert!(
+            !self.is_merging || !nodes.without(whole).places().any(|place| quorum.has_answered(place)),
+            "invariant 4: a digest or a covered answer counts in a merge"
+        );
+        debug_assert!(covers.asked.is_subset(asked.and(quorum.replicas())), "invariant 5: a cursor without a fetch");
+        debug_assert!(covers.checked.is_subset(whole), "invariant 5: a checked answer without its object");
     }
 }

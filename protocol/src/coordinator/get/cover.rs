@@ -31,8 +31,10 @@ use crate::wire::request::Level;
 pub(super) struct Covers {
     /// True during the event in which the get starts.
     pub(super) is_starting: bool,
-    /// The replicas that were asked with a cursor, and not again without one.
-    asked: ReplicaSet,
+    /// True once the get has withdrawn its cursors.
+    pub(super) is_withdrawn: bool,
+    /// The replicas that were asked with a cursor that is not withdrawn.
+    pub(super) asked: ReplicaSet,
     /// The replicas that have answered `Covered`.
     pub(super) answered: ReplicaSet,
     /// The replicas that have answered `Checked`.
@@ -77,6 +79,7 @@ impl Get {
             return;
         }
         probe::reach(Probe::CoverWithdrawn);
+        self.covers.is_withdrawn = true;
         self.asked = self.asked.without(self.plan.quorum.silent(core::mem::take(&mut self.covers.asked)));
     }
 

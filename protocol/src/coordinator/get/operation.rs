@@ -30,9 +30,10 @@ pub(crate) struct Get {
     pub(super) joined: Vec<Requester>,
     pub(super) key: ObjectKey,
     pub(crate) plan: Plan,
-    /// The replicas that were asked for either a digest or the full object. `asked_whole` is the subset that was asked
-    /// for the full object.
+    /// The replicas that were asked for either a digest or the full object. [`super::asking`] has the
+    /// invariants of these sets.
     pub(super) asked: ReplicaSet,
+    /// The replicas that were asked for the full object.
     pub(super) asked_whole: ReplicaSet,
     /// The replicas that have sent their full object, or have answered that they lack the key.
     pub(super) whole: ReplicaSet,
@@ -199,6 +200,7 @@ impl Get {
         while let Some(place) = self.next_to_ask(others, cx) {
             self.ask(place, self.whole.is_empty(), ticket, cx);
         }
+        self.assert_sets();
         (Progress::Waits, deadline)
     }
 
@@ -284,6 +286,7 @@ impl Get {
     /// needed.
     pub(super) fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         self.count_covers();
+        self.assert_sets();
         let awaited_own =
             self.plan.me.map(usize::from).filter(|me| self.requester.is_watcher() && !self.whole.has(*me));
         if awaited_own.is_some_and(|me| self.plan.quorum.failed().has(me)) {
