@@ -27,13 +27,6 @@ impl<'a> KeyRef<'a> {
         is_routed(routed).then(|| KeyRef { token: Token::of_routed(routed), routed })
     }
 
-    /// Like `from_routed`, but takes the already computed token of `routed`.
-    #[inline]
-    pub fn with_token(token: Token, routed: &'a [u8]) -> Option<KeyRef<'a>> {
-        debug_assert_eq!(token, Token::of_routed(routed));
-        is_routed(routed).then_some(KeyRef { token, routed })
-    }
-
     #[inline]
     pub fn token(self) -> Token {
         self.token

@@ -109,8 +109,7 @@ const PLACES: usize = 16;
 /// one copy of a vnode. Adding or removing one node nearly always takes one step; doing so for half of a hundred nodes
 /// takes five.
 ///
-/// `cargo bench --bench ring_plan` measures the copies that move, the balance and the time; `docs/capacity.md` has the
-/// figures of a growing cluster.
+/// `docs/capacity.md` has the figures of a growing cluster.
 ///
 /// # Panics
 /// If there is not a weight and a shard count for each node, or if `before` is neither empty nor a valid owner for each vnode.
