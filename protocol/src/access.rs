@@ -206,8 +206,8 @@ impl Default for Access {
 }
 
 impl Access {
-    /// Returns the initial access settings for a cluster that is protected by a cluster key (a shared secret).
-    /// Anonymous clients are refused, so users must be created through a node's admin socket.
+    /// Returns the initial access settings for a cluster that is protected by a cluster key. Anonymous clients are
+    /// refused, so users must be created through a node's admin socket.
     pub fn closed() -> Access {
         Access { allows_anonymous: false, ..Access::default() }
     }

@@ -9,8 +9,7 @@ use crate::ring::TokenRange;
 use crate::ticket::Lsn;
 use crate::view::ClusterView;
 
-/// The initial state of a shard's core (its protocol state machine): identity, what was recovered from disk, and
-/// limits.
+/// The initial state of a shard's core: identity, what was recovered from disk, and limits.
 #[derive(Clone, Debug)]
 pub struct Boot {
     pub shard: ShardIndex,

@@ -318,8 +318,7 @@ pub const FEED_LAG_KEPT: Duration = Duration::from_secs(20);
 /// Target number of objects in a leaf of the Merkle tree that repair uses, unless memory is short. A leaf is the
 /// smallest token range whose hash is kept in memory.
 pub const LEAF_OBJECTS: u64 = 32;
-/// Maximum depth of the Merkle tree of one replica group (the keys with the same virtual node and replication factor).
-/// A tree of this depth has 8^6 leaves, which take 6 MiB.
+/// Maximum depth of the Merkle tree of one replica group. A tree of this depth has 8^6 leaves, which take 6 MiB.
 pub const LEAF_LEVEL_MAX: u32 = 6;
 /// The memory for a shard's cached Merkle tree leaves, in bytes: enough for five trees of the maximum depth.
 pub const FINGERPRINT_BYTES_MAX: usize = 32 * 1024 * 1024;

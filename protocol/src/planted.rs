@@ -54,7 +54,7 @@ pub enum Planted {
     WoundedSourceCounts,
     /// Planted bug: a ring change switches to the new ring before the new replicas have received their data.
     RingReplacedEarly,
-    /// Planted bug: a keeper (a member that votes on topology changes) accepts a ballot that it has promised to refuse.
+    /// Planted bug: a keeper accepts a ballot that it has promised to refuse.
     KeeperForgetsItsPromise,
     /// Planted bug: a member promises to continue without the voters that were declared lost, but still votes with them
     /// on topology changes.

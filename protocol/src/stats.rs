@@ -146,8 +146,8 @@ pub struct Stats {
     /// Gauge: the number of (replica group, other replica) pairs that await repair. They have not been compared since
     /// startup, or since either side was last unreachable.
     pub pairs_behind: u64,
-    /// Gauge: repair pairs (a replica group and one other replica) whose comparison is postponed, because the other
-    /// replica is unreachable. They are also counted in `pairs_behind`.
+    /// Gauge: repair pairs whose comparison is postponed, because the other replica is unreachable. They are also
+    /// counted in `pairs_behind`.
     pub pairs_put_off: u64,
     /// Gauge: the number of (replica group, other replica) pairs still waiting for a comparison requested by an
     /// operator.

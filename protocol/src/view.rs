@@ -86,8 +86,8 @@ pub struct ClusterView {
     pub is_copying: bool,
 }
 
-/// The replicas and fallback nodes for one replica group (the keys of a virtual node that share a replication factor).
-/// During a ring change, it covers both the current and the next ring.
+/// The replicas and fallback nodes for one replica group. During a ring change, it covers both the current and the next
+/// ring.
 #[derive(Clone, Copy, Debug)]
 pub struct Placement<'a> {
     /// The replicas and fallback nodes, in order of preference. The fields `ring` and `next` hold indices into this

@@ -7,8 +7,8 @@
 //!    │──answers differ──► merging: R in full, merged ────────────────────────────╯
 //!    ╰──too few left, or the deadline──► refused (a read changes nothing)
 //! ```
-//! The get replies once R replicas (the read quorum) agree and one of them has sent the full object. If replicas are
-//! slow, it asks the remaining ones too (hedging). It is refused if too few replicas are left to form the quorum.
+//! The get replies once R replicas agree and one of them has sent the full object. If replicas are slow, it asks the
+//! remaining ones too (hedging). It is refused if too few replicas are left to form the quorum.
 //!
 //! The local copy is the full one unless its disk is far later than those of the peers ([`asking`]). It counts as an
 //! answer once it is durable. In a sloppy quorum, fallback nodes are asked in place of failed replicas: they contribute

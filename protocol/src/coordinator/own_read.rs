@@ -2,7 +2,7 @@
 //! fetches from peers.
 //!
 //! An ordinary get (`get`) becomes an operation, with a plan, an ID, events and effects. A get that needs one copy and
-//! finds it in memory waits for nothing, so the driver (the caller of this crate) skips all that:
+//! finds it in memory waits for nothing, so the driver skips all that:
 //!
 //! - `plan_own_read` checks the request, and computes the reply's quorum details (its receipt) without a `Plan`. For a
 //!   fetch, `may_answer_fetch` checks the epoch and that the local copy is complete.

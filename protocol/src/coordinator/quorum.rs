@@ -45,8 +45,7 @@ impl Quorum {
         Quorum { ring, next, fallbacks: nobody, answered: nobody, failed: nobody }
     }
 
-    /// Adds a fallback node (a stand-in for a replica) to the quorum, so that its answer counts. `place` is its index
-    /// in the preference list.
+    /// Adds a fallback node to the quorum, so that its answer counts. `place` is its index in the preference list.
     pub fn add_fallback(&mut self, place: usize) {
         assert!(!self.replicas().has(place), "place {place} is a replica's");
         self.fallbacks.set(place);

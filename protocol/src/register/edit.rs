@@ -1,4 +1,4 @@
-//! Edits: read-modify-write operations on a register (a Paxos-replicated key).
+//! Edits: read-modify-write operations on a register.
 //!
 //! Only the coordinator runs an edit. The other replicas receive the resulting state, so a new kind of edit needs no
 //! message format.

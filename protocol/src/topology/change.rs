@@ -62,8 +62,7 @@ pub enum TopologyChange {
         /// If true, quorums ignore the lost members' replicas. Keys that would otherwise lack a quorum are then served
         /// from the remaining replicas.
         writes_off: bool,
-        /// The nodes that vote on this change: normally the keepers (the regular voters), but all members if too many
-        /// keepers are lost.
+        /// The nodes that vote on this change: normally the keepers, but all members if too many keepers are lost.
         by: Voters,
     },
     /// Restores the voting rights of members whose data directories have new IDs. A directory gets a new ID when it is

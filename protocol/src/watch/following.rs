@@ -1,5 +1,4 @@
-//! The interface between a follower (the client-side state machine of a watch or feed) and the code that sends its
-//! requests.
+//! The interface between a follower and the code that sends its requests.
 
 use core::time::Duration;
 

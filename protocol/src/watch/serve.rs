@@ -10,7 +10,7 @@
 //! are loaded and reported. If the position is invalid, all watched keys are reported.
 //!
 //! A request is refused if the client lacks read permission, or if this node is not a replica. It is also refused if
-//! the shard has lost data (is wounded), is stopping or has too many requests.
+//! the shard is wounded, is stopping or has too many requests.
 //!
 //! A topology change, a data loss or a bulk import invalidates all positions, and restarts each request in progress.
 //!

@@ -48,7 +48,7 @@ numbered! {
         Get = 1,
         Put = 2,
         Delete = 3,
-        /// Each item of the batch changes a register (a linearizable key).
+        /// Each item of the batch changes a register.
         Change = 4,
     }
 }

@@ -14,7 +14,7 @@ numbered! {
         Get = 0x10,
         Put = 0x11,
         Delete = 0x12,
-        /// A client's request to change a register (a linearizable key).
+        /// A client's request to change a register.
         Change = 0x13,
         /// A client's request to list keys. Available since client protocol version 2.
         Keys = 0x14,

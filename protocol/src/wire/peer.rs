@@ -83,7 +83,7 @@ pub enum PeerMessage {
         key: ObjectKey,
         holder: NodeId,
     },
-    /// Asks a replica for its stored Paxos record of a register (a linearizable key).
+    /// Asks a replica for its stored Paxos record of a register.
     RegRead {
         /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,

@@ -101,7 +101,7 @@ numbered! {
         /// answering node is not yet a member itself.
         NotYet = 7,
         /// The caller is not authenticated. Its data directory is unknown to the cluster, and it has not proved that it
-        /// knows the cluster key (the members' shared secret).
+        /// knows the cluster key.
         NoClusterKey = 8,
     }
 }

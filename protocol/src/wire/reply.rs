@@ -72,8 +72,8 @@ pub enum DataReply {
         token_low: u32,
         object: EncodedObject,
     },
-    /// The result of a successful `Edit` request, which applies a function to a register (a linearizable key). This
-    /// reply is used only inside a node, and has no wire encoding.
+    /// The result of a successful `Edit` request, which applies a function to a register. This reply is used only
+    /// inside a node, and has no wire encoding.
     Edited {
         receipt: Receipt,
         answer: Bytes,
@@ -169,9 +169,9 @@ numbered! {
         /// The keyspace's conflict policy does not support this operation. Registers accept only register changes as
         /// writes, and other keys accept only puts and deletes.
         OtherPolicy = 20,
-        /// The register (a linearizable key) cannot tell whether this change is a retry that it has already applied. It
-        /// remembers only a limited number of changes. If this was the first attempt, the change has had no effect. The
-        /// client should read the key and send a new change.
+        /// The register cannot tell whether this change is a retry that it has already applied. It remembers only a
+        /// limited number of changes. If this was the first attempt, the change has had no effect. The client should
+        /// read the key and send a new change.
         NotRemembered = 21,
         /// The time to live is 0, longer than the keyspace allows, or set for a request that writes no value.
         BadTtl = 22,

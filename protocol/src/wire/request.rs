@@ -79,9 +79,9 @@ pub struct RequestOptions {
     pub ttl: Option<Duration>,
     /// If true, `ttl` counts from 1970 and not from the write. A write keeps an earlier expiry time this way.
     pub is_ttl_absolute: bool,
-    /// If true, a single replica may answer a get, even for a register (a linearizable key). The answer may be stale,
-    /// or show a write that is still in progress. Its causal context must therefore not be used to change the register.
-    /// This option has no wire encoding.
+    /// If true, a single replica may answer a get, even for a register. The answer may be stale, or show a write that
+    /// is still in progress. Its causal context must therefore not be used to change the register. This option has no
+    /// wire encoding.
     pub takes_any_copy: bool,
 }
 
@@ -117,8 +117,8 @@ pub enum DataRequest {
         options: RequestOptions,
         change: Box<Change>,
     },
-    /// Applies an edit (a function of the current content) to a register. Such requests originate inside a node: they
-    /// have no opcode and are never forwarded.
+    /// Applies an edit to a register. Such requests originate inside a node: they have no opcode and are never
+    /// forwarded.
     Edit {
         key: ObjectKey,
         options: RequestOptions,
@@ -134,8 +134,8 @@ pub enum DataRequest {
     },
 }
 
-/// A client's request to change a register (a linearizable key). The change is applied once, however often it is
-/// retried. Each retry must be identical to the first attempt.
+/// A client's request to change a register. The change is applied once, however often it is retried. Each retry must be
+/// identical to the first attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     /// A random number that identifies the client. It stays the same as long as the client keeps its sequence counter

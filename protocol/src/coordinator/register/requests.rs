@@ -41,8 +41,8 @@ pub(super) enum Purpose {
     Settle(Option<Ticket>),
 }
 
-/// The results of an edit (a read-modify-write function), one for each Paxos attempt that ran it, with the attempt's
-/// ballot. All are kept, because the coordinator learns only later which attempt took effect.
+/// The results of an edit, one for each Paxos attempt that ran it, with the attempt's ballot. All are kept, because the
+/// coordinator learns only later which attempt took effect.
 pub(super) type EditAnswers = Vec<(Ballot, Bytes)>;
 
 /// The result to report for a request if its current Paxos attempt succeeds.
@@ -90,8 +90,8 @@ impl RegisterRequest {
         matches!(self.purpose, Purpose::Get(Requester::Watcher(_)))
     }
 
-    /// True if the request is an edit (a read-modify-write function). The requester never retries an edit, so the
-    /// coordinator keeps retrying it until the deadline.
+    /// True if the request is an edit. The requester never retries an edit, so the coordinator keeps retrying it until
+    /// the deadline.
     pub(super) fn is_edit(&self) -> bool {
         matches!(self.purpose, Purpose::Edit(..))
     }

@@ -1,5 +1,5 @@
-//! Recovery of the topology agreement: all members decide an epoch instead of the keepers (the regular voters). It is
-//! used when most keepers are permanently lost or run on copies of their data directories.
+//! Recovery of the topology agreement: all members decide an epoch instead of the keepers. It is used when most keepers
+//! are permanently lost or run on copies of their data directories.
 //!
 //! The members decide an epoch with a much higher number than the current one. The voters must include a majority of
 //! the keepers, or all surviving keepers. A member that has made a Paxos promise for this epoch accepts no earlier

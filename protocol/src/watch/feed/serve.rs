@@ -12,7 +12,7 @@
 //! keys is answered from the store, and so is a request with an invalid position.
 //!
 //! A request is refused if the client lacks read permission, or if it is meant for another topology epoch or shard. It
-//! is also refused if the shard has lost data (is wounded), is stopping or has too many requests.
+//! is also refused if the shard is wounded, is stopping or has too many requests.
 
 use bytes::Bytes;
 
