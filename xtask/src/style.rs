@@ -1,6 +1,7 @@
 //! Checks the rules of `CONTRIBUTING.md` that a program can check.
 
 mod circles;
+mod fields;
 mod paths;
 mod references;
 
@@ -39,6 +40,13 @@ pub fn check() -> Result<(), String> {
         let name = folder.strip_prefix(root).unwrap_or(&folder).display().to_string();
         match circles::check(&name, &rust_sources(&folder, &files)?) {
             Ok(count) => println!("{count:5} {name}"),
+            Err(problem) => problems.push(problem),
+        }
+    }
+    println!("files that use the most used field:");
+    for (folder, name) in fields::SHARED_TYPES {
+        match fields::check(name, &rust_sources(&root.join(folder), &files)?) {
+            Ok((field, count)) => println!("{count:5} {name}::{field}"),
             Err(problem) => problems.push(problem),
         }
     }

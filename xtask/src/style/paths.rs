@@ -15,7 +15,7 @@ pub struct FilePaths<'a> {
     pub imported: BTreeMap<&'a str, Segments<'a>>,
 }
 
-const TEST_MODULE: [&str; 8] = ["#", "[", "cfg", "(", "test", ")", "]", "mod"];
+pub const TEST_MODULE: [&str; 8] = ["#", "[", "cfg", "(", "test", ")", "]", "mod"];
 
 pub fn paths_of(source: &str) -> FilePaths<'_> {
     let tokens = tokens_of(source);
@@ -90,7 +90,7 @@ fn read_tree<'a, 't>(
 }
 
 /// Skips the tokens up to the first `;` outside braces, or to the end of the first block.
-fn skip_item<'a, 't>(tokens: &'t [&'a str]) -> &'t [&'a str] {
+pub fn skip_item<'a, 't>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     let mut depth = 0;
     let last = tokens.iter().position(|token| {
         depth += i32::from(*token == "{") - i32::from(*token == "}");
@@ -99,7 +99,7 @@ fn skip_item<'a, 't>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     last.map_or(&[], |last| &tokens[last + 1..])
 }
 
-fn is_word(token: &str) -> bool {
+pub fn is_word(token: &str) -> bool {
     token.starts_with(is_word_character)
 }
 
@@ -108,7 +108,7 @@ fn is_word_character(character: char) -> bool {
 }
 
 /// Splits source code into words, `::` and single characters. Leaves out comments and literals of text.
-fn tokens_of(mut source: &str) -> Vec<&str> {
+pub fn tokens_of(mut source: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     while let Some(first) = source.chars().next() {
         let skipped = comment_or_literal_bytes(source);
