@@ -37,6 +37,19 @@ pub(super) struct OpenCatalogue {
     rest_steps: u32,
 }
 
+/// The phase of the background work. The first one that applies is current. An interrupted phase keeps its position in
+/// [`OpenCatalogue`], and resumes there.
+enum RefreshPhase {
+    /// A pass over the stale ranges has reached this one.
+    Rereading(TokenRange),
+    /// A sample has been enlarged, and still lacks its new keys in this range.
+    Widening(TokenRange),
+    /// The pause after an unreadable range or an enlarged sample.
+    Resting,
+    /// The pause has ended, so the next pass may begin.
+    Rested,
+}
+
 /// The result of one scan of the sorted store: the keys up to the token `last` that belong in the catalogue.
 struct StoredNames {
     names: Vec<KeyName>,
@@ -51,20 +64,18 @@ impl OpenCatalogue {
     pub(super) fn new(table: NameTable, limits: CatalogueLimits, upto: Lsn) -> OpenCatalogue {
         let mut stale = TokenRanges::default();
         stale.add(TokenRange::ALL);
-        let (samples, seal, names, checksum, entering_from) = (Samples::new(limits), 0, 0, 0, None);
-        let (stale_from, rest_steps) = (Some(0), 0);
         OpenCatalogue {
             table,
-            samples,
+            samples: Samples::new(limits),
             limits,
-            seal,
+            seal: 0,
             upto,
-            names,
-            checksum,
+            names: 0,
+            checksum: 0,
             stale,
-            entering_from,
-            stale_from,
-            rest_steps,
+            entering_from: None,
+            stale_from: Some(0),
+            rest_steps: 0,
         }
     }
 
@@ -204,34 +215,55 @@ impl OpenCatalogue {
         if !self.has_work() {
             return Ok(());
         }
-        if let Some(stale) = self.stale_from.and_then(|from| self.stale.next_from(from)) {
-            let (reached, is_whole) = self.refresh(store, stale, horizon)?;
-            self.stale_from = reached.checked_add(1);
-            if is_whole {
-                self.stale.remove(TokenRange::new(stale.first.0, reached));
-            } else {
-                self.rest_steps = CATALOGUE_REST_STEPS_MAX;
-            }
-        } else if let Some(first) = self.entering_from {
-            let (reached, is_whole) = self.refresh(store, TokenRange::new(first, u128::MAX), horizon)?;
-            if !is_whole {
-                self.make_stale(TokenRange::new(first, reached));
-            }
-            // Lengthen the pause that follows this scan. Otherwise keys that the sampling misjudges could trigger one
-            // scan after another.
-            self.rest_steps = (self.rest_steps + 2).min(CATALOGUE_REST_STEPS_MAX);
-            self.entering_from = reached.checked_add(1);
-            if self.entering_from.is_none() {
-                self.samples.widened();
-            }
-        } else if self.rest_steps == 0 {
-            self.stale_from = Some(0);
-        } else {
-            self.rest_steps -= 1;
+        match self.phase() {
+            RefreshPhase::Rereading(tokens) => self.reread(store, tokens, horizon)?,
+            RefreshPhase::Widening(tokens) => self.widen(store, tokens, horizon)?,
+            RefreshPhase::Resting => self.rest_steps -= 1,
+            RefreshPhase::Rested => self.stale_from = Some(0),
         }
         self.tidy(horizon)?;
         self.samples.forget_empty();
         self.put_header(uncertain)
+    }
+
+    fn phase(&self) -> RefreshPhase {
+        if let Some(stale) = self.stale_from.and_then(|from| self.stale.next_from(from)) {
+            RefreshPhase::Rereading(stale)
+        } else if let Some(first) = self.entering_from {
+            RefreshPhase::Widening(TokenRange::new(first, u128::MAX))
+        } else if 0 < self.rest_steps {
+            RefreshPhase::Resting
+        } else {
+            RefreshPhase::Rested
+        }
+    }
+
+    /// Refreshes the start of a stale range. An unreadable part stays stale until the next pass.
+    fn reread(&mut self, store: &dyn SortedStore, tokens: TokenRange, horizon: u64) -> io::Result<()> {
+        let (reached, is_whole) = self.refresh(store, tokens, horizon)?;
+        self.stale_from = reached.checked_add(1);
+        if is_whole {
+            self.stale.remove(TokenRange::new(tokens.first.0, reached));
+        } else {
+            self.rest_steps = CATALOGUE_REST_STEPS_MAX;
+        }
+        Ok(())
+    }
+
+    /// Inserts the newly sampled keys at the start of `tokens`. An unreadable part becomes stale.
+    fn widen(&mut self, store: &dyn SortedStore, tokens: TokenRange, horizon: u64) -> io::Result<()> {
+        let (reached, is_whole) = self.refresh(store, tokens, horizon)?;
+        if !is_whole {
+            self.make_stale(TokenRange::new(tokens.first.0, reached));
+        }
+        // Lengthen the pause that follows this scan. Otherwise keys that the sampling misjudges could trigger one scan
+        // after another.
+        self.rest_steps = (self.rest_steps + 2).min(CATALOGUE_REST_STEPS_MAX);
+        self.entering_from = reached.checked_add(1);
+        if self.entering_from.is_none() {
+            self.samples.widened();
+        }
+        Ok(())
     }
 
     /// Rereads keys from the sorted store, and updates the catalogue to match. Covers `tokens` from the first on, but
