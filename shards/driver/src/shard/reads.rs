@@ -9,6 +9,7 @@ use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::view::ClusterView;
 use rondo_storage::{
     ColdFound, ColdGet, ColdRead, ColdStep, DeviceOperation, DiskCondition, ReadResult, Scan, Scanned, Wound,
 };
@@ -33,20 +34,29 @@ impl Shard {
     /// Converts the result of an in-memory lookup to the protocol core's `LoadResult`. Returns `None` if the key must
     /// be read from disk.
     pub(super) fn load_result_of(&mut self, key: &ObjectKey, found: Option<ReadResult>) -> Option<LoadResult> {
-        Some(match found {
-            Some(ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true })
-                if self.wounds.has_unrecorded_loss() || is_only_copy(self.view(), key) =>
+        match found {
+            Some(found) => Some(self.judge_read(found, |view| is_only_copy(view, key))),
+            None if self.store_thread.has_ended() => Some(self.unreadable()),
+            None => None,
+        }
+    }
+
+    /// Converts the result of a read from memory or disk. A doubtful result is unreadable if the loss is not recorded
+    /// yet, or if no other replica can correct it.
+    #[inline]
+    fn judge_read(&mut self, found: ReadResult, is_only_copy: impl Fn(&ClusterView) -> bool) -> LoadResult {
+        match found {
+            ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true }
+                if self.wounds.has_unrecorded_loss() || is_only_copy(self.view()) =>
             {
                 self.unreadable()
             }
-            Some(ReadResult::Object { object, lsn, .. }) => {
+            ReadResult::Object { object, lsn, .. } => {
                 LoadResult::Object { object: EncodedObject::from_checked(object), lsn }
             }
-            Some(ReadResult::Absent { .. }) => LoadResult::Nothing,
-            Some(ReadResult::Lost | ReadResult::Unreadable) => self.unreadable(),
-            None if self.store_thread.has_ended() => self.unreadable(),
-            None => return None,
-        })
+            ReadResult::Absent { .. } => LoadResult::Nothing,
+            ReadResult::Lost | ReadResult::Unreadable => self.unreadable(),
+        }
     }
 
     /// Starts queued disk lookups for as long as the limit on concurrent device reads allows. Skips those whose
@@ -91,25 +101,16 @@ impl Shard {
     }
 
     pub(super) fn take_cold(&mut self, now: Now, read: ColdRead, found: ColdFound, out: &mut Outputs) {
+        let key = || ObjectKey::from_routed(read.routed.clone());
         let found = match self.store.loaded(read.token, &read.routed, found) {
-            ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true }
-                if self.wounds.has_unrecorded_loss()
-                    || ObjectKey::from_routed(read.routed.clone())
-                        .is_none_or(|key| is_only_copy(self.view(), &key)) =>
-            {
-                self.unreadable()
+            found @ (ReadResult::Object { .. } | ReadResult::Absent { .. } | ReadResult::Unreadable) => {
+                self.judge_read(found, |view| key().is_none_or(|key| is_only_copy(view, &key)))
             }
-            ReadResult::Object { object, lsn, .. } => {
-                LoadResult::Object { object: EncodedObject::from_checked(object), lsn }
-            }
-            ReadResult::Absent { .. } => LoadResult::Nothing,
             ReadResult::Lost => {
-                let key = ObjectKey::from_routed(read.routed.clone());
-                self.meet_damage(now, vec![lost_object(&self.store, read.token)], key.into_iter().collect(), out);
+                self.meet_damage(now, vec![lost_object(&self.store, read.token)], key().into_iter().collect(), out);
                 self.counters.lookup_failures += 1;
                 if self.wounds.has_unrecorded_loss() { LoadResult::Unreadable } else { LoadResult::Lost }
             }
-            ReadResult::Unreadable => self.unreadable(),
         };
         self.handle(now, Event::Loaded { ticket: Ticket::from_u64(read.tag), found }, out);
     }
