@@ -19,8 +19,7 @@ use crate::limits::JOBS_MAX;
 pub struct JobStart {
     pub shard: ShardIndex,
     pub directory: PathBuf,
-    /// Identifies the log history that the record numbers (LSNs) belong to. LSNs from different lineages cannot be
-    /// compared.
+    /// Identifies the log history that the LSNs belong to. LSNs from different lineages cannot be compared.
     pub lineage: u64,
     /// The log sequence number up to which the sorted store durably holds all records.
     pub upto: Lsn,

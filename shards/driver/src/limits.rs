@@ -8,7 +8,7 @@ pub const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(100);
 pub const JOBS_MAX: usize = 16;
 /// How long a stopping shard retries writes that the disk refuses.
 pub const STOP_TRIES_FOR: Duration = Duration::from_secs(3);
-/// Delay before retrying a failed write of the wounds (records of data loss) to the manifest.
+/// Delay before retrying a failed write of the wounds to the manifest.
 pub const NOTE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// Interval at which a shard measures the sizes of its files; a checkpoint also triggers a measurement. One measurement
 /// inspects a few hundred files.
@@ -25,8 +25,8 @@ pub const CATALOGUE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub const RECENT_KEY_PAUSE: Duration = Duration::from_millis(1);
 /// Time between two attempts to free space on a full disk. Each may write some small files.
 pub const RELIEF_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum interval between tombstone sweeps (cluster-wide purges of deleted objects) while a voting member's disk is
-/// full. Only voting members propose sweeps. It takes three sweeps to remove expired values from disk.
+/// Maximum interval between tombstone sweeps while a voting member's disk is full. Only voting members propose sweeps.
+/// It takes three sweeps to remove expired values from disk.
 pub const SWEEP_INTERVAL_FULL: Duration = Duration::from_secs(60);
 /// Writes are never throttled until the new memtable is filled to this fraction, however slowly the previous memtable
 /// is being flushed.
@@ -79,17 +79,17 @@ pub const SEND_DELAY_BYTES_MAX: usize = 56 * 1024;
 pub const DEVICE_READS_MAX: usize = 128;
 /// When more disk lookups than this are queued, those that no operation waits for any more are removed.
 pub const DEVICE_READS_QUEUED: usize = 1024;
-/// Compaction counts as backlogged if a lookup may have to check more than this many sorted files (runs). Without a
-/// backlog, the number is at most about forty.
+/// Compaction counts as backlogged if a lookup may have to check more than this many runs. Without a backlog, the
+/// number is at most about forty.
 pub const BACKLOG_RUNS_PER_KEY: u64 = 48;
 /// How long a compaction backlog must last to be reported as a health problem. The backlog from a burst of writes
 /// clears sooner.
 pub const BACKLOG_TROUBLE_AFTER: Duration = Duration::from_secs(300);
-/// Interval at which the repair cursors (positions in other replicas' logs) are saved. After a crash, repair resumes
-/// from the saved positions, so it rechecks the keys written since the last save.
+/// Interval at which the repair cursors are saved. After a crash, repair resumes from the saved positions, so it
+/// rechecks the keys written since the last save.
 pub const CURSORS_SAVE_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval at which a shard checks whether its saved repair cursors (positions in other replicas' logs) need an early
-/// save. This is also the minimum time between saves, each of which syncs a file.
+/// Interval at which a shard checks whether its saved repair cursors need an early save. This is also the minimum time
+/// between saves, each of which syncs a file.
 pub const CURSORS_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time between two reports of a shard for the quotas. A change of the load has reached all nodes after three.
 pub const QUOTA_INTERVAL: Duration = Duration::from_millis(100);

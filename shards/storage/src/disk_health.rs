@@ -117,7 +117,7 @@ pub struct DiskHealth {
     room: Room,
     /// The error of the last write, sync or checkpoint, if it failed and none has succeeded since.
     refusal: Option<(DiskTrouble, String)>,
-    /// True if the log's reserve (space preallocated for a full disk) may have been used, and must be allocated again.
+    /// True if the log's reserve may have been used, and must be allocated again.
     owes_reserve: bool,
     reserve_is_used_up: bool,
     /// When the write or sync in progress began.
@@ -127,8 +127,8 @@ pub struct DiskHealth {
     /// The start of the current period in which disk reads are pending and none has completed. Used to detect a hung
     /// disk.
     read_since: Option<Moment>,
-    /// The earliest time to reallocate the log's reserve (space preallocated for a full disk). The delay grows with
-    /// each write that fails for lack of space. This backoff handles disks that report free space but have none.
+    /// The earliest time to reallocate the log's reserve. The delay grows with each write that fails for lack of space.
+    /// This backoff handles disks that report free space but have none.
     refill_at: Moment,
     refill_after: Duration,
     retry_at: Moment,
@@ -186,8 +186,7 @@ impl DiskHealth {
         [self.busy_since, self.probed_since, self.read_since].into_iter().flatten().min()
     }
 
-    /// Records a successful write. If it may have used the log's reserve (space preallocated for a full disk), the
-    /// reserve is marked for reallocation.
+    /// Records a successful write. If it may have used the log's reserve, the reserve is marked for reallocation.
     pub fn written(&mut self, attempt: Attempt) {
         self.end_attempt(attempt);
         self.owes_reserve |= attempt == Attempt::CommitFromReserve;
@@ -231,8 +230,7 @@ impl DiskHealth {
         self.retry_at = now + self.retry_after;
     }
 
-    /// Records the result of reallocating the log's reserve (space preallocated for a full disk). `is_there` is true on
-    /// success.
+    /// Records the result of reallocating the log's reserve. `is_there` is true on success.
     pub fn refilled(&mut self, is_there: bool, now: Moment) {
         self.busy_since = None;
         if !is_there {
@@ -244,8 +242,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records that the log has freed disk space. `has_lent` is true if it may have given up part of its reserve (space
-    /// preallocated for a full disk), which must then be reallocated later.
+    /// Records that the log has freed disk space. `has_lent` is true if it may have given up part of its reserve, which
+    /// must then be reallocated later.
     pub fn gave_room(&mut self, has_lent: bool) {
         self.busy_since = None;
         self.owes_reserve |= has_lent;
@@ -287,8 +285,8 @@ impl DiskHealth {
         self.refusal.is_none() || self.retry_at <= now
     }
 
-    /// True if it is time to reallocate the log's reserve (space preallocated for a full disk). The disk must have
-    /// space for the reserve plus a new log segment. Otherwise the reserve would be used up again immediately.
+    /// True if it is time to reallocate the log's reserve. The disk must have space for the reserve plus a new log
+    /// segment. Otherwise the reserve would be used up again immediately.
     pub fn may_refill(&self, now: Moment) -> bool {
         self.owes_reserve && self.retry_at.max(self.refill_at) <= now && self.has_room_for_more()
     }

@@ -61,8 +61,8 @@ pub const COLD_WINDOW_BYTES_MAX: u64 = 1024 * 1024 + 64 * 1024;
 /// How often a get starts again because a checkpoint has overtaken it. On a disk that is slower than checkpoints follow
 /// each other, the store thread then answers it.
 pub const COLD_RESTARTS_MAX: u8 = 2;
-/// The maximum size, in bytes, of the summary (key index) of a run file that a merge or a backup writes. It is limited
-/// because the summary is held in memory.
+/// The maximum size, in bytes, of the summary of a run file that a merge or a backup writes. It is limited because the
+/// summary is held in memory.
 pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
 /// The memory for the summaries of all unfinished pieces of a shard's fills, in bytes. The largest piece ends there.
 pub const FILL_SUMMARY_BYTES_MAX: usize = 2 * RUN_SUMMARY_BYTES_MAX;
@@ -146,8 +146,7 @@ pub const STORE_QUEUE_MAX: usize = 256;
 pub const DISK_RETRY_MIN: Duration = Duration::from_millis(100);
 /// Longest retry delay: service should resume soon after the disk recovers.
 pub const DISK_RETRY_MAX: Duration = Duration::from_secs(2);
-/// The free disk space, in bytes, needed to reallocate the log's reserve (space preallocated for a full disk). It
-/// equals the reserve plus one log segment.
+/// The free disk space, in bytes, needed to reallocate the log's reserve. It equals the reserve plus one log segment.
 pub const REFILL_FREE_BYTES: u64 = SEGMENT_BYTES + RESERVE_BYTES;
 /// If a full disk has fewer free bytes than this, the log releases part of its preallocated reserve. A checkpoint needs
 /// the released space to write its small files.
@@ -170,8 +169,8 @@ pub const CHECKPOINT_AGAIN_MAX: Duration = Duration::from_secs(2);
 pub const WOUNDS_MAX: usize = 1024;
 /// The maximum length of the description of a wound, in bytes. Longer descriptions are truncated.
 pub const WOUND_TEXT_BYTES_MAX: usize = 512;
-/// The maximum size of a mirrored (twice-stored) metadata file, in bytes. It is enough for all of a shard's wounds with
-/// their descriptions.
+/// The maximum size of a mirrored metadata file, in bytes. It is enough for all of a shard's wounds with their
+/// descriptions.
 pub const MIRRORED_BYTES_MAX: usize = 4 << 20;
 /// The most failed page reads in one log segment; each may take seconds. Beyond that, the rest of the segment counts as
 /// unreadable.
@@ -179,8 +178,8 @@ pub const READ_ERRORS_MAX: usize = 64;
 /// The maximum number of lost log records whose keys one recovery remembers. For further lost records, it keeps only
 /// the LSNs.
 pub const LOST_RECORDS_MAX: usize = 1 << 16;
-/// The number of log sequence numbers (LSNs) that recovery skips after losing an unknown number of records. No log can
-/// hold this many records, so no lost LSN is reused.
+/// The number of LSNs that recovery skips after losing an unknown number of records. No log can hold this many records,
+/// so no lost LSN is reused.
 pub const LSN_GAP: u64 = 1 << 32;
 /// The most file names to try when the same damaged file is set aside several times in one second.
 pub const SET_ASIDE_NAMES_MAX: u32 = 100;
@@ -216,8 +215,7 @@ pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The maximum number of damaged keys or files that a backup report lists individually. Any further ones are only
 /// counted.
 pub const BACKUP_LOSSES_MAX: usize = 1000;
-/// The size of the largest log segment that a scrub (integrity check) reads into memory, in bytes. rondo never writes a
-/// larger one.
+/// The size of the largest log segment that a scrub reads into memory, in bytes. rondo never writes a larger one.
 pub const SCRUB_SEGMENT_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
 /// The most files that one walk of a data directory visits; a shard has a few hundred.
 pub const DIRECTORY_FILES_MAX: usize = 100_000;

@@ -20,7 +20,7 @@ const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and report
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     pub shard: u16,
-    /// The last checkpointed log sequence number (LSN): the sorted store durably holds all records up to it.
+    /// The last checkpointed LSN: the sorted store durably holds all records up to it.
     #[serde(with = "LsnNumber")]
     pub upto: Lsn,
     /// An upper bound on the timestamps that the hybrid logical clock has issued, as of LSN `upto`. It is the largest

@@ -25,8 +25,7 @@ pub struct SetAside {
 }
 
 impl SetAside {
-    /// Parses a file name that has no directory part. Returns `None` if it is not the name of a set-aside (quarantined)
-    /// file.
+    /// Parses a file name that has no directory part. Returns `None` if it is not the name of a set-aside file.
     pub fn parse(name: &str) -> Option<SetAside> {
         let (before, after) = name.split_once(MARK)?;
         let (seconds, reason) = after.split_once('-')?;

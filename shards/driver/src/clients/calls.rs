@@ -22,7 +22,7 @@ const _: () = assert!(BATCH_ITEMS_MAX <= u16::MAX as usize + 1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestKind {
     Get,
-    /// A put of one key, or an update of a register (a linearizable key).
+    /// A put of one key, or an update of a register.
     Put,
     Delete,
     /// Several keys, answered in one frame.
@@ -74,7 +74,7 @@ pub(super) struct Call {
     /// `Get`.
     pub(super) asked: RequestKind,
     pub(super) keyspace: KeyspacePlace,
-    /// The token (ring position) of the first key in this client frame.
+    /// The token of the first key in this client frame.
     pub(super) token: Token,
     /// The first key of the frame that was admitted. `None` if a quota has refused all.
     pub(super) key: Option<ObjectKey>,

@@ -3,7 +3,7 @@
 //!
 //! A refused request has had no effect. Binary-protocol clients retry it themselves. Redis clients do not expect a
 //! refusal, so they see it only when the command times out. No later command on the same key can overtake the retry,
-//! because a [lane](super::redis) (per-key queue) has only one request in progress.
+//! because a [lane](super::redis) has only one request in progress.
 
 use core::time::Duration;
 

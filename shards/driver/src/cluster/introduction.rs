@@ -32,8 +32,8 @@ pub struct Introduction {
     /// The TLS key that identifies this node's data directory to other nodes. `None` if the node cannot authenticate
     /// with such a key.
     pub key: Option<NodeKey>,
-    /// True if the node has a cluster key (a shared secret). A member with an unrecognised data directory must then
-    /// prove that it knows this key.
+    /// True if the node has a cluster key. A member with an unrecognised data directory must then prove that it knows
+    /// this key.
     pub has_cluster_key: bool,
     /// True if the node also admits remote clients without a login; see [`Entrance::is_open`].
     pub is_open: bool,

@@ -1,4 +1,4 @@
-//! A shard's links (connections) to other nodes.
+//! A shard's links to other nodes.
 //!
 //! [`Links`] decides what to do with each link. Decisions that concern the protocol core are passed to the core
 //! immediately. The other decisions go to the caller, which owns the sockets.

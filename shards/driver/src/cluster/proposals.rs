@@ -25,8 +25,8 @@ pub(crate) struct Proposals {
     looked: Instant,
     ready_since: Option<Instant>,
     sweep_interval: Duration,
-    /// The time since which a tombstone sweep (a cluster-wide purge of deleted objects) has been due. The sweep starts
-    /// once all members report that they are ready for it.
+    /// The time since which a tombstone sweep has been due. The sweep starts once all members report that they are
+    /// ready for it.
     sweep_due_since: Option<Instant>,
     /// When the move in progress began to rest between two steps.
     resting_since: Option<Instant>,

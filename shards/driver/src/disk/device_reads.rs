@@ -1,5 +1,5 @@
-//! Reads keys from the runs (sorted files on disk). The shard requests many pages from the device concurrently, and
-//! they may complete in any order.
+//! Reads keys from the runs. The shard requests many pages from the device concurrently, and they may complete in any
+//! order.
 //!
 //! The number of concurrent device reads is limited, so a lookup is queued until it may start one ("a free slot" in the
 //! diagram). After each read, the lookup either continues with another read, returns its result, or is handed to the

@@ -49,7 +49,7 @@ pub enum HousekeepingTask {
         /// True if one of the obsolete log segment files may be kept for reuse instead of being deleted.
         keeps_spare: bool,
     },
-    /// Record the wounds (ranges with lost data) durably in the manifest.
+    /// Record the wounds durably in the manifest.
     NoteWounds(Wounds),
     /// Preallocate the file of the next segment.
     PrepareSpare,

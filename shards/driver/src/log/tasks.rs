@@ -259,8 +259,8 @@ impl LogState {
     }
 }
 
-/// Returns the operation that records a finished checkpoint (memtable flush) in the manifest, if there is one.
-/// Returns `None` while data losses are waiting to be recorded, because they must come first.
+/// Returns the operation that records a finished checkpoint in the manifest, if there is one. Returns `None` while data
+/// losses are waiting to be recorded, because they must come first.
 fn next_finish(
     now: Now,
     checkpoint: &mut Checkpoint,

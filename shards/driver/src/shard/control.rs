@@ -111,9 +111,9 @@ impl Shard {
         self.with_control(now, out, |control, cx| control.on_agreement_message(cx, from, word));
     }
 
-    /// Returns the members that delay a due tombstone purge (sweep), each with how long the purge has been due. A
-    /// member delays it while unreachable, or until it has compared all its data with the other replicas. Only the
-    /// node's first shard knows this; the others return an empty list.
+    /// Returns the members that delay a due sweep, each with how long the purge has been due. A member delays it while
+    /// unreachable, or until it has compared all its data with the other replicas. Only the node's first shard knows
+    /// this; the others return an empty list.
     pub fn sweep_blockers(&self, now: Now) -> Vec<(&str, Duration)> {
         self.control.as_ref().map(|control| control.sweep_blockers(now.instant, self.view())).unwrap_or_default()
     }

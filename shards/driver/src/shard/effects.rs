@@ -43,7 +43,7 @@ impl Shard {
         }
     }
 
-    /// Performs all actions (effects) that the protocol core has requested. Repeats until they cause no further ones.
+    /// Performs all effects that the protocol core has requested. Repeats until they cause no further ones.
     #[inline]
     pub(super) fn perform_all(&mut self, now: Now, out: &mut Outputs) {
         if !self.effects.is_empty() || !self.follow_ups.is_empty() || self.peers.has_actions() {

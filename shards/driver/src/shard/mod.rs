@@ -130,7 +130,7 @@ pub struct Shard {
     link_delays: LinkDelays,
     /// Reusable buffer for the decoded messages of a peer.
     heard: Vec<(Stamp, PeerMessage)>,
-    /// The node's control plane (gossip and topology agreement); `None` on all shards but the first.
+    /// The node's control plane; `None` on all shards but the first.
     control: Option<Control>,
     calls: Calls,
     quotas: QuotaExchange,

@@ -69,7 +69,7 @@ impl Shard {
     }
 
     /// Checks whether this node runs on an outdated copy of its data directory. Called after a topology change.
-    /// `before` is the previous topology's record of tombstone sweeps (cluster-wide purges of deleted objects).
+    /// `before` is the previous topology's record of tombstone sweeps.
     ///
     /// Every member must take part in a sweep. So if this node has missed the second-to-last sweep, its directory must
     /// be an old copy. That copy may hold objects that were deleted since, so the node fetches all data again from the

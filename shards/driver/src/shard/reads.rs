@@ -138,7 +138,7 @@ impl Shard {
         }
     }
 
-    /// Handles a page of scan results from the store thread. Unreadable objects are recorded as lost data (wounds).
+    /// Handles a page of scan results from the store thread. Unreadable objects are recorded as wounds.
     pub(super) fn take_scanned(&mut self, now: Now, scanned: Scanned, out: &mut Outputs) {
         let mut scanned = self.store.scanned(scanned);
         let wounds = core::mem::take(&mut scanned.wounds);
@@ -162,8 +162,7 @@ impl Shard {
         self.handle(now, Event::Wounded { ranges }, out);
     }
 
-    /// Handles corruption found while reading the store. Ranges already known to be damaged (wounds) are not recorded
-    /// again.
+    /// Handles corruption found while reading the store. Ranges already known to be damaged are not recorded again.
     fn meet_damage(&mut self, now: Now, mut wounds: Vec<Wound>, keys: Vec<ObjectKey>, out: &mut Outputs) {
         wounds.iter_mut().for_each(|wound| wound.found_at_unix = now.wall.millis() / 1000);
         let ranges = ranges_of(wounds.iter());

@@ -1,4 +1,4 @@
-//! Checkpoints: flushing the memtable to sorted files (SSTables).
+//! Checkpoints: flushing the memtable to runs.
 //!
 //! When a checkpoint is due, the memtable is frozen and the store thread writes it. The checkpoint is finished once the
 //! log's manifest records it.
@@ -36,7 +36,7 @@ pub(crate) struct Checkpoint {
     finished_at: Instant,
     /// The time at which the last checkpoint started.
     begun_at: Instant,
-    /// The speed of the last memtable flush (checkpoint), in seconds per memtable byte.
+    /// The speed of the last checkpoint, in seconds per memtable byte.
     seconds_a_byte: f64,
     /// When space was last freed on a full disk.
     relieved_at: Instant,

@@ -15,7 +15,7 @@ use rondo_storage::{Manifest, StoreJob};
 use super::thread::StoreThread;
 use crate::limits::{CURSORS_LOOK_INTERVAL, CURSORS_SAVE_INTERVAL};
 
-/// The key under which the repair cursors (positions in other replicas' logs) are stored in the shard's metadata store.
+/// The key under which the repair cursors are stored in the shard's metadata store.
 const NAME: &str = "cursors";
 
 /// Tracks when the repair cursors were last saved, and what was saved.
@@ -26,8 +26,8 @@ pub(crate) struct CursorSaver {
     wounds_noted: u64,
     looked_at: Instant,
     saved_at: Instant,
-    /// The shard's state when its repair positions (cursors) were last saved: topology version, count of data losses,
-    /// and whether it was in sync. A change of any of these makes most saved cursors obsolete, and triggers a new save.
+    /// The shard's state when its repair cursors were last saved: topology version, count of data losses, and whether
+    /// it was in sync. A change of any of these makes most saved cursors obsolete, and triggers a new save.
     saved_in: Option<(u64, u64, bool)>,
     /// The encoded repair cursors as last saved. Unchanged cursors are not saved again, so an idle shard writes
     /// nothing.
@@ -40,8 +40,8 @@ impl CursorSaver {
         CursorSaver { lineage, wounds_noted, looked_at: now, saved_at: now, saved_in: None, saved: Bytes::new() }
     }
 
-    /// Returns the repair cursors (positions in other replicas' logs) that were saved before the shard restarted.
-    /// Returns an empty buffer if no valid ones were saved.
+    /// Returns the repair cursors that were saved before the shard restarted. Returns an empty buffer if no valid ones
+    /// were saved.
     pub(crate) fn find(&self, values: &BTreeMap<String, Bytes>) -> Bytes {
         let header = self.header();
         let value = values.get(NAME).filter(|value| value.starts_with(&header));
@@ -66,7 +66,7 @@ impl CursorSaver {
         }
     }
 
-    /// Asks the store thread to save the repair cursors (positions in other replicas' logs), if they have changed.
+    /// Asks the store thread to save the repair cursors, if they have changed.
     pub(crate) fn save(&mut self, core: &ShardCore, thread: &mut StoreThread) {
         let value = Bytes::from([self.header(), core.saved_cursors()].concat());
         if value != self.saved {

@@ -1,4 +1,4 @@
-//! Tracks the state of the store thread (the shard's background thread for storage work), and queues jobs for it.
+//! Tracks the state of the store thread, and queues jobs for it.
 
 use std::collections::VecDeque;
 

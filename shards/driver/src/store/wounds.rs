@@ -1,4 +1,4 @@
-//! Changes a shard's wounds (ranges with lost data), and tracks whether the manifest records the changes.
+//! Changes a shard's wounds, and tracks whether the manifest records the changes.
 
 use rondo_protocol::ShardCore;
 use rondo_protocol::node::ShardIndex;
@@ -11,7 +11,7 @@ use crate::limits::NOTE_AGAIN_AFTER;
 /// The changes of the wounds that the manifest lacks. The wounds themselves are in the store.
 #[derive(Debug, Default)]
 pub(crate) struct WoundRecorder {
-    /// True if the set of wounds (ranges with lost data) has changes that are not yet recorded durably.
+    /// True if the set of wounds has changes that are not yet recorded durably.
     has_changes: bool,
     /// True if a newly found data loss is not yet recorded durably. Until then the damaged object must not be
     /// overwritten: after a crash, it would be the only evidence of the loss.
@@ -77,7 +77,7 @@ impl WoundRecorder {
     }
 }
 
-/// Builds a `Wound` (a record of lost data) for the one damaged object at `token`.
+/// Builds a `Wound` for the one damaged object at `token`.
 pub(crate) fn lost_object(store: &ShardStore, token: u128) -> Wound {
     let what = "a stored object is damaged".to_owned();
     let (upto, cause) = (store.committed_lsn(), WoundCause::StoreRot);

@@ -147,9 +147,9 @@ impl<D: RunDisk> Known<D> {
         self.merged.none_missing().map(|()| None)
     }
 
-    /// True if the parent backups already contain `record`. A record's log sequence number (LSN) alone cannot decide
-    /// this. A data directory that was rolled back gives the same LSNs to other writes, objects that repair has imported
-    /// in bulk all have LSN 0, and an interrupted parent backup can lack records of any LSN.
+    /// True if the parent backups already contain `record`. A record's LSN alone cannot decide this. A data directory
+    /// that was rolled back gives the same LSNs to other writes, objects that repair has imported in bulk all have LSN
+    /// 0, and an interrupted parent backup can lack records of any LSN.
     fn has(&self, record: &Newest) -> bool {
         if record.entry.spot.kind == Kind::Removed {
             return !self

@@ -76,7 +76,7 @@ pub struct BackupCoverage {
 pub struct CoverMember {
     pub name: String,
     pub rack: String,
-    /// True if the member's data was written off (declared lost), so that its copies do not count as replicas.
+    /// True if the member's data was written off, so that its copies do not count as replicas.
     #[serde(default)]
     pub is_written_off: bool,
 }
@@ -115,10 +115,10 @@ pub struct KeyspaceRule {
 #[serde(deny_unknown_fields)]
 pub struct ShardPart {
     pub shard: u16,
-    /// A random ID that identifies the history of the shard's write-ahead log. Log sequence numbers (LSNs) are
-    /// comparable only if they have the same lineage ID.
+    /// A random ID that identifies the history of the shard's write-ahead log. LSNs are comparable only if they have
+    /// the same lineage ID.
     pub lineage: u64,
-    /// The last log sequence number (LSN) of this shard that the backup and its parents cover.
+    /// The last LSN of this shard that the backup and its parents cover.
     pub upto: u64,
     /// The backup holds the writes after this log sequence number. It is 0 for a full backup, and the parent backup's
     /// `upto` for an incremental one.

@@ -90,8 +90,8 @@ pub fn place(
     Ok(reader.losses().clone())
 }
 
-/// Computes the `Area` (age and token range) that each run of one backup gets in the restored store. All files get the
-/// same age, `position`. Their token ranges cover the ring without overlap.
+/// Computes the `Area` that each run of one backup gets in the restored store. All files get the same age, `position`.
+/// Their token ranges cover the ring without overlap.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
     let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));

@@ -60,8 +60,7 @@ impl RecentChange {
 }
 
 impl KeyName {
-    /// Builds the catalogue's record (key name and object metadata) for a memtable entry. Returns `None` if the entry
-    /// removes its key.
+    /// Builds the catalogue's record for a memtable entry. Returns `None` if the entry removes its key.
     pub(super) fn of(entry: &Entry) -> Option<KeyName> {
         let (object, routed) = (entry.object.as_ref()?, Arc::clone(&entry.routed));
         Some(KeyName { token: entry.token, routed, purge_at: purge_at(object), object_bytes: object.len() as u32 })

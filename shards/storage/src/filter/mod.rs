@@ -46,8 +46,8 @@ impl RunView {
     }
 }
 
-/// A snapshot of the Bloom filters and sparse indexes (fences) of all runs of a store. Clones share their memory, and
-/// keep the files of the runs open.
+/// A snapshot of the Bloom filters and fences of all runs of a store. Clones share their memory, and keep the files of
+/// the runs open.
 #[derive(Clone)]
 pub struct KeyFilter(Arc<Snapshot>);
 

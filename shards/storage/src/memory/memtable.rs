@@ -50,8 +50,7 @@ pub(crate) struct Entry {
     /// The encoded object, or `None` if the key was removed.
     pub(crate) object: Option<Bytes>,
     pub(crate) lsn: Lsn,
-    /// The index of the previously inserted entry in the same stripe (token range). It links the stripe's entries into
-    /// a list.
+    /// The index of the previously inserted entry in the same stripe. It links the stripe's entries into a list.
     next: u32,
     /// True if the entry was read after it was written. Only such entries move into the cache after the checkpoint.
     was_read: AtomicBool,
@@ -126,8 +125,8 @@ pub(crate) struct Memtable {
     /// The heads of the linked lists of entries, one list per token range (*stripe*). Each head is the index of the
     /// entry inserted last in that range.
     stripes: Box<[u32]>,
-    /// For each token range (*stripe*), a bit mask of the keyspaces that have entries in it; see [`keyspace_bit`]. It
-    /// lets a listing skip the ranges that have no keys of the requested keyspace.
+    /// For each stripe, a bit mask of the keyspaces that have entries in it; see [`keyspace_bit`]. It lets a listing
+    /// skip the ranges that have no keys of the requested keyspace.
     keyspaces: Box<[u64]>,
     bytes: usize,
     /// The count, total size and latest purge time of the purgeable objects that were put into this memtable. A purge

@@ -44,8 +44,7 @@ pub struct Identity {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Written {
     pub(crate) identity: Identity,
-    /// The birthmark (inode, creation time and disk) of the file that contains this value, used to detect a copied
-    /// directory.
+    /// The birthmark of the file that contains this value, used to detect a copied directory.
     pub(crate) birthmark: Birthmark,
 }
 

@@ -8,7 +8,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The directory to which set-aside (quarantined) files are moved before their layout directory is removed.
+/// The directory to which set-aside files are moved before their layout directory is removed.
 const SET_ASIDE: &str = "set-aside";
 
 impl NodeDir {
@@ -66,8 +66,8 @@ impl NodeDir {
         Ok(removed)
     }
 
-    /// Moves a layout's set-aside (quarantined) files to `DIR/set-aside`, so that they survive the removal of the
-    /// layout. Only an operator deletes them.
+    /// Moves a layout's set-aside files to `DIR/set-aside`, so that they survive the removal of the layout. Only an
+    /// operator deletes them.
     pub(crate) fn keep_set_aside(&self, layout: u32) -> Result<(), DirectoryError> {
         let place = self.path.join(SET_ASIDE);
         let mut has_some = false;

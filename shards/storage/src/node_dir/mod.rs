@@ -152,8 +152,7 @@ impl NodeDir {
         Ok(incarnation)
     }
 
-    /// Durably and atomically switches to another layout (set of shard directories). After an error, either the old or
-    /// the new layout is current.
+    /// Durably and atomically switches to another layout. After an error, either the old or the new layout is current.
     pub(crate) fn switch_layout(&mut self, layout: u32, shards: u16) -> Result<(), DirectoryError> {
         self.replace_identity(Identity { layout, shards, ..self.identity.clone() })
     }

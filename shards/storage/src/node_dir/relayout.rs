@@ -56,12 +56,11 @@ pub struct RelayoutReport {
     /// True if the change of the shard count found that acknowledged data was lost. The node then needs a new
     /// incarnation number, so that it never reuses a version ID.
     pub has_lost: bool,
-    /// The error message if the old layout (set of shard directories) could not be removed. The next startup then
-    /// removes it.
+    /// The error message if the old layout could not be removed. The next startup then removes it.
     pub leftover: Option<String>,
 }
 
-/// Why a change of the shard count failed. The old layout (set of shard directories) stays current.
+/// Why a change of the shard count failed. The old layout stays current.
 #[derive(Debug, thiserror::Error)]
 pub enum RelayoutError {
     /// An old shard could not be read, or a new shard could not be written.
@@ -82,8 +81,8 @@ pub enum RelayoutError {
     Directory(#[from] DirectoryError),
 }
 
-/// Changes the shard count of `directory` by building its next layout (set of shard directories) and switching to it.
-/// This blocks; call it from a thread that is not pinned to a core.
+/// Changes the shard count of `directory` by building its next layout and switching to it. This blocks; call it from a
+/// thread that is not pinned to a core.
 ///
 /// # Errors
 /// After an error the old layout stays current, and the incomplete new one is removed.
@@ -107,8 +106,7 @@ pub fn relayout(
     Ok(RelayoutReport { has_lost, leftover: removed.err().map(|error| error.to_string()) })
 }
 
-/// Durably builds the next layout (set of shard directories), without switching to it. Returns true if the old shards
-/// turn out to have lost data.
+/// Durably builds the next layout, without switching to it. Returns true if the old shards turn out to have lost data.
 fn build(
     directory: &NodeDir,
     next: u32,

@@ -81,7 +81,7 @@ pub enum ColdStep {
     Read(PageRead),
     /// The get is finished, with the stored object if the key has one.
     Done(Option<Stored>),
-    /// The get must be repeated on the store thread (the slow path).
+    /// The get must be repeated on the store thread.
     Slow,
 }
 

@@ -17,8 +17,8 @@ use std::io;
 /// batch, or for unwritten space.
 const HOLE: u8 = 0xFF;
 
-/// Why a segment file is set aside (quarantined): a short reason that becomes part of its new name, and a description
-/// for the recovery report.
+/// Why a segment file is set aside: a short reason that becomes part of its new name, and a description for the
+/// recovery report.
 #[derive(Clone, Debug)]
 pub(super) struct Fault {
     pub(super) reason: &'static str,

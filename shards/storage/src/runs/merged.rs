@@ -70,8 +70,7 @@ impl Buffers {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ahead {
     pub(super) bytes_max: usize,
-    /// The size in bytes of the first read of a run's summary (key index). Each further sequential read doubles in
-    /// size.
+    /// The size in bytes of the first read of a run's summary. Each further sequential read doubles in size.
     pub(super) first_summary_bytes: usize,
     /// The size in bytes of the first read from the records section of each input file.
     pub(super) first_record_bytes: usize,

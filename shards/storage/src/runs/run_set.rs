@@ -16,7 +16,7 @@ use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The in-memory index of a run: its Bloom filter and its sparse index (fences).
+/// The in-memory index of a run: its Bloom filter and its fences.
 #[derive(Clone, Debug)]
 pub(super) struct RunIndex {
     pub(super) filter: RunFilter,

@@ -137,13 +137,12 @@ pub(crate) fn outline() -> Vec<u8> {
     outline.finish(7, 1 << 20).encode()
 }
 
-/// Returns the offset of the checksum in an encoded outline file (a run's sparse index and purge times).
+/// Returns the offset of the checksum in an encoded outline file.
 pub(crate) fn outline_checksum_at(bytes: &[u8]) -> Option<usize> {
     Outline::checksum_at(bytes)
 }
 
-/// Decodes an outline file (a run's sparse index and purge times) and encodes it again. Asserts that no index entry
-/// yields an empty byte range.
+/// Decodes an outline file and encodes it again. Asserts that no index entry yields an empty byte range.
 pub(crate) fn read_outline(bytes: &[u8]) -> Option<Vec<u8>> {
     let outline = Outline::decode(bytes).ok()?;
     let TokenRange { first: Token(from), last: Token(to) } = outline.fences.tokens;

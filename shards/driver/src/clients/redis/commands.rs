@@ -1,5 +1,5 @@
 //! Parses the commands of a Redis connection, and starts or defers each one. A command's operations are appended to
-//! per-key queues (lanes), from which they are later submitted as requests.
+//! lanes, from which they are later submitted as requests.
 
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::Now;

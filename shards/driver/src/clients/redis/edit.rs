@@ -1,5 +1,5 @@
 //! Expresses read-modify-write Redis commands as edits: functions that the protocol core applies to the current content
-//! of a register (a linearizable key).
+//! of a register.
 
 use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
@@ -17,7 +17,7 @@ pub(super) const MADE: &[u8] = b"made";
 const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: it exceeds the limits for one key (8 \
     MiB of replies, 1 GiB of values processed)";
 
-/// One Redis command, wrapped as a function that atomically updates a register (a linearizable key).
+/// One Redis command, wrapped as a function that atomically updates a register.
 #[derive(Debug)]
 pub(super) struct KeyEdit {
     pub(super) command: KeyCommand,
@@ -34,7 +34,7 @@ pub(super) struct JoinedEdit {
     pub(super) protocol: Protocol,
 }
 
-/// A Redis transaction that is applied atomically to one register (a linearizable key).
+/// A Redis transaction that is applied atomically to one register.
 #[derive(Debug)]
 pub(super) struct TransactionEdit {
     pub(super) queued: Vec<Queued>,
@@ -255,7 +255,7 @@ fn state_of(held: &Held) -> KeyState {
     KeyState { value: held.value.clone(), expires_at: held.expires_at.map(Hlc::millis) }
 }
 
-/// Converts a key's state after a Redis command into the content to store in its register (a linearizable key).
+/// Converts a key's state after a Redis command into the content to store in its register.
 ///
 /// An unchanged value keeps its buffer, because the register code detects an unchanged value by its address. A new
 /// value is copied. Otherwise the long-lived value would keep the connection's whole receive buffer in memory.

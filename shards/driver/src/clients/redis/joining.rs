@@ -40,8 +40,8 @@ struct Ended {
 }
 
 impl RedisClient<'_> {
-    /// Builds one request from the next per-key queue (lane) that has operations and no request in progress. Returns
-    /// `None` if there is no such queue, or if the connection's limits allow no further request.
+    /// Builds one request from the next lane that has operations and no request in progress. Returns `None` if there is
+    /// no such lane, or if the connection's limits allow no further request.
     pub(super) fn send_lane(&mut self, now: Now) -> Option<ClientWork> {
         let client = self.state.client;
         while self.state.may_send(self.connections.all.get(client)?) && self.has_room() {
@@ -116,7 +116,7 @@ impl RedisClient<'_> {
     }
 }
 
-/// Combines the operations at the front of a lane (per-key queue) into one request. `now` is Unix time in milliseconds.
+/// Combines the operations at the front of a lane into one request. `now` is Unix time in milliseconds.
 fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)> {
     let first = lane.operations.front()?;
     let joins = |other: &&KeyOperation| other.key == first.key && first.action.is_joined_by(&other.action);
@@ -247,8 +247,8 @@ impl RedisConnection {
         self.complete(operation.address, out, |out| out.extend_from_slice(reply));
     }
 
-    /// Replies to the reads at the front of a lane (per-key queue), using the answer to one get. Returns the number of
-    /// reads answered, and the bytes of their replies.
+    /// Replies to the reads at the front of a lane, using the answer to one get. Returns the number of reads answered,
+    /// and the bytes of their replies.
     fn answer_reads(&mut self, lane: &mut Lane, sent: &Sent, answer: &DataReply, out: &mut Vec<u8>) -> (u32, usize) {
         let (protocol, value_bytes) = (self.session.protocol(), found_bytes(answer));
         let (mut count, mut reply_bytes) = (0, 0);
@@ -269,8 +269,8 @@ impl RedisConnection {
         (count as u32, reply_bytes)
     }
 
-    /// Replies with `error` to the first `count` operations of a lane (per-key queue), whose request was refused or has
-    /// an unknown outcome.
+    /// Replies with `error` to the first `count` operations of a lane, whose request was refused or has an unknown
+    /// outcome.
     fn fail_request(&mut self, lane: &mut Lane, count: usize, (answer, error): (&DataReply, &str), out: &mut Vec<u8>) {
         let is_write = lane.operations.front().is_some_and(|first| !first.is_read());
         let is_unknown = matches!(answer, DataReply::Unknown { .. });

@@ -1,4 +1,4 @@
-//! Splits Redis commands into one operation per key, and appends each operation to its key's queue (lane).
+//! Splits Redis commands into one operation per key, and appends each operation to its key's lane.
 
 use std::sync::Arc;
 use std::vec::IntoIter;
@@ -38,7 +38,7 @@ struct Binding {
     sequence: Option<u32>,
 }
 
-/// The keys of a multi-key command that have not yet been added to their per-key queues (lanes).
+/// The keys of a multi-key command that have not yet been added to their lanes.
 #[derive(Debug)]
 pub(super) struct PendingItems {
     keyspace: Arc<str>,
@@ -131,8 +131,8 @@ impl RedisClient<'_> {
         ObjectKey::new_in(keyspace.as_bytes(), key, arena).expect("the command has checked the key")
     }
 
-    /// Adds the keys of a multi-key command to their per-key queues (lanes), as far as ordering and limits allow. The
-    /// remaining keys are deferred.
+    /// Adds the keys of a multi-key command to their lanes, as far as ordering and limits allow. The remaining keys are
+    /// deferred.
     pub(super) fn begin_items(&mut self, mut pending: Box<PendingItems>) -> Progress {
         while let Some((name, _)) = pending.items.as_slice().first() {
             if TURN_REQUESTS_MAX <= self.connections.turn.begun {

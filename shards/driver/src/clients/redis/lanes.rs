@@ -71,7 +71,7 @@ pub(super) struct Lane {
     counted: (usize, usize),
 }
 
-/// The in-flight request for the operations at the front of a lane (per-key queue).
+/// The in-flight request for the operations at the front of a lane.
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) operations: usize,
@@ -180,8 +180,8 @@ impl Lanes {
         lane.operations.push_back(operation);
     }
 
-    /// Reserves a key for a script by creating an empty lane (per-key queue) for it. Later operations on the key wait
-    /// until [`Lanes::take`] and [`Lanes::restore`] are called. The key must not have a lane yet.
+    /// Reserves a key for a script by creating an empty lane for it. Later operations on the key wait until
+    /// [`Lanes::take`] and [`Lanes::restore`] are called. The key must not have a lane yet.
     pub(super) fn occupy(&mut self, token: Token) {
         let former = self.lanes.insert(token, Lane::default());
         debug_assert!(former.is_none(), "a script waits for the lane of its key");
@@ -199,7 +199,7 @@ impl Lanes {
         }
     }
 
-    /// Returns the lane (per-key queue) to send next, with its token.
+    /// Returns the lane to send next, with its token.
     pub(super) fn next_ready(&self) -> Option<(Token, &Lane)> {
         let token = *self.ready.front()?;
         Some((token, self.lanes.get(&token)?))
@@ -219,8 +219,7 @@ impl Lanes {
         lane.sent = Some(sent);
     }
 
-    /// Temporarily removes the lane (per-key queue) whose request or script has finished. The caller must then call
-    /// [`Lanes::restore`].
+    /// Temporarily removes the lane whose request or script has finished. The caller must then call [`Lanes::restore`].
     pub(super) fn take(&mut self, token: Token) -> Option<Lane> {
         let mut lane = self.lanes.remove(&token)?;
         let (lone, sent_bytes) = lane.sent.as_ref().map_or((false, 0), |sent| (sent.lone_set.is_some(), sent.bytes));

@@ -94,7 +94,7 @@ struct RedisConnection {
     /// The command number of a pending `EXEC`, and a copy of the Redis session from before it. The copy is restored if
     /// the transaction is not applied.
     rollback: Option<(u32, Box<RespSession>)>,
-    /// The epoch (topology version) at the time when the Redis command `WATCH` read its key.
+    /// The epoch at the time when the Redis command `WATCH` read its key.
     watch_epoch: u64,
     /// When the connection's next command stops waiting for its keyspace to be created.
     keyspace_until: Option<Instant>,

@@ -1,5 +1,5 @@
-//! Implements `EXEC`. A transaction on one key of a register (linearizable) keyspace is applied as one atomic change.
-//! Any other transaction runs its commands one after the other.
+//! Implements `EXEC`. A transaction on one key of a register keyspace is applied as one atomic change. Any other
+//! transaction runs its commands one after the other.
 
 use std::sync::Arc;
 

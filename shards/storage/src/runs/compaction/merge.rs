@@ -46,7 +46,7 @@ impl Cut {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Writes the next output file (piece) of `merge`, limited to roughly `bytes_max` bytes.
+    /// Writes the next piece of `merge`, limited to roughly `bytes_max` bytes.
     pub(in crate::runs) fn merge_piece(
         &self,
         run_set: &RunSet<D>,

@@ -81,7 +81,7 @@ pub(crate) struct Spot {
     pub(crate) offset: u64,
 }
 
-/// An entry of a run's summary (key index): the location and metadata of one record.
+/// An entry of a run's summary: the location and metadata of one record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Entry {
     pub(crate) spot: Spot,

@@ -29,7 +29,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// The minimum size of an entry in a run's summary (key index), in bytes.
+/// The minimum size of an entry in a run's summary, in bytes.
 const ENTRY_BYTES_MIN: u64 = 48;
 
 /// An open run file, with its verified footer and block directory.
@@ -216,7 +216,7 @@ impl<D: RunDisk> Run<D> {
         self.stretches.partition_point(|stretch| stretch.token <= token).checked_sub(1)
     }
 
-    /// The indexes of the summary blocks (stretches) that overlap `tokens`.
+    /// The indexes of the stretches that overlap `tokens`.
     pub(crate) fn stretches_in(&self, tokens: TokenRange) -> Range<usize> {
         self.stretch_of(tokens.first.0).unwrap_or(0)..self.stretch_of(tokens.last.0).map_or(0, |last| last + 1)
     }

@@ -94,7 +94,7 @@ impl Fences {
     }
 }
 
-/// Builds the sparse index (fences) of a run from its entries, which must be added in order.
+/// Builds the fences of a run from its entries, which must be added in order.
 pub(in crate::runs) struct FenceBuilder {
     tokens: TokenRange,
     fences: Vec<Fence>,

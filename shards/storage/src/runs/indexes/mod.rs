@@ -1,5 +1,5 @@
-//! Keeps the Bloom filters and sparse indexes (fences) of the runs in memory, as far as [`residency`] allows. It
-//! loads those that fit, rebuilds missing ones from the runs' summaries, and drops the rest.
+//! Keeps the Bloom filters and fences of the runs in memory, as far as [`residency`] allows. It loads those that fit,
+//! rebuilds missing ones from the runs' summaries, and drops the rest.
 
 pub(super) mod expiry;
 pub(super) mod fences;
