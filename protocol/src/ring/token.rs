@@ -1,5 +1,7 @@
 //! The position of a key on the ring.
 
+use core::fmt;
+
 use crate::encoding::{fields, newtypes, optional};
 
 /// A key's position on the ring: XXH3-128 (seed 0) of `u16-LE keyspace length | keyspace | key`.
@@ -7,6 +9,9 @@ use crate::encoding::{fields, newtypes, optional};
 pub struct Token(pub u128);
 
 impl Token {
+    pub const MIN: Token = Token(0);
+    pub const MAX: Token = Token(u128::MAX);
+
     /// The token of a key in routed form (`u16-LE keyspace length | keyspace | key`).
     pub fn of_routed(routed: &[u8]) -> Token {
         Token(xxhash_rust::xxh3::xxh3_128(routed))
@@ -16,6 +21,17 @@ impl Token {
     /// was issued.
     pub fn low32(self) -> u32 {
         self.0 as u32
+    }
+
+    /// The next token, or `None` at the end of the ring.
+    pub fn successor(self) -> Option<Token> {
+        self.0.checked_add(1).map(Token)
+    }
+}
+
+impl fmt::LowerHex for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::LowerHex::fmt(&self.0, f)
     }
 }
 
@@ -31,10 +47,14 @@ optional!(Token);
 fields!(TokenRange: first, last);
 
 impl TokenRange {
-    pub const ALL: TokenRange = TokenRange { first: Token(0), last: Token(u128::MAX) };
+    pub const ALL: TokenRange = TokenRange { first: Token::MIN, last: Token::MAX };
 
     pub const fn new(first: u128, last: u128) -> TokenRange {
         TokenRange { first: Token(first), last: Token(last) }
+    }
+
+    pub const fn single(token: Token) -> TokenRange {
+        TokenRange { first: token, last: token }
     }
 
     pub fn contains(self, token: Token) -> bool {
