@@ -11,8 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_shards::{Node, ShardJob};
 use rondo_storage::StoreJob;
 use rondo_storage::sorted_store::{PageLimits, ScanPage};
@@ -35,7 +34,7 @@ pub(super) struct Search {
 struct SearchState {
     followed_at: Instant,
     /// The next token of each shard; `None` once it is searched.
-    next: Vec<Option<u128>>,
+    next: Vec<Option<Token>>,
     unreadable: u64,
     /// The sizes and keys, the largest last.
     largest: BTreeSet<(u32, ObjectKey)>,
@@ -84,7 +83,8 @@ pub(super) fn of_node(insight: &Insight, node: &Node, starts: bool) -> Result<Bi
         answer.is_running = !search.is_stopped.load(Ordering::Acquire);
         let (mut state, view) = (locked(&search.state), node.view());
         state.followed_at = Instant::now();
-        let done = |next: &Option<u128>| next.map_or(1.0, |token| rounded(token as f64 / u128::MAX as f64).min(0.999));
+        let done =
+            |next: &Option<Token>| next.map_or(1.0, |token| rounded(token.0 as f64 / u128::MAX as f64).min(0.999));
         answer.share_done = state.next.iter().map(done).sum::<f64>() / shards as f64;
         (answer.searched_unix_ms, answer.unreadable) = (Some(search.began_unix_ms), state.unreadable);
         let existing = state.largest.iter().filter(|(_, key)| view.keyspace(key.keyspace()).is_some());
@@ -95,7 +95,7 @@ pub(super) fn of_node(insight: &Insight, node: &Node, starts: bool) -> Result<Bi
 
 impl Search {
     fn begin(lifecycle: Arc<Lifecycle>, shards: usize) -> std::io::Result<Arc<Search>> {
-        let next = vec![Some(0); shards];
+        let next = vec![Some(Token::MIN); shards];
         let state = SearchState { followed_at: Instant::now(), next, unreadable: 0, largest: BTreeSet::new() };
         let search = Arc::new(Search { began_unix_ms: unix_millis(), is_stopped: Arc::default(), state: state.into() });
         let running = Arc::clone(&search);
@@ -129,7 +129,7 @@ impl Search {
             let (sender, limits) =
                 (sender.clone(), PageLimits { entries_max: SEARCH_PAGE_KEYS, bytes_max: SEARCH_PAGE_BYTES });
             let job = StoreJob::new(move |store| {
-                drop(sender.send((shard, store.scan(TokenRange::new(first, u128::MAX), limits, false))))
+                drop(sender.send((shard, store.scan(TokenRange { first, last: Token::MAX }, limits, false))))
             });
             lifecycle.with_node(|node| node.run_on_store(ShardIndex(shard), job));
         }

@@ -127,13 +127,13 @@ impl<'a> Source<'a> {
     /// True if the backup's manifest records lost data in a token range that overlaps `tokens`.
     fn is_wounded(&self, tokens: TokenRange) -> bool {
         let mut wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
-        wounds.any(|wound| wound.from < wound.to && wound.from <= tokens.last.0 && tokens.first.0 <= wound.to)
+        wounds.any(|wound| wound.from < wound.to && wound.from <= tokens.last && tokens.first <= wound.to)
     }
 
     /// The tokens of the single objects in `tokens` that were unreadable when the backup was made.
-    fn lost_objects(&self, tokens: TokenRange) -> BTreeSet<u128> {
+    fn lost_objects(&self, tokens: TokenRange) -> BTreeSet<Token> {
         let wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
-        let objects = wounds.filter(|wound| wound.from == wound.to && tokens.contains(Token(wound.from)));
+        let objects = wounds.filter(|wound| wound.from == wound.to && tokens.contains(wound.from));
         objects.map(|wound| wound.from).collect()
     }
 }
@@ -174,7 +174,7 @@ impl NodeBackups<'_> {
     fn shortfall(&self, keyspace: &CoverKeyspace, vnode: TokenRange) -> Shortfall {
         let replicas = self.latest.replicas(vnode, keyspace.replicas);
         let mut without_backup = Vec::new();
-        let mut lacking: BTreeMap<u128, Vec<NodeId>> = BTreeMap::new();
+        let mut lacking: BTreeMap<Token, Vec<NodeId>> = BTreeMap::new();
         for node in &replicas {
             let all = self.by_node.get(node).into_iter().flatten();
             let usable = all.filter(|source| source.holds(keyspace, vnode, &replicas));
@@ -323,16 +323,16 @@ pub(crate) mod tests {
 
     #[test]
     fn an_unreadable_object_is_missing_if_a_quorum_of_backups_lacks_it() {
-        let without = |node: &str, members: &str, copies: u8, token: u128| {
+        let without = |node: &str, members: &str, copies: u8, token: Token| {
             let (cause, what) = (WoundCause::StoreRot, String::new());
             let wound = Wound { from: token, to: token, upto: Lsn(1), keys: Some(1), cause, what, found_at_unix: 0 };
             let shards = vec![ShardPart { wounds: vec![wound].into(), ..ShardPart::default() }];
             BackupManifest { shards, ..backup(node, 1, members, copies) }
         };
-        assert_eq!(judge([&without("a", "a", 1, 7)]).is_whole(), Some(false));
-        let of_three = |tokens: [u128; 3]| [0, 1, 2].map(|at| without(["a", "b", "c"][at], "a b c", 3, tokens[at]));
-        assert_eq!(judge(&of_three([7, 8, 9])), Coverage::default());
-        assert_eq!(judge(&of_three([7, 7, 9])).is_whole(), Some(false));
+        assert_eq!(judge([&without("a", "a", 1, Token(7))]).is_whole(), Some(false));
+        let of_three = |tokens: [Token; 3]| [0, 1, 2].map(|at| without(["a", "b", "c"][at], "a b c", 3, tokens[at]));
+        assert_eq!(judge(&of_three([7, 8, 9].map(Token))), Coverage::default());
+        assert_eq!(judge(&of_three([7, 7, 9].map(Token))).is_whole(), Some(false));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use bytes::Bytes;
 use core::fmt;
 use rondo_protocol::repair::messages::StoredRecords;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::{Arc, Mutex};
 
 /// A request for one page of stored records, from the start of a token range.
@@ -29,7 +29,7 @@ pub struct RangeExport {
     pub prefixes: Vec<Vec<u8>>,
     /// The sorted tokens to leave out, because the memtable has newer entries for them. See
     /// [`crate::ShardStore::tokens_in_memory`].
-    pub replaced: Vec<u128>,
+    pub replaced: Vec<Token>,
     /// The last record before those of `replaced`; returned unchanged with the page.
     pub checkpoint: Lsn,
     /// False for a receiver of version 0.3.0 or earlier, which takes only plain records.
@@ -42,7 +42,7 @@ pub struct ExportedPage {
     pub tag: u64,
     pub records: StoredRecords,
     /// The token at which the next page begins; `None` at the end of the range.
-    pub next: Option<u128>,
+    pub next: Option<Token>,
     /// True if the page lacks a requested record because of damage.
     pub has_omitted: bool,
     /// The highest LSN of the page's records.
@@ -79,7 +79,7 @@ pub type Accept = Box<dyn FnMut(Offered<'_>) -> bool + Send>;
 pub struct Offered<'a> {
     /// An index into [`Import::pages`].
     pub page: usize,
-    pub token: u128,
+    pub token: Token,
     pub routed: &'a [u8],
     /// `None` if the record stays compressed.
     pub object: Option<&'a Bytes>,
@@ -94,7 +94,7 @@ pub struct ImportOutcome {
     pub is_full: bool,
     /// The tokens of the placed piece for which the store has another record. That record hides the imported one, so the
     /// caller must merge the two.
-    pub hidden: Vec<u128>,
+    pub hidden: Vec<Token>,
     /// True if `hidden` is incomplete, because of its limit or of damage.
     pub hides_more: bool,
 }
@@ -126,7 +126,7 @@ pub enum BulkChange {
 
 impl RangeExport {
     /// True if the request asks for this key.
-    pub(crate) fn wants(&self, token: u128, routed: &[u8]) -> bool {
+    pub(crate) fn wants(&self, token: Token, routed: &[u8]) -> bool {
         let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(StorageBug::ReplacedIsExported);
         !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
     }

@@ -34,7 +34,7 @@ use bytes::Bytes;
 use checkpoint::Frozen;
 pub use prefetch::{FETCHED_TOGETHER_MAX, Purpose};
 pub use reads::{MemoryHit, ReadResult};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -178,7 +178,7 @@ impl ShardStore {
         pending
     }
 
-    fn put(&mut self, token: u128, routed: &[u8], object: Option<&[u8]>, lsn: Lsn) -> Arc<[u8]> {
+    fn put(&mut self, token: Token, routed: &[u8], object: Option<&[u8]>, lsn: Lsn) -> Arc<[u8]> {
         let key = HashedKey::new(&self.seeds, token, routed);
         let (routed, is_new) = self.active.put(&key, object, lsn);
         if is_new {

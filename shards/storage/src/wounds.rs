@@ -10,9 +10,9 @@ use crate::error::StorageError;
 use crate::limits::{WOUND_TEXT_BYTES_MAX, WOUNDS_MAX};
 use crate::manifest::Manifest;
 use crate::mirrored_file::{Choice, MirroredFile};
-use crate::record::{Lsn, LsnNumber};
+use crate::record::{Lsn, LsnNumber, TokenNumber};
 use core::fmt;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -81,8 +81,10 @@ impl fmt::Display for WoundCause {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wound {
-    pub from: u128,
-    pub to: u128,
+    #[serde(with = "TokenNumber")]
+    pub from: Token,
+    #[serde(with = "TokenNumber")]
+    pub to: Token,
     /// Writes up to and including this LSN may be missing. Later writes are not affected.
     #[serde(with = "LsnNumber")]
     pub upto: Lsn,
@@ -98,7 +100,7 @@ pub struct Wound {
 impl Wound {
     /// Creates a wound for unreadable data of the sorted store in `tokens`.
     pub(crate) fn of_store(tokens: TokenRange, upto: Lsn, keys: Option<u64>, what: &str, found_at_unix: u64) -> Wound {
-        let (from, to) = (tokens.first.0, tokens.last.0);
+        let TokenRange { first: from, last: to } = tokens;
         Wound { from, to, upto, keys, cause: WoundCause::StoreRot, what: what.to_owned(), found_at_unix }
     }
 
@@ -110,8 +112,8 @@ impl Wound {
         Wound { cause: WoundCause::NewDirectory, ..lost }
     }
 
-    pub(crate) fn tokens(&self) -> TokenRange {
-        TokenRange::new(self.from, self.to)
+    pub fn tokens(&self) -> TokenRange {
+        TokenRange { first: self.from, last: self.to }
     }
 
     fn merge(&mut self, other: Wound) {
@@ -135,7 +137,7 @@ pub struct Wounds {
     wounds: Vec<Wound>,
     /// The running maximum of the end tokens in `wounds`: element `i` is the maximum over `wounds[..=i]`. It bounds the
     /// search for the ranges that contain a token.
-    reach: Vec<u128>,
+    reach: Vec<Token>,
 }
 
 impl Wounds {
@@ -156,7 +158,7 @@ impl Wounds {
         if self.wounds.len() > WOUNDS_MAX {
             self.join_closest();
         }
-        let reaches = self.wounds.iter().scan(0, |reach, wound| {
+        let reaches = self.wounds.iter().scan(Token::MIN, |reach, wound| {
             *reach = wound.to.max(*reach);
             Some(*reach)
         });
@@ -169,7 +171,7 @@ impl Wounds {
     }
 
     fn join_closest(&mut self) {
-        let gap = |at: &usize| self.wounds[at + 1].from.saturating_sub(self.wounds[*at].to);
+        let gap = |at: &usize| self.wounds[at + 1].from.0.saturating_sub(self.wounds[*at].to.0);
         let closest =
             (0..self.wounds.len() - 1).min_by_key(gap).expect("there are more than the bound, which is not 0");
         let later = self.wounds.remove(closest + 1);
@@ -178,11 +180,11 @@ impl Wounds {
 
     /// Returns the wound that covers `token`, or `None` if there is none. Among several, returns the one with the
     /// highest `upto`. Fast if there are no wounds.
-    pub fn covers(&self, token: u128) -> Option<&Wound> {
+    pub fn covers(&self, token: Token) -> Option<&Wound> {
         self.around(token).max_by_key(|wound| wound.upto)
     }
 
-    fn around(&self, token: u128) -> impl Iterator<Item = &Wound> {
+    fn around(&self, token: Token) -> impl Iterator<Item = &Wound> {
         let begun = self.wounds.partition_point(|wound| wound.from <= token);
         let candidates = (0..begun).rev().take_while(move |&at| token <= self.reach[at]).map(|at| &self.wounds[at]);
         candidates.filter(move |wound| token <= wound.to && wound.cause != WoundCause::Promises)
@@ -191,7 +193,7 @@ impl Wounds {
     /// True if a newer version of an object may have been lost. The object has the token `token`, and was written at
     /// `lsn`. Pass `Lsn(0)` for an absent key. Data that is missing only because the data directory is new does not
     /// count as lost.
-    pub fn doubt(&self, token: u128, lsn: Lsn) -> bool {
+    pub fn doubt(&self, token: Token, lsn: Lsn) -> bool {
         let is_loss = |wound: &&Wound| wound.cause.is_loss() && lsn <= wound.upto;
         !self.wounds.is_empty() && self.around(token).any(|wound| is_loss(&wound))
     }
@@ -323,7 +325,15 @@ mod tests {
 
     fn wound(from: u128, to: u128, upto: u64) -> Wound {
         let what = format!("{from} to {to}");
-        Wound { from, to, upto: Lsn(upto), keys: Some(1), cause: WoundCause::LogRot, what, found_at_unix: 9 }
+        Wound {
+            from: Token(from),
+            to: Token(to),
+            upto: Lsn(upto),
+            keys: Some(1),
+            cause: WoundCause::LogRot,
+            what,
+            found_at_unix: 9,
+        }
     }
 
     fn wounds(all: &[(u128, u128, u64)]) -> Wounds {
@@ -333,10 +343,12 @@ mod tests {
     #[test]
     fn a_key_is_doubted_up_to_the_wound_that_goes_furthest() {
         let wounds = wounds(&[(10, 90, 5), (20, 30, 9), (25, 25, 7), (95, 95, 3)]);
-        let upto = |token: u128| wounds.covers(token).map(|wound| wound.upto.0);
+        let upto = |token: u128| wounds.covers(Token(token)).map(|wound| wound.upto.0);
         let found = [9, 10, 20, 25, 30, 31, 90, 91, 95, 96].map(upto);
         assert_eq!(found, [None, Some(5), Some(9), Some(9), Some(9), Some(5), Some(5), None, Some(3), None]);
-        assert!(wounds.doubt(25, Lsn(9)) && !wounds.doubt(25, Lsn(10)) && !wounds.doubt(9, Lsn(0)));
+        assert!(
+            wounds.doubt(Token(25), Lsn(9)) && !wounds.doubt(Token(25), Lsn(10)) && !wounds.doubt(Token(9), Lsn(0))
+        );
     }
 
     #[test]
@@ -345,7 +357,7 @@ mod tests {
             (0..WOUNDS_MAX as u128 + 200).map(|n| (n * n * 10, n * n * 10, n as u64)).collect();
         let wounds = wounds(&all);
         assert_eq!(wounds.len(), WOUNDS_MAX);
-        assert!(all.iter().all(|&(token, _, upto)| wounds.doubt(token, Lsn(upto))));
+        assert!(all.iter().all(|&(token, _, upto)| wounds.doubt(Token(token), Lsn(upto))));
         let keys: u64 = wounds.iter().filter_map(|wound| wound.keys).sum();
         assert_eq!(keys, all.len() as u64);
     }

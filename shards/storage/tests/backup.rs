@@ -4,7 +4,7 @@ use crate::keyring;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use proptest::prelude::*;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::backup::{
     BackupCoverage, BackupError, BackupManifest, Bucket, Chain, CoverKeyspace, CoverMember, ListedFile, Losses, Medium,
     MultipartUpload, Repository, ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
@@ -31,11 +31,11 @@ const CLUSTER: u128 = 7;
 const SHARDS: u16 = 2;
 
 /// Keys by token and name, each with its record and object.
-type Contents = BTreeMap<(u128, Vec<u8>), (u64, Vec<u8>)>;
+type Contents = BTreeMap<(Token, Vec<u8>), (u64, Vec<u8>)>;
 
 /// Key `n` of vnode `n % 4`.
-fn key(n: u64) -> (u128, Vec<u8>) {
-    (u128::from(n % 4) << 126 | u128::from(n) << 64, format!("\x01\0k{n}").into_bytes())
+fn key(n: u64) -> (Token, Vec<u8>) {
+    (Token(u128::from(n % 4) << 126 | u128::from(n) << 64), format!("\x01\0k{n}").into_bytes())
 }
 
 fn cover() -> BackupCoverage {
@@ -90,7 +90,7 @@ impl Node {
         for shard in 0..SHARDS {
             let disk = StdDisk::open(self.shard(shard).join(STORE_DIR), &keyring()).expect("a disk");
             let mut store = RunStore::on(disk).expect("a store");
-            let own = newest.iter().filter(|((token, _), _)| (token >> 126) as u16 % SHARDS == shard);
+            let own = newest.iter().filter(|((token, _), _)| (token.0 >> 126) as u16 % SHARDS == shard);
             let entries = own.map(|((token, routed), (lsn, object))| {
                 let object = Some(object).filter(|object| !object.is_empty());
                 SortedEntry { token: *token, routed, object, lsn: Lsn(*lsn) }
@@ -108,7 +108,7 @@ impl Node {
     fn fill(&mut self, keys: core::ops::Range<u64>) {
         for n in keys {
             let ((token, routed), object) = (key(n), Bytes::from(format!("filled {n}")));
-            let disk = StdDisk::open(self.shard((token >> 126) as u16 % SHARDS).join(STORE_DIR), &crate::keyring())
+            let disk = StdDisk::open(self.shard((token.0 >> 126) as u16 % SHARDS).join(STORE_DIR), &crate::keyring())
                 .expect("a disk");
             let entry = SortedEntry { token, routed: &routed, object: Some(&object), lsn: Lsn(0) };
             RunStore::on(disk).expect("a store").import(import_of(&table_of([entry], Lsn(0))))().expect("written");
@@ -456,7 +456,7 @@ fn what_a_wound_hides_or_nobody_can_read_is_left_out_and_told() {
     node.write((0..10).map(|n| (n, vec![1; 30])));
     let store = node.shard(0).join(STORE_DIR);
     let (token, routed) = key(4);
-    let stored = [&token.to_be_bytes()[..], &routed].concat();
+    let stored = [&token.0.to_be_bytes()[..], &routed].concat();
     let files = fs::read_dir(store).expect("a store").map(|file| file.expect("a file").path());
     for path in files.filter(|path| path.to_string_lossy().contains("/run-")) {
         let mut bytes = fs::read(&path).expect("readable");
@@ -474,7 +474,7 @@ fn what_a_wound_hides_or_nobody_can_read_is_left_out_and_told() {
 }
 
 /// The objects of a data directory, as nodes find them with this engine.
-fn contents_of(directory: &NodeDir, engine: Engine) -> BTreeMap<(u128, Vec<u8>), Vec<u8>> {
+fn contents_of(directory: &NodeDir, engine: Engine) -> BTreeMap<(Token, Vec<u8>), Vec<u8>> {
     let mut found = BTreeMap::new();
     for shard in 0..directory.identity().shards {
         let options = RecoverOptions {
@@ -723,7 +723,7 @@ fn a_filled_run_that_vanished_or_was_replaced_is_a_loss_of_the_backup() {
             StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
         let entry = SortedEntry { token, routed: &routed, object: Some(&object), lsn: Lsn(0) };
         let piece =
-            Import { placed_at: Some(TokenRange::new(token, token + 1)), ..import_of(&table_of([entry], Lsn(0))) };
+            Import { placed_at: Some(TokenRange::new(token.0, token.0 + 1)), ..import_of(&table_of([entry], Lsn(0))) };
         RunStore::open(&path, &config).expect("a store").import(piece)().expect("written");
         assert_eq!(node.back_up(&[]).losses(), [""; 0]);
         let files = fs::read_dir(&path).expect("a store").map(|file| file.expect("a file").path());

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use rondo_protocol::repair::messages::StoredRecords;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::bulk::RangeExport;
 use rondo_storage::testing::{export_of, import_at, table_of};
 use rondo_storage::{
@@ -26,8 +26,8 @@ const DICTIONARIES: DictionaryLimits =
 type Model = BTreeMap<u64, Bytes>;
 type Store = RunStore<TracedDisk>;
 
-fn token(key: u64) -> u128 {
-    u128::from(key) << 120 | u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15))
+fn token(key: u64) -> Token {
+    Token(u128::from(key) << 120 | u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15)))
 }
 
 /// The common part of the objects of one `shape`. It does not compress by itself, so only a dictionary helps.
@@ -73,7 +73,7 @@ fn write(store: &mut Store, model: &mut Model, shape: u8, keys: impl IntoIterato
 fn damaged(store: &Store, model: &Model) -> usize {
     let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
     for entry in page.expect("scanned").entries {
-        assert_eq!(entry.object.as_ref(), model.get(&((entry.token >> 120) as u64)));
+        assert_eq!(entry.object.as_ref(), model.get(&((entry.token.0 >> 120) as u64)));
     }
     let is_damaged = |(key, object): &(&u64, &Bytes)| {
         let found = cold_get(store, token(**key), ROUTED).0;
@@ -156,7 +156,7 @@ fn other_rewrites_keep_objects_compressed_while_decompression_is_paused() {
     }
     store.compact().expect("merged");
     assert_eq!((store.sizes().runs, store.sizes().is_expansion_paused), (1, true));
-    store.drop_ranges(&[TokenRange::new(0, token(20))])().expect("dropped");
+    store.drop_ranges(&[TokenRange::new(0, token(20).0)])().expect("dropped");
     model.retain(|key, _| 20 < *key);
     store.compact().expect("merged");
     assert!(ratio(&store).is_some_and(|ratio| 3.0 < ratio), "{:?}", ratio(&store));
@@ -346,7 +346,7 @@ fn load<'a>(store: &mut Store, parts: impl IntoIterator<Item = (&'a str, usize, 
         }
     }
     let entries = records.iter().map(|(lsn, routed, object)| SortedEntry {
-        token: u128::from(lsn.wrapping_mul(0x9E37_79B9_7F4A_7C15)) << 64,
+        token: Token(u128::from(lsn.wrapping_mul(0x9E37_79B9_7F4A_7C15)) << 64),
         routed,
         object: Some(object),
         lsn: Lsn(*lsn),

@@ -2,6 +2,7 @@
 //! data.
 
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use rondo_storage::testing::table_of;
 use rondo_storage::{Lsn, RunStore, SortedEntry, SortedStore, SortedStoreError, write_checkpoint};
 use std::collections::BTreeMap;
@@ -20,8 +21,8 @@ const KEYS: u64 = 16;
 /// For each key: the record that wrote it last, and whether that was a delete.
 type Model = BTreeMap<u64, (u64, bool)>;
 
-fn token(key: u64) -> u128 {
-    u128::from(key) << 100
+fn token(key: u64) -> Token {
+    Token(u128::from(key) << 100)
 }
 
 /// A store on a small disk, with a model of its content.

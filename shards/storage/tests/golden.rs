@@ -4,6 +4,7 @@
 //! `RONDO_GOLDEN=write cargo test -p rondo-storage --test storage golden::`.
 
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use rondo_storage::testing::table_of;
 use rondo_storage::{LogRecord, Lsn, MemorySortedStore, RunStore, SortedEntry, write_checkpoint};
 
@@ -47,7 +48,7 @@ fn beside_runs() -> TracedDisk {
     for (upto, keys) in [(3, 0..3), (4, 1..2)] {
         let object = Bytes::from_static(b"object");
         let entry = |key: u128| SortedEntry {
-            token: key << 125 | key << 40 | key,
+            token: Token(key << 125 | key << 40 | key),
             routed: b"key",
             object: Some(&object),
             lsn: Lsn(upto),
@@ -127,7 +128,7 @@ fn the_files_of_this_version_are_read_as_what_they_say() {
     let shard = Shard::open(&hurt, &mut sorted, small_options()).expect("opened");
     let wounds: Vec<_> = shard.recovered.store.wounds().iter().cloned().collect();
     let said: Vec<_> = wounds.iter().map(|wound| (wound.from, wound.to, wound.upto.0, wound.keys)).collect();
-    assert_eq!(said, [(0, 0, 1, Some(1)), (0, u128::MAX, 4, None)]);
+    assert_eq!(said, [(Token(0), Token(0), 1, Some(1)), (Token::MIN, Token::MAX, 4, None)]);
     assert!(wounds[1].what.contains("1 records, lsn 4 to 4"), "{}", wounds[1].what);
     assert_eq!(wounds[0].found_at_unix, 1_800_000_000);
 }

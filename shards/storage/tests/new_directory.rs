@@ -1,5 +1,6 @@
 //! A new directory lacks the data of the other replicas, and has a wound until it is filled from them.
 
+use rondo_protocol::ring::Token;
 use rondo_storage::{Lsn, Manifest, MemorySortedStore, ReadResult, RecoverOptions, WoundCause, Wounds, run_ready};
 
 use crate::support::traced::TracedDisk;
@@ -13,7 +14,7 @@ fn with_others() -> RecoverOptions {
 fn lacks_everything(shard: &Shard) -> bool {
     let found: Vec<_> =
         shard.recovered.store.wounds().iter().map(|wound| (wound.from, wound.to, wound.cause)).collect();
-    found == [(0, u128::MAX, WoundCause::NewDirectory)]
+    found == [(Token::MIN, Token::MAX, WoundCause::NewDirectory)]
 }
 
 #[test]
@@ -67,7 +68,7 @@ fn a_node_without_others_is_whole_whoever_made_its_directory() {
     for options in [small_options(), with_others()] {
         let mut shard = Shard::open(&disk, &mut sorted, options).expect("opened");
         assert_eq!(shard.look(&sorted, 2), Seen::Absent);
-        assert_eq!(shard.recovered.store.lookup(9, b"k"), Some(ReadResult::Absent { is_doubtful: false }));
+        assert_eq!(shard.recovered.store.lookup(Token(9), b"k"), Some(ReadResult::Absent { is_doubtful: false }));
     }
     assert_eq!(Shard::open(&disk, &mut sorted, with_others()).expect("opened").recovered.store.last_lsn(), Lsn(0));
 }

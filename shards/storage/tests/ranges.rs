@@ -6,7 +6,7 @@ use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, stride};
 use bytes::Bytes;
 use rondo_protocol::repair::messages::StoredRecords;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::bulk::{ExportedPage, Import, Offered, RangeExport};
 use rondo_storage::testing::{BackupChain, export_of, import_at, table_of};
 use rondo_storage::{
@@ -25,8 +25,8 @@ const ROUTED: &[u8] = b"key";
 type Model = BTreeMap<u64, Bytes>;
 
 /// Ascends with the key, and has random low bits for the filters.
-fn token(key: u64) -> u128 {
-    u128::from(key) << 120 | u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15))
+fn token(key: u64) -> Token {
+    Token(u128::from(key) << 120 | u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15)))
 }
 
 fn tokens(keys: &Range<u64>) -> TokenRange {
@@ -126,7 +126,8 @@ fn open(disk: &TracedDisk, index_bytes: usize) -> RunStore<TracedDisk> {
 fn content(store: &dyn SortedStore) -> Model {
     let found = |key| Some((key, cold_get(store, token(key), ROUTED).0.expect("readable")?.object));
     let got: Model = (0..KEYS).filter_map(found).filter(|(_, object)| object != GONE_AT_70).collect();
-    let scanned = all_entries(store).into_iter().filter_map(|entry| Some(((entry.token >> 120) as u64, entry.object?)));
+    let scanned =
+        all_entries(store).into_iter().filter_map(|entry| Some(((entry.token.0 >> 120) as u64, entry.object?)));
     assert!(scanned.filter(|(_, object)| object != GONE_AT_70).eq(got.clone()), "a scan differs from the gets");
     got
 }
@@ -147,7 +148,7 @@ fn gets_scans_and_backups_find_the_newest_objects_whatever_is_merged_imported_or
                 );
                 assert!(backups.back_up(&world.store, &TracedDisk::default()).expect("copied").is_empty());
                 let restored = backups.objects().expect("readable").into_iter();
-                let restored = restored.map(|((token, _), stored)| ((token >> 120) as u64, stored.object));
+                let restored = restored.map(|((token, _), stored)| ((token.0 >> 120) as u64, stored.object));
                 assert!(
                     restored.filter(|(_, object)| object != GONE_AT_70).eq(world.model.clone()),
                     "seed {seed}, step {step}"
@@ -231,7 +232,7 @@ fn a_lost_piece_is_missed_for_its_range_alone_also_while_its_inputs_are_there() 
         world.disk.lose(&piece);
         let mut store = open(&world.disk, usize::MAX);
         let [loss] = &store.losses()[..] else { panic!("{:?}", store.losses()) };
-        assert!(loss.from == 0 && loss.to < token(KEYS / 2) && loss.upto == Lsn(KEYS), "{loss:?}");
+        assert!(loss.from == Token(0) && loss.to < token(KEYS / 2) && loss.upto == Lsn(KEYS), "{loss:?}");
         world.model.retain(|key, _| loss.to < token(*key));
         store.compact().expect("nothing hides the loss");
         assert_eq!(open(&world.disk, usize::MAX).losses().len(), 1);

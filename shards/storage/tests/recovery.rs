@@ -1,6 +1,7 @@
 //! Recovery after a power cut returns all acknowledged writes, or an error that describes the problem.
 
 use proptest::prelude::*;
+use rondo_protocol::ring::Token;
 use rondo_storage::{
     DiskTrouble, LogRecord, Lsn, MemorySortedStore, RecoverOptions, RecoveryReport, StorageError, WalLimits, Wounds,
     run_ready,
@@ -122,7 +123,7 @@ fn every_flipped_bit_costs_at_most_the_record_or_the_batch_that_it_hit() {
             2 => {
                 assert_eq!(report.wounds.len(), 1, "byte {at}: {report:?}");
                 assert!(
-                    (report.wounds[0].from, report.wounds[0].to) == (0, u128::MAX)
+                    (report.wounds[0].from, report.wounds[0].to) == (Token::MIN, Token::MAX)
                         && report.wounds[0].what.contains("2 records"),
                     "{report:?}"
                 );

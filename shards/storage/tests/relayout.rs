@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use core::ops::ControlFlow;
+use rondo_protocol::ring::Token;
 use rondo_storage::{
     Disk, DiskFile, Engine, LogRecord, NodeDir, NodeDirOptions, RecoverOptions, RelayoutError, RelayoutOptions,
     RelayoutReport, RunStore, STORE_DIR, SortedStore, StdDisk, StoreConfig, StoreLimits, WalLimits, relayout,
@@ -29,12 +30,12 @@ const WAL: WalLimits = WalLimits { segment_bytes: 1 << 20, reserve_bytes: 64 << 
 type Objects = BTreeMap<u64, Vec<u8>>;
 
 /// Spreads consecutive keys far apart on the ring.
-fn token(key: u64) -> u128 {
-    u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15)) << 64 | u128::from(key)
+fn token(key: u64) -> Token {
+    Token(u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15)) << 64 | u128::from(key))
 }
 
 fn owner(key: u64, shards: u16) -> u16 {
-    ((token(key) >> (128 - u32::from(VNODE_BITS))) % u128::from(shards)) as u16
+    ((token(key).0 >> (128 - u32::from(VNODE_BITS))) % u128::from(shards)) as u16
 }
 
 fn directory_options(shards: u16) -> NodeDirOptions {
@@ -324,7 +325,7 @@ fn what_was_set_aside_survives_its_layout() {
 /// Flips a bit in the stored object of `key`, directly in the file.
 fn spoil(path: &Path, key: u64, shards: u16) {
     let store = path.join(format!("layout-0001/shard-{:03}/{STORE_DIR}", owner(key, shards)));
-    let stored_key = [&token(key).to_be_bytes()[..], &key.to_be_bytes()].concat();
+    let stored_key = [&token(key).0.to_be_bytes()[..], &key.to_be_bytes()].concat();
     assert!(rot(&store, &stored_key, stored_key.len()), "key {key} is not there");
 }
 

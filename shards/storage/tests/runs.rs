@@ -2,7 +2,7 @@
 //! and results do not depend on filters or fences.
 
 use bytes::Bytes;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     Disk, DiskFile, Engine, Lsn, PageLimits, RunStore, SortedEntry, SortedStore, StdDisk, run_ready, write_checkpoint,
@@ -22,8 +22,8 @@ const KEYS: u64 = 40;
 /// Model of a store: the record number of each key, which determines its object.
 type Model = BTreeMap<u64, u64>;
 
-fn token(key: u64) -> u128 {
-    u128::from(key) << 120
+fn token(key: u64) -> Token {
+    Token(u128::from(key) << 120)
 }
 
 fn object(lsn: u64) -> Vec<u8> {
@@ -59,7 +59,7 @@ fn damaged(store: &dyn SortedStore, model: &Model) -> Result<usize, String> {
     }
     let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
     let page = page.map_err(|error| error.to_string())?;
-    let readable = page.entries.iter().all(|entry| model.get(&((entry.token >> 120) as u64)) == Some(&entry.lsn.0));
+    let readable = page.entries.iter().all(|entry| model.get(&((entry.token.0 >> 120) as u64)) == Some(&entry.lsn.0));
     let is_same =
         page.gaps.is_empty() && page.unreadable.len() == damaged && page.entries.len() + damaged == model.len();
     if readable && is_same { Ok(damaged) } else { Err(format!("a scan shows something else than gets: {page:?}")) }
@@ -281,7 +281,7 @@ fn a_run_that_is_gone_is_told_until_it_is_noted() {
     for _ in 0..2 {
         let losses = home.open_runs().losses();
         let said: Vec<_> = losses.iter().map(|loss| (loss.from, loss.to, loss.upto)).collect();
-        assert_eq!(said, [(0, u128::MAX, lost)]);
+        assert_eq!(said, [(Token::MIN, Token::MAX, lost)]);
     }
     home.open_runs().forget_losses().expect("noted");
     let store = indexed(&home);
@@ -294,7 +294,7 @@ fn scan(store: &dyn SortedStore) -> Vec<(u64, u64)> {
     let all = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
     let page = store.scan(TokenRange::ALL, all, false).expect("readable");
     let held = page.entries.iter().filter(|entry| entry.digest.is_some());
-    held.map(|entry| ((entry.token >> 120) as u64, entry.purge_at)).collect()
+    held.map(|entry| ((entry.token.0 >> 120) as u64, entry.purge_at)).collect()
 }
 
 #[test]
@@ -363,7 +363,8 @@ fn a_scan_of_a_few_keys_does_not_read_every_run_again() {
     let mut store = RunStore::on(disk.clone()).expect("opened");
     let token = |key: u64| u128::MAX / u128::from(ALL) * u128::from(key);
     for run in 0..RUNS {
-        let entry = |key| SortedEntry { token: token(key), routed: b"key", object: Some(&object), lsn: Lsn(run + 1) };
+        let entry =
+            |key| SortedEntry { token: Token(token(key)), routed: b"key", object: Some(&object), lsn: Lsn(run + 1) };
         let entries = (run..ALL).step_by(RUNS as usize).map(entry);
         write_checkpoint(&mut store, &table_of(entries, Lsn(run + 1))).expect("written");
     }

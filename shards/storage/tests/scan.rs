@@ -21,8 +21,8 @@ const LIMITS: StoreLimits = StoreLimits {
 };
 
 /// Three keys share a token.
-fn token(key: u8) -> u128 {
-    u128::from(key / 3) * 10
+fn token(key: u8) -> Token {
+    Token(u128::from(key / 3) * 10)
 }
 
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ struct Shard {
     store: ShardStore,
     worker: StoreWorker,
     answers: VecDeque<StoreAnswer>,
-    model: BTreeMap<(u128, u8), Bytes>,
+    model: BTreeMap<(Token, u8), Bytes>,
 }
 
 impl Shard {
@@ -170,8 +170,8 @@ impl Shard {
 
     fn check(&self, page: &Scanned) {
         let Scan { ranges, whole, .. } = &page.scan;
-        let is_wanted = |token: u128| ranges.iter().any(|range| range.contains(Token(token)));
-        let is_covered = |token: u128| is_wanted(token) && page.upto.is_none_or(|upto| token <= upto);
+        let is_wanted = |token: Token| ranges.iter().any(|range| range.contains(token));
+        let is_covered = |token: Token| is_wanted(token) && page.upto.is_none_or(|upto| token <= upto);
         let expected: Vec<_> = self.model.iter().filter(|((token, _), _)| is_covered(*token)).collect();
         let found: Vec<_> = page.entries.iter().map(|entry| ((entry.token, entry.routed[0]), entry.digest)).collect();
         assert_eq!(found, expected.iter().map(|(key, object)| (**key, Some(xxh3_64(object)))).collect::<Vec<_>>());
@@ -179,7 +179,7 @@ impl Shard {
             assert_eq!(entry.object.as_ref(), whole.then_some(object));
         }
         assert!(page.wounds.is_empty() && page.unreadable.is_empty());
-        assert!(page.upto.is_none_or(|upto| ranges[0].first.0 <= upto), "each page brings the end nearer: {page:?}");
+        assert!(page.upto.is_none_or(|upto| ranges[0].first <= upto), "each page brings the end nearer: {page:?}");
     }
 }
 
@@ -204,14 +204,14 @@ fn written(keys: u8) -> MemorySortedStore {
     store
 }
 
-fn pages(worker: &mut StoreWorker, mut first: u128, entries_max: usize) -> Vec<Scanned> {
+fn pages(worker: &mut StoreWorker, mut first: Token, entries_max: usize) -> Vec<Scanned> {
     let mut pages = Vec::new();
     loop {
         let scan = Scan {
             tag: 1,
             since: None,
             keyspace: None,
-            ranges: vec![TokenRange::new(first, u128::MAX)],
+            ranges: vec![TokenRange { first, last: Token::MAX }],
             whole: false,
             bytes_max: 1 << 20,
             entries_max,
@@ -222,7 +222,7 @@ fn pages(worker: &mut StoreWorker, mut first: u128, entries_max: usize) -> Vec<S
         let upto = page.upto;
         pages.push(page);
         let Some(upto) = upto else { return pages };
-        first = upto + 1;
+        first = Token(upto.0 + 1);
     }
 }
 
@@ -230,7 +230,7 @@ fn pages(worker: &mut StoreWorker, mut first: u128, entries_max: usize) -> Vec<S
 fn a_page_never_ends_between_two_keys_of_one_token() {
     let mut worker = StoreWorker::new(Box::new(written(9)));
     for (entries_max, expected) in [(1, vec![3, 3, 3]), (3, vec![3, 3, 3]), (4, vec![6, 3]), (100, vec![9])] {
-        let found: Vec<_> = pages(&mut worker, 0, entries_max).iter().map(|page| page.entries.len()).collect();
+        let found: Vec<_> = pages(&mut worker, Token(0), entries_max).iter().map(|page| page.entries.len()).collect();
         assert_eq!(found, expected, "pages of {entries_max}");
     }
 }
@@ -242,7 +242,7 @@ fn a_damaged_object_is_a_wound_until_its_key_is_written_again() {
     let mut worker = StoreWorker::new(Box::new(sorted));
     let mut store = ShardStore::new(LIMITS, 8, Lsn(9), 0, false);
     let mut look = |store: &ShardStore| {
-        let page = store.scanned(pages(&mut worker, 0, 100).remove(0));
+        let page = store.scanned(pages(&mut worker, Token(0), 100).remove(0));
         let wounds: Vec<_> = page.wounds.iter().map(|wound| (wound.from, wound.to, wound.upto, wound.cause)).collect();
         (page.entries.len(), page.unreadable.len(), wounds)
     };

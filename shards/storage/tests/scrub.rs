@@ -1,6 +1,7 @@
 //! A scrub reports every injected fault with its location, and reports nothing for intact data.
 
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
@@ -24,7 +25,7 @@ fn a_damaged_object_is_named_and_becomes_a_wound_once_until_it_is_written_again(
     shard(directory.path());
     let sound = check_store(directory.path(), &Wounds::default());
     assert_eq!((sound.objects, sound.damaged, sound.cut_short), (1000, 0, None), "{:?}", sound.damage);
-    let stored = [&token(5).to_be_bytes()[..], b"key-5", &[5; 100]].concat();
+    let stored = [&token(5).0.to_be_bytes()[..], b"key-5", &[5; 100]].concat();
     let store = directory.path().join(STORE_DIR);
     let runs = || {
         fs::read_dir(&store).expect("a store").map(|file| file.expect("a file").path()).filter(|path| path.is_file())
@@ -125,7 +126,15 @@ fn noted_wounds_are_there_after_a_restart() {
     let mut wounds = Wounds::default();
     let what = "damaged".to_owned();
     let cause = WoundCause::StoreRot;
-    wounds.add(Wound { from: 7 << 100, to: 7 << 100, upto: Lsn(1000), keys: Some(1), cause, what, found_at_unix: 77 });
+    wounds.add(Wound {
+        from: Token(7 << 100),
+        to: Token(7 << 100),
+        upto: Lsn(1000),
+        keys: Some(1),
+        cause,
+        what,
+        found_at_unix: 77,
+    });
     run_ready(wounds.note(&disk, &mut manifest)).expect("noted");
     assert!(manifest.is_wounded);
     assert_eq!(run_ready(Wounds::read(&disk)).expect("sound"), wounds);

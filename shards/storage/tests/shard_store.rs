@@ -2,6 +2,7 @@
 //! object in any interleaving.
 
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use rondo_storage::limits::WOUNDS_MAX;
 use rondo_storage::{
     LogRecord, Lsn, MemorySortedStore, ReadResult, ShardStore, SortedStore, SortedStoreError, StoreAnswer, StoreLimits,
@@ -25,8 +26,8 @@ fn append(store: &mut ShardStore, key: u8, object: Bytes) -> Lsn {
 }
 
 /// Two keys share a token.
-fn token(key: u8) -> u128 {
-    u128::from(key / 2)
+fn token(key: u8) -> Token {
+    Token(u128::from(key / 2))
 }
 
 fn commit(store: &mut ShardStore) {
@@ -38,21 +39,21 @@ fn commit(store: &mut ShardStore) {
 #[test]
 fn absent_is_said_only_when_it_is_known() {
     let mut store = ShardStore::new(LIMITS, 8, Lsn(9), 0, false);
-    assert_eq!(store.lookup(1, b"k"), None);
-    assert_eq!(store.loaded(1, b"k", Ok(None)), ReadResult::Absent { is_doubtful: false });
-    assert_eq!(store.lookup(1, b"k"), Some(ReadResult::Absent { is_doubtful: false }));
-    assert_eq!(store.lookup(1, b"other"), None, "another key of the same token");
+    assert_eq!(store.lookup(Token(1), b"k"), None);
+    assert_eq!(store.loaded(Token(1), b"k", Ok(None)), ReadResult::Absent { is_doubtful: false });
+    assert_eq!(store.lookup(Token(1), b"k"), Some(ReadResult::Absent { is_doubtful: false }));
+    assert_eq!(store.lookup(Token(1), b"other"), None, "another key of the same token");
 }
 
 #[test]
 fn an_answer_from_the_disk_does_not_hide_what_was_written_meanwhile() {
     let mut store = ShardStore::new(LIMITS, 8, Lsn(9), 0, false);
-    assert_eq!(store.lookup(0, &[1]), None);
+    assert_eq!(store.lookup(Token(0), &[1]), None);
     let lsn = append(&mut store, 1, Bytes::from_static(b"new"));
     let unreadable = Err(SortedStoreError::Unreadable { what: "rotted".to_owned() });
-    let delivered = store.loaded(0, &[1], Ok(Some(Stored { object: Bytes::from_static(b"old"), lsn: Lsn(1) })));
+    let delivered = store.loaded(Token(0), &[1], Ok(Some(Stored { object: Bytes::from_static(b"old"), lsn: Lsn(1) })));
     assert_eq!(delivered, ReadResult::Object { object: Bytes::from_static(b"new"), lsn, is_doubtful: false });
-    assert_eq!(store.loaded(0, &[1], unreadable), delivered, "a write heals a damaged object");
+    assert_eq!(store.loaded(Token(0), &[1], unreadable), delivered, "a write heals a damaged object");
 }
 
 #[test]
@@ -67,10 +68,10 @@ fn no_read_returns_an_object_that_was_not_checked() {
         assert_eq!(store.lookup(token(2), &[2]), Some(ReadResult::Unreadable));
     }
     let found = |object: &Bytes| Ok(Some(Stored { object: object.clone(), lsn: Lsn(1) }));
-    assert_eq!(store.loaded(7, b"k", found(&bad)), ReadResult::Unreadable);
-    assert_eq!(store.lookup(7, b"k"), None, "it is not in the cache");
-    assert!(matches!(store.loaded(7, b"k", found(&good)), ReadResult::Object { .. }));
-    assert!(matches!(store.in_memory(7, b"k"), Some(ReadResult::Object { lsn: Lsn(0), .. })));
+    assert_eq!(store.loaded(Token(7), b"k", found(&bad)), ReadResult::Unreadable);
+    assert_eq!(store.lookup(Token(7), b"k"), None, "it is not in the cache");
+    assert!(matches!(store.loaded(Token(7), b"k", found(&good)), ReadResult::Object { .. }));
+    assert!(matches!(store.in_memory(Token(7), b"k"), Some(ReadResult::Object { lsn: Lsn(0), .. })));
     // An object that replaces a checked one is checked itself.
     append(&mut store, 1, bad);
     assert_eq!(store.in_memory(token(1), &[1]), Some(ReadResult::Unreadable));
@@ -154,7 +155,7 @@ fn what_was_read_since_it_was_written_settles_into_the_cache_with_the_next_appen
 
 #[test]
 fn a_lost_key_is_not_answered_from_the_cache_however_many_are_lost() {
-    let lost = |token: u128| Wound {
+    let lost = |token: Token| Wound {
         from: token,
         to: token,
         upto: Lsn(1),
@@ -164,22 +165,21 @@ fn a_lost_key_is_not_answered_from_the_cache_however_many_are_lost() {
         found_at_unix: 0,
     };
     let mut store = ShardStore::new(LIMITS, 8, Lsn(1), 0, false);
-    store.add_wounds((0..WOUNDS_MAX as u128).map(|place| lost(1000 + 10 * place)));
+    store.add_wounds((0..WOUNDS_MAX as u128).map(|place| lost(Token(1000 + 10 * place))));
     let found = || Ok(Some(Stored { object: Bytes::from_static(b"old"), lsn: Lsn(1) }));
-    assert!(matches!(store.loaded(7, b"k", found()), ReadResult::Object { .. }));
-    assert!(matches!(store.lookup(7, b"k"), Some(ReadResult::Object { .. })), "it is in the cache");
-    store.add_wounds([lost(7)]);
-    assert_eq!(store.lookup(7, b"k"), None);
+    assert!(matches!(store.loaded(Token(7), b"k", found()), ReadResult::Object { .. }));
+    assert!(matches!(store.lookup(Token(7), b"k"), Some(ReadResult::Object { .. })), "it is in the cache");
+    store.add_wounds([lost(Token(7))]);
+    assert_eq!(store.lookup(Token(7), b"k"), None);
     let doubtful = ReadResult::Object { object: Bytes::from_static(b"old"), lsn: Lsn(0), is_doubtful: true };
-    assert_eq!(store.loaded(7, b"k", found()), doubtful);
-    assert_eq!(store.lookup(7, b"k"), None, "what is doubtful is not cached");
-    assert_eq!(store.loaded(1000, b"k", Ok(None)), ReadResult::Absent { is_doubtful: true });
+    assert_eq!(store.loaded(Token(7), b"k", found()), doubtful);
+    assert_eq!(store.lookup(Token(7), b"k"), None, "what is doubtful is not cached");
+    assert_eq!(store.loaded(Token(1000), b"k", Ok(None)), ReadResult::Absent { is_doubtful: true });
     let lsn = append(&mut store, 14, Bytes::from_static(b"new"));
-    assert!(
-        matches!(store.lookup(7, &[14]), Some(ReadResult::Object { is_doubtful: false, lsn: found, .. }) if found == lsn)
-    );
+    let written = store.lookup(Token(7), &[14]);
+    assert!(matches!(written, Some(ReadResult::Object { is_doubtful: false, lsn: found, .. }) if found == lsn));
     store.clear_wounds(false, true);
-    assert!(matches!(store.loaded(7, b"k", found()), ReadResult::Object { is_doubtful: false, .. }));
+    assert!(matches!(store.loaded(Token(7), b"k", found()), ReadResult::Object { is_doubtful: false, .. }));
 }
 
 /// Runs the worker until it answers the request, and installs each new filter in the store.
@@ -213,8 +213,8 @@ fn put_all(store: &mut ShardStore, worker: &mut StoreWorker, keys: Range<u32>) {
     store.checkpointed(table.last_lsn());
 }
 
-fn spread(key: u32) -> u128 {
-    xxh3_128(&key.to_le_bytes())
+fn spread(key: u32) -> Token {
+    Token(xxh3_128(&key.to_le_bytes()))
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn the_filter_denies_no_key_that_left_memory_and_most_strangers() {
     let limits = StoreLimits { cache_bytes_max: 0, memtable_bytes_max: 1 << 20, ..LIMITS };
     let mut worker = StoreWorker::new(Box::new(MemorySortedStore::new()));
     let mut store = ShardStore::new(limits, 8, Lsn(0), 0, false);
-    assert_eq!(store.lookup(u128::MAX, b"stranger"), None, "nothing is known of the store yet");
+    assert_eq!(store.lookup(Token::MAX, b"stranger"), None, "nothing is known of the store yet");
     let mut keys = 0;
     for _ in 0..5 {
         put_all(&mut store, &mut worker, keys..keys + 700);
@@ -243,7 +243,7 @@ fn only_the_sorted_store_can_tell_of_keys_on_their_way_past_the_log() {
     store.take_filter(nothing.clone());
     let find = |store: &mut ShardStore| store.lookup(spread(7), b"given");
     assert_eq!(find(&mut store), Some(ReadResult::Absent { is_doubtful: false }));
-    store.begin_import(vec![rondo_protocol::ring::TokenRange::new(spread(7), spread(7))]);
+    store.begin_import(vec![rondo_protocol::ring::TokenRange::single(spread(7))]);
     assert_eq!(find(&mut store), None);
     store.take_filter(nothing);
     assert_eq!(find(&mut store), None, "a merge has ended, and they are still on their way");

@@ -1,7 +1,7 @@
 //! The contract of `SortedStore`, checked for every implementation.
 
 use bytes::Bytes;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::import_of;
 use rondo_storage::testing::table_of;
@@ -26,13 +26,13 @@ fn on_each_engine(story: impl Fn(&Home)) {
 #[test]
 fn the_last_object_of_a_key_is_the_one_that_is_found() {
     on_each_store(|store| {
-        put(store, 1, 7, "a", b"one");
-        put(store, 2, 7, "b", b"two");
-        put(store, 3, 7, "a", b"three");
-        assert_eq!(get(store, 7, "a").as_deref(), Some(&b"three"[..]));
-        assert_eq!(get(store, 7, "b").as_deref(), Some(&b"two"[..]));
-        assert_eq!((get(store, 7, "c"), get(store, 8, "a")), (None, None));
-        let stored = store.get(7, b"a").expect("readable").expect("there");
+        put(store, 1, Token(7), "a", b"one");
+        put(store, 2, Token(7), "b", b"two");
+        put(store, 3, Token(7), "a", b"three");
+        assert_eq!(get(store, Token(7), "a").as_deref(), Some(&b"three"[..]));
+        assert_eq!(get(store, Token(7), "b").as_deref(), Some(&b"two"[..]));
+        assert_eq!((get(store, Token(7), "c"), get(store, Token(8), "a")), (None, None));
+        let stored = store.get(Token(7), b"a").expect("readable").expect("there");
         assert_eq!(stored.lsn, Lsn(3), "an object remembers its record");
     });
 }
@@ -40,19 +40,19 @@ fn the_last_object_of_a_key_is_the_one_that_is_found() {
 #[test]
 fn what_comes_past_the_log_fills_and_replaces_nothing() {
     on_each_store(|store| {
-        put(store, 1, 7, "kept", b"own");
-        put(store, 2, 7, "removed", b"own");
-        let removed = SortedEntry { token: 7, routed: b"removed", object: None, lsn: Lsn(3) };
+        put(store, 1, Token(7), "kept", b"own");
+        put(store, 2, Token(7), "removed", b"own");
+        let removed = SortedEntry { token: Token(7), routed: b"removed", object: None, lsn: Lsn(3) };
         write_checkpoint(store, &table_of([removed], Lsn(3))).expect("written");
         let object = Bytes::from_static(b"given");
         let given = |routed: &'static str| SortedEntry {
-            token: 7,
+            token: Token(7),
             routed: routed.as_bytes(),
             object: Some(&object),
             lsn: Lsn(0),
         };
         store.import(import_of(&table_of(["removed", "new", "kept"].map(given), Lsn(0))))().expect("taken in");
-        let found = ["kept", "new"].map(|key| get(store, 7, key).expect("there"));
+        let found = ["kept", "new"].map(|key| get(store, Token(7), key).expect("there"));
         assert_eq!(found, [&b"own"[..], b"given"]);
         assert_eq!(store.durable_upto().expect("known"), Lsn(3), "the log goes on where it was");
     });
@@ -64,9 +64,9 @@ fn objects_of_every_size_replace_each_other() {
         let sizes = [0, 1, 4095, 4096, 4097, 8192, 100_000, 1 << 20, 10, 8 << 20, 5000, 3];
         for (lsn, bytes) in sizes.into_iter().enumerate() {
             let (lsn, object) = (lsn as u64 + 1, large(lsn as u8, bytes));
-            put(store, lsn, 1, "key", &object);
-            put(store, lsn, 1, "key", &object); // A repeated checkpoint.
-            assert!(get(store, 1, "key") == Some(object), "{bytes} bytes");
+            put(store, lsn, Token(1), "key", &object);
+            put(store, lsn, Token(1), "key", &object); // A repeated checkpoint.
+            assert!(get(store, Token(1), "key") == Some(object), "{bytes} bytes");
         }
     });
 }
@@ -74,13 +74,13 @@ fn objects_of_every_size_replace_each_other() {
 #[test]
 fn a_scan_goes_in_ring_order_page_by_page_and_stops_at_its_last_token() {
     on_each_store(|store| {
-        for token in [9u128, 3, u128::MAX, 1, 4] {
-            put(store, 1, token, "x", &token.to_le_bytes());
+        for token in [9, 3, u128::MAX, 1, 4].map(Token) {
+            put(store, 1, token, "x", &token.0.to_le_bytes());
             put(store, 2, token, "y", &large(1, 9000));
         }
-        let (mut from, mut seen) = (3, Vec::new());
+        let (mut from, mut seen) = (Token(3), Vec::new());
         loop {
-            let page = store.scan(TokenRange::new(from, 9), PAGE_OF_TWO, true).expect("scanned");
+            let page = store.scan(TokenRange { first: from, last: Token(9) }, PAGE_OF_TWO, true).expect("scanned");
             assert!(page.entries.len() == 2 && page.unreadable.is_empty() && page.gaps.is_empty());
             seen.extend(
                 page.entries
@@ -90,12 +90,16 @@ fn a_scan_goes_in_ring_order_page_by_page_and_stops_at_its_last_token() {
             let Some(next) = page.next else { break };
             from = next;
         }
-        let expected = [3, 4, 9].map(|token| [(token, b'x', 16), (token, b'y', 9000)]).concat();
+        let expected = [3, 4, 9].map(Token).map(|token| [(token, b'x', 16), (token, b'y', 9000)]).concat();
         assert_eq!(seen, expected);
         assert_eq!(all_entries(store).len(), 10, "nothing but what was put, whatever the store notes for itself");
         let three =
             store.scan(TokenRange::ALL, PageLimits { entries_max: 3, bytes_max: 1 << 20 }, true).expect("scanned");
-        assert_eq!((three.entries.len(), three.next), (4, Some(4)), "no page ends between two keys of one token");
+        assert_eq!(
+            (three.entries.len(), three.next),
+            (4, Some(Token(4))),
+            "no page ends between two keys of one token"
+        );
         let limits = PageLimits { entries_max: 100, bytes_max: 1 << 20 };
         let digests = store.scan(TokenRange::ALL, limits, false).expect("scanned").entries;
         let without_objects = all_entries(store).into_iter().map(|entry| {
@@ -116,14 +120,14 @@ fn reads_go_on_while_a_flush_is_under_way() {
         let mut reads = 0u64;
         while !flushing.is_finished() || reads < 500 {
             let key = reads % 500;
-            let found = get(&*store, u128::from(key), "key");
+            let found = get(&*store, Token(u128::from(key)), "key");
             let versions = [0, 1].map(|round| Some(large(key as u8 ^ round, 2000)));
             assert!(versions.contains(&found), "{}", home.engine);
             reads += 1;
         }
         flushing.join().expect("no panic").expect("flushed");
         assert_eq!(store.durable_upto().expect("a note"), Lsn(1000));
-        assert_eq!(get(&*store, 7, "key"), Some(large(7 ^ 1, 2000)));
+        assert_eq!(get(&*store, Token(7), "key"), Some(large(7 ^ 1, 2000)));
     });
 }
 
@@ -132,13 +136,13 @@ fn what_was_flushed_is_there_after_a_restart_with_its_note() {
     on_each_engine(|home| {
         let mut store = home.open();
         assert_eq!(store.durable_upto().expect("readable"), Lsn(0));
-        put(&mut *store, 1, 1, "small", b"object");
-        put(&mut *store, 2, 2, "large", &large(9, 300_000));
+        put(&mut *store, 1, Token(1), "small", b"object");
+        put(&mut *store, 2, Token(2), "large", &large(9, 300_000));
         drop(store);
         let store = home.open();
         assert_eq!(store.durable_upto().expect("readable"), Lsn(2), "{}", home.engine);
-        assert_eq!(get(&*store, 1, "small").as_deref(), Some(&b"object"[..]));
-        assert!(get(&*store, 2, "large") == Some(large(9, 300_000)));
+        assert_eq!(get(&*store, Token(1), "small").as_deref(), Some(&b"object"[..]));
+        assert!(get(&*store, Token(2), "large") == Some(large(9, 300_000)));
     });
 }
 

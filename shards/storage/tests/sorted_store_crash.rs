@@ -8,6 +8,7 @@
 //! separately.
 
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     Engine, Lsn, SortedEntry, SortedStore, SortedStoreError, StoreConfig, open_store, write_checkpoint,
@@ -38,8 +39,8 @@ fn record(lsn: u64) -> (u64, Bytes) {
     (mix / 8 % KEYS, Bytes::from(large(lsn as u8, bytes)))
 }
 
-fn token(key: u64) -> u128 {
-    u128::from(key.wrapping_mul(0xD134_2543_DE82_EF95)) << 64
+fn token(key: u64) -> Token {
+    Token(u128::from(key.wrapping_mul(0xD134_2543_DE82_EF95)) << 64)
 }
 
 fn open(dir: &Path, engine: Engine, filter_bytes: usize) -> Box<dyn SortedStore> {

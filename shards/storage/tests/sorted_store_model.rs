@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::sorted_store::{split_stored_key, stored_key};
 use rondo_storage::testing::table_of;
 use rondo_storage::{Engine, Lsn, PageLimits, SortedEntry, SortedStore, write_checkpoint};
@@ -55,9 +55,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// Three keys share each token, and the tokens span the ring.
-fn key(of: u8) -> (u128, String) {
+fn key(of: u8) -> (Token, String) {
     let of = u128::from(of % 60);
-    (((of / 3) << 123) | (of / 3), format!("key-{}", of % 3))
+    (Token(((of / 3) << 123) | (of / 3)), format!("key-{}", of % 3))
 }
 
 struct World {
@@ -87,7 +87,7 @@ impl World {
     }
 
     fn flush(&mut self) {
-        let keys: Vec<(u128, String)> = self.log.iter().map(|(_, of, _)| key(*of)).collect();
+        let keys: Vec<(Token, String)> = self.log.iter().map(|(_, of, _)| key(*of)).collect();
         let entries = self.log.iter().zip(&keys).map(|((lsn, _, object), (token, routed))| SortedEntry {
             token: *token,
             routed: routed.as_bytes(),
@@ -125,7 +125,7 @@ impl World {
         // A removed key may be absent, or have an entry without an object.
         let mut expected = expected.filter(|(_, (_, object))| object.is_some());
         loop {
-            let page = self.store.scan(TokenRange::new(at, token_last), limits, true).expect("scanned");
+            let page = self.store.scan(TokenRange { first: at, last: token_last }, limits, true).expect("scanned");
             assert!(page.unreadable.is_empty() && page.gaps.is_empty());
             for entry in page.entries.iter().filter(|entry| entry.object.is_some()) {
                 let (expected_key, (lsn, object)) = expected.next().expect("no more than was put");

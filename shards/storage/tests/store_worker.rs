@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use core::time::Duration;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::bulk::{BulkChange, RangeExport};
 use rondo_storage::limits::{CHECKPOINT_AGAIN_MAX, COLD_BYTES_WANTED};
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
@@ -19,15 +19,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The most turns to wait for an answer.
 const TURNS_MAX: usize = 10_000;
 
-fn read(token: u128) -> ColdRead {
-    ColdRead { tag: token as u64, token, routed: Bytes::from_static(b"k") }
+fn read(token: Token) -> ColdRead {
+    ColdRead { tag: token.0 as u64, token, routed: Bytes::from_static(b"k") }
 }
 
 fn frozen(keys: u64) -> Arc<FrozenMemtable> {
     let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, true);
     for key in 1..=keys {
         let object = Bytes::from(vec![key as u8; 100]);
-        store.append(Lsn(key), LogRecord::Object { token: u128::from(key), routed: b"k", object });
+        store.append(Lsn(key), LogRecord::Object { token: Token(u128::from(key)), routed: b"k", object });
     }
     store.committed(Lsn(keys));
     store.freeze().expect("all durable")
@@ -40,7 +40,7 @@ struct Moody {
 }
 
 impl SortedStore for Moody {
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+    fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.inner.get(token, routed)
     }
     fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
@@ -123,7 +123,7 @@ impl Play {
     }
 
     /// Reads `token` through the worker.
-    fn read(&mut self, token: u128) -> ColdFound {
+    fn read(&mut self, token: Token) -> ColdFound {
         self.worker.ask(StoreRequest::Get(vec![read(token)]));
         match self.next() {
             StoreAnswer::Got(mut answers) => answers.remove(0).1,
@@ -164,7 +164,7 @@ fn a_range_is_not_dropped_after_a_checkpoint_with_later_records() {
     for (upto, is_dropped) in [(Lsn(2), false), (Lsn(3), true)] {
         play.worker.ask(StoreRequest::Ingest(BulkChange::Drop { ranges: vec![TokenRange::new(2, 9)], upto }));
         assert!(matches!(play.next(), StoreAnswer::Ingested { is_whole } if is_whole == is_dropped));
-        assert_eq!([1, 3].map(|token| matches!(play.read(token), Ok(Some(_)))), [true, !is_dropped]);
+        assert_eq!([1, 3].map(|token| matches!(play.read(Token(token)), Ok(Some(_)))), [true, !is_dropped]);
     }
     play.stop();
 }
@@ -180,7 +180,7 @@ fn an_export_leaves_out_replaced_keys_and_other_keyspaces() {
             range: TokenRange::new(0, 9),
             bytes_max: 1000,
             prefixes: vec![prefix.into()],
-            replaced: vec![2],
+            replaced: vec![Token(2)],
             checkpoint: Lsn(0),
             keeps_compression: true,
         };
@@ -189,7 +189,7 @@ fn an_export_leaves_out_replaced_keys_and_other_keyspaces() {
         let import = BulkChange::Import(rondo_storage::testing::import_at(page.records, TokenRange::new(0, 9)));
         receiver.worker.ask(StoreRequest::Ingest(import));
         assert!(matches!(receiver.next(), StoreAnswer::Ingested { is_whole: true }));
-        assert_eq!([1, 2, 3].map(|token| matches!(receiver.read(token), Ok(Some(_)))), expected);
+        assert_eq!([1, 2, 3].map(|token| matches!(receiver.read(Token(token)), Ok(Some(_)))), expected);
     }
 }
 
@@ -199,10 +199,11 @@ fn the_cache_forgets_absences_after_an_import_and_objects_after_a_drop() {
     let (near, far) = (1, u128::MAX - 1);
     let stored = || Some(Stored { object: Bytes::from_static(b"object"), lsn: Lsn(0) });
     for (token, found) in [(near, None), (near + 1, stored()), (far, None), (far + 1, stored())] {
-        store.loaded(token, b"k", Ok(found));
+        store.loaded(Token(token), b"k", Ok(found));
     }
-    let cached =
-        |store: &mut ShardStore| [near, near + 1, far, far + 1].map(|token| store.in_memory(token, b"k").is_some());
+    let cached = |store: &mut ShardStore| {
+        [near, near + 1, far, far + 1].map(|token| store.in_memory(Token(token), b"k").is_some())
+    };
     store.begin_import(vec![TokenRange::new(0, 9)]);
     store.imported();
     assert_eq!(cached(&mut store), [false, true, true, true]);
@@ -214,17 +215,18 @@ fn the_cache_forgets_absences_after_an_import_and_objects_after_a_drop() {
 fn large_objects_are_answered_before_all_of_them_are_in_memory() {
     let mut play = Play::new();
     let object = Bytes::from(vec![7; COLD_BYTES_WANTED / 2]);
-    let entries = (1..=9).map(|token| SortedEntry { token, routed: b"k", object: Some(&object), lsn: Lsn(9) });
+    let entries =
+        (1..=9).map(|token| SortedEntry { token: Token(token), routed: b"k", object: Some(&object), lsn: Lsn(9) });
     play.worker.ask(StoreRequest::Ingest(BulkChange::Import(import_of(&table_of(entries, Lsn(9))))));
     assert!(matches!(play.next(), StoreAnswer::Ingested { is_whole: true }));
-    play.worker.ask(StoreRequest::Get((1..=9).map(read).collect()));
+    play.worker.ask(StoreRequest::Get((1..=9).map(Token).map(read).collect()));
     let mut tokens = Vec::new();
     while tokens.len() < 9 {
         let StoreAnswer::Got(answers) = play.next() else { panic!("no read") };
         assert!(answers.len() <= 2);
         tokens.extend(answers.iter().map(|(read, _)| read.token));
     }
-    assert!(tokens.into_iter().eq(1..=9), "each once, in order");
+    assert!(tokens.into_iter().eq((1..=9).map(Token)), "each once, in order");
     play.stop();
 }
 
@@ -234,10 +236,10 @@ fn reads_go_on_while_a_flush_takes_its_time_and_a_stop_waits_for_it() {
     play.holds_tasks = true;
     play.worker.ask(StoreRequest::Checkpoint(frozen(500)));
     // The key is found once the checkpoint has begun; the flush stays pending until the test releases it.
-    while play.read(500) == Ok(None) {
+    while play.read(Token(500)) == Ok(None) {
         play.turn();
     }
-    assert_eq!(play.read(9999), Ok(None));
+    assert_eq!(play.read(Token(9999)), Ok(None));
     play.worker.ask(StoreRequest::Stop);
     (0..100).for_each(|_| play.turn());
     assert_eq!(play.worker.next_step(play.now), None, "only the flush can bring the next piece");
@@ -255,7 +257,7 @@ fn a_checkpoint_that_fails_is_written_again_until_it_gets_through_and_reads_go_o
     play.worker.ask(StoreRequest::Checkpoint(frozen(500)));
     play.down();
     (0..20).for_each(|_| play.turn());
-    assert!(matches!(play.read(7), Ok(Some(_))), "and nothing is said twice");
+    assert!(matches!(play.read(Token(7)), Ok(Some(_))), "and nothing is said twice");
     assert!(CHECKPOINT_AGAIN_MAX < play.now, "it rests between two tries");
     play.fails.store(false, Ordering::SeqCst);
     play.up();
@@ -299,7 +301,7 @@ fn a_job_that_panics_ends_alone() {
     play.worker.ask(StoreRequest::Run(StoreJob::new(work)));
     (0..10).for_each(|_| play.turn());
     assert!(ended.is_disconnected(), "its owner notices");
-    assert_eq!(play.read(7), Ok(None));
+    assert_eq!(play.read(Token(7)), Ok(None));
     play.stop();
 }
 
@@ -320,7 +322,7 @@ fn pages_wait_for_reads_and_leave_every_other_turn_to_the_checkpoint() {
     let mut play = Play::new();
     play.worker.ask(StoreRequest::Checkpoint(frozen(500)));
     (0..100).for_each(|_| play.worker.ask(scan()));
-    play.worker.ask(StoreRequest::Get(vec![read(7)]));
+    play.worker.ask(StoreRequest::Get(vec![read(Token(7))]));
     assert!(matches!(play.next(), StoreAnswer::Got(_)));
     let answers: Vec<_> = (0..101).map(|_| play.next()).collect();
     let applied = answers.iter().position(|answer| matches!(answer, StoreAnswer::Applied(_)));

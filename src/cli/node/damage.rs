@@ -14,6 +14,7 @@ use std::fmt::Display;
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
+use rondo_protocol::ring::Token;
 use rondo_storage::scrub::missing_files;
 use rondo_storage::{Identity, Keyring, NodeDir, SetAside, StdDisk, Wound, Wounds, run_ready};
 use serde::Serialize;
@@ -225,7 +226,7 @@ fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<ShardDa
 }
 
 fn listed_wound(wound: &Wound, shard: u16, identity: &Identity) -> ListedWound {
-    let vnode = |token: u128| (token >> (128 - u32::from(identity.vnode_bits))) as u16;
+    let vnode = |token: Token| (token.0 >> (128 - u32::from(identity.vnode_bits))) as u16;
     let touched = vnode(wound.from)..=vnode(wound.to);
     ListedWound {
         from: format!("{:032x}", wound.from),

@@ -111,7 +111,7 @@ impl Merged {
             }
         }
         let name = || format!("token {:032x}, key {}", first.0, first.1.escape_ascii());
-        let key = ObjectKey::from_routed(first.1.clone()).filter(|key| key.token().0 == first.0);
+        let key = ObjectKey::from_routed(first.1.clone()).filter(|key| key.token() == first.0);
         let Some(key) = key else { return Ok(Some(Err(name()))) };
         // If the keyspace's conflict policy is unknown, keep all siblings. That is the safer choice: users can notice
         // an extra value, but not a missing one.

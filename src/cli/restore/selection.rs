@@ -1,9 +1,7 @@
 //! The keys that a restore is limited to: those of one keyspace, those with a prefix, or one key.
 
-use std::ops::RangeInclusive;
-
 use rondo_protocol::limits::KEY_BYTES_MAX;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, TokenRange};
 
 use super::slice::Slice;
 use crate::cli::{Exit, Failure};
@@ -86,10 +84,10 @@ impl<'a> Selection<'a> {
     }
 
     /// The tokens that the selected keys of `slice` can have.
-    pub(super) fn tokens(&self, slice: Slice) -> RangeInclusive<u128> {
+    pub(super) fn tokens(&self, slice: Slice) -> TokenRange {
         match self.keys() {
             SelectedKeys::All | SelectedKeys::Prefix(_) => slice.tokens(),
-            SelectedKeys::Key(key) => key.token().0..=key.token().0,
+            SelectedKeys::Key(key) => TokenRange::single(key.token()),
         }
     }
 

@@ -1,7 +1,8 @@
 //! A slice of the ring, by which several machines share one restore.
 
-use std::ops::RangeInclusive;
 use std::str::FromStr;
+
+use rondo_protocol::ring::TokenRange;
 
 /// One of `count` equal token ranges that together cover the ring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,9 +15,10 @@ pub(super) struct Slice {
 impl Slice {
     pub(super) const WHOLE: Slice = Slice { number: 1, count: 1 };
 
-    pub(super) fn tokens(self) -> RangeInclusive<u128> {
+    pub(super) fn tokens(self) -> TokenRange {
         let start = |number: u16| u128::MAX / u128::from(self.count) * u128::from(number - 1);
-        start(self.number)..=if self.number == self.count { u128::MAX } else { start(self.number + 1) - 1 }
+        let last = if self.number == self.count { u128::MAX } else { start(self.number + 1) - 1 };
+        TokenRange::new(start(self.number), last)
     }
 }
 
@@ -35,14 +37,15 @@ impl FromStr for Slice {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rondo_protocol::ring::Token;
 
     #[test]
     fn the_slices_cover_each_token_once() {
         for count in [1, 2, 7, u16::MAX] {
-            let mut next = Some(0);
+            let mut next = Some(Token::MIN);
             for tokens in (1..=count).map(|number| Slice { number, count }.tokens()) {
-                assert_eq!(Some(*tokens.start()), next);
-                next = tokens.end().checked_add(1);
+                assert_eq!(Some(tokens.first), next);
+                next = tokens.last.successor();
             }
             assert_eq!(next, None);
         }

@@ -177,7 +177,7 @@ pub(super) fn disk_bytes(restored: &Restored) -> u64 {
 /// hashes, so any range of them is a fair sample.
 fn sample(chains: &[Chain], selection: &Selection<'_>, slice: Slice) -> Result<BTreeMap<Vec<u8>, f64>, Failure> {
     let mut merged = Merged::open(chains, selection, slice)?;
-    let (first, mut last) = slice.tokens().into_inner();
+    let mut sampled = slice.tokens();
     let (mut sizes, mut read_bytes) = (BTreeMap::<Vec<u8>, f64>::new(), 0);
     while let Some(next) = merged.next()? {
         let Ok(restored) = next else { continue };
@@ -185,11 +185,11 @@ fn sample(chains: &[Chain], selection: &Selection<'_>, slice: Slice) -> Result<B
         *sizes.entry(restored.key.keyspace().to_vec()).or_default() += bytes as f64;
         read_bytes += bytes.max(RESTORE_VALUE_OVERHEAD_BYTES);
         if RESTORE_SAMPLE_BYTES <= read_bytes {
-            last = restored.key.token().0;
+            sampled.last = restored.key.token();
             break;
         }
     }
-    let scale = u128::MAX as f64 / (last - first).max(1) as f64;
+    let scale = u128::MAX as f64 / (sampled.last.0 - sampled.first.0).max(1) as f64;
     sizes.values_mut().for_each(|bytes| *bytes *= scale);
     Ok(sizes)
 }

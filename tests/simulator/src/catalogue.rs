@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rondo_protocol::ring::KeyRef;
 use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{KeyRef, Token};
 use rondo_storage::catalogue::{CataloguedStore, MemoryHome};
 use rondo_storage::limits::CatalogueLimits;
 use rondo_storage::sorted_store::ScanPage;
@@ -43,7 +43,7 @@ pub fn find_unlisted(store: &dyn SortedStore, horizon: u64) -> Option<String> {
         let keyspace = KeyRef::from_routed(&entry.routed)?.keyspace();
         let covers = |page: &ScanPage| page.next.is_none_or(|next| entry.token < next);
         if !pages.get(keyspace).is_some_and(covers) {
-            pages.insert(keyspace, catalogue.list(keyspace, TokenRange::new(entry.token, u128::MAX), ALL)?);
+            pages.insert(keyspace, catalogue.list(keyspace, TokenRange { first: entry.token, last: Token::MAX }, ALL)?);
         }
         let is_listed =
             pages[keyspace].entries.iter().any(|name| name.routed == entry.routed && name.purge_at == entry.purge_at);

@@ -156,10 +156,10 @@ impl SimShard {
     pub fn scrub(&mut self, now: Now, keys: &[ObjectKey], output: &mut Output) {
         let sorted = self.sorted.clone();
         self.turn(now, output, |driver, now, out| {
-            let damaged = keys.iter().filter(|key| sorted.get(key.token().0, key.routed()).is_err());
+            let damaged = keys.iter().filter(|key| sorted.get(key.token(), key.routed()).is_err());
             let wounds = damaged.map(|key| Wound {
-                from: key.token().0,
-                to: key.token().0,
+                from: key.token(),
+                to: key.token(),
                 upto: driver.store().committed_lsn(),
                 keys: Some(1),
                 cause: WoundCause::StoreRot,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use rondo_protocol::probe;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::bulk::{ExportedPage, Import, RangeExport};
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::{BackupChain, locate};
@@ -105,12 +105,12 @@ impl SharedStore {
     }
 
     /// Whether the newest record of a key is an object, intact or not.
-    pub fn has_record(&self, token: u128, routed: &[u8]) -> bool {
+    pub fn has_record(&self, token: Token, routed: &[u8]) -> bool {
         locate(&self.state().runs, token, routed).is_some()
     }
 
     /// Changes a byte in the key of the newest record of a key, if that is an object.
-    pub fn rot(&self, token: u128, routed: &[u8]) {
+    pub fn rot(&self, token: Token, routed: &[u8]) {
         /// The last byte of the token in a record.
         const AT: u64 = 35;
         let mut state = self.state();
@@ -121,12 +121,12 @@ impl SharedStore {
     }
 
     /// False if the newest record of a key is damaged.
-    pub fn is_readable(&self, token: u128, routed: &[u8]) -> bool {
+    pub fn is_readable(&self, token: Token, routed: &[u8]) -> bool {
         self.get(token, routed).is_ok()
     }
 
     /// The object stored under a key.
-    pub fn find(&self, token: u128, routed: &[u8]) -> Option<Bytes> {
+    pub fn find(&self, token: Token, routed: &[u8]) -> Option<Bytes> {
         self.get(token, routed).ok().flatten().map(|stored| stored.object)
     }
 
@@ -183,7 +183,7 @@ impl SharedStore {
 }
 
 impl SortedStore for SharedStore {
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+    fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.state().runs.get(token, routed)
     }
     fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {

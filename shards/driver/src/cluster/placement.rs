@@ -3,7 +3,7 @@
 use core::num::NonZeroU16;
 
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, Token, VNode};
+use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode};
 use rondo_protocol::view::{ClusterView, Keyspace};
 use rondo_storage::{Wound, Wounds};
 
@@ -47,7 +47,7 @@ pub(crate) fn is_only_copy(view: &ClusterView, key: &ObjectKey) -> bool {
 /// True if the shard has lost data in a range in which it holds the only copy of some keyspace.
 pub(crate) fn has_lost_only_copy(view: &ClusterView, wounds: &Wounds, index: ShardIndex, shards: NonZeroU16) -> bool {
     let bits = view.ring.bits();
-    let vnodes_of = |wound: &Wound| bits.vnode(Token(wound.from)).0..=bits.vnode(Token(wound.to)).0;
+    let vnodes_of = |wound: &Wound| bits.vnode(wound.from).0..=bits.vnode(wound.to).0;
     let is_own = |vnode: &VNode| bits.shard_of(*vnode, shards) == index;
     let mut lost = wounds.iter().filter(|wound| wound.cause.is_loss()).flat_map(vnodes_of).map(VNode).filter(is_own);
     lost.any(|vnode| {

@@ -44,7 +44,7 @@ impl DeviceReads {
     pub(crate) fn ask(&mut self, ticket: Ticket, key: &ObjectKey) {
         // Copy the key, so that a read on a slow disk does not pin the request's receive buffer.
         let routed = Bytes::copy_from_slice(key.routed());
-        self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
+        self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token(), routed });
     }
 
     /// Returns the next queued lookup, if the limit on concurrent device reads allows another. Skips those whose

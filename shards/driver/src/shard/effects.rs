@@ -138,12 +138,12 @@ impl Shard {
             Record::Object { key, object } => {
                 self.appends.iter_mut().for_each(|appends| appends.push((key.clone(), object.clone())));
                 self.sibling_keys.on_write(key, Some(object), self.core.view());
-                let (token, routed, object) = (key.token().0, key.routed(), object.bytes().clone());
+                let (token, routed, object) = (key.token(), key.routed(), object.bytes().clone());
                 self.store.append(lsn, LogRecord::Object { token, routed, object });
             }
             Record::Removed { key } => {
                 self.sibling_keys.on_write(key, None, self.core.view());
-                self.store.append(lsn, LogRecord::Removed { token: key.token().0, routed: key.routed() });
+                self.store.append(lsn, LogRecord::Removed { token: key.token(), routed: key.routed() });
             }
             Record::HlcBound(bound) => self.store.append(lsn, LogRecord::HlcBound(bound.0)),
         }

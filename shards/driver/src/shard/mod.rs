@@ -52,7 +52,7 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::repair::RepairLimits;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::shard_core::Boot;
 use rondo_protocol::topology::DurableState;
 use rondo_protocol::trouble::Troubles;
@@ -282,11 +282,15 @@ impl Shard {
 
     /// Returns the current object stored under `key`. Use it only while no operation is in progress. If the key is not
     /// in memory, calls `sorted` to read it from disk.
-    pub fn look_up(&mut self, key: &ObjectKey, sorted: impl Fn(u128, &[u8]) -> Option<Bytes>) -> Option<EncodedObject> {
-        let found = match self.store.lookup(key.token().0, key.routed()) {
+    pub fn look_up(
+        &mut self,
+        key: &ObjectKey,
+        sorted: impl Fn(Token, &[u8]) -> Option<Bytes>,
+    ) -> Option<EncodedObject> {
+        let found = match self.store.lookup(key.token(), key.routed()) {
             Some(ReadResult::Object { object, .. }) => Some(object),
             Some(ReadResult::Absent { .. } | ReadResult::Lost | ReadResult::Unreadable) => None,
-            None => sorted(key.token().0, key.routed()),
+            None => sorted(key.token(), key.routed()),
         };
         let object = EncodedObject::decode(found?).ok()?;
         Some(object).filter(|object| !object.purge_at().is_some_and(|purge_at| self.view().is_gone(purge_at)))

@@ -38,17 +38,17 @@ pub(super) enum FromMemory {
 #[derive(Debug)]
 pub(super) struct Expected {
     purpose: Purpose,
-    places: [u128; FETCHED_TOGETHER_MAX],
+    tokens: [Token; FETCHED_TOGETHER_MAX],
     count: usize,
 }
 
 impl Expected {
     pub(super) fn new(purpose: Purpose) -> Expected {
-        Expected { purpose, places: [0; FETCHED_TOGETHER_MAX], count: 0 }
+        Expected { purpose, tokens: [Token::MIN; FETCHED_TOGETHER_MAX], count: 0 }
     }
 
     pub(super) fn add(&mut self, token: Token) {
-        self.places[self.count] = token.0;
+        self.tokens[self.count] = token;
         self.count += 1;
     }
 }
@@ -60,9 +60,7 @@ impl LocalReads for Shard {
 
     #[inline]
     fn prefetch(&self, tokens: &[Token]) {
-        let mut places = [0; FETCHED_TOGETHER_MAX];
-        places.iter_mut().zip(tokens).for_each(|(place, token)| *place = token.0);
-        self.store.prefetch(&places[..tokens.len().min(FETCHED_TOGETHER_MAX)], Purpose::Read);
+        self.store.prefetch(&tokens[..tokens.len().min(FETCHED_TOGETHER_MAX)], Purpose::Read);
     }
 
     fn needs_peers(&self, keyspace: &[u8], level: Level) -> bool {
@@ -106,10 +104,10 @@ impl Shard {
     /// Prefetches the objects for each batch of keys into the CPU cache. A batch with a single key is skipped, because
     /// prefetching it gains nothing.
     pub(super) fn expect_all(&self, all: &[Expected]) {
-        for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
-            self.store.prefetch(&places[..*count], *purpose);
+        for Expected { purpose, tokens, count } in all.iter().filter(|expected| 1 < expected.count) {
+            self.store.prefetch(&tokens[..*count], *purpose);
             if *purpose == Purpose::Write {
-                self.core.prefetch(places[..*count].iter().map(|place| Token(*place)));
+                self.core.prefetch(tokens[..*count].iter().copied());
             }
         }
     }
@@ -127,7 +125,7 @@ impl Shard {
             OwnRead::Suffices { receipt, is_linearizable } => self
                 .answer_alone(now, key.borrowed(), receipt, is_linearizable)
                 .map_or(FromMemory::Nothing, |answer| FromMemory::Reply(answer.reply)),
-            OwnRead::Counts => match self.store.held(key.token().0, key.routed()) {
+            OwnRead::Counts => match self.store.held(key.token(), key.routed()) {
                 Some(MemoryHit { found: ReadResult::Object { object, lsn, is_doubtful: false }, checksums }) => {
                     let object = EncodedObject::from_checked(object);
                     FromMemory::Copy(OwnCopy { digest: digest_of(&object, checksums), object, lsn })
@@ -183,7 +181,7 @@ impl Shard {
                 (None, _) => FetchAnswer::Nothing,
             })
         };
-        let answer = if let Some(hit) = self.store.held(key.token().0, key.routed()) {
+        let answer = if let Some(hit) = self.store.held(key.token(), key.routed()) {
             answer_of(hit, &self.core)?
         } else {
             // The cursor comes before the filters of all runs, because it needs only those of the youngest ones.
@@ -193,7 +191,7 @@ impl Shard {
                     FetchAnswer::Covered
                 }
                 checked => {
-                    let Some(hit) = self.store.absent_from_runs(key.token().0) else {
+                    let Some(hit) = self.store.absent_from_runs(key.token()) else {
                         *cover = checked;
                         return None;
                     };
@@ -209,7 +207,7 @@ impl Shard {
     fn is_covered(&self, key: &ObjectKey, cursor: RepairCursor) -> bool {
         let merged_upto =
             self.core.merged_by_peer(key.borrowed(), cursor).filter(|_| !self.wounds.has_unrecorded_loss());
-        merged_upto.is_some_and(|lsn| self.store.has_nothing_after(key.token().0, lsn))
+        merged_upto.is_some_and(|lsn| self.store.has_nothing_after(key.token(), lsn))
     }
 }
 
@@ -234,7 +232,7 @@ fn copy_in_memory<'a>(
     key: KeyRef<'_>,
 ) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {
     let committed = store.committed_lsn();
-    served(store.in_memory_with_checksums(key.token().0, key.routed())?, core, committed)
+    served(store.in_memory_with_checksums(key.token(), key.routed())?, core, committed)
 }
 
 /// The part of [`copy_in_memory`] that follows the look-up. `committed` is the last durable record.

@@ -111,7 +111,7 @@ impl Shard {
             message => {
                 let known = match &message {
                     PeerMessage::Replicate { key, object, .. } => {
-                        match self.store.in_memory(key.token().0, key.routed()) {
+                        match self.store.in_memory(key.token(), key.routed()) {
                             // A merge with no object has the same result as one with an earlier object.
                             None if self.floor.overwrites(key, object, &self.core, &mut self.shortcuts) => {
                                 self.counters.blind_overwrites += 1;

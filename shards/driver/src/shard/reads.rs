@@ -24,7 +24,7 @@ use crate::store::wounds::{lost_object, ranges_of};
 /// Loads.
 impl Shard {
     pub(super) fn load(&mut self, ticket: Ticket, key: &ObjectKey) {
-        let found = self.store.lookup(key.token().0, key.routed());
+        let found = self.store.lookup(key.token(), key.routed());
         match self.load_result_of(key, found) {
             Some(found) => self.follow_ups.push_back(Event::Loaded { ticket, found }),
             None => self.device_reads.ask(ticket, key),

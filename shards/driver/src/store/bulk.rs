@@ -12,7 +12,7 @@ use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::now::Now;
 use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::repair::{RecordCheck, RecordVerdict};
-use rondo_protocol::ring::{Token, TokenRange};
+use rondo_protocol::ring::TokenRange;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ClusterView;
 use rondo_storage::bulk::{
@@ -66,7 +66,7 @@ impl Verdicts {
 
 /// Converts the store thread's answer to [`BulkRequests::export`].
 pub(crate) fn exported(ExportedPage { tag, records, next, has_omitted, lsn_max, checkpoint }: ExportedPage) -> Event {
-    let page = ExportedRecords { records, next: next.map(Token), has_omitted, lsn_max, checkpoint };
+    let page = ExportedRecords { records, next, has_omitted, lsn_max, checkpoint };
     Event::Exported { ticket: Ticket::from_u64(tag), page: Box::new(page) }
 }
 
@@ -103,7 +103,7 @@ impl BulkRequests {
         self.pending =
             Some(PendingChange::Import { verdicts: Arc::clone(&verdicts), outcome: outcome.clone(), placed_at });
         let accept = Box::new(move |Offered { page, token, routed, object, purge_at }: Offered<'_>| {
-            verdicts.add(check.check(page, Token(token), routed, object, Hlc(purge_at)))
+            verdicts.add(check.check(page, token, routed, object, Hlc(purge_at)))
         });
         let change = BulkChange::Import(Import { lane, is_first, pages, placed_at, accept, outcome });
         let Some(tokens) = placed_at else { return self.push(StoreRequest::Ingest(change)) };
@@ -155,7 +155,7 @@ impl BulkRequests {
                     latest: Hlc(verdicts.latest.load(Ordering::Relaxed)),
                     has_rejected: verdicts.has_rejected.load(Ordering::Relaxed),
                     is_full,
-                    hidden: hidden.into_iter().map(Token).collect(),
+                    hidden,
                     hides_more,
                 }
             }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::{ScannedObject, ScannedPage};
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
+use rondo_protocol::ring::{ObjectKey, TokenRange};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::{Event, probe};
 use rondo_storage::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
@@ -26,13 +26,7 @@ pub(crate) fn scan_of(
 pub(crate) fn page_of(scanned: Scanned, wounds: &Wounds) -> Event {
     let has_loss = scanned.has_loss(wounds);
     let objects = scanned.entries.into_iter().filter_map(object_of).collect();
-    let page = ScannedPage {
-        objects,
-        upto: scanned.upto.map(Token),
-        bytes: scanned.bytes,
-        skipped: scanned.skipped,
-        has_loss,
-    };
+    let page = ScannedPage { objects, upto: scanned.upto, bytes: scanned.bytes, skipped: scanned.skipped, has_loss };
     Event::Scanned { ticket: Ticket::from_u64(scanned.scan.tag), page }
 }
 

@@ -78,7 +78,7 @@ impl WoundRecorder {
 }
 
 /// Builds a `Wound` for the one damaged object at `token`.
-pub(crate) fn lost_object(store: &ShardStore, token: u128) -> Wound {
+pub(crate) fn lost_object(store: &ShardStore, token: Token) -> Wound {
     let what = "a stored object is damaged".to_owned();
     let (upto, cause) = (store.committed_lsn(), WoundCause::StoreRot);
     Wound { from: token, to: token, upto, keys: Some(1), cause, what, found_at_unix: 0 }
@@ -90,5 +90,5 @@ pub(crate) fn losses_of(wounds: &Wounds) -> Vec<TokenRange> {
 }
 
 pub(crate) fn ranges_of<'a>(wounds: impl Iterator<Item = &'a Wound>) -> Vec<TokenRange> {
-    wounds.map(|wound| TokenRange { first: Token(wound.from), last: Token(wound.to) }).collect()
+    wounds.map(Wound::tokens).collect()
 }

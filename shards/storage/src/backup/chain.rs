@@ -10,7 +10,6 @@ use super::repository::Repository;
 use crate::disk::Wrapped;
 use crate::limits::{BACKUP_CHAIN_MAX, BACKUP_SAMPLE_BYTES};
 use crate::runs::{RunName, Source};
-use core::ops::RangeInclusive;
 use rondo_protocol::ring::TokenRange;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -127,25 +126,25 @@ impl Chain {
             let run = self.disk_of(link).open_run(part, index, RunName::at(position));
             let run =
                 run.map_err(|error| BackupError::of_parent(&self.repository.backup_path(&link.id).join(name), error))?;
-            Ok(Source { run: Arc::new(run), tokens: vec![TokenRange::new(*from, *to)] })
+            Ok(Source { run: Arc::new(run), tokens: vec![TokenRange { first: *from, last: *to }] })
         };
         in_parallel(&files.zip(1..).collect::<Vec<_>>(), open).into_iter().collect()
     }
 
     /// Opens a reader that returns the newest record of each key in the chain, in ring order.
     pub fn read(&self) -> Result<ChainReader, BackupError> {
-        self.read_tokens(0..=u128::MAX)
+        self.read_tokens(TokenRange::ALL)
     }
 
     /// Opens a reader for the keys with these tokens. It opens only the files that may have such keys.
-    pub fn read_tokens(&self, tokens: RangeInclusive<u128>) -> Result<ChainReader, BackupError> {
+    pub fn read_tokens(&self, tokens: TokenRange) -> Result<ChainReader, BackupError> {
         self.read_keys(tokens, &[])
     }
 
     /// Opens a reader for the keys with these tokens whose routed form begins with `prefix`. Of other keys it reads only
     /// the index. For a single token that is one index block in each backup of the chain.
-    pub fn read_keys(&self, tokens: RangeInclusive<u128>, prefix: &[u8]) -> Result<ChainReader, BackupError> {
-        ChainReader::open(self, TokenRange::new(*tokens.start(), *tokens.end()), prefix)
+    pub fn read_keys(&self, tokens: TokenRange, prefix: &[u8]) -> Result<ChainReader, BackupError> {
+        ChainReader::open(self, tokens, prefix)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::set_aside::unix_seconds;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::path::Path;
 
@@ -55,7 +55,7 @@ pub fn copy_shard(
         if is_cancelled.load(Ordering::Acquire) {
             return Err(BackupError::Cut);
         }
-        progress.advance(1, bytes.into(), (token >> 112) as u64, JobProgress::WHOLE);
+        progress.advance(1, bytes.into(), (token.0 >> 112) as u64, JobProgress::WHOLE);
         rate_limiter.spend(1, bytes.into());
         Ok(())
     })?;
@@ -81,7 +81,7 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     part: ShardPart,
     prefix: &[u8],
     to: &CopyTarget<'_, D>,
-    on_key: &dyn Fn(u128, u32) -> Result<(), BackupError>,
+    on_key: &dyn Fn(Token, u32) -> Result<(), BackupError>,
 ) -> Result<ShardPart, BackupError> {
     let of_parent = |error| BackupError::of_parent(to.path.parent().unwrap_or(to.path), error);
     let unread = |error: io::Error| BackupError::Store { shard: part.shard, what: error.to_string() };
@@ -113,7 +113,7 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(unread(error)),
             Ok(_) | Err(_) => {
                 let what = "an object was unreadable when the backup was made";
-                lost.push(Wound::of_store(TokenRange::new(token, token), lsn, Some(1), what, unix_seconds()));
+                lost.push(Wound::of_store(TokenRange::single(token), lsn, Some(1), what, unix_seconds()));
             }
         }
     }

@@ -3,7 +3,9 @@
 use super::bucket::ListedFile;
 use super::name::millis_of;
 use crate::checked_json::{CheckedJson, Fault};
+use crate::record::TokenNumber;
 use crate::wounds::{Wound, WoundCause, Wounds};
+use rondo_protocol::ring::Token;
 use serde::{Deserialize, Serialize};
 
 /// The manifest's name in the directory of a backup.
@@ -143,9 +145,11 @@ pub struct RunFile {
     pub crc32c: u32,
     pub records: u64,
     /// The token of the first record.
-    pub from: u128,
+    #[serde(with = "TokenNumber")]
+    pub from: Token,
     /// The token of the last record.
-    pub to: u128,
+    #[serde(with = "TokenNumber")]
+    pub to: Token,
 }
 
 impl ShardPart {

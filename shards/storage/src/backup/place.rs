@@ -14,7 +14,7 @@ use crate::runs::{Area, RunName};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, SortedStore};
 use crate::wounds::Wound;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::fs::{self, File};
 use std::io::Write;
 
@@ -62,7 +62,7 @@ pub fn place(
                 Err(error) => {
                     let what = error.damage()?;
                     fs::remove_file(&to).map_err(BackupError::io("remove", &to))?;
-                    let (tokens, upto) = (TokenRange::new(run.from, run.to), Lsn(part.upto));
+                    let (tokens, upto) = (TokenRange { first: run.from, last: run.to }, Lsn(part.upto));
                     reader.lose(at, Wound::of_store(tokens, upto, Some(run.records), &what, unix_seconds()));
                     is_damaged = true;
                 }
@@ -94,6 +94,7 @@ pub fn place(
 /// Their token ranges cover the ring without overlap.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
-    let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));
-    ranges.map(move |(from, to)| Area { tokens: TokenRange::new(from, to), ..Area::at(position) })
+    let ranges =
+        [Token::MIN].into_iter().chain(borders()).zip(borders().map(|next| Token(next.0 - 1)).chain([Token::MAX]));
+    ranges.map(move |(from, to)| Area { tokens: TokenRange { first: from, last: to }, ..Area::at(position) })
 }

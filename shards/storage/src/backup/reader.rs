@@ -19,7 +19,7 @@ use crate::set_aside::unix_seconds;
 use crate::sorted_store::ScanEntry;
 use crate::wounds::{Wound, Wounds};
 use bytes::Bytes;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ fn files_of(chain: &Chain, tokens: TokenRange, access: Access) -> Vec<Wanted<'_>
     };
     // The virtual nodes of the shards are interleaved, so a file of each shard spans a given token.
     let (vnode_bits, shards) = (chain.newest().vnode_bits, chain.newest().shards.len() as u16);
-    let only_shard = (tokens.first == tokens.last).then(|| shard_of(tokens.first.0, vnode_bits, shards));
+    let only_shard = (tokens.first == tokens.last).then(|| shard_of(tokens.first, vnode_bits, shards));
     let all_bytes: f64 = chain.links().iter().map(|link| link.bytes() as f64).sum();
     let mut files = Vec::new();
     for (link, part) in chain.links().iter().flat_map(|link| link.shards.iter().map(move |part| (link, part))) {
@@ -105,7 +105,7 @@ fn files_of(chain: &Chain, tokens: TokenRange, access: Access) -> Vec<Wanted<'_>
         let memory_bytes = (share * BUCKET_AHEAD_BYTES as f64) as u64;
         disk.prefetch = downloaders.as_ref().map(|shared| Prefetch::new(shared, memory_bytes, access));
         for (index, file) in part.runs.iter().enumerate() {
-            let Some(tokens) = tokens.intersection(TokenRange::new(file.from, file.to)) else { continue };
+            let Some(tokens) = tokens.intersection(TokenRange { first: file.from, last: file.to }) else { continue };
             let path = chain.repository.backup_path(&link.id).join(&file.name);
             files.push(Wanted { disk: disk.clone(), part, index, path, tokens, is_first: files.len() == before });
         }
@@ -186,7 +186,7 @@ impl ChainReader {
         self.wounds[shard].add(wound);
     }
 
-    fn shard_of(&self, token: u128) -> usize {
+    fn shard_of(&self, token: Token) -> usize {
         usize::from(shard_of(token, self.vnode_bits, self.wounds.len() as u16))
     }
 
@@ -227,7 +227,7 @@ impl ChainReader {
                 }
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     let what = format!("{} at byte {}: {error}", file.display(), newest.entry.spot.offset);
-                    let wound = Wound::of_store(TokenRange::new(token, token), lsn, Some(1), &what, unix_seconds());
+                    let wound = Wound::of_store(TokenRange::single(token), lsn, Some(1), &what, unix_seconds());
                     self.lose(shard, wound);
                 }
                 Err(error) => return Err(BackupError::io("read", file)(error)),

@@ -10,7 +10,7 @@ use crate::record::Lsn;
 use crate::runs::{CompressedBytes, CompressionSettings};
 use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
 use crate::wounds::Wound;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl CataloguedStore {
 
 #[deny(clippy::missing_trait_methods, reason = "a default method would hide that of the store")]
 impl SortedStore for CataloguedStore {
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+    fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.store.get(token, routed)
     }
 

@@ -67,7 +67,7 @@ use bytes::Bytes;
 use codec::Codec;
 use engine::guarded;
 use listed::Listed;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::{Arc, Mutex};
 use writer::CatalogueWriter;
 
@@ -106,12 +106,12 @@ impl CataloguedStore {
     /// Lists one page of a keyspace's keys from the catalogue. The result is like that of [`SortedStore::scan`], but
     /// has no digests or LSNs. Returns `None` if the catalogue cannot answer; the caller must then scan the store.
     pub fn list(&self, keyspace: &[u8], tokens: TokenRange, limits: PageLimits) -> Option<ScanPage> {
-        let (first, last) = (tokens.first.0, tokens.last.0);
+        let TokenRange { first, last } = tokens;
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
         let fresh_upto = listed.stale.free_upto(first)?.min(last);
         match guarded(|| listed.table.read([keyspace], first, fresh_upto, limits)) {
             Ok(page) => Some(ScanPage {
-                next: (page.last < last).then(|| page.last + 1),
+                next: (page.last < last).then(|| Token(page.last.0 + 1)),
                 entries: page.names.into_iter().map(Into::into).collect(),
                 ..ScanPage::default()
             }),

@@ -7,6 +7,7 @@ use crate::keys::keyspace_of;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry};
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use std::io;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -23,7 +24,7 @@ const BUCKET_BYTES: usize = 7;
 /// One entry of the catalogue: a key, plus the object metadata needed to list and count keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct KeyName {
-    pub(super) token: u128,
+    pub(super) token: Token,
     pub(super) routed: Arc<[u8]>,
     /// The time at which the key's object can be purged; 0 means never. See [`ScanEntry::purge_at`].
     pub(super) purge_at: u64,
@@ -50,7 +51,7 @@ impl KeyName {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        [&self.token.to_be_bytes()[..], &self.purge_at.to_le_bytes(), &self.object_bytes.to_le_bytes(), &self.routed]
+        [&self.token.0.to_be_bytes()[..], &self.purge_at.to_le_bytes(), &self.object_bytes.to_le_bytes(), &self.routed]
             .concat()
     }
 
@@ -60,7 +61,7 @@ impl KeyName {
         let (object_bytes, routed) = bytes.split_first_chunk()?;
         keyspace_of(routed)?;
         let (purge_at, object_bytes) = (u64::from_le_bytes(*purge_at), u32::from_le_bytes(*object_bytes));
-        Some(KeyName { token: u128::from_be_bytes(*token), routed: routed.into(), purge_at, object_bytes })
+        Some(KeyName { token: Token(u128::from_be_bytes(*token)), routed: routed.into(), purge_at, object_bytes })
     }
 }
 
@@ -75,7 +76,7 @@ impl From<KeyName> for ScanEntry {
 /// `last`.
 pub(super) struct NamePage {
     pub(super) names: Vec<KeyName>,
-    pub(super) last: u128,
+    pub(super) last: Token,
 }
 
 impl NamePage {
@@ -86,7 +87,7 @@ impl NamePage {
         let (mut count, mut bytes) = (0, 0);
         for same in self.names.chunk_by(|one, next| one.token == next.token) {
             if 0 < count && (limits.entries_max <= count || limits.bytes_max <= bytes) {
-                self.last = same[0].token - 1;
+                self.last = Token(same[0].token.0 - 1);
                 break;
             }
             count += same.len();
@@ -104,7 +105,7 @@ pub(super) struct NameTable {
 }
 
 impl NameTable {
-    pub(super) fn get(&self, token: u128, routed: &[u8]) -> io::Result<Option<KeyName>> {
+    pub(super) fn get(&self, token: Token, routed: &[u8]) -> io::Result<Option<KeyName>> {
         self.engine.get(&self.key(token, routed))?.map(|stored| self.decode(&stored)).transpose()
     }
 
@@ -136,8 +137,8 @@ impl NameTable {
     pub(super) fn read<'a>(
         &self,
         keyspaces: impl IntoIterator<Item = &'a [u8]>,
-        first: u128,
-        last: u128,
+        first: Token,
+        last: Token,
         limits: PageLimits,
     ) -> io::Result<NamePage> {
         let (mut page, mut bytes) = (NamePage { names: Vec::new(), last }, 0);
@@ -172,7 +173,7 @@ impl NameTable {
             .ok_or_else(|| damaged("a key name in the key catalogue is truncated"))
     }
 
-    fn key(&self, token: u128, routed: &[u8]) -> [u8; KEY_BYTES] {
+    fn key(&self, token: Token, routed: &[u8]) -> [u8; KEY_BYTES] {
         let mut key = self.in_bucket(keyspace_of(routed).unwrap_or_default(), token, 0);
         key[BUCKET_BYTES..].copy_from_slice(&self.codec.hash(routed)[..KEY_BYTES - BUCKET_BYTES]);
         key
@@ -180,11 +181,11 @@ impl NameTable {
 
     /// Builds a bound for a range read of key names. The bound encodes `keyspace` and the first 16 bits of `token`, and
     /// is padded with `fill`: 0 for a lower bound, 255 for an upper one.
-    fn in_bucket(&self, keyspace: &[u8], token: u128, fill: u8) -> [u8; KEY_BYTES] {
+    fn in_bucket(&self, keyspace: &[u8], token: Token, fill: u8) -> [u8; KEY_BYTES] {
         let mut key = [fill; KEY_BYTES];
         key[0] = NAME;
         key[1..5].copy_from_slice(&self.codec.hash(keyspace)[..4]);
-        key[5..BUCKET_BYTES].copy_from_slice(&token.to_be_bytes()[..2]);
+        key[5..BUCKET_BYTES].copy_from_slice(&token.0.to_be_bytes()[..2]);
         key
     }
 }

@@ -3,7 +3,7 @@
 use crate::limits::{CATALOGUE_CHANGE_RANGES_MAX, CATALOGUE_STALE_RANGES_MAX};
 use crate::memory::frozen::FrozenMemtable;
 use core::cmp::Reverse;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use serde::{Deserialize, Serialize};
 
 /// A set of token ranges, ascending and neither overlapping nor adjacent.
@@ -68,21 +68,20 @@ impl TokenRanges {
     }
 
     /// The first range that ends at or after `token`, clipped so that it does not begin before `token`.
-    pub(super) fn next_from(&self, token: u128) -> Option<TokenRange> {
-        let range = self.0.get(self.0.partition_point(|range| range.last.0 < token))?;
-        Some(TokenRange::new(range.first.0.max(token), range.last.0))
+    pub(super) fn next_from(&self, token: Token) -> Option<TokenRange> {
+        let range = self.0.get(self.0.partition_point(|range| range.last < token))?;
+        Some(TokenRange { first: range.first.max(token), last: range.last })
     }
 
     /// Returns the last token of the gap between ranges that contains `token`, or `None` if `token` is inside a range.
-    pub(super) fn free_upto(&self, token: u128) -> Option<u128> {
-        self.next_from(token).map_or(Some(u128::MAX), |next| (token < next.first.0).then(|| next.first.0 - 1))
+    pub(super) fn free_upto(&self, token: Token) -> Option<Token> {
+        self.next_from(token).map_or(Some(Token::MAX), |next| (token < next.first).then(|| Token(next.first.0 - 1)))
     }
 }
 
 /// Returns a small number of token ranges that together cover all keys of a frozen memtable.
 pub(super) fn ranges_of(table: &FrozenMemtable) -> Vec<TokenRange> {
-    let mut points: Vec<_> =
-        table.table.entries().iter().map(|entry| TokenRange::new(entry.token, entry.token)).collect();
+    let mut points: Vec<_> = table.table.entries().iter().map(|entry| TokenRange::single(entry.token)).collect();
     points.sort_unstable();
     points.dedup();
     join_nearest(&points, CATALOGUE_CHANGE_RANGES_MAX)
@@ -118,7 +117,7 @@ mod tests {
                     prop_assert_eq!(ranges.covers(TokenRange::new(token, token)), is_in);
                     let next = (token..50).find(|next| model[*next as usize]);
                     let free_upto = (!is_in).then(|| next.map_or(u128::MAX, |next| next - 1));
-                    prop_assert_eq!(ranges.free_upto(token), free_upto);
+                    prop_assert_eq!(ranges.free_upto(Token(token)), free_upto.map(Token));
                 }
             }
         }

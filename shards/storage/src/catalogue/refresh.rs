@@ -28,11 +28,11 @@ pub(super) struct OpenCatalogue {
     pub(super) names: u64,
     checksum: u64,
     pub(super) stale: TokenRanges,
-    entering_from: Option<u128>,
+    entering_from: Option<Token>,
     /// The token at which background work continues to reread out-of-date ranges from the store. Any such range before
     /// this token was unreadable, and is retried after a pause. `None` means that the pass has ended, and any remaining
     /// ranges wait for that retry.
-    stale_from: Option<u128>,
+    stale_from: Option<Token>,
     /// The pause before the next background scan of the store, counted in steps of the catalogue's background work.
     rest_steps: u32,
 }
@@ -53,7 +53,7 @@ enum RefreshPhase {
 /// The result of one scan of the sorted store: the keys up to the token `last` that belong in the catalogue.
 struct StoredNames {
     names: Vec<KeyName>,
-    last: u128,
+    last: Token,
     /// False if some keys could not be read.
     is_whole: bool,
 }
@@ -74,7 +74,7 @@ impl OpenCatalogue {
             checksum: 0,
             stale,
             entering_from: None,
-            stale_from: Some(0),
+            stale_from: Some(Token::MIN),
             rest_steps: 0,
         }
     }
@@ -84,6 +84,7 @@ impl OpenCatalogue {
     pub(super) fn load(table: NameTable, limits: CatalogueLimits) -> io::Result<(OpenCatalogue, bool)> {
         let CatalogueHeader { seal, upto, names, checksum, stale, entering_from, sampled, byte_levels, .. } =
             table.header()?;
+        let entering_from = entering_from.map(Token);
         let mut open = OpenCatalogue { seal, stale, entering_from, ..OpenCatalogue::new(table.clone(), limits, upto) };
         for (index, (keyspace, level, counted_level)) in sampled.into_iter().enumerate() {
             let (byte_level, counted_byte_level) =
@@ -93,7 +94,7 @@ impl OpenCatalogue {
                 counted_level,
                 byte_level,
                 counted_byte_level,
-                untidy_from: Some(0),
+                untidy_from: Some(Token::MIN),
                 ..KeyspaceSample::default()
             };
             open.samples.keyspaces.insert(keyspace, sample);
@@ -122,7 +123,7 @@ impl OpenCatalogue {
             names,
             checksum,
             stale,
-            entering_from,
+            entering_from: entering_from.map(|token| token.0),
             sampled,
             byte_levels,
         })
@@ -130,7 +131,7 @@ impl OpenCatalogue {
 
     pub(super) fn make_stale(&mut self, range: TokenRange) {
         self.stale.add(range);
-        self.stale_from = Some(self.stale_from.unwrap_or(u128::MAX).min(range.first.0));
+        self.stale_from = Some(self.stale_from.unwrap_or(Token::MAX).min(range.first));
     }
 
     /// Defers indexing the key names of a checkpointed memtable. It only marks their token ranges as out of date, so
@@ -196,7 +197,7 @@ impl OpenCatalogue {
         for sample in self.samples.keyspaces.values_mut() {
             let sums = sample.tally.sample(0);
             if sums.lasting < sums.names {
-                sample.untidy_from = Some(0);
+                sample.untidy_from = Some(Token::MIN);
             }
         }
     }
@@ -210,7 +211,7 @@ impl OpenCatalogue {
     /// refresh an out-of-date range or to enlarge a sample. It also deletes some obsolete key names.
     pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64, uncertain: &TokenRanges) -> io::Result<()> {
         if self.stale.is_empty() && self.entering_from.is_none() && self.rest_steps == 0 && self.samples.widen() {
-            self.entering_from = Some(0);
+            self.entering_from = Some(Token::MIN);
         }
         if !self.has_work() {
             return Ok(());
@@ -219,7 +220,7 @@ impl OpenCatalogue {
             RefreshPhase::Rereading(tokens) => self.reread(store, tokens, horizon)?,
             RefreshPhase::Widening(tokens) => self.widen(store, tokens, horizon)?,
             RefreshPhase::Resting => self.rest_steps -= 1,
-            RefreshPhase::Rested => self.stale_from = Some(0),
+            RefreshPhase::Rested => self.stale_from = Some(Token::MIN),
         }
         self.tidy(horizon)?;
         self.samples.forget_empty();
@@ -230,7 +231,7 @@ impl OpenCatalogue {
         if let Some(stale) = self.stale_from.and_then(|from| self.stale.next_from(from)) {
             RefreshPhase::Rereading(stale)
         } else if let Some(first) = self.entering_from {
-            RefreshPhase::Widening(TokenRange::new(first, u128::MAX))
+            RefreshPhase::Widening(TokenRange { first, last: Token::MAX })
         } else if 0 < self.rest_steps {
             RefreshPhase::Resting
         } else {
@@ -241,9 +242,9 @@ impl OpenCatalogue {
     /// Refreshes the start of a stale range. An unreadable part stays stale until the next pass.
     fn reread(&mut self, store: &dyn SortedStore, tokens: TokenRange, horizon: u64) -> io::Result<()> {
         let (reached, is_whole) = self.refresh(store, tokens, horizon)?;
-        self.stale_from = reached.checked_add(1);
+        self.stale_from = reached.successor();
         if is_whole {
-            self.stale.remove(TokenRange::new(tokens.first.0, reached));
+            self.stale.remove(TokenRange { first: tokens.first, last: reached });
         } else {
             self.rest_steps = CATALOGUE_REST_STEPS_MAX;
         }
@@ -254,12 +255,12 @@ impl OpenCatalogue {
     fn widen(&mut self, store: &dyn SortedStore, tokens: TokenRange, horizon: u64) -> io::Result<()> {
         let (reached, is_whole) = self.refresh(store, tokens, horizon)?;
         if !is_whole {
-            self.make_stale(TokenRange::new(tokens.first.0, reached));
+            self.make_stale(TokenRange { first: tokens.first, last: reached });
         }
         // Lengthen the pause that follows this scan. Otherwise keys that the sampling misjudges could trigger one scan
         // after another.
         self.rest_steps = (self.rest_steps + 2).min(CATALOGUE_REST_STEPS_MAX);
-        self.entering_from = reached.checked_add(1);
+        self.entering_from = reached.successor();
         if self.entering_from.is_none() {
             self.samples.widened();
         }
@@ -268,13 +269,13 @@ impl OpenCatalogue {
 
     /// Rereads keys from the sorted store, and updates the catalogue to match. Covers `tokens` from the first on, but
     /// stops after a bounded amount of work. Returns the last token covered, and whether all keys were readable.
-    fn refresh(&mut self, store: &dyn SortedStore, tokens: TokenRange, horizon: u64) -> io::Result<(u128, bool)> {
+    fn refresh(&mut self, store: &dyn SortedStore, tokens: TokenRange, horizon: u64) -> io::Result<(Token, bool)> {
         let stored = self.scan(store, tokens, horizon);
         if !stored.is_whole {
             return Ok((stored.last, false));
         }
         let keyspaces = self.samples.keyspaces.keys().map(Vec::as_slice);
-        let known = self.table.read(keyspaces, tokens.first.0, stored.last, self.page_limits())?;
+        let known = self.table.read(keyspaces, tokens.first, stored.last, self.page_limits())?;
         let mut old: BTreeMap<_, _> = known.names.iter().map(|name| ((name.token, &name.routed), name)).collect();
         for name in stored.names.iter().take_while(|name| name.token <= known.last) {
             self.replace(old.remove(&(name.token, &name.routed)), Some(name))?;
@@ -285,7 +286,7 @@ impl OpenCatalogue {
     }
 
     fn scan(&self, store: &dyn SortedStore, mut tokens: TokenRange, horizon: u64) -> StoredNames {
-        let last = tokens.last.0;
+        let last = tokens.last;
         let entries_max = SCAN_ENTRIES_MAX.min(self.limits.step_names);
         let (mut names, mut scanned) = (Vec::new(), 0);
         loop {
@@ -304,9 +305,9 @@ impl OpenCatalogue {
             let is_whole = page.gaps.is_empty();
             match page.next {
                 Some(next) if is_whole && names.len() < self.limits.step_names && scanned < self.limits.step_keys => {
-                    tokens.first = Token(next);
+                    tokens.first = next;
                 }
-                next => return StoredNames { names, last: next.map_or(last, |next| next - 1), is_whole },
+                next => return StoredNames { names, last: next.map_or(last, |next| Token(next.0 - 1)), is_whole },
             }
         }
     }
@@ -318,8 +319,8 @@ impl OpenCatalogue {
         let mut keyspaces = self.samples.keyspaces.iter_mut();
         let untidy = keyspaces.find_map(|(keyspace, sample)| Some((keyspace, sample.untidy_from?, sample)));
         let Some((keyspace, first, sample)) = untidy else { return Ok(()) };
-        let page = self.table.read([&keyspace[..]], first, u128::MAX, limits)?;
-        sample.untidy_from = page.last.checked_add(1);
+        let page = self.table.read([&keyspace[..]], first, Token::MAX, limits)?;
+        sample.untidy_from = page.last.successor();
         let levels = sample.levels();
         let mut needless =
             page.names.iter().filter(|name| !levels.keep(name.token, name.bytes()) || name.may_be_purged(horizon));

@@ -5,10 +5,13 @@ use super::documents::{CatalogueHeader, VERSION};
 use super::names::KeyName;
 use super::ranges::TokenRanges;
 use crate::record::Lsn;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 
 pub(crate) fn name() -> Vec<u8> {
-    protect(&KeyName { token: 5 << 100, routed: b"\x05\0cartsada"[..].into(), purge_at: 7, object_bytes: 90 }.encode())
+    protect(
+        &KeyName { token: Token(5 << 100), routed: b"\x05\0cartsada"[..].into(), purge_at: 7, object_bytes: 90 }
+            .encode(),
+    )
 }
 
 pub(crate) fn read_name(bytes: &[u8]) -> Option<Vec<u8>> {

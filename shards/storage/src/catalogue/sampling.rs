@@ -14,6 +14,7 @@ use super::names::KeyName;
 use super::sizes::{BYTE_LEVEL_MAX, Levels, SizeTally, byte_level_for};
 use super::tally::{NameSums, Tally};
 use crate::limits::{CATALOGUE_SMALL_BESIDE, CATALOGUE_THIN_SAMPLE_PART, CatalogueLimits};
+use rondo_protocol::ring::Token;
 use std::collections::BTreeMap;
 
 /// The highest sampling level, which keeps one key in 2^40. No store has that many keys.
@@ -23,8 +24,8 @@ pub(super) const LEVEL_MAX: u8 = 40;
 /// sixteenth of its largest size.
 const BYTE_LEVELS_APART_MAX: u8 = 2;
 
-pub(super) fn rank_of(token: u128) -> u8 {
-    token.trailing_zeros().min(LEVEL_MAX.into()) as u8
+pub(super) fn rank_of(token: Token) -> u8 {
+    token.0.trailing_zeros().min(LEVEL_MAX.into()) as u8
 }
 
 #[derive(Clone, Debug, Default)]
@@ -41,7 +42,7 @@ pub(super) struct KeyspaceSample {
     pub(super) sizes: SizeTally,
     /// The token at which the background cleanup of this keyspace continues; `None` if no cleanup is pending. The
     /// cleanup deletes the names of keys that were purged or have left the sample.
-    pub(super) untidy_from: Option<u128>,
+    pub(super) untidy_from: Option<Token>,
 }
 
 impl KeyspaceSample {
@@ -73,7 +74,7 @@ impl KeyspaceSample {
         } else if self.byte_level < level {
             self.byte_level = level.min(BYTE_LEVEL_MAX);
             self.counted_byte_level = self.counted_byte_level.max(self.byte_level);
-            self.untidy_from = Some(0);
+            self.untidy_from = Some(Token::MIN);
         }
     }
 }
@@ -98,12 +99,12 @@ impl Samples {
     }
 
     /// True if a key of this size belongs to the sample of its keyspace.
-    pub(super) fn keep(&self, keyspace: &[u8], token: u128, bytes: u64) -> bool {
+    pub(super) fn keep(&self, keyspace: &[u8], token: Token, bytes: u64) -> bool {
         self.keyspaces.get(keyspace).is_none_or(|sample| sample.levels().keep(token, bytes))
     }
 
     /// True if the catalogue has a name with this token in `keyspace`.
-    pub(super) fn has(&self, keyspace: &[u8], token: u128) -> bool {
+    pub(super) fn has(&self, keyspace: &[u8], token: Token) -> bool {
         self.keyspaces.get(keyspace).is_some_and(|sample| sample.sizes.has(token))
     }
 
@@ -224,6 +225,6 @@ impl CatalogueLimits {
     fn raise(&self, sample: &mut KeyspaceSample, keys: i64) {
         sample.level = self.level_for(keys).max(sample.level + 1).min(LEVEL_MAX);
         sample.counted_level = sample.counted_level.max(sample.level);
-        sample.untidy_from = Some(0);
+        sample.untidy_from = Some(Token::MIN);
     }
 }

@@ -8,6 +8,7 @@
 use super::names::KeyName;
 use super::sampling::rank_of;
 use crate::limits::CATALOGUE_NAME_BYTES;
+use rondo_protocol::ring::Token;
 use std::collections::BTreeMap;
 
 /// The byte level at which no key is kept for its size.
@@ -26,7 +27,7 @@ impl Levels {
         self.keys.min(self.bytes.saturating_sub(bytes.max(1).ilog2() as u8))
     }
 
-    pub(super) fn keep(self, token: u128, bytes: u64) -> bool {
+    pub(super) fn keep(self, token: Token, bytes: u64) -> bool {
         self.rank_for(bytes) <= rank_of(token)
     }
 }
@@ -43,7 +44,7 @@ pub(super) struct SizeTally {
     cells: BTreeMap<(u8, u64), Cell>,
     /// The number of names with each token. It tells without a read of the engine whether a key outside the sample
     /// replaces one that was kept for its size.
-    tokens: BTreeMap<u128, i64>,
+    tokens: BTreeMap<Token, i64>,
     /// The bytes of the keys that expire after `now`, by their expiry time and their cell.
     expiries: BTreeMap<(u64, (u8, u64)), i64>,
     now: u64,
@@ -81,7 +82,7 @@ impl SizeTally {
         }
     }
 
-    pub(super) fn has(&self, token: u128) -> bool {
+    pub(super) fn has(&self, token: Token) -> bool {
         self.tokens.contains_key(&token)
     }
 

@@ -12,7 +12,6 @@ use rondo_protocol::ring::Token;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
-use xxhash_rust::xxh3::xxh3_128;
 
 const LIMITS: CatalogueLimits =
     CatalogueLimits { space_bytes: 640 << 10, tiny_keys_max: 40, sample_max: 256, step_keys: 256, step_names: 64 };
@@ -41,15 +40,15 @@ impl Watched {
 }
 
 impl SortedStore for Watched {
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+    fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.store().get(token, routed)
     }
     fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         let mut page = self.store().scan(tokens, limits, whole)?;
         if let Some(gap) =
-            lock(&self.gap).filter(|gap| gap.first.0 <= page.next.unwrap_or(tokens.last.0) && tokens.first <= gap.last)
+            lock(&self.gap).filter(|gap| gap.first <= page.next.unwrap_or(tokens.last) && tokens.first <= gap.last)
         {
-            page.entries.retain(|entry| !gap.contains(Token(entry.token)));
+            page.entries.retain(|entry| !gap.contains(entry.token));
             page.gaps.push(crate::Wound::of_store(gap, Lsn(0), None, "unreadable", 0));
         }
         self.scanned.fetch_add(page.entries.len(), Ordering::Relaxed);
@@ -99,7 +98,7 @@ fn table(keyspace: &str, numbers: Range<u32>, value: impl AsRef<[u8]>, upto: Lsn
     let (keys, value): (Vec<_>, _) =
         (numbers.map(|number| routed(keyspace, number)).collect(), Bytes::copy_from_slice(value.as_ref()));
     let object = Some(&value).filter(|value| !value.is_empty());
-    table_of(keys.iter().map(|routed| SortedEntry { token: xxh3_128(routed), routed, object, lsn: upto }), upto)
+    table_of(keys.iter().map(|routed| SortedEntry { token: Token::of_routed(routed), routed, object, lsn: upto }), upto)
 }
 
 fn write(store: &mut CataloguedStore, keyspace: &str, numbers: Range<u32>, value: impl AsRef<[u8]>) {
@@ -117,10 +116,13 @@ fn settle(store: &CataloguedStore) -> CatalogueReport {
 
 /// All pages of a listing; `None` if the store would be scanned for one of them.
 fn listed(store: &CataloguedStore, keyspace: &str) -> Option<Vec<Bytes>> {
-    let (mut keys, mut next) = (Vec::new(), Some(0));
+    let (mut keys, mut next) = (Vec::new(), Some(Token::MIN));
     while let Some(first) = next {
-        let page =
-            store.list(keyspace.as_bytes(), TokenRange::new(first, u128::MAX), PageLimits { entries_max: 7, ..ALL })?;
+        let page = store.list(
+            keyspace.as_bytes(),
+            TokenRange { first, last: Token::MAX },
+            PageLimits { entries_max: 7, ..ALL },
+        )?;
         assert!(page.entries.len() <= 7);
         keys.extend(page.entries.into_iter().map(|entry| entry.routed));
         next = page.next;
@@ -189,7 +191,8 @@ fn a_few_large_values_of_the_memtable_count_in_the_size() {
     for number in 0..20_000 {
         let routed = &routed("a", number);
         let object = Bytes::from(vec![b'v'; if number % 2500 == 0 { 500_005 } else { 5 }]);
-        memory.append(Lsn(u64::from(number) + 1), LogRecord::Object { token: xxh3_128(routed), routed, object });
+        memory
+            .append(Lsn(u64::from(number) + 1), LogRecord::Object { token: Token::of_routed(routed), routed, object });
     }
     let mut recent = RecentKeys::default();
     while !memory.sample_recent(&mut recent) {}
@@ -234,7 +237,7 @@ fn keys_of_the_memtable_count_before_their_checkpoint() {
     let mut memory = ShardStore::new(StoreLimits::default(), 4, Lsn(1), 0, false);
     for (lsn, number) in (2..).map(Lsn).zip(7..15) {
         let routed = &routed("a", number);
-        let (token, object) = (xxh3_128(routed), Bytes::from("longer value"));
+        let (token, object) = (Token::of_routed(routed), Bytes::from("longer value"));
         memory.append(
             lsn,
             if number < 9 { LogRecord::Removed { token, routed } } else { LogRecord::Object { token, routed, object } },
@@ -321,7 +324,7 @@ fn a_range_that_cannot_be_read_stays_stale_until_it_can() {
     assert!((0..1000).all(|_| !store.step(0, None).is_complete));
     assert!(runs.take_scanned() < 100, "it rests between attempts");
     let before = store.list(b"a", TokenRange::ALL, ALL).expect("the range before it is listed");
-    assert_eq!((before.next, listed(&store, "a")), (Some(1 << 126), None));
+    assert_eq!((before.next, listed(&store, "a")), (Some(Token(1 << 126)), None));
     *lock(&runs.gap) = None;
     assert_eq!((count(&settle(&store), "a").keys, listed(&store, "a")), (30, Some(stored(&runs, "a"))));
 }
@@ -434,7 +437,7 @@ fn a_flipped_bit_in_an_engines_files_costs_no_name() {
             let path = &files[usize::from(round) % files.len()];
             let mut bytes = fs::read(path).expect("read");
             let used = bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);
-            bytes[xxh3_128(&[round]) as usize % used] ^= 1 << (round % 8);
+            bytes[xxhash_rust::xxh3::xxh3_128(&[round]) as usize % used] ^= 1 << (round % 8);
             fs::write(path, bytes).expect("written");
             let store = open(&runs, home());
             assert!(listed(&store, "small").is_none_or(|keys| keys == stored(&runs, "small")), "{path:?}");
@@ -451,7 +454,7 @@ fn under_a_cluster_key_no_file_has_a_name_or_a_token() {
         let has = |file: &PathBuf| fs::read(file).expect("read").windows(text.len()).any(|window| window == text);
         files(directory.path()).iter().any(has)
     };
-    let token = xxh3_128(&routed("payroll", 3)).to_be_bytes();
+    let token = Token::of_routed(&routed("payroll", 3)).0.to_be_bytes();
     for keyring in [Keyring::PLAIN, Keyring::of_test_keys(&[1]), Keyring::of_test_keys(&[2, 1])] {
         let home = Box::new(DirectoryHome::new(directory.path(), Engine::Sled, 1 << 20));
         let mut store = CataloguedStore::open(Box::new(runs.clone()), home, LIMITS, &keyring);

@@ -20,6 +20,7 @@ use crate::runs::{Fences, Layout, RunHandle, RunName, Share};
 use block::Hash;
 use core::fmt;
 use core::sync::atomic::{AtomicBool, Ordering};
+use rondo_protocol::ring::Token;
 pub(crate) use run_filter::{FilterBuilder, RunFilter};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use run_filter::{HEAD_BYTES as FILTER_HEAD_BYTES, seal};
@@ -41,7 +42,7 @@ pub(crate) struct RunView {
 }
 
 impl RunView {
-    fn may_have(&self, token: u128, hash: &Hash) -> bool {
+    fn may_have(&self, token: Token, hash: &Hash) -> bool {
         self.filter.may_have(slice_of(token), hash) && self.share.is_none_or(|share| share.has_token(token))
     }
 }
@@ -83,7 +84,7 @@ impl KeyFilter {
 
     /// Builds a Bloom filter from `tokens`, which must be ascending. Used by in-memory stores in tests.
     #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn of_tokens(tokens: impl IntoIterator<Item = u128>) -> KeyFilter {
+    pub(crate) fn of_tokens(tokens: impl IntoIterator<Item = Token>) -> KeyFilter {
         let mut builder = FilterBuilder::default();
         tokens.into_iter().for_each(|token| builder.add(token));
         KeyFilter::of_filters(vec![builder.finish(0)])
@@ -108,7 +109,7 @@ impl KeyFilter {
         let mut open = 0;
         for (tokens, stack) in layout.columns() {
             let is_open = |slice: &usize| stack.iter().any(|run| runs[*run as usize].filter.is_open(*slice));
-            (slice_of(tokens.first.0)..=slice_of(tokens.last.0)).filter(is_open).for_each(|slice| open |= 1 << slice);
+            (slice_of(tokens.first)..=slice_of(tokens.last)).filter(is_open).for_each(|slice| open |= 1 << slice);
         }
         let fence_bytes = |run: &RunView| run.records.as_ref().map_or(0, |(fences, _)| fences.memory_bytes());
         let bytes =
@@ -119,12 +120,12 @@ impl KeyFilter {
     }
 
     /// True if some run may have a key with this token; false if definitely none has.
-    pub fn contains(&self, token: u128) -> bool {
+    pub fn contains(&self, token: Token) -> bool {
         self.runs_with(token).next().is_some()
     }
 
     /// True if a key with this token may have a record after `since`; false if it certainly has none.
-    pub(crate) fn may_have_after(&self, token: u128, since: Lsn) -> bool {
+    pub(crate) fn may_have_after(&self, token: Token, since: Lsn) -> bool {
         let (hash, runs) = (Hash::of(hash_of(token)), self.stack(token).iter().map(|index| self.run(*index as usize)));
         let is_young = |run: &&RunView| since < run.upto && !is_planted(StorageBug::YoungRunsSkipped);
         runs.filter(is_young).any(|run| run.may_have(token, &hash))
@@ -132,12 +133,12 @@ impl KeyFilter {
 
     /// True if Bloom filters cannot rule out `token`, because some run has no filter in memory for that part of the
     /// ring.
-    pub fn is_open(&self, token: u128) -> bool {
+    pub fn is_open(&self, token: Token) -> bool {
         self.0.open & 1 << slice_of(token) != 0
     }
 
     /// Returns the indexes of the runs whose Bloom filters match `token`, newest first.
-    pub(crate) fn runs_with(&self, token: u128) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn runs_with(&self, token: Token) -> impl Iterator<Item = usize> + '_ {
         let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
         // Testing a Bloom filter costs a CPU cache miss. Prefetch all filters first, so that the misses overlap.
         stack.clone().for_each(|index| self.0.runs[*index as usize].filter.prefetch(slice_of(token), &hash));
@@ -145,12 +146,12 @@ impl KeyFilter {
     }
 
     /// True if the run at `index` may have a key with this token; false if it definitely has none.
-    pub(crate) fn may_have(&self, index: usize, token: u128) -> bool {
+    pub(crate) fn may_have(&self, index: usize, token: Token) -> bool {
         self.0.runs[index].may_have(token, &Hash::of(hash_of(token)))
     }
 
     /// Returns the indexes of the runs that currently cover `token`, oldest first.
-    pub(crate) fn stack(&self, token: u128) -> &[u32] {
+    pub(crate) fn stack(&self, token: Token) -> &[u32] {
         self.0.layout.stack(token)
     }
 
@@ -215,13 +216,13 @@ mod tests {
     use rondo_protocol::ring::TokenRange;
     use xxhash_rust::xxh3::xxh3_128;
 
-    fn tokens(keys: core::ops::Range<u64>) -> Vec<u128> {
-        let mut tokens: Vec<u128> = keys.map(|key| xxh3_128(&key.to_le_bytes())).collect();
+    fn tokens(keys: core::ops::Range<u64>) -> Vec<Token> {
+        let mut tokens: Vec<Token> = keys.map(|key| Token(xxh3_128(&key.to_le_bytes()))).collect();
         tokens.sort_unstable();
         tokens
     }
 
-    fn filter_of(tokens: &[u128]) -> RunFilter {
+    fn filter_of(tokens: &[Token]) -> RunFilter {
         let mut builder = FilterBuilder::default();
         tokens.iter().for_each(|&token| builder.add(token));
         builder.finish(7)
@@ -269,14 +270,14 @@ mod tests {
     #[test]
     fn a_range_of_unknown_keys_is_let_through_and_its_neighbours_are_not() {
         let mut builder = FilterBuilder::default();
-        builder.add(1);
+        builder.add(Token(1));
         builder.open(TokenRange::new(3 << 124, (5 << 124) - 1));
-        builder.add(5 << 124 | 8);
+        builder.add(Token(5 << 124 | 8));
         let filter = KeyFilter::of_filters(vec![builder.finish(7)]);
-        let is_open = [0, 1, 2, 3, 4, 5, 6].map(|slice: u128| filter.contains(slice << 124 | 12_345));
+        let is_open = [0, 1, 2, 3, 4, 5, 6].map(|slice: u128| filter.contains(Token(slice << 124 | 12_345)));
         assert_eq!(is_open, [false, false, false, true, true, false, false]);
         assert_eq!((filter.vnodes_open(10), filter.vnodes_open(2), filter.vnodes_open(0)), (128, 2, 1));
-        assert!(filter.contains(1) && filter.contains(5 << 124 | 8));
+        assert!(filter.contains(Token(1)) && filter.contains(Token(5 << 124 | 8)));
     }
 
     #[test]
@@ -307,7 +308,8 @@ mod tests {
             runs in prop::collection::vec(prop::collection::btree_set(any::<u128>(), 0..300), 0..5),
             clustered in prop::collection::btree_set(0u128..1 << 24, 0..600),
         ) {
-            let runs: Vec<Vec<u128>> = runs.into_iter().chain([clustered]).map(|run| run.into_iter().collect()).collect();
+            let runs = runs.into_iter().chain([clustered]);
+            let runs: Vec<Vec<Token>> = runs.map(|run| run.into_iter().map(Token).collect()).collect();
             let filter = KeyFilter::of_filters(runs.iter().map(|run| filter_of(run)).collect());
             for (place, run) in runs.iter().enumerate() {
                 prop_assert!(run.iter().all(|&token| filter.contains(token)));

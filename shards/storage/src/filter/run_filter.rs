@@ -14,7 +14,7 @@ use core::fmt;
 use rkyv::rancor::Error;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Serialize};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use self_cell::self_cell;
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
@@ -69,8 +69,8 @@ pub(crate) enum RunFilter {
 }
 
 /// The slice of the ring that contains a token.
-pub(super) fn slice_of(token: u128) -> usize {
-    (token >> (u128::BITS - SLICE_BITS)) as usize
+pub(super) fn slice_of(token: Token) -> usize {
+    (token.0 >> (u128::BITS - SLICE_BITS)) as usize
 }
 
 impl fmt::Debug for RunFilter {
@@ -212,7 +212,7 @@ impl FilterBuilder {
         FilterBuilder { is_small: true, ..FilterBuilder::default() }
     }
 
-    pub(crate) fn add(&mut self, token: u128) {
+    pub(crate) fn add(&mut self, token: Token) {
         self.reach(slice_of(token));
         self.keys += 1;
         self.hashes.push(hash_of(token));
@@ -221,7 +221,7 @@ impl FilterBuilder {
     /// Declares that the file's keys in `tokens` are unknown. The Bloom filter then matches
     /// every key in each slice of the ring that overlaps this range.
     pub(crate) fn open(&mut self, tokens: TokenRange) {
-        for slice in slice_of(tokens.first.0)..=slice_of(tokens.last.0) {
+        for slice in slice_of(tokens.first)..=slice_of(tokens.last) {
             self.reach(slice);
             self.is_open = true;
         }
@@ -248,6 +248,6 @@ impl FilterBuilder {
 
 /// Returns the Bloom filter hash of a token: its low 64 bits. The high bits are unsuitable, because neighbours on the
 /// ring share them and would all map to one block.
-pub(super) fn hash_of(token: u128) -> u64 {
-    token as u64
+pub(super) fn hash_of(token: Token) -> u64 {
+    token.0 as u64
 }

@@ -14,7 +14,7 @@ use core::hash::{Hash, Hasher};
 use core::sync::atomic::{AtomicU32, AtomicU64};
 use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, OptionsBuilder, Weighter};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::Arc;
 
 /// The memory overhead of one cache entry, in bytes. It covers the entry's slab slot, list links and hash index slot,
@@ -25,13 +25,13 @@ const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
 /// whether the cache might hold negative entries, which record that a key does not exist.
 const STRIPES: usize = 4096;
 
-fn stripe_of(token: u128) -> usize {
-    (token >> (u128::BITS - STRIPES.ilog2())) as usize
+fn stripe_of(token: Token) -> usize {
+    (token.0 >> (u128::BITS - STRIPES.ilog2())) as usize
 }
 
 #[derive(PartialEq, Eq, Debug)]
 struct Key {
-    token: u128,
+    token: Token,
     routed: Arc<[u8]>,
 }
 
@@ -55,7 +55,7 @@ impl Equivalent<Key> for HashedKey<'_> {
 }
 
 /// A lookup key that matches any cached key with the given token.
-struct AnyKeyOf(u128);
+struct AnyKeyOf(Token);
 
 impl Hash for AnyKeyOf {
     fn hash<H: Hasher>(&self, state: &mut H) {
@@ -157,7 +157,7 @@ impl ObjectCache {
 
     /// Returns the cached object of any key with this token, for prefetching. Does not mark the entry as recently used.
     #[inline]
-    pub(crate) fn guess(&self, token: u128) -> Option<&Bytes> {
+    pub(crate) fn guess(&self, token: Token) -> Option<&Bytes> {
         self.segments[self.index_of(token)].peek(&AnyKeyOf(token))?.object.as_ref()
     }
 
@@ -215,7 +215,7 @@ impl ObjectCache {
     /// Removes the negative entries (those that record that a key does not exist) in the token `ranges`, which must be
     /// sorted. This scans the whole cache, unless the ranges are known to have no negative entries.
     pub(crate) fn forget_absences(&mut self, ranges: &[TokenRange]) {
-        let stripes = |range: &TokenRange| stripe_of(range.first.0)..=stripe_of(range.last.0);
+        let stripes = |range: &TokenRange| stripe_of(range.first)..=stripe_of(range.last);
         if ranges.iter().any(|range| self.absences[stripes(range)].contains(&true)) {
             ranges.iter().for_each(|range| self.absences[stripes(range)].fill(false));
             let absences = self.absences.clone();
@@ -225,11 +225,11 @@ impl ObjectCache {
 
     /// Removes all keys in these ranges, which are ascending and disjoint.
     pub(crate) fn forget_ranges(&mut self, ranges: &[TokenRange]) {
-        let next_range = |token| ranges.get(ranges.partition_point(|range| range.last.0 < token));
-        self.retain(|token, _| next_range(token).is_none_or(|range| token < range.first.0));
+        let next_range = |token| ranges.get(ranges.partition_point(|range| range.last < token));
+        self.retain(|token, _| next_range(token).is_none_or(|range| token < range.first));
     }
 
-    fn retain(&mut self, stays: impl Fn(u128, &Known) -> bool) {
+    fn retain(&mut self, stays: impl Fn(Token, &Known) -> bool) {
         for segment in &mut self.segments {
             let before = segment.len();
             segment.retain(|key, known| stays(key.token, known));
@@ -247,8 +247,8 @@ impl ObjectCache {
     }
 
     #[inline]
-    fn index_of(&self, token: u128) -> usize {
-        token as usize & (self.segments.len() - 1)
+    fn index_of(&self, token: Token) -> usize {
+        token.0 as usize & (self.segments.len() - 1)
     }
 }
 
@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     fn key(token: &u128) -> HashedKey<'static> {
-        HashedKey { hash: crate::memory::hashed_key::TokenHash(*token as u32), token: *token, routed: b"k" }
+        HashedKey { hash: crate::memory::hashed_key::TokenHash(*token as u32), token: Token(*token), routed: b"k" }
     }
 
     fn insert(cache: &mut ObjectCache, token: u128, bytes: usize) {
@@ -284,8 +284,8 @@ mod tests {
     fn an_object_is_found_by_its_token_alone() {
         let mut cache = ObjectCache::new(1 << 20);
         (1..=100).for_each(|token| insert(&mut cache, token, token as usize));
-        assert!((1..=100).all(|token| cache.guess(token).map(Bytes::len) == Some(token as usize)));
-        assert_eq!(cache.guess(101), None);
+        assert!((1..=100).all(|token| cache.guess(Token(token)).map(Bytes::len) == Some(token as usize)));
+        assert_eq!(cache.guess(Token(101)), None);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Keys with their hashes, for the lookups in the memtables and the cache.
 
 use ahash::RandomState;
+use rondo_protocol::ring::Token;
 
 /// The hash of a token, used to index a memtable. 32 bits suffice for the number of keys in a memtable, and keep its
 /// entries small.
@@ -11,7 +12,7 @@ impl TokenHash {
     /// Hashes a token for the memtable index. The seeds are random and never stored, because clients can choose tokens
     /// through their keys and could otherwise force collisions.
     #[inline]
-    pub(crate) fn of(seeds: &RandomState, token: u128) -> TokenHash {
+    pub(crate) fn of(seeds: &RandomState, token: Token) -> TokenHash {
         TokenHash((seeds.hash_one(token) >> 32) as u32)
     }
 
@@ -26,16 +27,16 @@ impl TokenHash {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HashedKey<'a> {
     pub(crate) hash: TokenHash,
-    pub(crate) token: u128,
+    pub(crate) token: Token,
     pub(crate) routed: &'a [u8],
 }
 
 impl<'a> HashedKey<'a> {
-    pub(crate) fn new(seeds: &RandomState, token: u128, routed: &'a [u8]) -> HashedKey<'a> {
+    pub(crate) fn new(seeds: &RandomState, token: Token, routed: &'a [u8]) -> HashedKey<'a> {
         HashedKey { hash: TokenHash::of(seeds, token), token, routed }
     }
 
-    pub(crate) fn is(&self, token: u128, routed: &[u8]) -> bool {
+    pub(crate) fn is(&self, token: Token, routed: &[u8]) -> bool {
         self.token == token && self.routed == routed
     }
 }

@@ -32,8 +32,8 @@ const STRIPE_BITS: u32 = 12;
 /// The entry index that marks the end of a linked list of memtable entries.
 const NONE: u32 = u32::MAX;
 
-fn stripe_of(token: u128) -> usize {
-    (token >> (u128::BITS - STRIPE_BITS)) as usize
+fn stripe_of(token: Token) -> usize {
+    (token.0 >> (u128::BITS - STRIPE_BITS)) as usize
 }
 
 /// Hashes a keyspace name to a 64-bit mask with exactly one bit set.
@@ -44,7 +44,7 @@ fn keyspace_bit(keyspace: &[u8]) -> u64 {
 /// The newest object or removal of one key.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    pub(crate) token: u128,
+    pub(crate) token: Token,
     pub(crate) hash: TokenHash,
     pub(crate) routed: Arc<[u8]>,
     /// The encoded object, or `None` if the key was removed.
@@ -262,11 +262,11 @@ impl Memtable {
     pub(crate) fn entries_for(&self, ranges: &[TokenRange], keyspace: Option<&[u8]>) -> impl Iterator<Item = &Entry> {
         let wanted = keyspace.map_or(u64::MAX, keyspace_bit);
         ranges.iter().flat_map(move |&range| {
-            let stripes = (stripe_of(range.first.0)..=stripe_of(range.last.0))
+            let stripes = (stripe_of(range.first)..=stripe_of(range.last))
                 .filter(move |stripe| self.keyspaces[*stripe] & wanted != 0);
             stripes.flat_map(move |stripe| {
                 let linked = core::iter::successors(self.linked(self.stripes[stripe]), |entry| self.linked(entry.next));
-                linked.filter(move |entry| range.contains(Token(entry.token)))
+                linked.filter(move |entry| range.contains(entry.token))
             })
         })
     }
@@ -308,12 +308,12 @@ mod tests {
 
     fn put(table: &mut Memtable, token: u128, routed: &str, object: &'static str, lsn: u64) -> bool {
         // All keys get the same hash, so every lookup has to compare the keys.
-        let key = HashedKey { hash: TokenHash(7), token, routed: routed.as_bytes() };
+        let key = HashedKey { hash: TokenHash(7), token: Token(token), routed: routed.as_bytes() };
         table.put(&key, Some(object.as_bytes()), Lsn(lsn)).1
     }
 
     fn get(table: &Memtable, token: u128, routed: &str) -> Option<Bytes> {
-        let key = HashedKey { hash: TokenHash(7), token, routed: routed.as_bytes() };
+        let key = HashedKey { hash: TokenHash(7), token: Token(token), routed: routed.as_bytes() };
         table.find(&key)?.object.clone()
     }
 
@@ -383,7 +383,7 @@ mod tests {
             held.iter().copied().filter(is_within).collect::<std::collections::BTreeSet<_>>()
         };
         for held in (0..=tokens.len()).rev() {
-            let found: Vec<u128> = table.entries_in(&ranges).map(|entry| entry.token).collect();
+            let found: Vec<u128> = table.entries_in(&ranges).map(|entry| entry.token.0).collect();
             assert_eq!(found.len(), expected(&tokens[..held]).len(), "each once");
             assert_eq!(found.into_iter().collect::<std::collections::BTreeSet<_>>(), expected(&tokens[..held]));
             table.pop();

@@ -26,7 +26,7 @@ use crate::sorted_store::{STORE_DIR, SortedStore};
 use crate::wounds::{Wound, WoundCause, Wounds};
 use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicU32, Ordering};
-use rondo_protocol::ring::{Token, TokenRange};
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -238,9 +238,9 @@ fn parts(wound: &Wound, share: Share) -> Vec<Wound> {
         // as outdated, so it needs no clipping.
         return vec![wound.clone()];
     }
-    let part = |TokenRange { first: Token(first), last: Token(last) }| {
+    let part = |TokenRange { first, last }| {
         let keys = wound.keys.filter(|_| first <= wound.from && wound.to <= last);
         Wound { from: first.max(wound.from), to: last.min(wound.to), keys, ..wound.clone() }
     };
-    share.ranges().filter(|range| wound.from <= range.last.0 && range.first.0 <= wound.to).map(part).collect()
+    share.ranges().filter(|range| wound.from <= range.last && range.first <= wound.to).map(part).collect()
 }

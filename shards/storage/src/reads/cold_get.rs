@@ -25,6 +25,7 @@ use crate::sorted_store::{SortedStoreError, Stored};
 use bytes::Bytes;
 use core::fmt;
 use core::ops::Range;
+use rondo_protocol::ring::Token;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub struct ColdRead {
     /// Identifies the request for the caller; returned unchanged.
     pub tag: u64,
     /// The key's position on the ring.
-    pub token: u128,
+    pub token: Token,
     pub routed: Bytes,
 }
 

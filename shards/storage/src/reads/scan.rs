@@ -46,10 +46,10 @@ pub struct Scanned {
     /// The entries in stored order, without removed keys.
     pub entries: Vec<ScanEntry>,
     /// The last token that the page covers; `None` if the scan is complete.
-    pub upto: Option<u128>,
+    pub upto: Option<Token>,
     /// The keys whose objects are damaged. Each is also reported as lost data in `wounds`, and stays damaged until it
     /// is overwritten.
-    pub unreadable: Vec<(u128, Bytes)>,
+    pub unreadable: Vec<(Token, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
     /// The number of keys that the scan read but filtered out. These are keys of other keyspaces, and keys last written
@@ -95,7 +95,7 @@ impl Scanned {
 
     /// The token ranges that this page covers, ascending.
     pub(crate) fn covered(&self) -> Vec<TokenRange> {
-        let upto = Token(self.upto.unwrap_or(u128::MAX));
+        let upto = self.upto.unwrap_or(Token::MAX);
         let begun = self.scan.ranges.iter().take_while(|range| range.first <= upto);
         begun.map(|&range| TokenRange { last: range.last.min(upto), ..range }).collect()
     }
@@ -104,7 +104,7 @@ impl Scanned {
     pub fn has_loss(&self, wounds: &Wounds) -> bool {
         let is_asked_for = |wound: &&Wound| wound.cause.is_loss() && self.scan.wants(wound.upto);
         let overlaps =
-            |wound: &Wound| self.covered().iter().any(|range| range.first.0 <= wound.to && wound.from <= range.last.0);
+            |wound: &Wound| self.covered().iter().any(|range| range.first <= wound.to && wound.from <= range.last);
         wounds.iter().filter(is_asked_for).any(overlaps)
     }
 
@@ -123,12 +123,12 @@ impl Scanned {
             self.unreadable.retain(|(token, _)| *token <= last);
         }
         // Do not report a key as unreadable if a memtable holds a newer version of it.
-        let is_newer = |token: u128, routed: &[u8]| newer.binary_search_by(|entry| key_of(entry).cmp(&(token, routed)));
+        let is_newer =
+            |token: Token, routed: &[u8]| newer.binary_search_by(|entry| key_of(entry).cmp(&(token, routed)));
         self.unreadable.retain(|(token, routed)| is_newer(*token, routed).is_err());
         let what = "a stored object is damaged";
-        let wound = |&(token, _): &(u128, Bytes)| {
-            Wound::of_store(TokenRange::new(token, token), self.durable, Some(1), what, 0)
-        };
+        let wound =
+            |&(token, _): &(Token, Bytes)| Wound::of_store(TokenRange::single(token), self.durable, Some(1), what, 0);
         self.wounds.extend(self.unreadable.iter().map(wound));
         let mut merged = Vec::with_capacity(self.entries.len() + newer.len());
         let mut stored = self.entries.into_iter().peekable();
@@ -158,13 +158,13 @@ impl Scanned {
     }
 }
 
-fn key_of(entry: &Entry) -> (u128, &[u8]) {
+fn key_of(entry: &Entry) -> (Token, &[u8]) {
     (entry.token, &entry.routed)
 }
 
 /// Truncates the sorted `entries` to the page limits, without splitting the entries of one token. Returns the last
 /// token kept if any entry was dropped.
-fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<u128> {
+fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<Token> {
     let (mut bytes, mut last) = (0, None);
     for (place, entry) in entries.iter().enumerate() {
         if last.is_some_and(|last| last < entry.token) {
@@ -213,7 +213,7 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         // Skip removed keys.
         page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some()));
         page.wounds.extend(found.gaps);
-        page.upto = Some(found.next.map_or(range.last.0, |next| next - 1));
+        page.upto = Some(found.next.map_or(range.last, |next| Token(next.0 - 1)));
         if found.next.is_some() {
             return Ok(page);
         }

@@ -5,12 +5,12 @@ use crate::limits::LOST_RECORDS_MAX;
 use crate::record::{LogRecord, Lsn};
 use crate::wal::RecordHead;
 use crate::wounds::{Wound, WoundCause};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::HashMap;
 
 /// Identifies the key of a damaged record by the fields of its header: the token, and the length and checksum of the
 /// routed key.
-type LostKey = (u128, usize, u32);
+type LostKey = (Token, usize, u32);
 
 /// The log records that recovery could not read.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl Losses {
     pub(super) fn into_wounds(self, unix_seconds: u64) -> Vec<Wound> {
         let of_key = |((token, ..), (upto, what)): (LostKey, (Lsn, String))| Wound {
             cause: WoundCause::LogRot,
-            ..Wound::of_store(TokenRange::new(token, token), upto, Some(1), &what, 0)
+            ..Wound::of_store(TokenRange::single(token), upto, Some(1), &what, 0)
         };
         let keys = self.keys.into_iter().map(of_key);
         let mut wounds: Vec<Wound> = keys.chain(self.ranges).collect();

@@ -119,7 +119,7 @@ impl<D: RunDisk> StoreState<D> {
             return Ok(ImportOutcome::default());
         }
         let first = writer.entries().next().map(|(key, _)| token_at(key));
-        if !first.into_iter().chain(writer.last_token()).all(|token| tokens.contains(Token(token))) {
+        if !first.into_iter().chain(writer.last_token()).all(|token| tokens.contains(token)) {
             return Err(bad_page("a record is outside the requested range"));
         }
         let run_set = self.whole_run_set()?;
@@ -214,7 +214,7 @@ fn append_page<D: RunDisk>(
             (Some(compressed), _) => compressed.entry.purge_at,
             (None, object) => object.as_deref().map_or(0, purge_at),
         };
-        let routed = &key[size_of::<u128>()..];
+        let routed = &key[size_of::<Token>()..];
         if !accept(Offered { page: index, token: token_at(key), routed, object: object.as_ref(), purge_at }) {
             continue;
         }

@@ -34,12 +34,12 @@
 //! no object (1, 4) and leaves no gap (3).
 
 use super::name::{Area, RunName};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 
 #[derive(Debug)]
 pub(crate) struct Layout {
     /// The first token of each column, starting with 0. A column is a token range in which the same runs are live.
-    starts: Box<[u128]>,
+    starts: Box<[Token]>,
     /// For each token range in `starts`, the indexes of the runs that are live there, oldest first.
     stacks: Box<[Vec<u32>]>,
 }
@@ -49,8 +49,9 @@ impl Layout {
     /// lost run had replaced do not become live again, so a lost run leaves a gap in the result.
     pub(crate) fn of(names: &[RunName], lost: &[RunName]) -> Layout {
         let all: Vec<&RunName> = names.iter().chain(lost).collect();
-        let borders = all.iter().flat_map(|name| [name.area.tokens.first.0, name.area.tokens.last.0.wrapping_add(1)]);
-        let mut starts: Vec<u128> = borders.chain([0]).collect();
+        let borders =
+            all.iter().flat_map(|name| [name.area.tokens.first, Token(name.area.tokens.last.0.wrapping_add(1))]);
+        let mut starts: Vec<Token> = borders.chain([Token::MIN]).collect();
         starts.sort_unstable();
         starts.dedup();
         let mut order: Vec<u32> = (0..all.len() as u32).collect();
@@ -59,8 +60,8 @@ impl Layout {
         let mut stacks = vec![Vec::new(); starts.len()];
         for index in order {
             let Area { first, last, tokens } = *area(&index);
-            let columns = starts.partition_point(|start| *start < tokens.first.0)
-                ..starts.partition_point(|start| *start <= tokens.last.0);
+            let columns = starts.partition_point(|start| *start < tokens.first)
+                ..starts.partition_point(|start| *start <= tokens.last);
             for stack in &mut stacks[columns] {
                 stack.retain(|other| area(other).first < first || last < area(other).last);
                 stack.insert(stack.partition_point(|other| area(other).last <= last), index);
@@ -71,17 +72,17 @@ impl Layout {
     }
 
     /// Returns the indexes of the live runs that cover `token`, oldest first.
-    pub(crate) fn stack(&self, token: u128) -> &[u32] {
+    pub(crate) fn stack(&self, token: Token) -> &[u32] {
         &self.stacks[self.starts.partition_point(|start| *start <= token) - 1]
     }
 
     pub(crate) fn columns(&self) -> impl Iterator<Item = (TokenRange, &[u32])> {
-        let ends = self.starts[1..].iter().map(|next| next - 1).chain([u128::MAX]);
+        let ends = self.starts[1..].iter().map(|next| Token(next.0 - 1)).chain([Token::MAX]);
         self.starts
             .iter()
             .zip(ends)
             .zip(&self.stacks)
-            .map(|((&from, to), stack)| (TokenRange::new(from, to), &stack[..]))
+            .map(|((&from, to), stack)| (TokenRange { first: from, last: to }, &stack[..]))
     }
 
     /// The maximum number of live runs that cover any one key.
@@ -118,8 +119,7 @@ impl Layout {
                     continue;
                 }
                 let continues = |(left, _): &&mut (Area, Option<u32>)| {
-                    (left.first, left.last, left.tokens.last.0.checked_add(1))
-                        == (gap.first, gap.last, Some(tokens.first.0))
+                    (left.first, left.last, left.tokens.last.successor()) == (gap.first, gap.last, Some(tokens.first))
                 };
                 match gaps.iter_mut().rev().find(continues) {
                     Some((left, _)) => left.tokens.last = tokens.last,
@@ -145,7 +145,7 @@ mod tests {
     fn a_piece_replaces_its_inputs_for_its_tokens_alone() {
         let names = [RunName::at(1), RunName::at(2), RunName::at(3), name(1, 2, 4, 0, 99), name(1, 2, 5, 100, 199)];
         let layout = Layout::of(&names, &[]);
-        assert_eq!([99, 100, 200].map(|token| layout.stack(token)), [&[3, 2][..], &[4, 2], &[0, 1, 2]]);
+        assert_eq!([99, 100, 200].map(|token| layout.stack(Token(token))), [&[3, 2][..], &[4, 2], &[0, 1, 2]]);
         let live = layout.live(names.len());
         assert_eq!((&live[0][..], &live[2][..]), (&[TokenRange::new(200, MAX)][..], &[TokenRange::ALL][..]));
         assert_eq!((layout.depth(), layout.gaps(|index| names[index as usize].area, 3)), (3, Vec::new()));
@@ -155,7 +155,7 @@ mod tests {
     fn a_lost_piece_leaves_a_gap_in_its_range_and_its_inputs_stay_replaced() {
         let (names, lost) = ([RunName::at(1), RunName::at(2), name(1, 1, 4, 50, 59)], name(1, 2, 5, 0, 99));
         let layout = Layout::of(&names, &[lost]);
-        assert_eq!((layout.stack(55), layout.stack(100)), (&[][..], &[0, 1][..]));
+        assert_eq!((layout.stack(Token(55)), layout.stack(Token(100))), (&[][..], &[0, 1][..]));
         assert_eq!(layout.gaps(|index| names[index as usize].area, 2), [(lost.area, None)]);
     }
 }

@@ -68,7 +68,7 @@ impl<'a, D: RunDisk> Lookup<'a, D> {
                 continue;
             }
             let at = self.cursors.iter().position(|cursor| cursor.run == index).unwrap_or_else(|| {
-                self.cursors.retain(|cursor| token <= parts[cursor.run].run.name.area.tokens.last.0);
+                self.cursors.retain(|cursor| token <= parts[cursor.run].run.name.area.tokens.last);
                 let buffer = ReadAhead::new(SCAN_AHEAD_BYTES);
                 self.cursors.push(Cursor { run: index, stretch: None, summary: Bytes::new(), at: 0, buffer });
                 self.cursors.len() - 1

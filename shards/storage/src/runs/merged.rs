@@ -36,7 +36,7 @@ impl<D: RunDisk> Clone for Source<D> {
 
 /// An item returned by a merge: a key and its newest entry among the merged runs.
 pub(crate) struct Newest {
-    pub(crate) token: u128,
+    pub(crate) token: Token,
     pub(crate) key: Bytes,
     pub(crate) entry: Entry,
     /// The index of the merge input that the entry comes from.
@@ -92,14 +92,14 @@ struct Reader<D: RunDisk> {
 
 /// An element of the merge heap: a reader's next entry. The heap yields the lowest key first, and the newest entry
 /// among equal keys.
-type Head = (Reverse<(u128, Bytes)>, usize, Entry);
+type Head = (Reverse<(Token, Bytes)>, usize, Entry);
 
 pub(crate) struct Merged<D: RunDisk> {
     readers: Vec<Reader<D>>,
     /// The input readers that have not started yet, as `(first token, reader index)` in descending order. A reader
     /// starts only when the merge reaches its first token. Only the files that overlap the current token therefore use
     /// memory.
-    waiting: Vec<(u128, usize)>,
+    waiting: Vec<(Token, usize)>,
     heads: BinaryHeap<Head>,
     /// The indexes of the readers that have reached the end of their input. Their buffers are freed only after the
     /// caller has read the current record.
@@ -121,7 +121,7 @@ impl<D: RunDisk> Reader<D> {
         // Stop read-ahead where the records of the token range end. The exact offset is known only once the range's
         // last index block is loaded.
         self.buffers.1.stop_at(if stretch == last {
-            let beyond = entries(&self.summary).find(|(key, _)| range.last.0 < token_at(key));
+            let beyond = entries(&self.summary).find(|(key, _)| range.last < token_at(key));
             beyond.map(|(_, entry)| entry.spot.offset).or(behind.map(|behind| behind.records_at))
         } else {
             Some(self.run.stretches()[last].records_at)
@@ -153,8 +153,8 @@ impl<D: RunDisk> Merged<D> {
             Reader { run, ranges, stretches, summary: Bytes::new(), at: 0, buffers }
         };
         let readers: Vec<Reader<D>> = sources.into_iter().map(open).collect();
-        let first = |(index, reader): (usize, &Reader<D>)| Some((reader.ranges.last()?.first.0, index));
-        let mut waiting: Vec<(u128, usize)> = readers.iter().enumerate().filter_map(first).collect();
+        let first = |(index, reader): (usize, &Reader<D>)| Some((reader.ranges.last()?.first, index));
+        let mut waiting: Vec<(Token, usize)> = readers.iter().enumerate().filter_map(first).collect();
         waiting.sort_unstable_by_key(|waiting| Reverse(*waiting));
         Merged {
             readers,
@@ -194,7 +194,7 @@ impl<D: RunDisk> Merged<D> {
             while let Some((key, entry, bytes)) = read_entry(&reader.summary[reader.at..]) {
                 reader.at += bytes;
                 let token = token_at(key);
-                if range.contains(Token(token)) {
+                if range.contains(token) {
                     self.heads.push((Reverse((token, reader.summary.slice_ref(key))), index, entry));
                     return Ok(());
                 }

@@ -15,7 +15,7 @@ use crate::panics::lock;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, ScanPage};
 use bytes::Bytes;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
@@ -53,15 +53,15 @@ impl<D: RunDisk> StoreState<D> {
         tokens: TokenRange,
         since: Option<Lsn>,
         first_record_bytes: usize,
-        read: impl FnOnce(&mut Merged<D>) -> io::Result<Option<u128>>,
-    ) -> io::Result<Option<u128>> {
+        read: impl FnOnce(&mut Merged<D>) -> io::Result<Option<Token>>,
+    ) -> io::Result<Option<Token>> {
         // Hold the snapshot of the runs until the page is read, so that compaction punches no holes into their files.
         let run_set = self.run_set();
         let parts = run_set.parts.iter().enumerate();
         let parts = parts.filter(|(_, part)| part.counts_in(tokens) && since < Some(part.run.footer().upto));
         if tokens.first == tokens.last {
             // Repair asks for single keys that a replica lacks. The filters rule out nearly all runs.
-            let parts = parts.filter(|(index, _)| run_set.view.may_have(*index, tokens.first.0));
+            let parts = parts.filter(|(index, _)| run_set.view.may_have(*index, tokens.first));
             return read(&mut Merged::new(parts.map(|(_, part)| part.source(&[tokens])), 0));
         }
         let sources: Vec<Source<D>> = parts.map(|(_, part)| part.source(&[tokens])).collect();
@@ -109,7 +109,7 @@ impl<D: RunDisk> StoreState<D> {
                 match record.and_then(|record| Ok((record, entry.digest()?))) {
                     Ok((record, digest)) => {
                         // Copy the key and the object, so that the entry does not keep a whole read buffer alive.
-                        let routed = Bytes::copy_from_slice(&newest.key[size_of::<u128>()..]);
+                        let routed = Bytes::copy_from_slice(&newest.key[size_of::<Token>()..]);
                         let object = record.map(|record| Bytes::copy_from_slice(&record.object()));
                         let object_bytes = entry.object_bytes(&newest.key);
                         let entry = ScanEntry {
@@ -132,7 +132,7 @@ impl<D: RunDisk> StoreState<D> {
             }
             // Report only the unreadable token ranges that begin within this page. The merge reads ahead, so it may
             // have found later ones.
-            page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.last.0)).collect();
+            page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.last)).collect();
             Ok(next)
         })?;
         Ok(page)
@@ -158,7 +158,7 @@ impl<D: RunDisk> StoreState<D> {
                     if keeps_compression { entry.spot.bytes } else { entry.plain_record_bytes(&newest.key) } as usize;
                 // An unreadable part of another run may hold a newer record of the key.
                 let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&token));
-                let routed = &newest.key[size_of::<u128>()..];
+                let routed = &newest.key[size_of::<Token>()..];
                 if is_doubtful || entry.spot.kind == Kind::Removed || !export.wants(token, routed) {
                     continue;
                 }

@@ -12,7 +12,7 @@ use crate::filter::{KeyFilter, RunFilter, RunView};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::RunHandle;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -200,7 +200,7 @@ impl<D: RunDisk> RunSet<D> {
     }
 
     /// Returns the runs that may hold a key with this token, newest first, each with its index in `parts`.
-    pub(super) fn with(&self, token: u128) -> impl Iterator<Item = (usize, &Arc<Run<D>>)> {
+    pub(super) fn with(&self, token: Token) -> impl Iterator<Item = (usize, &Arc<Run<D>>)> {
         self.view.runs_with(token).map(|index| (index, &self.parts[index].run))
     }
 

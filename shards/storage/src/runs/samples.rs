@@ -101,7 +101,7 @@ pub(crate) fn read_compressed_object(frame: &[u8]) -> Option<Vec<u8>> {
 /// holds keys, another matches every key, and the rest are empty.
 pub(crate) fn filter() -> Vec<u8> {
     let mut filter = FilterBuilder::default();
-    (0..40).for_each(|key| filter.add((key << 64) | (key * 0x9E37_79B9_7F4A_7C15)));
+    (0..40).for_each(|key| filter.add(Token((key << 64) | (key * 0x9E37_79B9_7F4A_7C15))));
     filter.open(TokenRange::new(9 << 124, 9 << 124 | 1));
     filter.finish(7).encoded().expect("it is known").to_vec()
 }
@@ -122,7 +122,7 @@ pub(crate) fn read_filter(bytes: &[u8]) -> Option<Vec<u8>> {
     let written = filter.encoded()?.to_vec();
     let filter = KeyFilter::of_filters(vec![filter]);
     let strangers = (0..1000_u128).map(|key| key.wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835));
-    core::hint::black_box(strangers.filter(|&token| filter.contains(token)).count());
+    core::hint::black_box(strangers.filter(|&token| filter.contains(Token(token))).count());
     Some(written)
 }
 
@@ -131,8 +131,10 @@ pub(crate) fn outline() -> Vec<u8> {
     let mut outline = OutlineBuilder::new(TokenRange::new(1 << 100, 9 << 100));
     for key in 1..=9 {
         let spot = Spot { kind: Kind::Object, bytes: 3000, offset: 1096 + 3000 * key };
-        outline
-            .add(u128::from(key) << 100, &Entry { spot, lsn: Lsn(key), digest: 0, purge_at: key % 3, plain_bytes: 0 });
+        outline.add(
+            Token(u128::from(key) << 100),
+            &Entry { spot, lsn: Lsn(key), digest: 0, purge_at: key % 3, plain_bytes: 0 },
+        );
     }
     outline.finish(7, 1 << 20).encode()
 }
@@ -146,7 +148,7 @@ pub(crate) fn outline_checksum_at(bytes: &[u8]) -> Option<usize> {
 pub(crate) fn read_outline(bytes: &[u8]) -> Option<Vec<u8>> {
     let outline = Outline::decode(bytes).ok()?;
     let TokenRange { first: Token(from), last: Token(to) } = outline.fences.tokens;
-    let windows = [from, from.midpoint(to), to].map(|token| outline.fences.thinned(1).window(token));
+    let windows = [from, from.midpoint(to), to].map(|token| outline.fences.thinned(1).window(Token(token)));
     assert!(windows.iter().flatten().all(|window| !window.is_empty()), "{windows:?}");
     Some(outline.encode())
 }

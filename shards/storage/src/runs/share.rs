@@ -7,11 +7,11 @@
 use super::file::format::{entries, write_entry};
 use crate::keys::token_at;
 use crate::planted::{StorageBug, is_planted};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 
 /// The shard that stores a token.
-pub(crate) fn shard_of(token: u128, vnode_bits: u8, shards: u16) -> u16 {
-    ((token >> (u128::BITS - u32::from(vnode_bits))) % u128::from(shards)) as u16
+pub(crate) fn shard_of(token: Token, vnode_bits: u8, shards: u16) -> u16 {
+    ((token.0 >> (u128::BITS - u32::from(vnode_bits))) % u128::from(shards)) as u16
 }
 
 /// The maximum number of virtual nodes in a ring.
@@ -37,8 +37,8 @@ impl Share {
         vnode % self.of == self.rest
     }
 
-    pub(crate) fn has_token(&self, token: u128) -> bool {
-        let vnode = token >> (u128::BITS - u32::from(self.vnode_bits));
+    pub(crate) fn has_token(&self, token: Token) -> bool {
+        let vnode = token.0 >> (u128::BITS - u32::from(self.vnode_bits));
         self.has(vnode as u32) || is_planted(StorageBug::ForeignVnodesCount)
     }
 

@@ -30,7 +30,7 @@ use crate::wounds::Wound;
 use bytes::Bytes;
 use core::sync::atomic::Ordering;
 use core::time::Duration;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -240,7 +240,7 @@ fn pause_checkpoint<D: RunDisk>(
 }
 
 impl<D: RunDisk> SortedStore for RunStore<D> {
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+    fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         // Report corrupt data as an error of this object only. Report any other error as a failure of the whole store.
         let record = self.state.get(&stored_key(token, routed)).map_err(|error| match is_damage(&error) {
             true => SortedStoreError::Unreadable { what: error.to_string() },

@@ -14,7 +14,7 @@ use crate::set_aside::unix_seconds;
 use crate::sorted_store::STORE_DIR;
 use crate::wounds::{Wound, Wounds};
 use core::sync::atomic::{AtomicBool, Ordering};
-use rondo_protocol::ring::{Token, TokenRange};
+use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -95,7 +95,7 @@ pub fn check_shard_store(
 /// True if the store has a record of `key` newer than `lsn`. Damage to the record at `lsn` is then harmless, because
 /// compaction will drop that record.
 fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
-    let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(Token(token_at(key))));
+    let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(token_at(key)));
     let is_newer = |source: &Source<StdDisk>| matches!(source.run.find(key), Ok(Some(entry)) if lsn < entry.lsn);
     look(disk).is_ok_and(|sources| sources.iter().filter(counts).any(is_newer))
 }
@@ -137,7 +137,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
             }
             summary => summary?,
         };
-        for (key, entry) in entries(&summary).filter(|(key, _)| tokens.contains(Token(token_at(key)))) {
+        for (key, entry) in entries(&summary).filter(|(key, _)| tokens.contains(token_at(key))) {
             found.objects += 1;
             found.bytes += u64::from(entry.spot.bytes);
             let what = match run.read(key, entry.spot, &mut self.records) {
@@ -155,7 +155,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
                 (entry.spot.offset, crate::keys::keyspace_of(routed).unwrap_or_default().escape_ascii());
             found.note(format!("{file} at byte {offset}: token {token:032x}, keyspace {keyspace}"), what);
             let what = "a stored object is damaged";
-            found.wounds.push(Wound::of_store(TokenRange::new(token, token), entry.lsn, Some(1), what, unix_seconds()));
+            found.wounds.push(Wound::of_store(TokenRange::single(token), entry.lsn, Some(1), what, unix_seconds()));
         }
         Ok(())
     }

@@ -4,12 +4,12 @@
 use super::ShardStore;
 use super::checkpoint::Frozen;
 use crate::record::Lsn;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 
 /// True if one of the sorted `ranges` contains `token`.
 #[inline]
-pub(super) fn covers(ranges: &[TokenRange], token: u128) -> bool {
-    ranges.get(ranges.partition_point(|range| range.last.0 < token)).is_some_and(|range| range.first.0 <= token)
+pub(super) fn covers(ranges: &[TokenRange], token: Token) -> bool {
+    ranges.get(ranges.partition_point(|range| range.last < token)).is_some_and(|range| range.first <= token)
 }
 
 impl ShardStore {
@@ -18,10 +18,10 @@ impl ShardStore {
     /// The sorted store's objects for these tokens are outdated, and must not be exported to another replica. The newer
     /// write could be a delete whose tombstone the other replicas have already purged. Exporting the old object would
     /// then bring back a deleted value.
-    pub fn tokens_in_memory(&self, range: TokenRange) -> Vec<u128> {
+    pub fn tokens_in_memory(&self, range: TokenRange) -> Vec<Token> {
         let ranges = [range];
         let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();
-        let mut tokens: Vec<u128> =
+        let mut tokens: Vec<Token> =
             tables.flat_map(|table| table.entries_in(&ranges)).map(|entry| entry.token).collect();
         tokens.sort_unstable();
         tokens
@@ -33,7 +33,7 @@ impl ShardStore {
     }
 
     /// Returns those of [`ShardStore::tokens_in_memory`] that the runs may have too.
-    pub fn tokens_hiding_runs(&self, range: TokenRange) -> Vec<u128> {
+    pub fn tokens_hiding_runs(&self, range: TokenRange) -> Vec<Token> {
         let mut tokens = self.tokens_in_memory(range);
         tokens.retain(|token| self.filter.contains(*token));
         tokens

@@ -5,6 +5,7 @@
 
 use super::ShardStore;
 use crate::memory::hashed_key::TokenHash;
+use rondo_protocol::ring::Token;
 
 /// The most keys per call of [`ShardStore::prefetch`]. The CPU can have about that many memory accesses in flight,
 /// and the objects fit into its cache.
@@ -23,7 +24,7 @@ pub enum Purpose {
 
 impl ShardStore {
     /// Prefetches the objects of up to [`FETCHED_TOGETHER_MAX`] keys into the CPU cache.
-    pub fn prefetch(&self, tokens: &[u128], purpose: Purpose) {
+    pub fn prefetch(&self, tokens: &[Token], purpose: Purpose) {
         let mut entries = [None; FETCHED_TOGETHER_MAX];
         for (entry, token) in entries.iter_mut().zip(tokens) {
             let hash = TokenHash::of(&self.seeds, *token);

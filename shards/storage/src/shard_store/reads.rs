@@ -13,6 +13,7 @@ use crate::record::Lsn;
 use crate::sorted_store::{SortedStoreError, Stored};
 use crate::wounds::Wounds;
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use std::io;
 use std::sync::Arc;
 
@@ -74,7 +75,7 @@ fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> ReadRes
 impl ShardStore {
     /// Looks up the newest object of a key in memory, without blocking. `None` means that the sorted store must be
     /// read, which [`ShardStore::begin_get`] starts.
-    pub fn lookup(&mut self, token: u128, routed: &[u8]) -> Option<ReadResult> {
+    pub fn lookup(&mut self, token: Token, routed: &[u8]) -> Option<ReadResult> {
         let found = self.in_memory(token, routed);
         self.stats.cold_total += u64::from(found.is_none());
         found
@@ -83,31 +84,31 @@ impl ShardStore {
     /// Looks up a key in memory like `lookup`, but does not count a miss in the statistics. Use it if a miss will not
     /// be followed by a disk read.
     #[inline]
-    pub fn in_memory(&mut self, token: u128, routed: &[u8]) -> Option<ReadResult> {
+    pub fn in_memory(&mut self, token: Token, routed: &[u8]) -> Option<ReadResult> {
         self.in_memory_with_checksums(token, routed).map(|hit| hit.found)
     }
 
     /// Like `in_memory`, but also returns the object's cached checksum and digest.
     #[inline]
-    pub fn in_memory_with_checksums(&mut self, token: u128, routed: &[u8]) -> Option<MemoryHit<'_>> {
+    pub fn in_memory_with_checksums(&mut self, token: Token, routed: &[u8]) -> Option<MemoryHit<'_>> {
         self.look_up(token, routed, true)
     }
 
     /// Like `in_memory_with_checksums`, but looks only in the memtables and the cache, and not in the filters.
     #[inline]
-    pub fn held(&mut self, token: u128, routed: &[u8]) -> Option<MemoryHit<'_>> {
+    pub fn held(&mut self, token: Token, routed: &[u8]) -> Option<MemoryHit<'_>> {
         self.look_up(token, routed, false)
     }
 
     /// The result for a key that is not [`held`](ShardStore::held), if the filters show that no run has it either.
-    pub fn absent_from_runs(&mut self, token: u128) -> Option<MemoryHit<'static>> {
+    pub fn absent_from_runs(&mut self, token: Token) -> Option<MemoryHit<'static>> {
         let absent = self.absence(token)?;
         self.stats.filter_denied_total += u64::from(!self.sorted_is_empty);
         Some(absent)
     }
 
     #[inline]
-    fn look_up(&mut self, token: u128, routed: &[u8], asks_filters: bool) -> Option<MemoryHit<'_>> {
+    fn look_up(&mut self, token: Token, routed: &[u8], asks_filters: bool) -> Option<MemoryHit<'_>> {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(entry) = newest(&self.active, &self.frozen, &key) {
             self.stats.memtable_hits_total += 1;
@@ -129,7 +130,7 @@ impl ShardStore {
         Some(absent)
     }
 
-    fn absence(&self, token: u128) -> Option<MemoryHit<'static>> {
+    fn absence(&self, token: Token) -> Option<MemoryHit<'static>> {
         let is_denied = || !self.filter.contains(token) && !bulk::covers(&self.importing, token);
         (self.sorted_is_empty || is_denied()).then(|| MemoryHit {
             found: ReadResult::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))),
@@ -138,7 +139,7 @@ impl ShardStore {
     }
 
     /// True if a key that is not in memory certainly has no record after `since`, and none was lost. Reads no file.
-    pub fn has_nothing_after(&self, token: u128, since: Lsn) -> bool {
+    pub fn has_nothing_after(&self, token: Token, since: Lsn) -> bool {
         let is_certain = !bulk::covers(&self.importing, token) && !self.wounds.doubt(token, Lsn(0));
         is_certain && !self.filter.may_have_after(token, since)
     }
@@ -146,7 +147,7 @@ impl ShardStore {
     /// Looks up a key in the cache only, for use by tests. `None` means that the key is not cached, and `Some(None)`
     /// that it is cached as absent.
     #[cfg(any(test, feature = "testing"))]
-    pub fn cached(&self, token: u128, routed: &[u8]) -> Option<Option<Bytes>> {
+    pub fn cached(&self, token: Token, routed: &[u8]) -> Option<Option<Bytes>> {
         self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
     }
 
@@ -191,7 +192,7 @@ impl ShardStore {
     /// The caller must handle read results and checkpoint completions in the order in which the store thread sent them.
     /// If the key was written after the disk read, that write is then still in a memtable, where this function finds
     /// it. An outdated object therefore cannot enter the cache.
-    pub fn loaded(&mut self, token: u128, routed: &[u8], found: ColdFound) -> ReadResult {
+    pub fn loaded(&mut self, token: Token, routed: &[u8], found: ColdFound) -> ReadResult {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(newer) = newest(&self.active, &self.frozen, &key) {
             return deliver(newer, self.check, &self.wounds);

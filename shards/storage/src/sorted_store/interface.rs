@@ -9,7 +9,7 @@ use crate::memory::frozen::FrozenMemtable;
 use crate::record::Lsn;
 use crate::runs::{CompressedBytes, CompressionSettings};
 use crate::wounds::Wound;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
 /// A sorted store. Its methods block, and one thread (the store thread) calls them.
 pub trait SortedStore: Send {
     /// Reads the object of a key. Returns `None` if the key is absent or removed.
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
+    fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
     /// Returns one page of the entries in `tokens`. Entries with the same token are never split
     /// across pages. If `whole` is true, the entries include their objects. If it is false, damaged objects may go
     /// unnoticed.

@@ -4,11 +4,12 @@ use crate::record::Lsn;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::time::Duration;
+use rondo_protocol::ring::Token;
 
 #[derive(Clone, Copy, Debug)]
 pub struct SortedEntry<'a> {
     /// The key's position on the ring.
-    pub token: u128,
+    pub token: Token,
     pub routed: &'a [u8],
     /// The encoded object; `None` if the key was removed.
     pub object: Option<&'a Bytes>,
@@ -28,7 +29,7 @@ pub struct Stored {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScanEntry {
     /// The key's position on the ring.
-    pub token: u128,
+    pub token: Token,
     pub routed: Bytes,
     /// XXH3-64 of the object; `None` if the key was removed.
     pub digest: Option<u64>,
@@ -68,7 +69,7 @@ pub struct ScanPage {
     /// The token ranges that the scan skipped as unreadable. The keys in these ranges are unknown.
     pub gaps: Vec<Wound>,
     /// The token at which the next page begins; `None` at the end of the range.
-    pub next: Option<u128>,
+    pub next: Option<Token>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -41,7 +41,7 @@ impl<D: RunDisk> BackupChain<D> {
     }
 
     /// Returns the objects that a restore would find, keyed by token and by key with its keyspace prefix.
-    pub fn objects(&self) -> io::Result<BTreeMap<(u128, Vec<u8>), Stored>> {
+    pub fn objects(&self) -> io::Result<BTreeMap<(Token, Vec<u8>), Stored>> {
         let (mut merged, mut objects) = (Merged::new(self.runs.clone(), 0), BTreeMap::new());
         while let Some(newest) = merged.next()? {
             if let (Some(record), Some((token, routed))) = (merged.object(&newest)?, split_stored_key(&newest.key)) {
@@ -53,10 +53,10 @@ impl<D: RunDisk> BackupChain<D> {
 }
 
 /// Returns the file name and the offset of a key's newest record. Returns `None` unless that record holds an object.
-pub fn locate<D: RunDisk>(store: &RunStore<D>, token: u128, routed: &[u8]) -> Option<(String, u64)> {
+pub fn locate<D: RunDisk>(store: &RunStore<D>, token: Token, routed: &[u8]) -> Option<(String, u64)> {
     let key = crate::sorted_store::stored_key(token, routed);
     let mut counting =
-        store.sources().into_iter().rev().filter(|source| source.tokens.iter().any(|live| live.contains(Token(token))));
+        store.sources().into_iter().rev().filter(|source| source.tokens.iter().any(|live| live.contains(token)));
     let (name, entry) = counting.find_map(|Source { run, .. }| Some((run.name, run.find(&key).ok()??)))?;
     (entry.spot.kind == crate::runs::Kind::Object).then(|| (name.to_string(), entry.spot.offset))
 }

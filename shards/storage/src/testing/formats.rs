@@ -22,6 +22,7 @@ use crate::wal::format::{
 };
 use crate::wal::{DATA_AT, SegmentHeader};
 use crate::wounds::{self, Wound, WoundCause, Wounds};
+use rondo_protocol::ring::Token;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -209,9 +210,17 @@ fn sample_identity() -> Written {
 fn sample_wounds() -> Wounds {
     let mut wounds = Wounds::default();
     for (at, cause) in WoundCause::ALL.into_iter().enumerate() {
-        let from = (at as u128) << 100;
+        let from = Token((at as u128) << 100);
         let (keys, what) = ((at != 0).then_some(at as u64), format!("{cause} at byte {at}"));
-        wounds.add(Wound { from, to: from + 9, upto: Lsn(50), keys, cause, what, found_at_unix: 1_795_636_277 });
+        wounds.add(Wound {
+            from,
+            to: Token(from.0 + 9),
+            upto: Lsn(50),
+            keys,
+            cause,
+            what,
+            found_at_unix: 1_795_636_277,
+        });
     }
     wounds
 }
@@ -222,8 +231,8 @@ fn sample_backup() -> BackupManifest {
         bytes: 4096,
         crc32c: 0x89ab_cdef,
         records: 2,
-        from: 5,
-        to: 1 << 100,
+        from: Token(5),
+        to: Token(1 << 100),
     };
     let (runs, wounds) = (vec![run], sample_wounds());
     let part = ShardPart { shard: 0, lineage: 11, upto: 10, after: 4, hlc_bound: 6, runs, wounds };

@@ -93,7 +93,7 @@ impl MemorySortedStore {
     }
 
     /// Makes a stored object unreadable. Returns false if the key is not stored.
-    pub fn damage(&mut self, token: u128, routed: &[u8]) -> bool {
+    pub fn damage(&mut self, token: Token, routed: &[u8]) -> bool {
         let key = stored_key(token, routed);
         let mut platter = lock(&self.platter);
         let Platter { durable, changed, .. } = &mut *platter;
@@ -132,7 +132,7 @@ impl MemorySortedStore {
 }
 
 impl SortedStore for MemorySortedStore {
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+    fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         let Some(kept) = self.seen.get(&stored_key(token, routed)) else { return Ok(None) };
         if kept.is_damaged {
             return Err(SortedStoreError::Unreadable { what: "damaged on purpose".to_owned() });
@@ -142,8 +142,8 @@ impl SortedStore for MemorySortedStore {
 
     fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         let (mut page, mut bytes, mut reached) = (ScanPage::default(), 0, None);
-        for (key, kept) in self.seen.range(stored_key(tokens.first.0, b"")..) {
-            let Some((token, routed)) = split_stored_key(key).filter(|(token, _)| *token <= tokens.last.0) else {
+        for (key, kept) in self.seen.range(stored_key(tokens.first, b"")..) {
+            let Some((token, routed)) = split_stored_key(key).filter(|(token, _)| *token <= tokens.last) else {
                 break;
             };
             let is_full = limits.entries_max <= page.entries.len() + page.unreadable.len() || limits.bytes_max <= bytes;
@@ -218,7 +218,7 @@ impl SortedStore for MemorySortedStore {
     }
 
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
-        let stays = |key: &Vec<u8>, _: &mut Kept| !ranges.iter().any(|range| range.contains(Token(token_at(key))));
+        let stays = |key: &Vec<u8>, _: &mut Kept| !ranges.iter().any(|range| range.contains(token_at(key)));
         self.seen.retain(stays);
         let mut platter = lock(&self.platter);
         platter.durable.retain(stays);

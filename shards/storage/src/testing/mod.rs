@@ -21,7 +21,7 @@ use crate::record::Lsn;
 use crate::runs::{Kind, write_record};
 use crate::sorted_store::SortedEntry;
 use rondo_protocol::repair::messages::StoredRecords;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::Arc;
 
 /// Builds a frozen memtable from `entries`, for a checkpoint up to the LSN `upto`. If a key occurs twice, the later
@@ -60,7 +60,7 @@ pub fn import_at(records: StoredRecords, tokens: TokenRange) -> Import {
 /// A fill of the objects in `table`, as one piece for the range of their tokens.
 pub fn import_of(table: &FrozenMemtable) -> Import {
     let tokens = || table.in_ring_order().map(|entry| entry.token);
-    let tokens = TokenRange::new(tokens().min().unwrap_or(0), tokens().max().unwrap_or(0));
+    let tokens = TokenRange { first: tokens().min().unwrap_or(Token::MIN), last: tokens().max().unwrap_or(Token::MIN) };
     import_at(records_of(table.in_ring_order()), tokens)
 }
 

@@ -7,12 +7,13 @@ use super::format::{self, BATCH_HEADER_BYTES, RECORD_HEAD_BYTES};
 use crate::limits::PAGE_BYTES;
 use crate::record::Lsn;
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub(crate) enum PendingRecord {
-    Object { token: u128, routed: Arc<[u8]>, object: Bytes },
-    Removed { token: u128, routed: Arc<[u8]> },
+    Object { token: Token, routed: Arc<[u8]>, object: Bytes },
+    Removed { token: Token, routed: Arc<[u8]> },
     HlcBound(u64),
 }
 

@@ -13,6 +13,7 @@ use crate::checked_json::{CheckedJson, Fault};
 use crate::limits::{BATCH_BYTES_MAX, OBJECT_BYTES_MAX, PAGE_BYTES, ROUTED_BYTES_MAX};
 use crate::record::{LogRecord, Lsn, LsnNumber};
 use bytes::Bytes;
+use rondo_protocol::ring::Token;
 use serde::{Deserialize, Serialize};
 
 /// The format of a segment's header. Its version also covers the batches and records.
@@ -62,7 +63,7 @@ pub(crate) struct RecordHead {
     kind: u8,
     pub(crate) routed_bytes: usize,
     pub(crate) object_bytes: usize,
-    pub(crate) token: u128,
+    pub(crate) token: Token,
     pub(crate) routed_crc: u32,
     crc: u32,
 }
@@ -113,14 +114,14 @@ pub(crate) fn encode_record(record: &PendingRecord, salt: u64, lsn: Lsn, head: &
         PendingRecord::Object { token, routed, object } => {
             head[0] = KIND_OBJECT;
             head[4..8].copy_from_slice(&(object.len() as u32).to_le_bytes());
-            head[8..24].copy_from_slice(&token.to_le_bytes());
+            head[8..24].copy_from_slice(&token.0.to_le_bytes());
             body[..routed.len()].copy_from_slice(routed);
             body[routed.len()..].copy_from_slice(object);
             routed.len()
         }
         PendingRecord::Removed { token, routed } => {
             head[0] = KIND_REMOVED;
-            head[8..24].copy_from_slice(&token.to_le_bytes());
+            head[8..24].copy_from_slice(&token.0.to_le_bytes());
             body.copy_from_slice(routed);
             routed.len()
         }
@@ -223,7 +224,7 @@ impl RecordHead {
             kind: place[0],
             routed_bytes: usize::from(u16_at(place, 2)),
             object_bytes: u32_at(place, 4) as usize,
-            token: u128_at(place, 8),
+            token: Token(u128_at(place, 8)),
             routed_crc: u32_at(place, 24),
             crc: u32_at(place, HEAD_CHECKED_BYTES),
         }

@@ -1,7 +1,7 @@
 //! Test fixtures: stores with each engine, and shared helpers.
 use crate::keyring;
 use bytes::Bytes;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::purged_at;
 use rondo_storage::testing::table_of;
@@ -69,7 +69,7 @@ impl Home {
     }
 }
 
-pub fn put(store: &mut dyn SortedStore, lsn: u64, token: u128, routed: &str, object: &[u8]) {
+pub fn put(store: &mut dyn SortedStore, lsn: u64, token: Token, routed: &str, object: &[u8]) {
     let object = Bytes::copy_from_slice(object);
     let entry = SortedEntry { token, routed: routed.as_bytes(), object: Some(&object), lsn: Lsn(lsn) };
     write_checkpoint(store, &table_of([entry], Lsn(lsn))).expect("written");
@@ -79,7 +79,7 @@ pub fn put(store: &mut dyn SortedStore, lsn: u64, token: u128, routed: &str, obj
 pub fn checkpoint(upto: u64, keys: u64, object: impl Fn(u64) -> Vec<u8>) -> Arc<FrozenMemtable> {
     let objects: Vec<Bytes> = (0..keys).map(|key| object(key).into()).collect();
     let entries = objects.iter().zip(1..).map(|(object, n)| SortedEntry {
-        token: u128::from(n - 1),
+        token: Token(u128::from(n - 1)),
         routed: b"key",
         object: Some(object),
         lsn: Lsn(upto + n),
@@ -87,7 +87,7 @@ pub fn checkpoint(upto: u64, keys: u64, object: impl Fn(u64) -> Vec<u8>) -> Arc<
     table_of(entries, Lsn(upto + keys))
 }
 
-pub fn get(store: &dyn SortedStore, token: u128, routed: &str) -> Option<Vec<u8>> {
+pub fn get(store: &dyn SortedStore, token: Token, routed: &str) -> Option<Vec<u8>> {
     store.get(token, routed.as_bytes()).expect("readable").map(|stored| stored.object.to_vec())
 }
 
@@ -103,10 +103,10 @@ pub fn large(seed: u8, bytes: usize) -> Vec<u8> {
 
 /// Scans the whole store page by page. Panics if anything is unreadable.
 pub fn all_entries(store: &dyn SortedStore) -> Vec<ScanEntry> {
-    let (mut from, mut entries) = (0, Vec::new());
+    let (mut from, mut entries) = (Token::MIN, Vec::new());
     loop {
         let limits = PageLimits { entries_max: 100, bytes_max: 1 << 20 };
-        let page = store.scan(TokenRange::new(from, u128::MAX), limits, true).expect("scanned");
+        let page = store.scan(TokenRange { first: from, last: Token::MAX }, limits, true).expect("scanned");
         assert!(page.unreadable.is_empty() && page.gaps.is_empty(), "{:?} {:?}", page.unreadable, page.gaps);
         entries.extend(page.entries);
         let Some(next) = page.next else { return entries };
@@ -116,7 +116,7 @@ pub fn all_entries(store: &dyn SortedStore) -> Vec<ScanEntry> {
 
 /// Gets a key as a shard does: by the fences, falling back on the summaries. Also returns the number of reads by the
 /// fences, or `None` after a fallback.
-pub fn cold_get(store: &dyn SortedStore, token: u128, routed: &[u8]) -> (ColdFound, Option<usize>) {
+pub fn cold_get(store: &dyn SortedStore, token: Token, routed: &[u8]) -> (ColdFound, Option<usize>) {
     let limits = StoreLimits { memtable_bytes_max: 0, cache_bytes_max: 0, ..StoreLimits::default() };
     let (mut memory, mut reads) = (ShardStore::new(limits, 1, Lsn(0), 0, false), 0);
     memory.take_filter(store.filter());

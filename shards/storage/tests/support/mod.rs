@@ -6,6 +6,7 @@ pub mod power_cut;
 pub mod traced;
 
 use crate::keyring;
+use rondo_protocol::ring::Token;
 use rondo_storage::{
     Disk, Engine, LogRecord, Lsn, OpenShard, ReadResult, RecoverOptions, Recovered, SortedStore, StdDisk, StorageError,
     StoreConfig, StoreLimits, WalHousekeeper, WalLimits, WalWriter, open_shard, recover, run_ready, seal_log,
@@ -134,7 +135,7 @@ impl<D: Disk> Shard<D> {
         self.look_at(sorted, token(key), format!("key-{key}").as_bytes())
     }
 
-    pub fn look_at(&mut self, sorted: &dyn SortedStore, token: u128, routed: &[u8]) -> Seen {
+    pub fn look_at(&mut self, sorted: &dyn SortedStore, token: Token, routed: &[u8]) -> Seen {
         let store = &mut self.recovered.store;
         let delivery =
             store.lookup(token, routed).unwrap_or_else(|| store.loaded(token, routed, sorted.get(token, routed)));
@@ -163,6 +164,6 @@ impl<D: Disk> Shard<D> {
 }
 
 /// Two keys share a token, so that the token alone never decides.
-pub fn token(key: u64) -> u128 {
-    u128::from(key / 2) << 100
+pub fn token(key: u64) -> Token {
+    Token(u128::from(key / 2) << 100)
 }

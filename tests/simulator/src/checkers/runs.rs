@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::BackupChain;
 use rondo_storage::{PageLimits, RunDisk, ShardStore, SortedStore, Wound};
 
 /// Objects by token and routed key.
-pub type Content = BTreeMap<(u128, Bytes), Bytes>;
+pub type Content = BTreeMap<(Token, Bytes), Bytes>;
 
 /// The objects of a store that can be read, without those that may be purged at `horizon`.
 pub fn content(store: &dyn SortedStore, horizon: u64) -> Content {
@@ -21,7 +21,7 @@ pub fn content(store: &dyn SortedStore, horizon: u64) -> Content {
     entries.filter_map(|ScanEntry { token, routed, object, .. }| Some(((token, routed), object?))).collect()
 }
 
-fn name((_, routed): &(u128, Bytes)) -> String {
+fn name((_, routed): &(Token, Bytes)) -> String {
     routed.escape_ascii().to_string()
 }
 
@@ -49,12 +49,12 @@ pub fn check_digests(store: &dyn SortedStore, content: &Content) -> Result<(), S
 /// Checks that restoring the backups yields every readable object of the store, and no key that the store lacks.
 pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D>) -> Result<(), String> {
     let restored = backups.objects().map_err(|error| format!("a backup cannot be read: {error}"))?;
-    let has = |(token, routed): &(u128, Bytes)| restored.get(&(*token, routed.to_vec())).map(|stored| &stored.object);
+    let has = |(token, routed): &(Token, Bytes)| restored.get(&(*token, routed.to_vec())).map(|stored| &stored.object);
     if let Some((key, _)) = content(store, 0).iter().find(|(key, object)| has(key) != Some(object)) {
         return Err(format!("a backup lacks the object of {}", name(key)));
     }
     // A merge turns a purgeable object into a removal with the same sequence number, which incremental backups skip.
-    let is_surplus = |(token, routed): &(u128, Vec<u8>), object: &Bytes| {
+    let is_surplus = |(token, routed): &(Token, Vec<u8>), object: &Bytes| {
         store.get(*token, routed) == Ok(None) && rondo_protocol::object::purge_at(object).is_none()
     };
     match restored.iter().find(|(key, stored)| is_surplus(key, &stored.object)) {
@@ -65,7 +65,7 @@ pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D
 
 /// Checks that no cache entry differs from the object stored in the runs.
 pub fn check_cache(memory: &ShardStore, stored: &Content) -> Result<(), String> {
-    let is_hidden = |(token, routed): &(u128, Bytes), object| {
+    let is_hidden = |(token, routed): &(Token, Bytes), object| {
         memory.cached(*token, routed).is_some_and(|cached| cached.as_ref() != Some(object))
     };
     match stored.iter().find(|(key, object)| is_hidden(key, *object)) {

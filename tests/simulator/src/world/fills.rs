@@ -66,7 +66,7 @@ impl World {
 
     fn has_rotten_copy(&self, of: ShardLife, key: Key) -> bool {
         let key = key.object_key();
-        self.nodes[of.seat.0].sorted[usize::from(of.shard.0)].get(key.token().0, key.routed()).is_err()
+        self.nodes[of.seat.0].sorted[usize::from(of.shard.0)].get(key.token(), key.routed()).is_err()
     }
 
     /// The copy of a shard. `None` if the shard has ended, or has lost the key.

@@ -68,7 +68,7 @@ impl World {
 
     /// Corrupts the workload's keys and registers in a machine's sorted stores.
     pub(super) fn rot(&mut self, seat: Seat) {
-        let has = |world: &World, key: &ObjectKey| world.store_of(seat, key).has_record(key.token().0, key.routed());
+        let has = |world: &World, key: &ObjectKey| world.store_of(seat, key).has_record(key.token(), key.routed());
         let keys: Vec<Key> = self.history.keys().into_iter().filter(|key| has(self, &key.object_key())).collect();
         let registers: Vec<ObjectKey> = self.register_keys().filter(|key| has(self, key)).collect();
         if keys.is_empty() && registers.is_empty() || !self.admit_loss(seat, &keys) {
@@ -79,7 +79,7 @@ impl World {
         }
         self.coverage.met_times(FaultKind::Rot, keys.len() as u64);
         for key in keys.into_iter().map(Key::object_key).chain(registers) {
-            self.store_of(seat, &key).rot(key.token().0, key.routed());
+            self.store_of(seat, &key).rot(key.token(), key.routed());
         }
     }
 
@@ -186,7 +186,7 @@ impl World {
 fn is_intact(cluster: &Cluster, node: &Node, key: &ObjectKey) -> bool {
     let index = usize::from(cluster.owning_shard(node.seat, key).0);
     node.shards().get(index).is_some_and(|shard| !shard.is_wounded_at(key))
-        && node.sorted[index].is_readable(key.token().0, key.routed())
+        && node.sorted[index].is_readable(key.token(), key.routed())
 }
 
 /// The shard and path of each of a node's files of this kind.

@@ -13,7 +13,7 @@ impl World {
         let (place, sorted) = (self.place(of), &self.nodes[of.seat.0].sorted[usize::from(of.shard.0)]);
         let verdict = match shortcut {
             Shortcut::Covered { peer, ticket, key } => {
-                let stored = sorted.find(key.token().0, key.routed()).map(EncodedObject::from_checked);
+                let stored = sorted.find(key.token(), key.routed()).map(EncodedObject::from_checked);
                 return self.covers.note((peer, ticket), place.node, stored);
             }
             Shortcut::Counted(counted) => {

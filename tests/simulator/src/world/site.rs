@@ -63,7 +63,7 @@ impl World {
     /// A node's copy of a key. `None` if the node is down, or has lost the key and does not answer for it.
     pub(crate) fn sound_copy_at(&mut self, seat: Seat, key: &ObjectKey) -> Option<Option<EncodedObject>> {
         let (index, node) = (usize::from(self.cluster.owning_shard(seat, key).0), &mut self.nodes[seat.0]);
-        let is_readable = node.sorted[index].is_readable(key.token().0, key.routed());
+        let is_readable = node.sorted[index].is_readable(key.token(), key.routed());
         let shard = node.shards_mut().get_mut(index)?;
         (is_readable && !shard.is_wounded_at(key)).then(|| shard.copy_of(key))
     }

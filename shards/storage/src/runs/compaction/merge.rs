@@ -33,15 +33,15 @@ struct Cut {
 impl Cut {
     /// True if compaction must end its current output file before `token`. `last` is the last token written to the
     /// file. `fill` is how full the file would be with the next record, where 1 means full.
-    fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
+    fn is_before(&mut self, token: Token, last: Option<Token>, fill: f64) -> bool {
         let Some(last) = last.filter(|last| *last < token) else { return false };
-        if 1.0 < fill && token <= self.tokens.last.0 {
-            self.tokens.last.0 = last | ((1 << (last ^ token).ilog2()) - 1);
+        if 1.0 < fill && token <= self.tokens.last {
+            self.tokens.last = Token(last.0 | ((1 << (last.0 ^ token.0).ilog2()) - 1));
         } else if 0.5 < fill && !core::mem::replace(&mut self.is_planned, true) {
-            let width = 1 << (token - self.tokens.first.0).ilog2();
-            self.tokens.last.0 = self.tokens.last.0.min(token | (width - 1));
+            let width = 1 << (token.0 - self.tokens.first.0).ilog2();
+            self.tokens.last = self.tokens.last.min(Token(token.0 | (width - 1)));
         }
-        self.tokens.last.0 < token
+        self.tokens.last < token
     }
 }
 
@@ -99,7 +99,7 @@ impl<D: RunDisk> StoreState<D> {
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
                 }
             }
-            merged.gaps.retain(|gap| gap.from <= cut.tokens.last.0);
+            merged.gaps.retain(|gap| gap.from <= cut.tokens.last);
             self.check_recorded(&merged.gaps)?;
             // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
             // even the part beyond its last record.
@@ -111,8 +111,7 @@ impl<D: RunDisk> StoreState<D> {
             if piece.is_some() {
                 // The merge has replaced the unreadable data in this token range, so forget the losses recorded for it.
                 // Any later damage there must be reported as a new loss.
-                lock(&self.unreadable)
-                    .retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(Token(gap.to)));
+                lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
             } else {
                 probe::reach(Probe::MergeOvertaken);
             }
@@ -167,7 +166,7 @@ mod tests {
     /// The end of a piece that begins at `from` and takes `capacity` of the records with these tokens.
     fn end_of(from: u128, tokens: impl Iterator<Item = u128>, capacity: f64) -> u128 {
         let (mut cut, mut last) = (Cut { tokens: TokenRange::new(from, u128::MAX), is_planned: false }, None);
-        for (count, token) in (1..).zip(tokens) {
+        for (count, token) in (1..).zip(tokens.map(Token)) {
             if cut.is_before(token, last, f64::from(count) / capacity) {
                 break;
             }

@@ -60,7 +60,7 @@ impl<D: RunDisk> StoreState<D> {
             own_bytes += u64::from(newest.entry.spot.bytes);
             // Seed the sampling hash with the file's identity, so that each file samples different keys and the
             // sampling errors cancel out.
-            let hash = (newest.token as u64 ^ (newest.token >> 64) as u64 ^ part.run.identity).to_le_bytes();
+            let hash = (newest.token.0 as u64 ^ (newest.token.0 >> 64) as u64 ^ part.run.identity).to_le_bytes();
             if !xxhash_rust::xxh3::xxh3_64(&hash).is_multiple_of(each) {
                 continue;
             }

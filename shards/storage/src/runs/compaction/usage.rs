@@ -8,7 +8,7 @@ use crate::runs::file::format::entries;
 use crate::runs::file::read_ahead::ReadAhead;
 use crate::runs::file::run::Run;
 use core::ops::Range;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 
 const PAGE: u64 = PAGE_BYTES as u64;
@@ -93,7 +93,7 @@ impl<D: RunDisk> Run<D> {
         if stretches.is_empty() {
             return Ok(PAGE..PAGE);
         }
-        let first_offset = |at: usize, is_wanted: &dyn Fn(u128) -> bool, if_damaged: usize| {
+        let first_offset = |at: usize, is_wanted: &dyn Fn(Token) -> bool, if_damaged: usize| {
             let summary = match self.whole_summary(at, &mut ReadAhead::default()) {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(self.records_at(if_damaged)),
                 summary => summary?,
@@ -101,8 +101,8 @@ impl<D: RunDisk> Run<D> {
             let found = entries(&summary).find(|(key, _)| is_wanted(token_at(key)));
             io::Result::Ok(found.map_or(self.records_at(at + 1), |(_, entry)| entry.spot.offset))
         };
-        let start = first_offset(stretches.start, &|token| tokens.first.0 <= token, stretches.start)?;
-        Ok(start..first_offset(stretches.end - 1, &|token| tokens.last.0 < token, stretches.end)?)
+        let start = first_offset(stretches.start, &|token| tokens.first <= token, stretches.start)?;
+        Ok(start..first_offset(stretches.end - 1, &|token| tokens.last < token, stretches.end)?)
     }
 
     fn records_at(&self, stretch: usize) -> u64 {
@@ -110,10 +110,10 @@ impl<D: RunDisk> Run<D> {
     }
 
     /// Estimates the file offset of the record with this token, by interpolating within its block of keys.
-    fn estimate_offset(&self, token: u128) -> u64 {
+    fn estimate_offset(&self, token: Token) -> u64 {
         let Some(at) = self.stretch_of(token) else { return PAGE };
         let (TokenRange { first, last }, start) = (self.tokens_of(at), self.records_at(at));
-        let part = ((token - first.0) as f64 / (last.0.saturating_sub(first.0) as f64).max(1.0)).min(1.0);
+        let part = ((token.0 - first.0) as f64 / (last.0.saturating_sub(first.0) as f64).max(1.0)).min(1.0);
         start + (part * self.records_at(at + 1).saturating_sub(start) as f64) as u64
     }
 
@@ -123,8 +123,8 @@ impl<D: RunDisk> Run<D> {
         let usage = self.usage();
         let extents = &usage.extents[usage.extents.partition_point(|(extent, _)| extent.last < tokens.first)..];
         let bytes_of = |(extent, records): &(TokenRange, Range<u64>)| {
-            let start = if tokens.first <= extent.first { records.start } else { self.estimate_offset(tokens.first.0) };
-            let end = if extent.last <= tokens.last { records.end } else { self.estimate_offset(tokens.last.0) };
+            let start = if tokens.first <= extent.first { records.start } else { self.estimate_offset(tokens.first) };
+            let end = if extent.last <= tokens.last { records.end } else { self.estimate_offset(tokens.last) };
             end.min(records.end).saturating_sub(start.max(records.start))
         };
         let bytes: u64 = extents.iter().take_while(|(extent, _)| extent.first <= tokens.last).map(bytes_of).sum();

@@ -18,6 +18,7 @@ use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
 use crate::limits::{DICTIONARY_TABLE_BYTES_MAX, PAGE_BYTES};
 use crate::purge::Purgeable;
 use crate::record::Lsn;
+use rondo_protocol::ring::Token;
 use std::io;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -126,7 +127,7 @@ impl Footer {
 /// Keys with the same token are never split across blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stretch {
-    pub(crate) token: u128,
+    pub(crate) token: Token,
     /// The size in bytes of the key index entries for this block of keys. `summary_crc` is their checksum.
     pub(in crate::runs) summary_bytes: u32,
     pub(in crate::runs) summary_crc: u32,
@@ -139,7 +140,7 @@ pub(crate) struct Stretch {
 impl Stretch {
     fn encode(&self) -> [u8; STRETCH_BYTES] {
         let mut bytes = [0; STRETCH_BYTES];
-        bytes[0..16].copy_from_slice(&self.token.to_le_bytes());
+        bytes[0..16].copy_from_slice(&self.token.0.to_le_bytes());
         bytes[16..20].copy_from_slice(&self.summary_bytes.to_le_bytes());
         bytes[20..24].copy_from_slice(&self.summary_crc.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.records_at.to_le_bytes());
@@ -149,7 +150,7 @@ impl Stretch {
 
     fn decode(bytes: &[u8]) -> Stretch {
         Stretch {
-            token: u128_at(bytes, 0),
+            token: Token(u128_at(bytes, 0)),
             summary_bytes: u32_at(bytes, 16),
             summary_crc: u32_at(bytes, 20),
             records_at: u64_at(bytes, 24),

@@ -24,7 +24,7 @@ use crate::wounds::Wound;
 use bytes::Bytes;
 use core::ops::Range;
 use core::sync::atomic::{AtomicUsize, Ordering};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -212,19 +212,19 @@ impl<D: RunDisk> Run<D> {
     }
 
     /// Returns the number of the key index block that may contain `token`, or `None` if the token precedes all blocks.
-    pub(in crate::runs) fn stretch_of(&self, token: u128) -> Option<usize> {
+    pub(in crate::runs) fn stretch_of(&self, token: Token) -> Option<usize> {
         self.stretches.partition_point(|stretch| stretch.token <= token).checked_sub(1)
     }
 
     /// The indexes of the stretches that overlap `tokens`.
     pub(crate) fn stretches_in(&self, tokens: TokenRange) -> Range<usize> {
-        self.stretch_of(tokens.first.0).unwrap_or(0)..self.stretch_of(tokens.last.0).map_or(0, |last| last + 1)
+        self.stretch_of(tokens.first).unwrap_or(0)..self.stretch_of(tokens.last).map_or(0, |last| last + 1)
     }
 
     /// Returns the token range that block number `at` of the key index covers.
     pub(crate) fn tokens_of(&self, at: usize) -> TokenRange {
-        let to = self.stretches.get(at + 1).map_or(self.name.area.tokens.last.0, |next| next.token - 1);
-        TokenRange::new(self.stretches[at].token, to)
+        let to = self.stretches.get(at + 1).map_or(self.name.area.tokens.last, |next| Token(next.token.0 - 1));
+        TokenRange { first: self.stretches[at].token, last: to }
     }
 
     /// Reads block number `at` of the file's key index. If several shards share the file, keeps only this shard's

@@ -17,7 +17,7 @@ use crate::runs::RunDisk;
 use crate::runs::compression::{CompressedBytes, Compressor, DictionaryTable, ForeignDictionary};
 use crate::runs::indexes::outline::{Outline, OutlineBuilder};
 use crate::runs::side_file::remove_file;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 
 /// The default size of one disk write, in bytes. A get that queues behind a write of this size waits about a millisecond.
@@ -121,7 +121,7 @@ impl<D: RunDisk> RunWriter<D> {
     }
 
     /// The token of the last record.
-    pub(crate) fn last_token(&self) -> Option<u128> {
+    pub(crate) fn last_token(&self) -> Option<Token> {
         (!self.last_key.is_empty()).then(|| token_at(&self.last_key))
     }
 
@@ -292,8 +292,8 @@ impl<D: RunDisk> RunWriter<D> {
         if !is_planted(StorageBug::SkipStoreSync) {
             run_ready(self.file.sync_data())?;
         }
-        let from = self.stretches.first().map_or(0, |first| first.token);
-        let mut outline = OutlineBuilder::new(TokenRange::new(from, token_at(&self.last_key)));
+        let from = self.stretches.first().map_or(Token::MIN, |first| first.token);
+        let mut outline = OutlineBuilder::new(TokenRange { first: from, last: token_at(&self.last_key) });
         entries(&summary).for_each(|(key, entry)| outline.add(token_at(key), &entry));
         let content = RunContent { file: self.file, footer, stretches: self.stretches, identity, table };
         Ok(WrittenRun { content, filter: self.filter.finish(identity), outline: outline.finish(identity, summary_at) })

@@ -40,9 +40,9 @@ pub(crate) struct Fences {
 
 /// Shortens `token` to the 32-bit search key that the sparse index uses. Takes the token's offset within the range
 /// `tokens`, and drops low bits until any offset in that range fits into 32 bits.
-fn key_of(tokens: TokenRange, token: u128) -> u32 {
+fn key_of(tokens: TokenRange, token: Token) -> u32 {
     let shift = (u128::BITS - (tokens.last.0 - tokens.first.0).leading_zeros()).saturating_sub(u32::BITS);
-    ((token - tokens.first.0) >> shift) as u32
+    ((token.0 - tokens.first.0) >> shift) as u32
 }
 
 /// Returns the index of the first fence whose key is greater than `key`.
@@ -72,8 +72,8 @@ fn first_above(fences: &[Fence], key: u32) -> usize {
 impl Fences {
     /// The byte range of the run to read for `token`, aligned to record boundaries. `None` if the run has no record
     /// with this token.
-    pub(crate) fn window(&self, token: u128) -> Option<Range<u64>> {
-        let key = self.tokens.contains(Token(token)).then(|| key_of(self.tokens, token))?;
+    pub(crate) fn window(&self, token: Token) -> Option<Range<u64>> {
+        let key = self.tokens.contains(token).then(|| key_of(self.tokens, token))?;
         let next = first_above(&self.fences, key);
         let end = self.fences.get(next).map_or(self.end, |next| next.offset.into());
         Some(self.fences[next.checked_sub(1)?].offset.into()..end)
@@ -109,7 +109,7 @@ impl FenceBuilder {
         FenceBuilder { tokens, fences: Vec::new(), previous: None }
     }
 
-    pub(in crate::runs) fn add(&mut self, token: u128, spot: Spot) {
+    pub(in crate::runs) fn add(&mut self, token: Token, spot: Spot) {
         let (key, last) = (key_of(self.tokens, token), self.last());
         // Start a new index entry at each new page, and at each large record, so that gets of its neighbours do not
         // have to read it.
@@ -155,7 +155,7 @@ mod tests {
         let mut builder = FenceBuilder::new(TokenRange::new(records[0].0, records[records.len() - 1].0));
         let (mut offset, mut places) = (PAGE, Vec::new());
         for &(token, bytes) in records {
-            builder.add(token, Spot { kind: Kind::Object, bytes, offset });
+            builder.add(Token(token), Spot { kind: Kind::Object, bytes, offset });
             places.push(offset..offset + u64::from(bytes));
             offset += u64::from(bytes);
         }
@@ -167,7 +167,7 @@ mod tests {
         let records: Vec<_> = (0..4000).map(|n| (n << 110, if n % 500 == 7 { 1 << 20 } else { 1133 })).collect();
         let (fences, _) = fences_of(&records);
         for (token, _) in records.iter().filter(|(_, bytes)| *bytes == 1133) {
-            let window = fences.window(*token).expect("it is there");
+            let window = fences.window(Token(*token)).expect("it is there");
             assert!(window.end.div_ceil(PAGE) - window.start / PAGE <= 2, "{window:?}");
         }
         assert!(fences.memory_bytes() * 10 < records.len() * 23, "{} bytes", fences.memory_bytes());
@@ -192,7 +192,7 @@ mod tests {
             let (fences, places) = fences_of(&records);
             let fences = fences.thinned(thinning);
             for ((token, _), place) in records.iter().zip(&places) {
-                let window = fences.window(*token).expect("it is there");
+                let window = fences.window(Token(*token)).expect("it is there");
                 prop_assert!(window.start <= place.start && place.end <= window.end);
                 prop_assert!(places.iter().any(|place| place.start == window.start));
                 prop_assert!(places.iter().any(|place| place.end == window.end));

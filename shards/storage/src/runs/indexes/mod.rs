@@ -19,7 +19,7 @@ use crate::limits::MERGE_AHEAD_BYTES;
 use index_files::{read_filter, read_outline, write_filter, write_outline};
 use outline::{Outline, OutlineBuilder};
 use residency::{IndexNeed, Residency, fit};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 
 impl<D: RunDisk> RunSet<D> {
@@ -148,5 +148,5 @@ fn token_span<D: RunDisk>(part: &Part<D>) -> TokenRange {
     let is_readable = part.counts_in(run.tokens_of(last));
     let summary = is_readable.then(|| run.whole_summary(last, &mut ReadAhead::default()).ok()).flatten();
     let to = summary.and_then(|summary| entries(&summary).last().map(|(key, _)| token_at(key)));
-    TokenRange::new(first.token, to.unwrap_or(u128::MAX))
+    TokenRange { first: first.token, last: to.unwrap_or(Token::MAX) }
 }

@@ -10,7 +10,7 @@ use super::expiry::{BUCKETS_MAX, Bucket, Expiry};
 use super::fences::{FENCE_BYTES, Fence, FenceBuilder, Fences};
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
 use crate::runs::file::record::Entry;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 
 const MAGIC: [u8; 8] = *b"RONDOOUT";
 const VERSION: u16 = 1;
@@ -91,7 +91,7 @@ impl OutlineBuilder {
         OutlineBuilder { fences: FenceBuilder::new(tokens), purgeable: Vec::new() }
     }
 
-    pub(in crate::runs) fn add(&mut self, token: u128, entry: &Entry) {
+    pub(in crate::runs) fn add(&mut self, token: Token, entry: &Entry) {
         self.fences.add(token, entry.spot);
         self.purgeable.extend((entry.purge_at != 0).then_some((entry.purge_at, entry.spot.bytes)));
     }
