@@ -17,6 +17,8 @@ pub const PULL_BYTES_MIN: usize = 32 * 1024;
 pub const PULL_ITEMS_MAX: usize = 16 * 1024;
 /// A shard replies with a partial page after this time, so that a long scan does not look like a failure.
 pub const PULL_SCAN_TIME_MAX: Duration = Duration::from_millis(500);
+/// This many of a shard's virtual nodes are cheaper to read in one range than to seek to one by one.
+pub const JOINED_VNODES_MAX: u128 = 4;
 /// The pulls that a shard serves at a time. Each holds a page.
 pub const PULLS_SERVED_MAX: usize = 32;
 /// The time after which a request to the other site has failed.

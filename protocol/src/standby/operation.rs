@@ -28,6 +28,9 @@ pub(crate) struct PageRead {
     pub(super) reads_all: bool,
     /// The width of the next scan. Each scan walks the memtables in its range, so it should fill about one page.
     pub(super) width: u128,
+    /// True once a few virtual nodes have filled a scan from the disk. Those that send only marks then get scans of
+    /// their own, which read no values.
+    pub(super) is_dense: bool,
     pub(super) ends_at: Instant,
 }
 

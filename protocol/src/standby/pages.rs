@@ -56,6 +56,8 @@ pub enum PullSelection {
     Marks,
     /// The objects with these [`ObjectMark::prefix`]es, which ascend.
     Prefixes(Vec<u64>),
+    /// The same for the marks of a page of changes since this position. The shard need not search older runs.
+    ChangedPrefixes((PullPosition, Vec<u64>)),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -142,7 +144,7 @@ impl Field for ObjectMark {
 }
 
 fields!(PullQuery: cluster_id, epoch, node, shard, shards, tokens, keyspaces, selection, bytes_max, progress);
-kinds!(PullSelection: Changes(since) = 1, Marks = 2, Prefixes(prefixes) = 3);
+kinds!(PullSelection: Changes(since) = 1, Marks = 2, Prefixes(prefixes) = 3, ChangedPrefixes(changed) = 4);
 fields!(PullSince: position, watermark, horizon, passed_over);
 fields!(PullPosition: generation, lsn);
 optional!(PullPosition);

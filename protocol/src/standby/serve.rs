@@ -6,7 +6,7 @@
 //! ```
 //! The shard keeps nothing between two pulls.
 
-use super::limits::{PULL_BYTES_MAX, PULL_ITEMS_MAX, PULL_SCAN_TIME_MAX, PULLS_SERVED_MAX};
+use super::limits::{JOINED_VNODES_MAX, PULL_BYTES_MAX, PULL_ITEMS_MAX, PULL_SCAN_TIME_MAX, PULLS_SERVED_MAX};
 use super::operation::PageRead;
 use super::pages::{
     ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,
@@ -29,8 +29,9 @@ use crate::wire::reply::Refusal;
 /// How a range is read from the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ScanMethod {
-    /// The objects that were logged after this record.
-    After(Lsn),
+    /// The objects that were logged after this record, or their digests.
+    ObjectsAfter(Lsn),
+    DigestsAfter(Lsn),
     Objects,
     Digests,
 }
@@ -54,7 +55,7 @@ fn admit(query: &PullQuery, cx: &Context<'_>) -> Result<(), Refusal> {
     if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
-    let is_sorted = !matches!(&query.selection, PullSelection::Prefixes(prefixes)
+    let is_sorted = !matches!(&query.selection, PullSelection::Prefixes(prefixes) | PullSelection::ChangedPrefixes((_, prefixes))
         if !prefixes.is_sorted_by(|one, other| ObjectMark::tokens(*one).last < ObjectMark::tokens(*other).first));
     if query.tokens.last < query.tokens.first || !is_sorted {
         return Err(Refusal::BadRequest);
@@ -85,7 +86,17 @@ fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &
         objects: Vec::new(),
     };
     let (scanned, ends_at) = (query.tokens, cx.now.instant + PULL_SCAN_TIME_MAX);
-    let read = PageRead { origin, query, page, bytes: 0, scanned, reads_all: false, width: u128::MAX, ends_at };
+    let read = PageRead {
+        origin,
+        query,
+        page,
+        bytes: 0,
+        scanned,
+        reads_all: false,
+        width: u128::MAX,
+        is_dense: false,
+        ends_at,
+    };
     let ticket = operations.insert(Operation::StandbyPull(Box::new(read)), Some(ends_at + PEER_WAIT_MAX));
     cx.state.standby.pulls += 1;
     let Some(Operation::StandbyPull(read)) = operations.get_mut(ticket) else { return };
@@ -105,6 +116,7 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
             let last = found.upto.unwrap_or(read.scanned.last);
             let width = last.0.saturating_sub(read.scanned.first.0);
             read.width = if found.upto.is_some() { width } else { read.width.saturating_add(read.width / 2 + 1) };
+            read.is_dense |= found.upto.is_some() && found.bytes != 0 && width <= joined_width(cx);
             let left_out = found.objects.into_iter().find_map(|found| add(read, found, view).err());
             read.page.next = left_out.or((last < read.query.tokens.last).then(|| Token(last.0 + 1)));
             match left_out.is_some() || read.ends_at <= cx.now.instant {
@@ -129,7 +141,7 @@ fn add(read: &mut PageRead, found: ScannedObject, view: &ClusterView) -> Result<
             return Ok(());
         }
         (PullSelection::Changes(since), object) => object.filter(|_| is_lead(view.ring.vnode(token), since, view)),
-        (PullSelection::Marks | PullSelection::Prefixes(_), object) => object,
+        (PullSelection::Marks | PullSelection::Prefixes(_) | PullSelection::ChangedPrefixes(_), object) => object,
     };
     let keyed = object.map(|object| KeyedObject { key: found.key, object });
     let (items, bytes) =
@@ -158,9 +170,10 @@ fn scan_next(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progr
         return finish(ticket, read, cx);
     };
     read.scanned = TokenRange { first: ranges[0].first, last: ranges[ranges.len() - 1].last };
-    read.reads_all = !matches!(method, ScanMethod::After(_));
+    read.reads_all = matches!(method, ScanMethod::Objects | ScanMethod::Digests);
     match method {
-        ScanMethod::After(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: true, since }),
+        ScanMethod::ObjectsAfter(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: true, since }),
+        ScanMethod::DigestsAfter(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: false, since }),
         ScanMethod::Objects | ScanMethod::Digests => cx.scan(ticket, ranges, method == ScanMethod::Objects),
     }
     Progress::Waits
@@ -176,16 +189,46 @@ fn next_ranges(read: &PageRead, rest: TokenRange, cx: &Context<'_>) -> Option<(S
     let part_of = |vnode| bits.tokens(vnode).intersection(rest);
     match &read.query.selection {
         PullSelection::Changes(since) => {
-            let parts = own.filter_map(|vnode| method_for(vnode, &factors, since, cx).zip(part_of(vnode)));
-            leading(parts, read.width)
+            let parts =
+                own.filter_map(|vnode| method_for(vnode, &factors, since, read.is_dense, cx).zip(part_of(vnode)));
+            let (method, ranges) = leading(parts, read.width)?;
+            // The virtual nodes in the gaps have no changes, but they may have former copies.
+            let gap_max = match method {
+                ScanMethod::ObjectsAfter(_) | ScanMethod::DigestsAfter(_) => joined_width(cx),
+                ScanMethod::Objects | ScanMethod::Digests => 0,
+            };
+            Some((method, joined(ranges, gap_max)))
         }
         PullSelection::Marks => leading(own.filter_map(part_of).map(|part| (ScanMethod::Digests, part)), read.width),
-        PullSelection::Prefixes(prefixes) => {
-            let begun = prefixes.partition_point(|prefix| ObjectMark::tokens(*prefix).last < rest.first);
-            let parts = prefixes[begun..].iter().filter_map(|prefix| ObjectMark::tokens(*prefix).intersection(rest));
-            leading(parts.map(|part| (ScanMethod::Objects, part)), u128::MAX)
+        PullSelection::Prefixes(prefixes) => of_prefixes(prefixes, rest, ScanMethod::Objects),
+        PullSelection::ChangedPrefixes((position, prefixes)) => {
+            of_prefixes(prefixes, rest, record_at(*position, cx).map_or(ScanMethod::Objects, ScanMethod::ObjectsAfter))
         }
     }
+}
+
+fn of_prefixes(prefixes: &[u64], rest: TokenRange, method: ScanMethod) -> Option<(ScanMethod, Vec<TokenRange>)> {
+    let begun = prefixes.partition_point(|prefix| ObjectMark::tokens(*prefix).last < rest.first);
+    let parts = prefixes[begun..].iter().filter_map(|prefix| ObjectMark::tokens(*prefix).intersection(rest));
+    leading(parts.map(|part| (method, part)), u128::MAX)
+}
+
+/// The number of tokens in which this shard owns [`JOINED_VNODES_MAX`] virtual nodes.
+fn joined_width(cx: &Context<'_>) -> u128 {
+    let of_vnode = cx.members.view().ring.bits().tokens(VNode(0)).last.0;
+    of_vnode.saturating_mul(JOINED_VNODES_MAX * u128::from(cx.members.shards().get()))
+}
+
+/// Joins the ascending `ranges` that have at most `gap_max` tokens between them.
+fn joined(mut ranges: Vec<TokenRange>, gap_max: u128) -> Vec<TokenRange> {
+    ranges.dedup_by(|later, earlier| {
+        let is_near = later.first.0 - earlier.last.0 - 1 <= gap_max;
+        if is_near {
+            earlier.last = later.last;
+        }
+        is_near
+    });
+    ranges
 }
 
 /// Takes the first of `parts`, and the following ones of its method, up to `width` tokens from its start.
@@ -200,20 +243,45 @@ fn leading(
 }
 
 /// How to find the objects of `vnode` that the standby may lack; `None` if there are none.
-fn method_for(vnode: VNode, factors: &[Copies], since: &PullSince, cx: &Context<'_>) -> Option<ScanMethod> {
+fn method_for(
+    vnode: VNode,
+    factors: &[Copies],
+    since: &PullSince,
+    is_dense: bool,
+    cx: &Context<'_>,
+) -> Option<ScanMethod> {
     let view = cx.members.view();
-    let is_valid = |position: &PullPosition| position.generation == cx.state.feeds.generation();
-    let exact = since.position.filter(is_valid).map(|position| position.lsn);
+    let exact = since.position.and_then(|position| record_at(position, cx));
     let record = exact.or_else(|| cx.state.feeds.record_before(vnode, since.watermark?));
     // A future replica's fill is a copy of the current replicas. Hints have log records.
     let is_present = || factors.iter().any(|copies| view.is_present(ReplicaGroup { vnode, copies: *copies }));
     match record.or_else(|| (!is_present()).then_some(Lsn(0))) {
-        Some(lsn) => cx.state.local_replica().has_changed(vnode, lsn).then_some(ScanMethod::After(lsn)),
+        Some(lsn) if !cx.state.local_replica().has_changed(vnode, lsn) => None,
+        Some(lsn) if is_dense && !is_lead(vnode, since, view) => Some(ScanMethod::DigestsAfter(lsn)),
+        Some(lsn) => Some(ScanMethod::ObjectsAfter(lsn)),
         None if since.horizon != Hlc(0) || is_lead(vnode, since, view) => Some(ScanMethod::Objects),
         None => Some(ScanMethod::Digests),
     }
 }
 
+/// The record of `position`, if that is valid. An invalid position never becomes valid again.
+fn record_at(position: PullPosition, cx: &Context<'_>) -> Option<Lsn> {
+    (position.generation == cx.state.feeds.generation()).then_some(position.lsn)
+}
+
 fn finish(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progress {
     if cx.await_all_durable(ticket) { read.durable(cx) } else { Progress::Waits }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_joined_only_across_small_gaps() {
+        let range = TokenRange::new;
+        let parts = vec![range(0, 9), range(10, 19), range(25, 29), range(36, u128::MAX)];
+        assert_eq!(joined(parts.clone(), 0), [range(0, 19), range(25, 29), range(36, u128::MAX)]);
+        assert_eq!(joined(parts, 5), [range(0, 29), range(36, u128::MAX)]);
+    }
 }

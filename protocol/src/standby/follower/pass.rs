@@ -220,17 +220,21 @@ impl Pass {
             if self.copies.bytes() < LANE_BYTES_MAX { LANE_REQUESTS_MAX.saturating_sub(in_progress) } else { 0 };
         for source in self.sources.iter_mut().filter(|source| source.is_idle(cx.now.instant)) {
             let is_near = Some(source.paged_from) <= frontier && source.marks.len() <= 2 * PULL_ITEMS_MAX;
+            let known = memory.positions.get(&source.to).filter(|(_, shards)| *shards == source.shards);
+            let position = known.map(|(position, _)| *position);
             let (first, selection) = match (&source.fetch, source.next) {
                 _ if free == 0 => break,
                 (Some((marks, first)), _) => {
                     let mut prefixes: Vec<u64> = marks.iter().map(|mark| mark.prefix).collect();
                     prefixes.dedup();
-                    (*first, PullSelection::Prefixes(prefixes))
+                    match position {
+                        Some(position) => (*first, PullSelection::ChangedPrefixes((position, prefixes))),
+                        None => (*first, PullSelection::Prefixes(prefixes)),
+                    }
                 }
                 (None, Some(first)) if is_near => {
-                    let known = memory.positions.get(&source.to).filter(|(_, shards)| *shards == source.shards);
                     let since = PullSince {
-                        position: known.map(|(position, _)| *position),
+                        position,
                         watermark: self.base.watermark_of(source.to.node),
                         horizon: self.base.horizon,
                         passed_over: self.passed_over.clone(),
