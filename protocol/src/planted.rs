@@ -305,8 +305,8 @@ pub enum Planted {
     SwitchBeforeDrained,
     /// Planted bug: a new primary writes at once, although the clocks of the former one may have been ahead.
     TakeoverLacksMargin,
-    /// Planted bug: a new primary's ballots have the term of the former one.
-    TakeoverKeepsTerm,
+    /// Planted bug: a new primary's ballots are not raised above those of the former one.
+    TakeoverKeepsBallots,
     /// Planted bug: a member that has missed a promotion goes on copying.
     CopyNeedsNoGrant,
 }

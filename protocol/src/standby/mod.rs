@@ -23,11 +23,11 @@
 //! 4. The primary starts a sweep only when each standby has made a pass since the previous one. So a tombstone is
 //!    copied before it is purged. A standby that has missed two sweeps stops.
 //! 5. A standby sweeps only up to the horizon of its primary, and ignores arriving objects up to its latest sweep.
-//! 6. A pass runs only while the standby has the keyspaces of the pass's epoch.
+//! 6. A pass runs only while the standby has the keyspaces of the pass's epoch, and a base above its ballots.
 //! 7. A primary hands over only after two passes over all its members while it took no writes. The second pass finds
 //!    the hints that moved during the first.
 //! 8. A standby that takes over writes only after all times that it has copied or may still copy. Its ballots have a
-//!    higher *term*. A member copies only objects up to a time that most keepers have granted, so a member that misses
+//!    higher base. A member copies only objects up to a time that most keepers have granted, so a member that misses
 //!    a promotion cannot copy later ones.
 //!
 //! The simulator's checkers `standby` and `takeover` detect violations.

@@ -99,6 +99,9 @@ impl Topology {
         let births =
             primary.site.births.iter().filter(|(name, _)| self.keyspaces.iter().any(|known| known.name == *name));
         self.site.births = births.cloned().collect();
+        if !is_planted(Planted::TakeoverKeepsBallots) {
+            self.site.ballot_base = self.site.ballot_base.max(primary.site.next_ballot_base(primary.epoch));
+        }
         if self.has_keys() && !(is_planted(Planted::StandbyKeepsUsers) && primary.access.users.is_empty()) {
             self.access.clone_from(&primary.access);
         } else if !primary.access.users.is_empty() {

@@ -18,6 +18,7 @@ use core::time::Duration;
 
 use crate::causality::Hlc;
 use crate::encoding::{fields, kinds, optional};
+use crate::limits::RECOVERY_EPOCHS;
 use crate::standby::RingCoverage;
 use crate::standby::limits::STANDBYS_MAX;
 
@@ -25,6 +26,8 @@ use crate::standby::limits::STANDBYS_MAX;
 pub struct Site {
     /// The number of times that the data has changed its primary. A standby has the term of its primary.
     pub term: u16,
+    /// Added to the epoch in the ballots of registers. A standby keeps it above all ballots that it may copy.
+    pub ballot_base: u64,
     pub role: SiteRole,
     pub standbys: Vec<Enrolment>,
     /// For each keyspace, a number that differs from that of any earlier keyspace of its name. Sorted by name. It is
@@ -231,7 +234,7 @@ pub enum SiteError {
     NoKeys,
 }
 
-fields!(Site: term, role, standbys, births, writes_from, promotion);
+fields!(Site: term, ballot_base, role, standbys, births, writes_from, promotion);
 kinds!(SiteRole: Primary = 1, Paused(pause) = 2, Fenced = 3, Standby(link) = 4);
 fields!(SitePause: standby, since);
 fields!(Enrolment: cluster_id, address, hold_seconds, confirmed, last_switch);
@@ -246,9 +249,6 @@ fields!(Promotion: former, as_of);
 optional!(Promotion);
 kinds!(StandbyWish: Enrol(enrolment) = 1, Pause(switch) = 2, Cancel(switch) = 3, HandOver(handover) = 4);
 fields!(HandOver: pause, writes_from, link);
-
-/// The bits of a ballot's epoch below the term.
-const EPOCH_BITS: u32 = 48;
 
 impl Site {
     /// False if the cluster has never had a link, so that all versions of rondo can read its topology.
@@ -289,7 +289,13 @@ impl Site {
 
     /// The number that stands for this cluster's `epoch` in ballots. It is higher than all numbers of earlier terms.
     pub fn ballot_epoch(&self, epoch: u64) -> u64 {
-        u64::from(self.term) << EPOCH_BITS | epoch
+        self.ballot_base.saturating_add(epoch)
+    }
+
+    /// A base above the ballots of `epoch`, and of all later epochs up to the second recovery. A replica may store the
+    /// ballots of a recovery before it knows that epoch.
+    pub(super) fn next_ballot_base(&self, epoch: u64) -> u64 {
+        (self.ballot_epoch(epoch) / RECOVERY_EPOCHS + 2).saturating_mul(RECOVERY_EPOCHS)
     }
 
     /// The standby that the sweep after the one of `epoch` waits for, if any.

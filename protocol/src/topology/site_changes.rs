@@ -82,7 +82,7 @@ impl Topology {
             SiteChange::Halt => site.link_where(|_| true)?.stage = LinkStage::Halted,
             SiteChange::TakeOver { since, writes_from, former, promotion } => {
                 site.link_where(|link| link.since == *since && (former.is_some() || link.stage == LinkStage::Halted))?;
-                site.term = site.term.saturating_add(u16::from(!is_planted(Planted::TakeoverKeepsTerm)));
+                site.term = site.term.saturating_add(1);
                 (site.role, site.standbys) = (SiteRole::Primary, former.iter().cloned().collect());
                 (site.writes_from, site.promotion) = (*writes_from, *promotion);
             }
@@ -109,7 +109,7 @@ impl Topology {
                 if site.role != SiteRole::Paused(*pause) || !is_sound {
                     return Err(SiteError::Obsolete);
                 }
-                site.term = site.term.saturating_add(u16::from(!is_planted(Planted::TakeoverKeepsTerm)));
+                site.term = site.term.saturating_add(1);
                 site.role = SiteRole::Standby(Box::new(PrimaryLink { since: self.epoch, ..link.clone() }));
                 site.writes_from = self.sweeps.latest.time.max(*writes_from);
                 (site.standbys, site.promotion) = (Vec::new(), None);

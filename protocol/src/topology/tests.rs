@@ -6,11 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::agreement::{TopologyBallot, Undecided};
+use super::site::{LinkLogin, LinkStage, PrimaryLink, SiteChange};
 use super::*;
 use crate::access::{Authority, PasswordHash, Rights, User};
+use crate::causality::Hlc;
 use crate::limits::{AGREE_ANSWERS_MAX, READMISSION_EPOCHS, RECOVERY_EPOCHS};
 use crate::now::Instant;
 use crate::ring::VNodeBits;
+use crate::standby::{RingCoverage, StandbyCursor};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 use crate::wire::request::{Level, QuorumKind};
@@ -760,4 +763,46 @@ fn a_removed_member_tells_no_member_its_topology_without_users() {
         node.on_message(member(2).id(), word, Instant(3), &mut actions);
     }
     assert!(!sends(&actions), "{actions:?}");
+}
+
+fn standby_of(primary: &Topology) -> Topology {
+    let own = Topology { cluster_id: 8, ..founded(3) };
+    let fenced = own.amended(&TopologyChange::Site(SiteChange::Fence)).expect("it is a primary");
+    let link = Box::new(PrimaryLink {
+        cluster_id: primary.cluster_id,
+        addresses: Vec::new(),
+        learnt: Vec::new(),
+        login: LinkLogin::default(),
+        keyspaces: Vec::new(),
+        hold_seconds: 1,
+        since: fenced.epoch,
+        mirrored: 0,
+        coverage: RingCoverage::new(StandbyCursor::default()),
+        stage: LinkStage::Following,
+        has_lost_copies: false,
+    });
+    let linked =
+        fenced.amended(&TopologyChange::Follow { link, primary: Box::new(primary.clone()) }).expect("it is fenced");
+    let freed = linked.amended(&TopologyChange::FreeNames { epoch: linked.epoch }).expect("it is the current epoch");
+    freed.amended(&TopologyChange::Mirror(Box::new(primary.clone()))).expect("it lacks the keyspace")
+}
+
+#[test]
+fn the_ballots_of_a_standby_are_above_those_of_a_primary_that_was_recovered() {
+    let standby = standby_of(&founded(3));
+    assert!(standby.mirrors(&Topology { epoch: READMISSION_EPOCHS, ..founded(3) }));
+    let primary = Topology { epoch: 3 * RECOVERY_EPOCHS + 100, ..founded(3) };
+    assert!(!standby.mirrors(&primary), "it must copy nothing yet");
+    let standby = standby.amended(&TopologyChange::Mirror(Box::new(primary.clone()))).expect("the base rises");
+    assert!(primary.site.ballot_epoch(primary.epoch) < standby.site.ballot_epoch(standby.epoch));
+}
+
+#[test]
+fn a_standby_states_no_time_once_most_replicas_are_given_up() {
+    let claim_without = |lost: usize| {
+        let disks = (1..=lost).map(|number| member(number).disk).collect();
+        let change = TopologyChange::GiveUp { disks, writes_off: false, by: Voters::WhoeverIsLeft };
+        standby_of(&founded(3)).amended(&change).expect("a member is left").site.link().map(|link| link.as_of([Hlc(9)]))
+    };
+    assert_eq!([1, 2].map(claim_without), [Some(Hlc(9)), Some(Hlc(0))]);
 }

@@ -187,7 +187,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::StandbyKeepsUsers),
         Bug::Protocol(ProtocolBug::SwitchBeforeDrained),
         Bug::Protocol(ProtocolBug::TakeoverLacksMargin),
-        Bug::Protocol(ProtocolBug::TakeoverKeepsTerm),
+        Bug::Protocol(ProtocolBug::TakeoverKeepsBallots),
         Bug::Protocol(ProtocolBug::CopyNeedsNoGrant),
     ];
 
@@ -239,7 +239,7 @@ impl Bug {
                     | ProtocolBug::FailedCopyCounts
                     | ProtocolBug::SwitchBeforeDrained
                     | ProtocolBug::TakeoverLacksMargin
-                    | ProtocolBug::TakeoverKeepsTerm
+                    | ProtocolBug::TakeoverKeepsBallots
             )
         )
     }
