@@ -36,6 +36,8 @@ fn matching(selector: &str, pattern: &str, count: usize) -> String {
 fn open(browser: &Browser, cluster: &mut TestCluster) {
     browser.open(&format!("http://{}/", cluster.node(0).admin));
     browser.wait_for(&reads("sentence", "^All is well"));
+    // An empty notice must not show its warning sign.
+    browser.wait_for("[...document.querySelectorAll('#summary p:empty')].every((one) => one.offsetHeight === 0)");
 }
 
 #[test]
