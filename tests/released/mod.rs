@@ -6,6 +6,7 @@
 
 mod admin_api;
 mod backups;
+mod downgrade;
 mod growth;
 mod joining;
 mod lock;
