@@ -61,7 +61,7 @@ pub fn run_calm(seed: u64, story: SiteStory) -> Report {
 }
 
 fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bool) -> Report {
-    let mut random = Random::from_seed(seed ^ 0x5173_57e2);
+    let mut random = random_of(seed);
     let mut script = Vec::new();
     let worlds = [0, 1].map(|site| {
         let mut profile = profile_of(site, &mut random);
@@ -110,6 +110,10 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         script,
         coverage: one.coverage,
     }
+}
+
+fn random_of(seed: u64) -> Random {
+    Random::from_seed(seed ^ 0x5173_57e2)
 }
 
 fn profile_of(site: u64, random: &mut Random) -> Profile {
@@ -242,5 +246,20 @@ impl Sites {
         self.link.step(&mut self.worlds);
         self.writes.step(&mut self.worlds, &self.operator);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rondo_protocol::planted::{Planted, plant};
+
+    use super::*;
+
+    #[test]
+    fn a_link_of_a_primary_with_an_old_member_is_caught() {
+        plant(Some(Planted::OldVersionAdmitted));
+        let seeds = (0..).filter(|seed| profile_of(0, &mut random_of(*seed)).has_old_peers);
+        let mut violations = seeds.take(5).filter_map(|seed| run_sites(seed, None, true, false).violation);
+        assert!(violations.any(|violation| violation.what.contains("the primary has a link")));
     }
 }
