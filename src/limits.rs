@@ -401,9 +401,8 @@ pub(crate) const HUGE_REQUEST_BYTES: usize = 256 << 10;
 pub(crate) const LINK_STALL: Duration = Duration::from_millis(100);
 /// From this rate on, in bytes a second, repair can be the cause of slow requests.
 pub(crate) const HEAVY_REPAIR_BYTES_A_SECOND: u64 = 4 << 20;
-/// The slowest requests of each second whose senders the HTTP port remembers, and the keys that it keeps of each.
+/// The slowest requests of each second whose senders the HTTP port remembers.
 pub(crate) const HTTP_SLOW_KEPT: usize = 10;
-pub(crate) const HTTP_SLOW_KEYS_MAX: usize = 8;
 /// The time that the current load of a member covers.
 pub(crate) const LOAD_WINDOW: Duration = Duration::from_secs(5);
 /// Time between two samples of a member's trend, and their maximum number, which covers a day.

@@ -36,6 +36,7 @@ use crate::options::{Lane, Options};
 use crate::outcome::{self, Context, Get, Operation, Outcome};
 use crate::pool::Pool;
 use crate::routing::Target;
+use crate::sent_frames::SentFrames;
 use crate::session::Answer;
 
 /// An operation of a batch that has no final result yet.
@@ -63,6 +64,7 @@ struct Chunk {
     is_repeated: bool,
     /// The number of the latest attempt. It grows when the changes are sent to a further node.
     attempt: usize,
+    sent_frames: Option<SentFrames>,
 }
 
 /// A callback that lets the caller limit the memory of batch results. It gets an operation's index and outcome, and
@@ -228,9 +230,12 @@ impl Chunk {
             Ok(pass) => pass,
             Err(refusal) => return (self, Attempt::unsent(refusal)),
         };
+        let sent_frames = self.sent_frames.take();
         let ask = match &*self.items {
-            [request] => Ask::Data(request.clone()),
-            items => Ask::Batch { kind: self.kind, options: *items[0].options(), items: self.items.clone() },
+            [request] => Ask::Data { request: request.clone(), sent_frames },
+            items => {
+                Ask::Batch { kind: self.kind, options: *items[0].options(), items: self.items.clone(), sent_frames }
+            }
         };
         let attempt = if self.is_repeated {
             Box::pin(pool.ask_change(&mut self.targets, &ask, lane, &mut self.attempt, deadline)).await
@@ -363,7 +368,16 @@ async fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt
     let has_other_replicas = 1 < routing.nodes().len() && keyspace.is_none_or(|keyspace| 1 < keyspace.replicas);
     let chunk = |kind, targets, places, items, failed_at| {
         let is_repeated = kind == BatchKind::Change && has_other_replicas;
-        Chunk { kind, targets, places, items, failed_at, is_repeated, attempt }
+        Chunk {
+            kind,
+            targets,
+            places,
+            items,
+            failed_at,
+            is_repeated,
+            attempt,
+            sent_frames: options.sent_frames.clone(),
+        }
     };
     // A register stays with its coordinator while that answers, because two coordinators would compete for it.
     let keyspace = keyspace.filter(|keyspace| keyspace.policy != ConflictPolicy::Register);

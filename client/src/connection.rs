@@ -4,21 +4,20 @@
 //! they arrive. When the connection ends, all unanswered requests fail. A request that was never encoded certainly had
 //! no effect, so it gets a different error than a request in flight.
 
+mod ask;
+
 use core::time::Duration;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rondo_protocol::key_list::KeyQuery;
 use rondo_protocol::lateness::Awaited;
 use rondo_protocol::limits::{PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use rondo_protocol::now;
 use rondo_protocol::watch::FollowerQuery;
-use rondo_protocol::wire::client_message::batch_item_bytes;
 use rondo_protocol::wire::hello::EXPIRY_TIME_SINCE_VERSION;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_protocol::wire::{BatchKind, ErrorCode, WATCH_SINCE_VERSION};
+use rondo_protocol::wire::{ErrorCode, WATCH_SINCE_VERSION};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
@@ -36,37 +35,7 @@ use crate::node_health::{NodeHealth, Outstanding};
 use crate::routing::{Routing, Target};
 use crate::session::{Answer, AnyAnswer, NotEncoded, Session, SessionError, WatchReply};
 use crate::tls::{self, ClientTls};
-
-/// A request that a connection can send.
-#[derive(Clone, Debug)]
-pub(crate) enum Ask {
-    Data(DataRequest),
-    Batch { kind: BatchKind, options: RequestOptions, items: Arc<[DataRequest]> },
-    Keys(KeyQuery),
-    Watch(FollowerQuery),
-    Ping,
-    Topology,
-}
-
-impl Ask {
-    /// How soon the answer is due; `None` for a long poll. Batches and listings may take as long as writes.
-    fn awaited(&self) -> Option<Awaited> {
-        match self {
-            Ask::Data(DataRequest::Get { .. }) | Ask::Watch(FollowerQuery::Read(_)) | Ask::Ping => Some(Awaited::Get),
-            Ask::Data(_) | Ask::Batch { .. } | Ask::Keys(_) | Ask::Topology => Some(Awaited::Write),
-            Ask::Watch(FollowerQuery::Changes(_)) => None,
-        }
-    }
-
-    /// The bytes of the keys, values and contexts that the request holds.
-    fn bytes(&self) -> usize {
-        match self {
-            Ask::Data(request) => batch_item_bytes(request),
-            Ask::Batch { items, .. } => items.iter().map(batch_item_bytes).sum(),
-            Ask::Keys(_) | Ask::Watch(_) | Ask::Ping | Ask::Topology => 0,
-        }
-    }
-}
+pub(crate) use ask::Ask;
 
 /// A request that is queued for sending on a connection, together with the caller that awaits the reply.
 #[derive(Debug)]
@@ -125,7 +94,7 @@ impl Connection {
     /// server's own timeout reply can arrive.
     pub(crate) async fn ask(&self, ask: Ask, deadline: Instant) -> Result<Answer, Error> {
         if self.version < EXPIRY_TIME_SINCE_VERSION
-            && let Ask::Data(request) = &ask
+            && let Ask::Data { request, .. } = &ask
             && request.options().is_ttl_absolute
             && request.options().ttl.is_some()
         {
@@ -201,6 +170,7 @@ fn lost(address: &Arc<str>, reason: impl ToString) -> Error {
 /// The socket of a client connection, together with its TLS and protocol state.
 struct Opening {
     stream: TcpStream,
+    own_address: SocketAddr,
     channel: Channel,
     session: Session<Waiter>,
     out: Vec<u8>,
@@ -253,7 +223,7 @@ impl Opening {
         let channel = ClientTls::new(login, address).map_err(not_reached)?.map_or(Channel::Plain, Channel::Tls);
         let mut out = Vec::new();
         let session = Session::open_as(login, IN_FLIGHT_MAX, target.shard, login.name_of_client(), &mut out);
-        let mut opening = Opening { stream, channel, session, out, began_at: Instant::now() };
+        let mut opening = Opening { stream, own_address: own, channel, session, out, began_at: Instant::now() };
         while opening.session.welcome().is_none() {
             opening.write().map_err(not_reached)?;
             opening.stream.readable().await.map_err(not_reached)?;
@@ -396,15 +366,21 @@ impl Task {
         let (until, awaited) = (self.link.clock(waiter.deadline), waiter.awaited);
         let (session, out) = (&mut self.link.session, &mut self.link.out);
         let asked = match &ask {
-            Ask::Data(request) => session.request(request, until, waiter, out),
-            Ask::Batch { kind, options, items } => session.batch(*kind, options, items, until, waiter, out),
+            Ask::Data { request, .. } => session.request(request, until, waiter, out),
+            Ask::Batch { kind, options, items, .. } => session.batch(*kind, options, items, until, waiter, out),
             Ask::Keys(query) => session.keys(query, until, waiter, out),
             Ask::Watch(query) => session.watch(query, until, waiter, out),
             Ask::Ping => session.ping(waiter, out),
             Ask::Topology => session.topology(waiter, out),
         };
         let (waiter, reason) = match asked {
-            Ok(_) => return awaited.into_iter().for_each(|kind| self.outstanding.on_request(kind, now)),
+            Ok(id) => {
+                ask.on_sent(self.link.own_address, id);
+                if let Some(kind) = awaited {
+                    self.outstanding.on_request(kind, now);
+                }
+                return;
+            }
             Err(NotEncoded::Full(waiter)) => (waiter, "too many requests are in flight on the connection".to_owned()),
             Err(NotEncoded::NotOpen(waiter)) => (waiter, "the connection has failed".to_owned()),
             Err(NotEncoded::TooLong(waiter, error)) => (waiter, error.to_string()),

@@ -110,10 +110,10 @@ impl Pool {
         let now = Instant::now();
         let mut candidates = Candidates::new(self, targets, lane, deadline.saturating_duration_since(now));
         let items = match ask {
-            Ask::Data(DataRequest::Get { .. }) | Ask::Ping | Ask::Topology => 1,
+            Ask::Data { request: DataRequest::Get { .. }, .. } | Ask::Ping | Ask::Topology => 1,
             Ask::Batch { kind: BatchKind::Get, items, .. } => items.len(),
             Ask::Keys(_) => BATCH_ITEMS_MAX,
-            Ask::Data(_) | Ask::Batch { .. } | Ask::Watch(_) => {
+            Ask::Data { .. } | Ask::Batch { .. } | Ask::Watch(_) => {
                 return candidates.write(ask, deadline).await.unwrap_or(candidates.failure);
             }
         };
@@ -223,7 +223,7 @@ impl<'a> Candidates<'a> {
                     continue;
                 }
                 let mut times = lock(&pool.get_times);
-                if matches!(ask, Ask::Data(_)) {
+                if matches!(ask, Ask::Data { .. }) {
                     times.note(attempt.round_trip);
                 }
                 if is_paid && race.running().any(|other| other < index) {

@@ -75,6 +75,8 @@ mod pool;
 mod race;
 pub mod retry;
 pub mod routing;
+#[doc(hidden)]
+pub mod sent_frames;
 pub mod session;
 pub mod tls;
 mod trust;

@@ -128,5 +128,8 @@ pub const LOCK_WAITER_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 /// The TTL of the key that names the last waiter of a lock. It removes the key if that waiter dies.
 pub const LOCK_QUEUE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// The frames in a record of sent frames. A batch has one for each shard.
+pub(crate) const SENT_FRAMES_MAX: usize = 64;
+
 const _: () = assert!(rondo_protocol::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);
 const _: () = assert!(rondo_protocol::limits::FRAME_BODY_BYTES_MAX <= QUEUED_BYTES_PER_CONNECTION_MAX);

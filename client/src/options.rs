@@ -9,6 +9,7 @@ use rondo_protocol::wire::request::{Level, QuorumKind, RequestOptions};
 
 use crate::error::BadInput;
 use crate::outcome::{Context, Get};
+use crate::sent_frames::SentFrames;
 
 /// The options of a request, in builder style. An unset level, quorum kind or TTL takes the keyspace's default.
 ///
@@ -35,6 +36,7 @@ pub struct Options {
     /// How many of the key's nodes the first attempt skips.
     pub(crate) skipped_nodes: usize,
     pub(crate) lane: Lane,
+    pub(crate) sent_frames: Option<SentFrames>,
 }
 
 /// Separates the requests that keep or free a lock from the program's load.
@@ -61,6 +63,7 @@ impl Default for Options {
             keeps_expiry: false,
             skipped_nodes: 0,
             lane: Lane::Ordinary,
+            sent_frames: None,
         }
     }
 }
@@ -185,6 +188,14 @@ impl Options {
     #[must_use]
     pub fn keep_expiry(mut self, keeps_expiry: bool) -> Options {
         self.keeps_expiry = keeps_expiry;
+        self
+    }
+
+    /// Records the frames of gets, writes and batches in `sent_frames`. For a node's own HTTP port.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn record_frames(mut self, sent_frames: Option<SentFrames>) -> Options {
+        self.sent_frames = sent_frames;
         self
     }
 

@@ -46,7 +46,7 @@ pub use node::start_topology::{has_left, stored_access};
 pub use node::{Node, Stopped};
 pub use periodic_thread::PeriodicThread;
 pub use rondo_driver::calls::{CallAnswer, CallFailure};
-pub use rondo_driver::clients::limits::{SECONDS_KEPT, SLOW_KEY_BYTES_MAX};
+pub use rondo_driver::clients::limits::SECONDS_KEPT;
 pub use rondo_driver::clients::{
     AnswerOutcome, KeyspaceAnswers, RedisRules, RequestKind, database_of, decode_standby_reply,
 };

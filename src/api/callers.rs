@@ -1,21 +1,21 @@
 //! The clients of the HTTP port, for `rondo clients` and `rondo slow`.
 //!
 //! The shards see one connection for each user of this port. So the port lists its own connections, and remembers the
-//! senders of its slowest requests.
+//! senders of its slowest requests with the frames that it has sent for them.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hasher};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::header::USER_AGENT;
 use axum::http::request::Parts;
+use rondo_client::sent_frames::{FrameId, SentFrames};
 use rondo_shards::limits::SECOND;
-use rondo_shards::{Meter, SECONDS_KEPT, SLOW_KEY_BYTES_MAX};
+use rondo_shards::{Meter, SECONDS_KEPT};
 
 use crate::http_server::{Arrival, Caller, HangUp, WeakHangUp};
-use crate::limits::{CLIENT_NAME_CHARACTERS_MAX, HTTP_SLOW_KEPT, HTTP_SLOW_KEYS_MAX};
+use crate::limits::{CLIENT_NAME_CHARACTERS_MAX, HTTP_SLOW_KEPT};
 
 /// The low 16 bits of a connection's ID, which hold the shard for other connections.
 const NO_SHARD: u64 = 0xffff;
@@ -64,7 +64,7 @@ pub(super) struct RequestOrigin {
 pub(super) struct RequestTimer<'a> {
     origin: &'a RequestOrigin,
     began: Instant,
-    keys: Vec<u64>,
+    frames: SentFrames,
 }
 
 #[derive(Debug)]
@@ -72,8 +72,7 @@ struct TimedRequest {
     sender: HttpSender,
     ended: Instant,
     took: Duration,
-    /// The hashes of its first [`HTTP_SLOW_KEYS_MAX`] keys.
-    keys: Vec<u64>,
+    frames: SentFrames,
 }
 
 impl HttpCallers {
@@ -126,24 +125,15 @@ impl HttpCallers {
         hang_up.inspect(HangUp::now).is_some()
     }
 
-    /// Finds the protocol and the address of the request for which a shard has worked on `key` for `took`, until `ago`.
-    /// `key` may be cut to [`SLOW_KEY_BYTES_MAX`].
+    /// The sender of the request for which the port has sent `frame`. `None` if the port of another node has sent it, or
+    /// if the request was not among the [`HTTP_SLOW_KEPT`] slowest of its second.
     ///
-    /// The result is the nearest match in time, so concurrent requests of one user for one key can be confused. The
-    /// port calls the shards over the binary protocol, whose requests have no field for a sender.
-    pub(crate) fn sender_of(
-        &self,
-        user: &str,
-        key: &[u8],
-        (ago, took): (Duration, Duration),
-    ) -> Option<(&'static str, SocketAddr)> {
-        let (known, key) = (self.lock(), hash_of(key));
-        let requests = known.earlier.iter().chain(&known.slowest);
-        let requests = requests.filter(|it| *it.sender.user == *user && it.keys.contains(&key) && took / 2 <= it.took);
-        let nearest = requests.map(|it| (it.ended.elapsed().abs_diff(ago), it)).min_by_key(|(apart, _)| *apart);
-        nearest
-            .filter(|(apart, it)| *apart <= it.took + SECOND / 10)
-            .map(|(_, it)| (it.sender.protocol, it.sender.from))
+    /// A connection repeats a request id after two million requests at the earliest. `ago`, the time since the shard has
+    /// answered, tells those apart.
+    pub(crate) fn sender_of(&self, frame: FrameId, ago: Duration) -> Option<HttpSender> {
+        let known = self.lock();
+        let requests = known.earlier.iter().chain(&known.slowest).filter(|request| request.frames.contains(frame));
+        requests.min_by_key(|request| request.ended.elapsed().abs_diff(ago)).map(|request| request.sender.clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
@@ -152,30 +142,28 @@ impl HttpCallers {
 }
 
 impl RequestOrigin {
-    pub(super) fn time<'a>(&self, keys: impl IntoIterator<Item = &'a [u8]>) -> RequestTimer<'_> {
-        RequestTimer {
-            origin: self,
-            began: Instant::now(),
-            keys: keys.into_iter().take(HTTP_SLOW_KEYS_MAX).map(hash_of).collect(),
-        }
+    pub(super) fn time(&self) -> RequestTimer<'_> {
+        RequestTimer { origin: self, began: Instant::now(), frames: SentFrames::default() }
+    }
+}
+
+impl RequestTimer<'_> {
+    /// The record that the options of the timed call must carry.
+    pub(super) fn frames(&self) -> SentFrames {
+        self.frames.clone()
     }
 }
 
 impl Drop for RequestTimer<'_> {
     fn drop(&mut self) {
-        let (ended, slowest) = (Instant::now(), &mut self.origin.callers.lock().slowest);
+        let ended = Instant::now();
         let took = ended - self.began;
+        let slowest = &mut self.origin.callers.lock().slowest;
         let index = slowest.partition_point(|kept| took <= kept.took);
         if index < HTTP_SLOW_KEPT {
-            let (sender, keys) = (self.origin.sender.clone(), std::mem::take(&mut self.keys));
-            slowest.insert(index, TimedRequest { sender, ended, took, keys });
+            let sender = self.origin.sender.clone();
+            slowest.insert(index, TimedRequest { sender, ended, took, frames: self.frames() });
             slowest.truncate(HTTP_SLOW_KEPT);
         }
     }
-}
-
-fn hash_of(key: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(&key[..key.len().min(SLOW_KEY_BYTES_MAX)]);
-    hasher.finish()
 }

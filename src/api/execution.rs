@@ -13,7 +13,7 @@ use rondo_client::{Client, Context, Error, Keys, KeysWanted, Operation, Options,
 use tokio::time::Instant;
 
 use super::budget::{Budget, Reservation};
-use super::callers::RequestOrigin;
+use super::callers::{RequestOrigin, RequestTimer};
 use super::outgoing::exact;
 use crate::limits::{
     API_OPERATION_BYTES, API_PIECE_BYTES, API_RESERVE_BYTES, API_WRITE_BYTES, REST_BATCH_ANSWER_BYTES,
@@ -133,7 +133,8 @@ impl Execution {
         let Some(options) = self.in_time(options) else {
             return (vec![Err(Error::NotSent); operations.len()], dropped);
         };
-        let _timer = self.origin.as_ref().map(|origin| origin.time(operations.iter().map(|one| &one.key()[..])));
+        let timer = self.origin.as_ref().map(RequestOrigin::time);
+        let options = options.record_frames(timer.as_ref().map(RequestTimer::frames));
         let admit = |index, outcome: &mut Outcome| {
             let (values, context) = parts_of(outcome);
             // Reserve twice the size of the causal context. That leaves space for its text encoding, which is a third

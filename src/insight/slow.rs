@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use rondo_client::sent_frames::FrameId;
 use rondo_protocol::now::Instant;
 use rondo_shards::{ClientProtocol, Histogram, Node, SlowRequest};
 use serde::{Deserialize, Serialize};
@@ -109,8 +110,9 @@ pub(super) fn entry_of(
     // The shards know only the HTTP port as the sender of its requests.
     let (protocol, address) = match request.client.protocol {
         ClientProtocol::Http => {
-            match insight.rest.callers.sender_of(&request.user, &request.key, (ago, request.took)) {
-                Some((protocol, address)) => (protocol, Some(address)),
+            let frame = request.client.from.map(|from| FrameId::new(from, request.request_id));
+            match frame.and_then(|frame| insight.rest.callers.sender_of(frame, ago)) {
+                Some(sender) => (sender.protocol, Some(sender.from)),
                 None => (protocol_word(ClientProtocol::Http), None),
             }
         }

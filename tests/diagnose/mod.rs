@@ -32,6 +32,31 @@ fn await_report<T>(node: &TestNode, words: &[&str], mut find: impl FnMut(&Value)
 }
 
 #[test]
+fn concurrent_http_requests_of_one_user_for_one_key_keep_their_senders() {
+    let cluster = TestCluster::start(1, 1);
+    let node = &cluster.nodes()[0];
+    let web = User::create(&cluster, "web", &["--write", "*"]);
+    let mut programs: Vec<Http> = (0..4).map(|_| Http::connect(node.http)).collect();
+    let address_of = |http: &Http| http.0.get_ref().local_addr().expect("it is connected").to_string();
+    let addresses: Vec<String> = programs.iter().map(address_of).collect();
+    // The size of a value tells which program has sent it.
+    let named = await_report(node, &["slow"], |report| {
+        std::thread::scope(|scope| {
+            for (index, http) in programs.iter_mut().enumerate() {
+                let web = &web;
+                scope.spawn(move || web.http(http, "PUT /v1/kv/default/page", &vec![b'x'; 1000 * index]));
+            }
+        });
+        let named = items(&report["slowest"]).filter(|entry| entry["protocol"] == "rest");
+        Some(named.cloned().collect::<Vec<_>>()).filter(|named| 8 <= named.len())
+    });
+    for entry in named {
+        let index = entry["bytes"].as_u64().expect("a number") / 1000;
+        assert_eq!(entry["address"], *addresses[index as usize], "{entry}");
+    }
+}
+
+#[test]
 fn any_node_names_the_senders_of_each_protocol_and_shows_keys_only_to_their_readers() {
     let cluster = TestCluster::start(3, 1);
     let [n0, n1, n2] = cluster.nodes() else { panic!("three nodes") };

@@ -3,6 +3,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use rondo_fake_server::{Behaviour, FakeServer};
 use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 
 use super::*;
 
@@ -63,7 +64,8 @@ async fn requests_that_have_timed_out_in_a_stuck_queue_are_bounded_in_bytes() {
         let value = Bytes::from_owner(CountedValue(vec![0; VALUE_BYTES], Arc::clone(&alive)));
         let (key, connection) = (ObjectKey::new(b"default", b"k").expect("a short key"), connection.clone());
         let put = DataRequest::Put { key, options: RequestOptions::default(), context: Bytes::new(), value };
-        puts.spawn(async move { connection.ask(Ask::Data(put), Instant::now() + Duration::from_millis(50)).await });
+        let ask = Ask::Data { request: put, sent_frames: None };
+        puts.spawn(async move { connection.ask(ask, Instant::now() + Duration::from_millis(50)).await });
     }
     let unsent = puts.join_all().await.iter().filter(|put| matches!(put, Err(Error::NotSent))).count();
     let queued = alive.load(Ordering::SeqCst);

@@ -21,7 +21,7 @@ use super::json::{found_json, json_size};
 use super::method::other_method;
 use super::tags::{Conditions, state_of, tag_of_json, tag_of_value};
 use super::{list, watch};
-use crate::api::callers::RequestOrigin;
+use crate::api::callers::{RequestOrigin, RequestTimer};
 use crate::api::execution::{Execution, raw_size};
 use crate::api::outgoing::{body_of, exact};
 use crate::api::{Incoming, Problem, Rest};
@@ -89,7 +89,6 @@ async fn write(
     parameters: &Parameters,
 ) -> Result<Response, Problem> {
     let (when, seen) = When::read(&head.headers)?;
-    let (of_write, of_read) = (parameters.of_write(keyspace).context(seen), parameters.of_read(keyspace));
     let (status, action) = match head.method {
         Method::PUT => {
             check_content(&head.headers)?;
@@ -104,7 +103,10 @@ async fn write(
         }
     };
     let client = &rest.client(head).await?;
-    let _timer = head.extensions.get::<RequestOrigin>().map(|origin| origin.time([key]));
+    let timer = head.extensions.get().map(RequestOrigin::time);
+    let frames = timer.as_ref().map(RequestTimer::frames);
+    let of_write = parameters.of_write(keyspace).context(seen).record_frames(frames.clone());
+    let of_read = parameters.of_read(keyspace).record_frames(frames);
     let failed = |error: Error| Problem::of_write(&error);
     let (written, sum) = match (when.of_action(&action, client, keyspace, &head.headers), action) {
         (When::Is(Condition::Always), Action::Put(value)) => {

@@ -20,6 +20,7 @@ pub struct SlowRequest {
     pub kind: RequestKind,
     pub user: Arc<str>,
     pub client: Arc<ClientLabel>,
+    pub request_id: u32,
     pub keyspace: Box<[u8]>,
     /// The first [`SLOW_KEY_BYTES_MAX`] bytes of the request's first key.
     pub key: Box<[u8]>,
@@ -53,13 +54,14 @@ pub struct SlowRequests {
 
 impl SlowRequest {
     pub(in crate::clients) fn new(call: &Call, user: Arc<str>, client: Arc<ClientLabel>, now: Instant) -> SlowRequest {
-        let Call { kind, token, arrived, moved_bytes: bytes, .. } = *call;
+        let Call { kind, request_id, token, arrived, moved_bytes: bytes, .. } = *call;
         let RequestTimings { begun, own_copy, answered } = call.timings;
         let (keyspace, key) = call.key.as_ref().map(|key| (key.keyspace(), key.key())).unwrap_or_default();
         SlowRequest {
             kind,
             user,
             client,
+            request_id,
             keyspace: keyspace.into(),
             key: key[..key.len().min(SLOW_KEY_BYTES_MAX)].into(),
             is_key_cut: SLOW_KEY_BYTES_MAX < key.len(),
