@@ -1,5 +1,6 @@
 //! A few seeds keep every promise, and a seed means the same run every time.
 
+use rondo_simulator::availability;
 use rondo_simulator::simulation::run_seed;
 
 fn check(seed: u64) {
@@ -33,4 +34,10 @@ fn a_readable_run_is_the_same_run() {
 #[test]
 fn two_seeds_are_two_runs() {
     assert_ne!(run_seed(1, false).hash, run_seed(2, false).hash);
+}
+
+/// In this seed two replicas refuse a change because they lack the new epoch, and the third one hangs.
+#[test]
+fn a_program_returns_from_a_silent_replica_to_those_that_have_refused() {
+    assert_eq!(availability::run(None, 2_612_375_690, false).violation, None);
 }

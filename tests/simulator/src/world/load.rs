@@ -225,10 +225,24 @@ impl World {
             SILENT_AFTER <= link.lateness.overdue_by(now, program.hedging.delay()).min(now - link.answered_at)
         };
         let is_free = sample.node.and_then(|seat| program.links.get(&seat)).is_some_and(is_silent);
-        if is_free || !sample.is_put && program.hedging.spend() {
+        if is_free {
+            self.send_beside_silent(index, number);
+        } else if !sample.is_put && program.hedging.spend() {
             self.send_request(index, number);
         } else {
             self.schedule.after(waited, Occurrence::Load(index, LoadStep::Hedge(number)));
+        }
+    }
+
+    /// Sends a request that a silent node holds to another replica. If all others have refused it, they are asked again.
+    fn send_beside_silent(&mut self, index: usize, number: usize) {
+        if self.send_request(index, number) {
+            return;
+        }
+        let request = &mut self.programs[index].requests[number];
+        let asked = core::mem::replace(&mut request.asked, Vec::from_iter(request.sample.node));
+        if !self.send_request(index, number) {
+            self.programs[index].requests[number].asked = asked;
         }
     }
 
