@@ -30,10 +30,10 @@ const AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// The times of "Rules for clients" in `docs/spec/wire.md`: after which a node is silent, for which a program waits
 /// beyond its timeout, and after which it sends a change to another node as well.
 const SILENT_AFTER: Duration = Duration::from_millis(50);
-/// The time that a healthy node needs for a repeated request.
-const REPETITION_TIME: Duration = Duration::from_millis(10);
 const GRACE: Duration = Duration::from_millis(250);
 const CHANGE_AGAIN_AFTER: Duration = Duration::from_millis(1250);
+/// The time that a healthy node needs for a repeated request.
+const REPETITION_TIME: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(crate) struct Program {
@@ -63,8 +63,10 @@ struct Request {
     sample: Sample,
     /// The nodes that were asked, in order.
     asked: Vec<Seat>,
-    /// The number of nodes that have not answered.
-    open: usize,
+    /// The nodes that have not answered.
+    open: Vec<Seat>,
+    /// A get takes at most one hedge from the budget.
+    has_spent_hedge: bool,
     /// The epoch in which the request began.
     since: u64,
     /// The last error that a node has returned.
@@ -159,7 +161,8 @@ impl World {
         let key = load.key(is_put, request, &mut self.random);
         let sample = Sample { is_put, begun: now, node: None, held_by: None, ending: Ending::Unanswered };
         let since = self.cluster.latest().epoch;
-        program.requests.push(Request { key, sample, asked: Vec::new(), open: 0, since, error: None });
+        let (asked, open) = Default::default();
+        program.requests.push(Request { key, sample, asked, open, has_spent_hedge: false, since, error: None });
         if matches!(load.pace, Pace::OneByOne(_)) {
             self.schedule.after(load.timeout + GRACE, Occurrence::Load(index, LoadStep::GiveUp(request)));
         }
@@ -186,25 +189,22 @@ impl World {
         }
     }
 
-    /// Sends a request to the least late replica that it has not asked. Returns false if none has capacity.
+    /// Sends a request to a replica that it has not asked. Returns false if none can take it.
     fn send_request(&mut self, index: usize, number: usize) -> bool {
         let (now, program) = (self.schedule.now(), &mut self.programs[index]);
+        let Request { key, asked, .. } = &program.requests[number];
+        let replicas = program.load.via.map_or_else(|| self.cluster.replicas_of(key), |via| vec![via]);
+        let Some(seat) = program.choose(replicas, asked, now) else { return false };
         let (request, delay) = (&mut program.requests[number], program.hedging.delay());
-        let lateness = |seat: Seat| {
-            let link = program.links.get(&seat).filter(|link| link.session.has_room())?;
-            Some((if program.load.is_plain { Duration::ZERO } else { link.lateness.overdue_by(now, delay) }, seat))
-        };
-        let replicas = program.load.via.map_or_else(|| self.cluster.replicas_of(&request.key), |via| vec![via]);
-        let replicas = replicas.into_iter().filter(|seat| !request.asked.contains(seat));
-        let Some((_, seat)) = replicas.filter_map(lateness).min_by_key(|(overdue, _)| *overdue) else { return false };
         let data = request.encode(program.load.subject, index, number);
         let (link, mut bytes) = (program.links.get_mut(&seat).expect("it was chosen"), Vec::new());
         let until = request.sample.begun + program.load.timeout;
         link.session.request(&data, until, number, &mut bytes).expect("the session has capacity");
         link.lateness.on_request(request.awaited(), now);
         request.asked.push(seat);
-        (request.open, request.sample.node) = (request.open + 1, Some(seat));
-        if request.is_repeatable(program.load) && request.open == 1 && !program.load.is_plain {
+        request.open.push(seat);
+        request.sample.node = Some(seat);
+        if request.is_repeatable(program.load) && request.open.len() == 1 && !program.load.is_plain {
             let delay = if request.sample.is_put { CHANGE_AGAIN_AFTER } else { delay };
             self.schedule.after(delay, Occurrence::Load(index, LoadStep::Hedge(number)));
         }
@@ -216,34 +216,37 @@ impl World {
 
     fn hedge(&mut self, index: usize, number: usize) {
         let (now, program) = (self.schedule.now(), &mut self.programs[index]);
-        let Request { sample, open, .. } = program.requests[number];
+        let Request { sample, ref open, has_spent_hedge, .. } = program.requests[number];
+        let [holder] = open[..] else { return };
         let waited = now - sample.begun;
-        if sample.ending != Ending::Unanswered || open != 1 || program.load.timeout <= waited {
+        if sample.ending != Ending::Unanswered || program.load.timeout <= waited {
             return;
         }
-        let is_silent = |link: &Link| {
-            SILENT_AFTER <= link.lateness.overdue_by(now, program.hedging.delay()).min(now - link.answered_at)
-        };
-        let is_free = sample.node.and_then(|seat| program.links.get(&seat)).is_some_and(is_silent);
-        if is_free {
-            self.send_beside_silent(index, number);
-        } else if !sample.is_put && program.hedging.spend() {
-            self.send_request(index, number);
+        let is_sent = if program.is_silent(holder, now) {
+            self.send_beside_silent(index, number)
+        } else if !sample.is_put && !has_spent_hedge && program.hedging.spend() {
+            program.requests[number].has_spent_hedge = true;
+            self.send_request(index, number)
         } else {
+            false
+        };
+        if !is_sent {
             self.schedule.after(waited, Occurrence::Load(index, LoadStep::Hedge(number)));
         }
     }
 
     /// Sends a request that a silent node holds to another replica. If all others have refused it, they are asked again.
-    fn send_beside_silent(&mut self, index: usize, number: usize) {
+    fn send_beside_silent(&mut self, index: usize, number: usize) -> bool {
         if self.send_request(index, number) {
-            return;
+            return true;
         }
         let request = &mut self.programs[index].requests[number];
-        let asked = core::mem::replace(&mut request.asked, Vec::from_iter(request.sample.node));
-        if !self.send_request(index, number) {
+        let asked = core::mem::replace(&mut request.asked, request.open.clone());
+        let is_sent = self.send_request(index, number);
+        if !is_sent {
             self.programs[index].requests[number].asked = asked;
         }
+        is_sent
     }
 
     /// Delivers a node's bytes to a program. `None` means that the connection broke.
@@ -284,7 +287,7 @@ impl World {
             link.lateness.on_answer(request.awaited());
             link.answered_at = now;
         }
-        request.open -= 1;
+        request.open.retain(|open| *open != seat);
         if request.sample.ending != Ending::Unanswered {
             return;
         }
@@ -299,7 +302,12 @@ impl World {
         request.sample.ending = match answer {
             Some(Answer::Data(Ok(_))) if latency <= program.load.timeout => Ending::Done(latency),
             _ if program.load.timeout < latency => Ending::Failed,
-            _ if 0 < request.open => return,
+            _ if !request.open.is_empty() => {
+                if may_repeat {
+                    self.schedule.after(AGAIN_AFTER, Occurrence::Load(index, LoadStep::Hedge(number)));
+                }
+                return;
+            }
             _ if may_repeat => {
                 if !self.send_request(index, number) {
                     self.schedule.after(AGAIN_AFTER, Occurrence::Load(index, LoadStep::Repeat(number)));
@@ -310,11 +318,34 @@ impl World {
         };
         if !request.sample.is_put && request.sample.ending != Ending::Failed {
             program.hedging.note(latency);
-            if 0 < request.open && request.asked.last() == Some(&seat) {
+            if !request.open.is_empty() && request.asked.last() == Some(&seat) {
                 program.hedging.refund();
             }
         }
         self.begin_next(index);
+    }
+}
+
+impl Program {
+    /// The least late of `replicas` that has capacity and is not among `asked`. A retry or hedge leaves out silent nodes
+    /// while another one answers, even if that one has refused the request.
+    fn choose(&self, mut replicas: Vec<Seat>, asked: &[Seat], now: Instant) -> Option<Seat> {
+        let answers = |seat: &Seat| self.links.contains_key(seat) && !self.is_silent(*seat, now);
+        if !self.load.is_plain && !asked.is_empty() && replicas.iter().any(answers) {
+            replicas.retain(answers);
+        }
+        let delay = self.hedging.delay();
+        let lateness = |seat: Seat| {
+            let link = self.links.get(&seat).filter(|link| link.session.has_room())?;
+            Some((if self.load.is_plain { Duration::ZERO } else { link.lateness.overdue_by(now, delay) }, seat))
+        };
+        let unasked = replicas.into_iter().filter(|seat| !asked.contains(seat));
+        unasked.filter_map(lateness).min_by_key(|(overdue, _)| *overdue).map(|(_, seat)| seat)
+    }
+
+    fn is_silent(&self, seat: Seat, now: Instant) -> bool {
+        let silence = |link: &Link| link.lateness.overdue_by(now, self.hedging.delay()).min(now - link.answered_at);
+        self.links.get(&seat).is_some_and(|link| SILENT_AFTER <= silence(link))
     }
 }
 
