@@ -4,7 +4,7 @@ use super::messages::RepairCursor;
 use super::state::RepairState;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ReplicaGroup, Token, VNode};
+use crate::ring::{ObjectKey, ReplicaGroup, Token, VNode};
 use crate::ticket::Lsn;
 use crate::view::ClusterView;
 use crate::wire::reply::Refusal;
@@ -39,6 +39,11 @@ impl<'a> LocalReplica<'a> {
         let groups_of = |vnode| view.copies().map(move |copies| ReplicaGroup { vnode, copies });
         let mut wounded = self.repair.wounds.vnodes().flat_map(groups_of);
         wounded.any(|group| is_wanted(group) && self.is_recovering_in(group) && view.is_present(group))
+    }
+
+    /// True if a read has found the stored object of `key` damaged, and no write has replaced it.
+    pub(crate) fn is_damaged(self, key: &ObjectKey) -> bool {
+        self.repair.wounds.is_damaged(key)
     }
 
     /// True if this replica may vote in Paxos rounds for the key at `token`.

@@ -80,7 +80,7 @@ impl Merge {
     }
 
     /// Merges the received object with the stored one (`current`). Appends the result to the log if it differs from the
-    /// stored object.
+    /// stored object, or if that is damaged.
     pub(crate) fn apply(
         &mut self,
         ticket: Ticket,
@@ -125,8 +125,9 @@ impl Merge {
                 if merged.check_limits().is_err() {
                     return self.refuse(Refusal::TooManySiblings, cx);
                 }
-                let lsn_known = (merged == *object).then_some(*lsn);
-                (merged, lsn_known)
+                // The cache may hold an object whose record is damaged. Repair removes its key unless it is written again.
+                let is_stored = merged == *object && !cx.state.local_replica().is_damaged(&self.key);
+                (merged, is_stored.then_some(*lsn))
             }
         };
         cx.state.replica_counters.replicated_in += 1;

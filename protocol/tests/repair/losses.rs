@@ -51,6 +51,21 @@ fn a_damaged_object_without_another_copy_is_removed_and_not_repaired_again() {
     assert!(healed <= 4, "two virtual nodes were healed {healed} times");
 }
 
+/// A load may succeed after a scan has failed: the object is cached, or the device has returned wrong bytes only once.
+#[test]
+fn a_damaged_object_that_can_still_be_loaded_is_kept() {
+    let (as_the_other, newer) = (version(1, -1000, 100), version(1, -500, 100));
+    for own in [as_the_other, newer] {
+        let (mut world, damaged) = (repaired_world(), key("lww", 0));
+        world.nodes[1].keep(&damaged, &own);
+        let ranges = vec![TokenRange::single(damaged.token())];
+        world.deliver(1, Event::Damaged { ranges, keys: vec![damaged.clone()] });
+        world.pass(Duration::from_millis(500));
+        assert_eq!(world.stats(1).vnodes_healed, 1);
+        assert_eq!(world.nodes[1].holds(&damaged), Some(&own));
+    }
+}
+
 /// Returns for n1, n2 and n3 whether the node ends with an object that is older than two sweeps. At first only n1 has
 /// it. Both replicas, n1 and n2, are wounded, and n2 first hears from n3, which is a replica of the next ring.
 fn holders_after_wounds_beside_a_coming_replica() -> Vec<bool> {

@@ -96,6 +96,10 @@ impl Wounds {
         ranges.filter(|range| range.first == range.last).map(|range| range.first)
     }
 
+    pub(crate) fn is_damaged(&self, key: &ObjectKey) -> bool {
+        self.damaged.contains(key)
+    }
+
     /// Removes `key` from the damaged keys, because a write has replaced its object.
     #[inline]
     pub(crate) fn replace(&mut self, key: &ObjectKey) {
