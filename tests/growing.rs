@@ -112,8 +112,8 @@ fn three_nodes_become_five_lose_one_for_good_and_go_back_to_three_under_load() {
 #[ignore = "second tier: slow"]
 fn three_nodes_become_fifteen_through_a_split_and_go_back_under_load() {
     let mut cluster = TestCluster::lay_out(15, 2);
-    // The low rate makes the move last until both kills are over.
-    cluster.configure("vnode-bits = 4\nfill-mib-per-second = 2\n");
+    // The low rate makes the move last until the kills.
+    cluster.configure("vnode-bits = 4\nfill-mib-per-second = 1\n");
     let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
     for index in 0..15 {
         cluster.node(index).set("--join", &founders);
@@ -149,14 +149,17 @@ fn three_nodes_become_fifteen_through_a_split_and_go_back_under_load() {
         status.starts_with("Keys are moving: ")
     });
     assert!(is_moving && status.contains("--]") && !status.contains("cluster add"), "{status}");
-    let received = |cluster: &TestCluster| cluster.nodes()[7].repair("objects_taken_over").unwrap_or(0);
-    assert!(eventually(|| 0 < received(&cluster)), "nothing moves");
-    for source_or_receiver in [1, 7] {
-        assert!(matches!(members(&cluster), Some((1.., _))), "the move has ended too early");
-        cluster.node(source_or_receiver).kill();
-        load.wait_for_more(20);
-        cluster.node(source_or_receiver).restart();
-    }
+    let has_received = |index: &usize| Some(0) < cluster.nodes()[*index].repair("objects_taken_over");
+    let first_receiver = || [4, 7, 10, 13].into_iter().find(has_received);
+    assert!(eventually(|| first_receiver().is_some()), "nothing moves");
+    // Both die together, because the move could end during a restart. They share a rack, so each key keeps its quorum.
+    let source_and_receiver = [1, first_receiver().expect("it was found")];
+    source_and_receiver.into_iter().for_each(|index| cluster.node(index).kill());
+    let found = members(&cluster);
+    assert!(matches!(found, Some((1.., _))), "the move has ended too early: {found:?}");
+    load.wait_for_more(40);
+    source_and_receiver.into_iter().for_each(|index| cluster.node(index).launch());
+    source_and_receiver.into_iter().for_each(|index| cluster.node(index).wait_until_ready());
     assert_eq!(settled(&cluster).len(), 15);
     kept.check_all(&connect(&cluster), &patient());
 
