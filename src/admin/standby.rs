@@ -103,7 +103,7 @@ fn promote(node: &Node, topology: &Topology, order: &PromoteOrder) -> Result<(),
                  switch`, which loses nothing, or pass --even-if-alive"
             )));
         }
-        change_site(node, SiteChange::Halt)?;
+        change_site(node, link.halt())?;
     }
     let began = Instant::now();
     while began.elapsed() < SITE_CHANGE_WITHIN {

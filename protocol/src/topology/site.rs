@@ -160,7 +160,7 @@ pub enum SiteChange {
         addresses: Vec<String>,
         login: LinkLogin,
     },
-    /// `since` identifies the link, here and in `TakeOver`.
+    /// `since` identifies the link, here and in `Halt` and `TakeOver`.
     Checkpoint {
         since: u64,
         coverage: RingCoverage,
@@ -173,7 +173,11 @@ pub enum SiteChange {
     EndSwitch {
         id: u64,
     },
-    Halt,
+    /// Begins a promotion, unless the link differs from the one that the operator has checked.
+    Halt {
+        since: u64,
+        has_lost_copies: bool,
+    },
     /// `former` is set after a handover, and `promotion` otherwise.
     TakeOver {
         since: u64,
@@ -230,6 +234,8 @@ pub enum SiteError {
     Copying,
     #[error("a switch or a promotion is in progress; `rondo standby status` shows it")]
     InProgress,
+    #[error("this standby has just lost or discarded its copy: check `rondo standby status`, and repeat the command")]
+    CopyChanged,
     #[error("the members have no TLS keys yet, so they cannot take the users of the primary: try again")]
     NoKeys,
 }
@@ -328,6 +334,11 @@ impl PrimaryLink {
     /// The time before which the standby has all writes, given that its members report `reached`. 0 if there is none.
     pub fn as_of(&self, reached: impl IntoIterator<Item = Hlc>) -> Hlc {
         if self.has_lost_copies { Hlc(0) } else { reached.into_iter().fold(self.coverage.as_of(), Hlc::max) }
+    }
+
+    /// The change that begins a promotion of the copy that this link describes.
+    pub fn halt(&self) -> SiteChange {
+        SiteChange::Halt { since: self.since, has_lost_copies: self.has_lost_copies }
     }
 
     /// The primary's addresses, for messages.

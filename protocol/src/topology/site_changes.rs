@@ -79,7 +79,13 @@ impl Topology {
                     |link: &PrimaryLink| matches!(&link.stage, LinkStage::Switching(request) if request.id == *id);
                 site.link_where(is_it)?.stage = LinkStage::Following;
             }
-            SiteChange::Halt => site.link_where(|_| true)?.stage = LinkStage::Halted,
+            SiteChange::Halt { since, has_lost_copies } => {
+                let link = site.link_where(|_| true)?;
+                if link.since != *since || link.has_lost_copies != *has_lost_copies {
+                    return Err(SiteError::CopyChanged.into());
+                }
+                link.stage = LinkStage::Halted;
+            }
             SiteChange::TakeOver { since, writes_from, former, promotion } => {
                 site.link_where(|link| link.since == *since && (former.is_some() || link.stage == LinkStage::Halted))?;
                 site.term = site.term.saturating_add(1);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::agreement::{TopologyBallot, Undecided};
-use super::site::{LinkLogin, LinkStage, PrimaryLink, SiteChange};
+use super::site::{LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteError};
 use super::*;
 use crate::access::{Authority, PasswordHash, Rights, User};
 use crate::causality::Hlc;
@@ -805,4 +805,19 @@ fn a_standby_states_no_time_once_most_replicas_are_given_up() {
         standby_of(&founded(3)).amended(&change).expect("a member is left").site.link().map(|link| link.as_of([Hlc(9)]))
     };
     assert_eq!([1, 2].map(claim_without), [Some(Hlc(9)), Some(Hlc(0))]);
+}
+
+#[test]
+fn a_late_promotion_does_not_halt_a_copy_that_was_discarded_or_lost_meanwhile() {
+    let standby = standby_of(&founded(3));
+    let link = standby.site.link().expect("it follows");
+    let halt = TopologyChange::Site(link.halt());
+    assert!(standby.amended(&halt).is_ok());
+    let discard = TopologyChange::Follow { link: Box::new(link.clone()), primary: Box::new(founded(3)) };
+    let disks = (1..=2).map(|number| member(number).disk).collect();
+    let lose = TopologyChange::GiveUp { disks, writes_off: false, by: Voters::WhoeverIsLeft };
+    for earlier in [discard, lose] {
+        let changed = standby.amended(&earlier).expect("a standby allows it");
+        assert_eq!(changed.amended(&halt).err(), Some(SiteError::CopyChanged.into()));
+    }
 }

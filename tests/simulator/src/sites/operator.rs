@@ -213,12 +213,13 @@ impl Operator {
                 let until = standby.nodes[0].now(now).wall.plus(MILLI * 4000);
                 standby.request(TopologyChange::Site(SiteChange::AskSwitch { until, addresses: addresses_of(own) }));
             }
-            OperatorCommand::Promote(_) if own.site.link().is_none() || own.site.is_copying() => {}
+            OperatorCommand::Promote(_) if own.site.is_copying() => {}
             OperatorCommand::Promote(cut_off) => {
+                let Some(halt) = own.site.link().map(PrimaryLink::halt) else { return };
                 let (left, right): (Vec<Seat>, Vec<Seat>) = standby.cluster.seats().partition(|seat| seat.0 == cut_off);
                 standby.plan_fault(now, Fault::Partition { left, right: right.clone() });
                 standby.plan_fault(now + MILLI * 3000, Fault::Mend);
-                standby.wish_at(*self.random.pick(&right), TopologyChange::Site(SiteChange::Halt));
+                standby.wish_at(*self.random.pick(&right), TopologyChange::Site(halt));
             }
             OperatorCommand::RenewKeyspace => {
                 let primary = &mut worlds[self.primary()];
