@@ -1,7 +1,7 @@
 //! A few seeds keep every promise, and a seed means the same run every time.
 
-use rondo_simulator::availability;
 use rondo_simulator::simulation::run_seed;
+use rondo_simulator::{availability, sites};
 
 fn check(seed: u64) {
     let report = run_seed(seed, false);
@@ -40,4 +40,10 @@ fn two_seeds_are_two_runs() {
 #[test]
 fn a_program_returns_from_a_silent_replica_to_those_that_have_refused() {
     assert_eq!(availability::run(None, 2_612_375_690, false).violation, None);
+}
+
+/// In this seed a node has saved the topology that removes it, and is started again before it has adopted it.
+#[test]
+fn a_node_does_not_start_once_it_has_saved_its_removal() {
+    assert_eq!(sites::run(2_612_404_341, false).violation, None);
 }

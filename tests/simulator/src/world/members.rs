@@ -145,7 +145,7 @@ impl World {
     }
 
     /// Records that a node adopts this topology. Returns false on a violation, such as two topologies for one epoch.
-    pub(super) fn note_epoch(&mut self, seat: Seat, topology: &Topology) -> bool {
+    fn note_epoch(&mut self, seat: Seat, topology: &Topology) -> bool {
         let before = self.cluster.latest().clone();
         match self.cluster.note(topology) {
             Err(what) => {
@@ -199,21 +199,31 @@ impl World {
         true
     }
 
+    /// Records that a node adopts this topology, or starts with it. Returns false on a violation, or if the node is no
+    /// member any more, and therefore exits.
+    pub(super) fn enter_epoch(&mut self, seat: Seat, topology: &Topology) -> bool {
+        let (id, access) = (self.cluster.id(seat), &topology.access);
+        let is_member = topology.member(id).is_some();
+        let has_secrets = !access.users.is_empty() || !access.authorities.is_empty();
+        if !is_member && has_secrets {
+            self.broken("access", format!("{seat} is no member any more, and learns secrets"));
+            return false;
+        }
+        if is_member && !self.note_epoch(seat, topology) {
+            return false;
+        }
+        let is_over = topology.is_over_for(id, self.nodes[seat.0].disk);
+        if is_over {
+            self.nodes[seat.0].has_left = true;
+            self.schedule.after(Duration::ZERO, Occurrence::Left(seat));
+        }
+        !is_over
+    }
+
     /// Applies a topology that a serving node has adopted.
     pub(super) fn adopt(&mut self, of: ShardLife, topology: &Topology) {
-        if topology.member(self.cluster.id(of.seat)).is_none() {
-            if !topology.access.users.is_empty() || !topology.access.authorities.is_empty() {
-                return self.broken("access", format!("{} is no member any more, and learns secrets", of.seat));
-            }
-            self.nodes[of.seat.0].has_left = true;
-            return self.schedule.after(Duration::ZERO, Occurrence::Left(of.seat));
-        }
-        if !self.note_epoch(of.seat, topology) {
+        if !self.enter_epoch(of.seat, topology) {
             return;
-        }
-        if topology.is_over_for(self.cluster.id(of.seat), self.nodes[of.seat.0].disk) {
-            self.nodes[of.seat.0].has_left = true;
-            return self.schedule.after(Duration::ZERO, Occurrence::Left(of.seat));
         }
         for shard in self.lives(of.seat) {
             let time = self.random.time(Duration::ZERO, VIEW_TIME_MAX);

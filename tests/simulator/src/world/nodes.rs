@@ -205,7 +205,7 @@ impl World {
         };
         let durable_state = self.recognise_copy(seat, durable_state);
         // The node may have persisted a topology that it did not get to adopt.
-        if !self.note_epoch(seat, &durable_state.topology) {
+        if !self.enter_epoch(seat, &durable_state.topology) {
             return;
         }
         let vnode_bits = durable_state.topology.vnode_bits.unsplit().get();
