@@ -57,8 +57,9 @@ const (
 	timeoutDefault = 5 * time.Second
 	// A change is also sent to another node after this time, if its own is silent. A working node answers within 1 s.
 	changeRepeatAfter = time.Second + answerGrace
-	// A delay that would pass the deadline shrinks to half of the remaining time, unless that is less than this. A
-	// write that is sent with less time might end as unknown instead of refused.
+	// The time that a backoff leaves for its retry. A retry that times out hides the earlier refusal, and makes the
+	// outcome of a write unknown. A shorter backoff leaves only its own length, so that short timeouts have retries
+	// too.
 	lastRetryTimeMin = 100 * time.Millisecond
 	// Bounds of the random delay before a retry, which doubles with each attempt.
 	backoffFirst = 10 * time.Millisecond

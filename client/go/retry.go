@@ -36,10 +36,9 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 		delay = max(rand.N(doubled(backoffFirst, attempt-1, backoffMax)), err.RetryAfter)
 	}
 	now, isFree := time.Now(), class == elsewhereForFree && attempt == 1
-	if left := terms.deadline.Sub(now); delay >= left {
-		if delay = max(left/2, err.RetryAfter); left-delay < lastRetryTimeMin {
-			return 0, false
-		}
+	delay, fits := fitDelay(delay, err.RetryAfter, terms.deadline.Sub(now))
+	if !fits {
+		return 0, false
 	}
 	if !isFree && !terms.isPaid {
 		if terms.isPaid = c.budget.withdraw(now); !terms.isPaid {
@@ -48,6 +47,15 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 	}
 	c.reportRetry(ctx, err)
 	return delay, true
+}
+
+// fitDelay fits a delay into the time that is left, or returns false if no retry fits. It never shrinks below asked.
+func fitDelay(delay, asked, left time.Duration) (time.Duration, bool) {
+	if reserve := min(max(delay-asked, 0), lastRetryTimeMin); delay < left-reserve {
+		return delay, true
+	}
+	delay = max(left/2, asked)
+	return delay, left-delay >= lastRetryTimeMin
 }
 
 // turn is the position of a request among its attempts, and at the gate.

@@ -19,6 +19,18 @@ func TestRareStallsDoNotLengthenTheHedgeDelay(t *testing.T) {
 	}
 }
 
+func TestBackoffLeavesTimeForItsRetry(t *testing.T) {
+	const ms, none = time.Millisecond, -1
+	for _, c := range []struct{ delay, asked, left, want time.Duration }{
+		{900, 0, 1001, 900}, {900, 0, 902, 451}, {150, 0, 152, none}, {9, 0, 20, 9}, {0, 0, 2, 0}, {50, 50, 60, 50},
+	} {
+		got, fits := fitDelay(c.delay*ms, c.asked*ms, c.left*ms)
+		if fits != (c.want != none) || fits && got != c.want*ms {
+			t.Errorf("%d: got %v, %v", c, got, fits)
+		}
+	}
+}
+
 func TestUselessHedgesStayWithinTheBudget(t *testing.T) {
 	var h hedgePolicy
 	spent := 0

@@ -84,8 +84,9 @@ pub const CACHE_ENTRY_BYTES: usize = 200;
 /// Maximum number of attempts per request in the default [`RetryPolicy`](crate::retry::RetryPolicy). A client that is
 /// created without a policy has no such limit.
 pub const ATTEMPTS_MAX: usize = 16;
-/// A backoff that would pass the deadline shrinks to half of the remaining time, unless that is less than this. A write
-/// that is sent with less time might end as unknown instead of refused.
+/// The time that a backoff leaves for its retry. A retry that times out hides the earlier refusal, and makes the
+/// outcome of a write unknown. A shorter backoff leaves only its own length, so that short timeouts have retries
+/// too.
 pub const LAST_RETRY_TIME_MIN: Duration = Duration::from_millis(100);
 /// Longest pause of all requests after a rate refusal. The refusal's delay may be longer, but holds for one shard only.
 pub const GATE_PAUSE_MAX: Duration = Duration::from_millis(100);

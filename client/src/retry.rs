@@ -70,7 +70,8 @@ impl RetryPolicy {
 
 /// Fits the `delay` after `error` into the time that is `left` until the deadline. Returns `None` if no retry fits.
 pub(crate) fn fit_delay(delay: Duration, error: &Error, left: Duration) -> Option<Duration> {
-    if delay < left {
+    let reserve = delay.saturating_sub(asked_delay(error)).min(LAST_RETRY_TIME_MIN);
+    if delay < left.saturating_sub(reserve) {
         return Some(delay);
     }
     Some(asked_delay(error).max(left / 2)).filter(|delay| LAST_RETRY_TIME_MIN <= left.saturating_sub(*delay))
@@ -254,11 +255,23 @@ mod tests {
     fn a_long_backoff_shrinks_to_fit_the_deadline_but_not_below_the_asked_delay() {
         let millis = Duration::from_millis;
         let fit = |asked: Option<u64>, left| fit_delay(millis(900), &refused(Refusal::Busy, asked.map(millis)), left);
-        assert_eq!(fit(None, millis(901)), Some(millis(900)));
+        assert_eq!(fit(None, millis(1001)), Some(millis(900)));
         assert_eq!(fit(None, millis(800)), Some(millis(400)));
         assert_eq!(fit(None, millis(199)), None);
         assert_eq!(fit(Some(600), millis(800)), Some(millis(600)));
         assert_eq!(fit(Some(900), millis(800)), None);
+    }
+
+    #[test]
+    fn a_backoff_leaves_time_for_its_retry() {
+        let millis = Duration::from_millis;
+        let fit =
+            |delay, asked, left| fit_delay(millis(delay), &refused(Refusal::Busy, Some(millis(asked))), millis(left));
+        assert_eq!(fit(900, 0, 902), Some(millis(451)));
+        assert_eq!(fit(150, 0, 152), None);
+        assert_eq!(fit(9, 0, 20), Some(millis(9)), "a short timeout has retries too");
+        assert_eq!(fit(0, 0, 2), Some(Duration::ZERO));
+        assert_eq!(fit(50, 50, 60), Some(millis(50)), "the node expects to serve it then");
     }
 
     #[test]

@@ -75,8 +75,9 @@ final class Limits {
     /** A change is also sent to another node after this time, if its own is silent. A working node needs 1 s. */
     static final long CHANGE_REPEAT_AFTER = SECOND + ANSWER_GRACE;
     /**
-     * A delay that would pass the deadline shrinks to half of the remaining time, unless that is less than this. A
-     * write that is sent with less time might end as unknown instead of refused.
+     * The time that a backoff leaves for its retry. A retry that times out hides the earlier refusal, and makes the
+     * outcome of a write unknown. A shorter backoff leaves only its own length, so that short timeouts have retries
+     * too.
      */
     static final long LAST_RETRY_TIME_MIN = 100 * MILLISECOND;
     /** Bounds of the random delay before a retry, which doubles with each attempt. */

@@ -48,14 +48,17 @@ final class RetryPolicy {
         long backoff =
                 Math.max(jittered(Limits.BACKOFF_FIRST, attempt - 1, Limits.BACKOFF_MAX), error.retryAfter().toNanos());
         long delay = retry == Retry.LATER || attempt > 1 ? backoff : 0;
-        long left = deadline - now;
-        if (delay >= left) {
-            delay = Math.max(left / 2, error.retryAfter().toNanos());
-            if (left - delay < Limits.LAST_RETRY_TIME_MIN) {
-                return NEVER;
-            }
+        return fitDelay(delay, error.retryAfter().toNanos(), deadline - now);
+    }
+
+    /** Fits a delay into the time that is left, or returns {@link #NEVER}. It never shrinks below {@code asked}. */
+    static long fitDelay(long delay, long asked, long left) {
+        long reserve = Math.min(Math.max(delay - asked, 0), Limits.LAST_RETRY_TIME_MIN);
+        if (delay < left - reserve) {
+            return delay;
         }
-        return delay;
+        long shorter = Math.max(left / 2, asked);
+        return left - shorter < Limits.LAST_RETRY_TIME_MIN ? NEVER : shorter;
     }
 
     private boolean withdraw(long now) {

@@ -123,6 +123,16 @@ final class UnitTests {
         expect(true, policy.delay(busy, false, 1, 150 * MILLISECOND, Limits.SECOND) >= 0);
     }
 
+    public void aBackoffLeavesTimeForItsRetry() {
+        long ms = MILLISECOND;
+        expect(900 * ms, RetryPolicy.fitDelay(900 * ms, 0, 1001 * ms));
+        expect(451 * ms, RetryPolicy.fitDelay(900 * ms, 0, 902 * ms));
+        expect(RetryPolicy.NEVER, RetryPolicy.fitDelay(150 * ms, 0, 152 * ms));
+        expect(9 * ms, RetryPolicy.fitDelay(9 * ms, 0, 20 * ms));
+        expect(0L, RetryPolicy.fitDelay(0, 0, 2 * ms));
+        expect(50 * ms, RetryPolicy.fitDelay(50 * ms, 50 * ms, 60 * ms));
+    }
+
     private static boolean isValid(Request.Parser<?> parser, byte[] body, int length) {
         try {
             Decoder in = new Decoder(body, 0, length);
