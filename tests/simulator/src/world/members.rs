@@ -2,7 +2,6 @@
 
 use core::num::NonZeroU16;
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use rondo_driver::{JoinRefusal, ProbedVersion};
 use rondo_protocol::access::{PasswordHash, Rights, User};
@@ -176,27 +175,35 @@ impl World {
             .met_times(FaultKind::SweptInMove, u64::from(before.sweeps != topology.sweeps && before.is_resting()));
         let is_over = before.members.len() == topology.members.len() && topology.steps_left() < before.steps_left();
         let next = before.next.as_ref().filter(|next| is_over && next.steps[0] == topology.owners);
-        if next.is_none() {
-            return true;
-        }
-        let copies =
-            |topology: &Topology| -> Vec<u8> { topology.keyspaces.iter().map(|known| known.replicas).collect() };
-        let moves = before.owners.iter().zip(&topology.owners).filter(|(old, new)| old != new);
-        let kind = match () {
-            () if copies(&before) != copies(topology) => FaultKind::NewCopies,
-            () if before.members.iter().zip(&topology.members).any(|(old, new)| old.rack != new.rack) => {
-                FaultKind::NewRack
-            }
-            () if moves.collect::<BTreeSet<_>>().len() == 1 => FaultKind::Replaced,
-            () => FaultKind::NewRing,
-        };
-        self.coverage.met(kind);
+        let Some(goal) = next else { return true };
+        self.count_move_step(&before, topology, goal);
         self.ring_changes.push(now);
         if let Err(Violation { checker, what }) = new_ring::check(self) {
             self.broken(checker, what);
             return false;
         }
         true
+    }
+
+    /// Counts the effects of a finished step towards `goal`. One step can serve several commands.
+    fn count_move_step(&mut self, before: &Topology, after: &Topology, goal: &Goal) {
+        let copies =
+            |topology: &Topology| -> Vec<u8> { topology.keyspaces.iter().map(|known| known.replicas).collect() };
+        let seat = |owner: u16| self.cluster.seat(before.members[usize::from(owner)].id());
+        let is_replacement = |(old, new): (&u16, &u16)| {
+            goal.weights.get(usize::from(*old)) == Some(&0) && self.replacements.contains(&(seat(*old), seat(*new)))
+        };
+        let effects = [
+            (FaultKind::NewCopies, copies(before) != copies(after)),
+            (FaultKind::NewRack, before.members.iter().zip(&after.members).any(|(old, new)| old.rack != new.rack)),
+            (FaultKind::Replaced, before.owners.iter().zip(&after.owners).any(is_replacement)),
+        ];
+        for (kind, has_effect) in effects {
+            self.coverage.met_times(kind, u64::from(has_effect));
+        }
+        if effects.iter().all(|(_, has_effect)| !has_effect) {
+            self.coverage.met(FaultKind::NewRing);
+        }
     }
 
     /// Records that a node adopts this topology, or starts with it. Returns false on a violation, or if the node is no
@@ -313,6 +320,7 @@ impl World {
         if let Ok(goal) = latest.replaced(&old.to_string(), &new.to_string())
             && self.nodes[old.0].is_down()
         {
+            self.replacements.push((old, new));
             self.begin_move(goal);
         }
     }
