@@ -19,13 +19,25 @@ pub struct Step {
 }
 
 const MILLI: Duration = Duration::from_millis(1);
+/// The kinds of step that often have no effect, for example for lack of a quorum. Each has its number of early steps.
+const EARLY_STEPS: [(FaultKind, usize); 5] = [
+    (FaultKind::NewRack, 4),
+    (FaultKind::NewRing, 3),
+    (FaultKind::LostDisk, 1),
+    (FaultKind::Rot, 2),
+    (FaultKind::Disconnect, 1),
+];
+/// Early steps begin within this time.
+const EARLY_TIME: Duration = Duration::from_secs(2);
+/// The commands of an early replacement. They have no effect once one has succeeded.
+const REPLACE_ATTEMPTS: usize = 12;
 
 /// Generates the script of a profile up to the time `end`, sorted by time.
 pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     let mut script = Vec::new();
     let mut at = Instant(0) + random.time(MILLI * 20, profile.step_gap);
     while at < end {
-        draw_step(profile, random, at, &mut script);
+        draw_step(profile, &profile.steps, random, at, &mut script);
         at = at + random.time(MILLI * 10, profile.step_gap);
     }
     // These come last, so that they change none of the draws above.
@@ -46,6 +58,9 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
         at = at + random.time(MILLI, gap);
         script.push(Step { at, fault: Fault::Pull { node: Seat(random.index(profile.shards.len())) } });
     }
+    if profile.has_early_steps {
+        draw_early_steps(profile, random, &mut script);
+    }
     if profile.steps.has(&[FaultKind::FullDisk]) {
         draw_shortages(profile, random, &mut script);
     }
@@ -54,12 +69,12 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     script
 }
 
-fn draw_step(profile: &Profile, random: &mut Random, at: Instant, script: &mut Vec<Step>) {
+fn draw_step(profile: &Profile, kinds: &StepWeights, random: &mut Random, at: Instant, script: &mut Vec<Step>) {
     let nodes = profile.shards.len();
     let node = Seat(random.index(nodes));
     let recovery = at + random.time(MILLI * 5, MILLI * 1200);
     let mut add = |at: Instant, fault: Fault| script.push(Step { at, fault });
-    match draw_kind(&profile.steps, random) {
+    match draw_kind(kinds, random) {
         Some(FaultKind::Partition) => {
             let (left, right) = split(random, nodes);
             add(at, Fault::Partition { left, right });
@@ -160,6 +175,38 @@ fn draw_step(profile: &Profile, random: &mut Random, at: Instant, script: &mut V
         // The other kinds are side effects of these faults, or are injected by the network without a script.
         Some(_) | None => {}
     }
+}
+
+/// Draws a replacement and the [`EARLY_STEPS`], if enabled. Most runs end before the weights have chosen each kind.
+fn draw_early_steps(profile: &Profile, random: &mut Random, script: &mut Vec<Step>) {
+    let mut enabled = profile.steps.clone();
+    if enabled.has(&[FaultKind::Replaced]) {
+        draw_early_replacement(profile, random, script);
+        // Another move would overwrite the plan of the replacement, or give keys to its new node first.
+        enabled.set(FaultKind::NewRack, 0);
+        enabled.set(FaultKind::NewRing, 0);
+    }
+    for (kind, count) in EARLY_STEPS.into_iter().filter(|(kind, _)| enabled.has(&[*kind])) {
+        for _ in 0..count {
+            let at = Instant(0) + random.time(MILLI * 20, EARLY_TIME);
+            draw_step(profile, &StepWeights::of([(kind, 1)]), random, at, script);
+        }
+    }
+}
+
+/// Draws the replacement of a founder by an operator who repeats the command.
+fn draw_early_replacement(profile: &Profile, random: &mut Random, script: &mut Vec<Step>) {
+    let nodes = profile.shards.len();
+    let (old, new) = (Seat(random.index(nodes - profile.joining)), Seat(nodes - 1));
+    let mut add = |at: Instant, fault: Fault| script.push(Step { at, fault });
+    add(Instant(0) + MILLI * 20, Fault::Join { node: new });
+    let mut at = Instant(0) + random.time(MILLI * 100, MILLI * 1000);
+    add(at, Fault::Crash { nodes: vec![old] });
+    for _ in 0..REPLACE_ATTEMPTS {
+        at = at + random.time(MILLI * 20, MILLI * 300);
+        add(at, Fault::Replace { old, new });
+    }
+    add(at + random.time(MILLI, MILLI * 6000), Fault::Start { nodes: vec![old] });
 }
 
 fn draw_file_loss(profile: &Profile, random: &mut Random, at: Instant, script: &mut Vec<Step>) {
@@ -265,6 +312,20 @@ mod tests {
         let mut profile = Profile::draw(&mut random);
         profile.steps.set(FaultKind::Crash, 1);
         draw(&profile, &mut random, Instant(0) + MILLI * 5000)
+    }
+
+    #[test]
+    fn a_seed_that_enables_replacements_or_racks_orders_one_early() {
+        for seed in 0..200 {
+            let profile = crate::simulation::profile_of(seed);
+            let script = draw(&profile, &mut Random::from_seed(seed), Instant(0) + EARLY_TIME);
+            let mut faults = script.iter().map(|step| &step.fault);
+            if profile.steps.has(&[FaultKind::Replaced]) {
+                assert!(faults.any(|fault| matches!(fault, Fault::Replace { .. })), "seed {seed}");
+            } else if profile.steps.has(&[FaultKind::NewRack]) {
+                assert!(faults.any(|fault| matches!(fault, Fault::SetRack { .. })), "seed {seed}");
+            }
+        }
     }
 
     #[test]

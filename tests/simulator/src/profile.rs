@@ -74,6 +74,8 @@ pub struct Profile {
     pub compresses: bool,
     /// The maximum time between two early pulls of some node. Without them, few cursors cover a write of the run.
     pub pull_gap: Option<Duration>,
+    /// Whether the script begins with extra steps of the enabled faults that seldom have an effect.
+    pub has_early_steps: bool,
 }
 
 /// Limits that the few keys of a run can reach.
@@ -124,6 +126,7 @@ impl Profile {
             small_limits: None,
             compresses: false,
             pull_gap: None,
+            has_early_steps: false,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -259,6 +262,7 @@ impl Profile {
             small_limits: None,
             compresses: false,
             pull_gap: None,
+            has_early_steps: false,
         }
     }
 

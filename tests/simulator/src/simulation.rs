@@ -91,7 +91,7 @@ pub fn profile_of(seed: u64) -> Profile {
     let (has_watchers, has_feeds) = ([0, 3, 4].contains(&(seed % 9)), [1, 3, 7].contains(&(seed % 9)));
     let mut profile = Profile { redis_clients, checks_status, has_watchers, has_feeds, ..Profile::draw(&mut random) };
     profile.vary(&mut Random::from_seed(seed ^ 0x7a41_57e2));
-    profile
+    Profile { has_early_steps: true, ..profile }
 }
 
 /// Runs a mix, with everything else from the seed.
