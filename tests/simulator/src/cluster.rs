@@ -69,6 +69,11 @@ impl Cluster {
         &self.epochs[&epoch]
     }
 
+    /// The last topology up to `epoch` that a node has adopted. A recovery can build on one that was only accepted.
+    pub fn up_to(&self, epoch: u64) -> &Topology {
+        self.epochs.range(..=epoch).next_back().expect("there is the first one").1
+    }
+
     /// The view of the latest epoch.
     pub fn latest_view(&self) -> &ClusterView {
         &self.view

@@ -47,3 +47,9 @@ fn a_program_returns_from_a_silent_replica_to_those_that_have_refused() {
 fn a_node_does_not_start_once_it_has_saved_its_removal() {
     assert_eq!(sites::run(2_612_404_341, false).violation, None);
 }
+
+/// In this seed a standby loses most keepers after they have accepted its link, and before any node has adopted it.
+#[test]
+fn a_link_survives_the_loss_of_keepers_that_have_only_accepted_it() {
+    assert_eq!(sites::run(2_612_450_241, false).violation, None);
+}

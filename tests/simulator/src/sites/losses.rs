@@ -64,7 +64,7 @@ impl SiteLosses {
 /// True if most replicas of a sample key were declared lost after the epoch `since`.
 fn has_declared_loss(world: &World, since: u64) -> bool {
     let latest = world.cluster.latest();
-    if latest.lost.is_empty() || !world.cluster.at(since).lost.is_empty() {
+    if latest.lost.is_empty() || !world.cluster.up_to(since).lost.is_empty() {
         return false;
     }
     let replicas = world.cluster.replicas_of(&ObjectKey::new(b"lww", b"r0").expect("a short name"));
