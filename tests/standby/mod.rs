@@ -2,6 +2,7 @@
 
 mod drill;
 mod mistakes;
+mod rejoin;
 mod serving;
 
 use crate::support::TestCluster;

@@ -5,6 +5,7 @@
 mod comparison;
 mod reader;
 mod rejoin;
+mod unsent;
 mod verify;
 
 use std::io::{self, Read, Write};

@@ -29,6 +29,8 @@ pub(super) struct SiteReader {
     addresses: Vec<String>,
     /// Empty for all keyspaces.
     pub(super) keyspaces: Vec<String>,
+    /// True if no object may be missed, not even a hint that is delivered during a read.
+    pub(super) reads_twice: bool,
     /// The nodes behind `addresses`, which are not asked at the addresses that they advertise.
     given: BTreeMap<NodeId, Arc<str>>,
     layout: Mutex<Arc<SiteLayout>>,
@@ -61,7 +63,7 @@ impl SiteReader {
             }
         }
         let layout = Mutex::new(Arc::new(SiteLayout::of(first, &given)?));
-        Ok(SiteReader { connections, addresses: answering, keyspaces: Vec::new(), given, layout })
+        Ok(SiteReader { connections, addresses: answering, keyspaces: Vec::new(), reads_twice: false, given, layout })
     }
 
     pub(super) fn layout(&self) -> Arc<SiteLayout> {
@@ -95,6 +97,22 @@ impl SiteReader {
     }
 
     async fn read(&self, tokens: TokenRange, selection: &PullSelection) -> Result<(Vec<PullPage>, Token), String> {
+        let (mut pages, upto) = self.read_with_retries(tokens, selection).await?;
+        if !self.reads_twice {
+            return Ok((pages, upto));
+        }
+        // The members are not read at one instant. A hint may reach its replica after that was read, and leave its
+        // holder before that is read. The second read finds it at the replica.
+        let (again, upto) = self.read_with_retries(TokenRange { last: upto, ..tokens }, selection).await?;
+        pages.extend(again);
+        Ok((pages, upto))
+    }
+
+    async fn read_with_retries(
+        &self,
+        tokens: TokenRange,
+        selection: &PullSelection,
+    ) -> Result<(Vec<PullPage>, Token), String> {
         let began = Instant::now();
         loop {
             match self.read_once(tokens, selection).await {

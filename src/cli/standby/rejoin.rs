@@ -12,16 +12,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::limits::REQUEST_TIMEOUT_MAX;
-use rondo_protocol::object::{ConflictPolicy, EncodedObject};
+use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
-use rondo_protocol::standby::compare::{lacks, live_values};
+use rondo_protocol::standby::compare::live_values;
 use rondo_protocol::topology::Topology;
 use rondo_protocol::topology::site::LinkLogin;
 use serde_json::{Value, json};
 
 use super::comparison::{KeyJudge, block_on, compare};
 use super::reader::SiteReader;
+use super::unsent::{UnsentKind, UnsentRules};
 use super::{PrimaryArguments, print_site};
 use crate::admin_api::standby::{FENCE, FOLLOW, FollowOrder, SITE};
 use crate::cli::connection::admin_client::call;
@@ -35,10 +35,12 @@ use crate::text::set_bytes;
 
 pub(super) const HELP: &str = "Example, at the former primary:
   rondo standby rejoin 10.1.0.1 --save unsent --user link --password-file link.password --ca ca.pem
-The directory gets up to three files for each keyspace. Nothing of them is applied:
-  missing/KEYSPACE.jsonl    values that the new primary lacks; `rondo import` reads this
-  replaced/KEYSPACE.jsonl   values that it may have never had, and has replaced since
-  deleted/KEYSPACE.jsonl    deletes that it lacks; `rondo batch` reads this
+The directory gets up to five files for each keyspace. Nothing of them is applied:
+  missing/KEYSPACE.jsonl            values that the new primary lacks; `rondo import` reads this
+  doubtful/KEYSPACE.jsonl           values that it lacks, and may have deleted
+  replaced/KEYSPACE.jsonl           values that it may have never had, and has overwritten or deleted
+  deleted/KEYSPACE.jsonl            deletes that it lacks; `rondo batch` reads this
+  doubtful-deletes/KEYSPACE.jsonl   deletes of keys that it has, and that this cluster may have deleted long ago
 Then this cluster drops its keys, and copies those of the new primary.";
 
 #[derive(clap::Args, Debug)]
@@ -50,29 +52,20 @@ pub(crate) struct RejoinArguments {
     save: PathBuf,
 }
 
-/// The state, at the new primary, of a write that the former one has.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum UnsentKind {
-    Missing,
-    Replaced,
-    Deleted,
-}
-
 struct UnsentWrites {
     former: SiteReader,
     primary: SiteReader,
     directory: PathBuf,
-    /// Each file, and the number of its lines.
-    files: Mutex<BTreeMap<PathBuf, (BufWriter<File>, u64)>>,
+    files: Mutex<BTreeMap<PathBuf, OpenFile>>,
 }
 
-/// The times that bound the copies of a keyspace at the new primary.
-#[derive(Clone, Copy)]
-struct CopiedTimes {
-    /// It had all writes up to this time.
-    upto: Hlc,
-    /// Its own writes are later.
-    writes_from: Hlc,
+/// A file, its kind, and the number of its lines.
+type OpenFile = (BufWriter<File>, UnsentKind, u64);
+
+struct SavedFile {
+    path: PathBuf,
+    kind: UnsentKind,
+    keys: u64,
 }
 
 pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outcome {
@@ -103,7 +96,8 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         ..failure
     };
     let (files, lost_users) = block_on(async {
-        let (former, primary) = open().await?;
+        let (mut former, primary) = open().await?;
+        former.reads_twice = true;
         let unsent = Arc::new(UnsentWrites { former, primary, directory, files: Mutex::default() });
         compare(&unsent).await?;
         Ok((unsent.finish().map_err(|error| unsent.unwritable(&error))?, unsent.lost_users()))
@@ -116,14 +110,15 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         },
         _ => stays(failure),
     })?;
-    let saved: Vec<Value> =
-        files.iter().map(|(path, keys)| json!({ "file": path.display().to_string(), "keys": keys })).collect();
+    let json_of = |SavedFile { path, kind, keys }: &SavedFile| json!({ "file": path.display().to_string(), "kind": kind.directory(), "keys": keys });
+    let saved: Vec<Value> = files.iter().map(json_of).collect();
     show(target.json, &json!({ "saved": saved, "lost_users": lost_users, "site": site.json }), |out| {
-        files.iter().try_for_each(|(path, keys)| {
-            writeln!(out, "{}: {keys} key{}", path.display(), if *keys == 1 { "" } else { "s" })
-        })?;
+        for SavedFile { path, kind, keys } in &files {
+            writeln!(out, "{}: {keys} key{}", path.display(), if *keys == 1 { "" } else { "s" })?;
+            kind.warning().map_or(Ok(()), |warning| writeln!(out, "  {warning}"))?;
+        }
         if files.is_empty() {
-            writeln!(out, "The new primary has every write of this cluster.")?;
+            writeln!(out, "The new primary has every write of this cluster, or a later one that replaces it.")?;
         }
         lost_users.iter().try_for_each(|user| writeln!(out, "The new primary has no user {user}."))?;
         print_site(out, &site.value)
@@ -149,32 +144,6 @@ fn prepare(directory: &Path) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Decides whether the object `own` of the former primary holds a write that the new primary, with `held`, has not had.
-fn unsent_kind(
-    (own, held): (Option<&EncodedObject>, Option<&EncodedObject>),
-    policy: ConflictPolicy,
-    copied: Option<CopiedTimes>,
-    now: Hlc,
-) -> Option<UnsentKind> {
-    let Some(own) = own else {
-        // The tombstone has been purged.
-        let is_copy = |held: &&EncodedObject| copied.is_some_and(|copied| held.latest() <= copied.writes_from);
-        return live_values(held.filter(is_copy)?, now).next().map(|_| UnsentKind::Deleted);
-    };
-    let (has_value, was_copied) =
-        (live_values(own, now).next().is_some(), copied.is_some_and(|copied| own.latest() <= copied.upto));
-    match held {
-        // The new primary has deleted the key, and has purged its tombstone.
-        None if was_copied => None,
-        _ if lacks(held, own, policy, now) => Some(if has_value { UnsentKind::Missing } else { UnsentKind::Deleted }),
-        // Only siblings tell whether the later write has seen this one.
-        Some(held) if has_value && !was_copied && policy != ConflictPolicy::Siblings => {
-            (!live_values(own, now).eq(live_values(held, now))).then_some(UnsentKind::Replaced)
-        }
-        Some(_) | None => None,
-    }
-}
-
 impl KeyJudge for UnsentWrites {
     fn sites(&self) -> [&SiteReader; 2] {
         [&self.former, &self.primary]
@@ -183,15 +152,24 @@ impl KeyJudge for UnsentWrites {
     async fn judge(&self, tokens: TokenRange, prefixes: &[u64]) -> Result<Token, String> {
         let own = self.former.objects(tokens, prefixes).await?;
         let held = self.primary.objects(TokenRange { last: own.upto, ..tokens }, prefixes).await?;
-        let (layout, now) = (self.former.layout(), own.wall.max(held.wall));
+        // A clock that is ahead must not make a value count as expired.
+        let (former, primary, now) = (self.former.layout(), self.primary.layout(), own.wall.min(held.wall));
+        let (former, primary) = (&former.topology, &primary.topology);
         let keys: BTreeSet<&ObjectKey> = own.objects.keys().chain(held.objects.keys()).collect();
         for key in keys.into_iter().filter(|key| key.token() <= held.upto) {
-            let Some(keyspace) = layout.topology.keyspace(&String::from_utf8_lossy(key.keyspace())) else { continue };
-            let (object, copied) = (own.objects.get(key), self.copied_times(&keyspace.name));
-            // A keyspace that was created again may have another policy, and none of these keys.
-            let other = held.objects.get(key).filter(|_| copied.is_some());
-            if let Some(kind) = unsent_kind((object, other), keyspace.policy, copied, now) {
-                self.save(kind, (&keyspace.name, key), object, now).map_err(|error| self.unwritable(&error))?;
+            let Some(keyspace) = former.keyspace(&String::from_utf8_lossy(key.keyspace())) else { continue };
+            let (name, object) = (&keyspace.name, own.objects.get(key));
+            let rules = UnsentRules {
+                policy: keyspace.policy,
+                is_recreated: primary.keyspace(name).is_some()
+                    && primary.site.birth_of(name).is_none_or(|birth| Some(birth) != former.site.birth_of(name)),
+                former_horizon: former.sweeps.horizon.time,
+                primary_horizon: primary.sweeps.horizon.time,
+                writes_from: primary.site.writes_from,
+                now,
+            };
+            if let Some(kind) = rules.judge(object, held.objects.get(key)) {
+                self.save(kind, (name, key), object, now).map_err(|error| self.unwritable(&error))?;
             }
         }
         Ok(held.upto)
@@ -199,17 +177,6 @@ impl KeyJudge for UnsentWrites {
 }
 
 impl UnsentWrites {
-    /// `None` unless both clusters have the same keyspace of this name.
-    fn copied_times(&self, keyspace: &str) -> Option<CopiedTimes> {
-        let (former, primary) = (self.former.layout(), self.primary.layout());
-        let site = &primary.topology.site;
-        let promotion = site.promotion.filter(|promotion| promotion.former == former.topology.cluster_id);
-        // A write gets its time before it is acknowledged.
-        let upto = promotion.map_or(Hlc(0), |promotion| promotion.as_of.minus(REQUEST_TIMEOUT_MAX));
-        (site.birth_of(keyspace)? == former.topology.site.birth_of(keyspace)?)
-            .then_some(CopiedTimes { upto, writes_from: site.writes_from })
-    }
-
     fn save(
         &self,
         kind: UnsentKind,
@@ -217,24 +184,20 @@ impl UnsentWrites {
         object: Option<&EncodedObject>,
         now: Hlc,
     ) -> io::Result<()> {
-        let folder = self.directory.join(match kind {
-            UnsentKind::Missing => "missing",
-            UnsentKind::Replaced => "replaced",
-            UnsentKind::Deleted => "deleted",
-        });
+        let folder = self.directory.join(kind.directory());
         // The name comes from the network.
         let name: String = keyspace.chars().map(|letter| if letter == '/' { '_' } else { letter }).collect();
         let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
-        let (file, lines) = match files.entry(folder.join(format!("{name}.jsonl"))) {
+        let (file, _, lines) = match files.entry(folder.join(format!("{name}.jsonl"))) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
                 let file = BufWriter::new(File::create_new(new.key())?);
-                new.insert((file, 0))
+                new.insert((file, kind, 0))
             }
         };
         *lines += 1;
-        let Some(object) = object.filter(|_| kind != UnsentKind::Deleted) else {
+        let Some(object) = object.filter(|_| !kind.is_delete()) else {
             return writeln!(file, "{}", set_bytes(json!({ "op": "delete", "keyspace": keyspace }), "key", key.key()));
         };
         let values = live_values(object, now).map(|sibling| ExpiringValue {
@@ -244,17 +207,19 @@ impl UnsentWrites {
         Record { key: Bytes::copy_from_slice(key.key()), values: values.collect() }.write_line(file)
     }
 
-    /// Makes the files durable, and returns each with its number of keys.
-    fn finish(&self) -> io::Result<Vec<(PathBuf, u64)>> {
+    /// Makes the files durable, and returns them.
+    fn finish(&self) -> io::Result<Vec<SavedFile>> {
         let mut saved = Vec::new();
-        for (path, (file, lines)) in std::mem::take(&mut *self.files.lock().unwrap_or_else(PoisonError::into_inner)) {
+        for (path, (file, kind, keys)) in
+            std::mem::take(&mut *self.files.lock().unwrap_or_else(PoisonError::into_inner))
+        {
             file.into_inner()?.sync_all()?;
             std::path::absolute(&path)?
                 .ancestors()
                 .skip(1)
                 .take(3)
                 .try_for_each(|folder| File::open(folder)?.sync_all())?;
-            saved.push((path, lines));
+            saved.push(SavedFile { path, kind, keys });
         }
         Ok(saved)
     }

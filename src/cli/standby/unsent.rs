@@ -1,0 +1,188 @@
+//! Decides which writes of a former primary `rondo standby rejoin` saves, and in which directory.
+//!
+//! A value is dropped only if the new primary holds it, or holds a version vector that covers it. Neither the absence
+//! of a key nor the time that the standby has claimed proves anything: that claim omits writes that a sloppy quorum has
+//! acknowledged, and depends on clocks. Times only choose the directory of a value that is saved in any case.
+
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::object::{ConflictPolicy, EncodedObject};
+use rondo_protocol::standby::compare::{lacks, live_values};
+
+/// The state, at the new primary, of a write that the former one has.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum UnsentKind {
+    /// The new primary lacks the value, and cannot have deleted it.
+    Missing,
+    /// The new primary lacks the value, and has deleted the key or may have.
+    Doubtful,
+    /// The new primary has a later write, which may not have seen this value.
+    Replaced,
+    /// The new primary lacks the delete.
+    Deleted,
+    /// The former primary has no trace of the key. It may have deleted it, and purged the tombstone.
+    DoubtfulDelete,
+}
+
+/// The facts about both clusters by which the keys of one keyspace are judged.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UnsentRules {
+    pub(super) policy: ConflictPolicy,
+    /// True if the new primary has another keyspace of this name, because one of the clusters has created it again.
+    pub(super) is_recreated: bool,
+    /// The times up to which each cluster may have purged tombstones. A tombstone is later than the value it replaces.
+    pub(super) former_horizon: Hlc,
+    pub(super) primary_horizon: Hlc,
+    /// The new primary's own writes are later than this time.
+    pub(super) writes_from: Hlc,
+    /// A time that the clocks of both clusters have reached.
+    pub(super) now: Hlc,
+}
+
+impl UnsentKind {
+    pub(super) fn directory(self) -> &'static str {
+        match self {
+            UnsentKind::Missing => "missing",
+            UnsentKind::Doubtful => "doubtful",
+            UnsentKind::Replaced => "replaced",
+            UnsentKind::Deleted => "deleted",
+            UnsentKind::DoubtfulDelete => "doubtful-deletes",
+        }
+    }
+
+    pub(super) fn is_delete(self) -> bool {
+        match self {
+            UnsentKind::Missing | UnsentKind::Doubtful | UnsentKind::Replaced => false,
+            UnsentKind::Deleted | UnsentKind::DoubtfulDelete => true,
+        }
+    }
+
+    /// The harm that applying a file of this kind can do.
+    pub(super) fn warning(self) -> Option<&'static str> {
+        match self {
+            UnsentKind::Missing | UnsentKind::Deleted => None,
+            UnsentKind::Doubtful => Some("the new primary may have deleted them: an import would bring them back"),
+            UnsentKind::Replaced => Some("the new primary has later writes: an import would undo those"),
+            UnsentKind::DoubtfulDelete => Some("this cluster may have deleted them, or may have never had them"),
+        }
+    }
+}
+
+impl UnsentRules {
+    /// Judges a key of which the former primary holds `own`, and the new one `held`. `None` if nothing is to be saved.
+    pub(super) fn judge(&self, own: Option<&EncodedObject>, held: Option<&EncodedObject>) -> Option<UnsentKind> {
+        let UnsentRules { policy, now, .. } = *self;
+        // Another keyspace may have another policy, and has seen none of these writes.
+        let held = held.filter(|_| !self.is_recreated);
+        let Some(own) = own else {
+            let copy = held.filter(|held| held.latest() <= self.writes_from)?;
+            let may_be_purged = live_values(copy, now).any(|value| value.dot.hlc <= self.former_horizon);
+            return may_be_purged.then_some(UnsentKind::DoubtfulDelete);
+        };
+        let has_value = live_values(own, now).next().is_some();
+        if !lacks(held, own, policy, now) {
+            // Only siblings tell whether the later write has seen this one.
+            let differs = held.is_some_and(|held| !live_values(own, now).eq(live_values(held, now)));
+            return (has_value && differs && policy != ConflictPolicy::Siblings).then_some(UnsentKind::Replaced);
+        }
+        Some(match has_value {
+            false => UnsentKind::Deleted,
+            true if self.may_have_deleted(own, held) => UnsentKind::Doubtful,
+            true => UnsentKind::Missing,
+        })
+    }
+
+    /// True if the new primary, which lacks a value of `own`, has deleted the key or may have.
+    fn may_have_deleted(&self, own: &EncodedObject, held: Option<&EncodedObject>) -> bool {
+        let mut old = live_values(own, self.now).filter(|value| value.dot.hlc <= self.primary_horizon);
+        match held {
+            None => self.is_recreated || old.next().is_some(),
+            Some(held) if held.is_deleted() && self.writes_from < held.touched() => true,
+            // A key that is written again after a purge has a new version vector.
+            Some(held) => self.policy == ConflictPolicy::Siblings && old.any(|value| !held.seen().covers(value.dot)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use rondo_protocol::causality::{ActorId, Dot};
+    use rondo_protocol::object::SiblingKind;
+
+    use super::*;
+
+    /// The promotion was at second 1,000, and nothing is purged.
+    fn rules(policy: ConflictPolicy) -> UnsentRules {
+        let (former_horizon, primary_horizon) = (Hlc(0), Hlc(0));
+        let (writes_from, now) = (second(1000), second(9000));
+        UnsentRules { policy, is_recreated: false, former_horizon, primary_horizon, writes_from, now }
+    }
+
+    fn second(number: u64) -> Hlc {
+        Hlc::from_millis(1000 * number)
+    }
+
+    /// A write at the second `at`, by a client that has read `seen`. Each write has its own actor.
+    fn write(seen: Option<&EncodedObject>, at: u64, kind: SiblingKind<'_>) -> EncodedObject {
+        let dot = Dot { hlc: second(at), actor: ActorId::from_u64(at) };
+        let context = seen.map(EncodedObject::seen).unwrap_or_default();
+        let put = EncodedObject::put(seen, ConflictPolicy::Siblings, dot, &context, kind, &mut BytesMut::new());
+        put.expect("it is small").object
+    }
+
+    fn value(at: u64) -> EncodedObject {
+        write(None, at, SiblingKind::Value(b"value"))
+    }
+
+    fn tombstone(at: u64) -> EncodedObject {
+        write(None, at, SiblingKind::Tombstone)
+    }
+
+    const POLICIES: [ConflictPolicy; 2] = [ConflictPolicy::Lww, ConflictPolicy::Siblings];
+
+    #[test]
+    fn an_absent_value_is_saved_at_any_age_and_is_doubtful_once_its_tombstone_could_be_purged() {
+        for policy in POLICIES {
+            let swept = UnsentRules { primary_horizon: second(500), ..rules(policy) };
+            assert_eq!(rules(policy).judge(Some(&value(1)), None), Some(UnsentKind::Missing));
+            assert_eq!(swept.judge(Some(&value(501)), None), Some(UnsentKind::Missing));
+            assert_eq!(swept.judge(Some(&value(500)), None), Some(UnsentKind::Doubtful));
+            assert_eq!(swept.judge(Some(&value(1)), Some(&value(1))), None);
+        }
+    }
+
+    #[test]
+    fn a_later_write_proves_nothing_unless_it_has_seen_the_value() {
+        let (own, [lww, siblings]) = (value(1), POLICIES.map(rules));
+        for kind in [SiblingKind::Value(b"later"), SiblingKind::Tombstone] {
+            assert_eq!(lww.judge(Some(&own), Some(&write(None, 2000, kind))), Some(UnsentKind::Replaced));
+            assert_eq!(siblings.judge(Some(&own), Some(&write(Some(&own), 2000, kind))), None);
+        }
+    }
+
+    #[test]
+    fn a_key_that_the_new_primary_has_deleted_is_never_missing() {
+        for policy in POLICIES {
+            assert_eq!(rules(policy).judge(Some(&value(3000)), Some(&tombstone(2000))), Some(UnsentKind::Doubtful));
+            let recreated = UnsentRules { is_recreated: true, ..rules(policy) };
+            assert_eq!(recreated.judge(Some(&value(1)), Some(&value(2000))), Some(UnsentKind::Doubtful));
+            let copied = tombstone(1);
+            assert_eq!(rules(policy).judge(Some(&value(2)), Some(&copied)), Some(UnsentKind::Missing));
+        }
+        let swept = UnsentRules { primary_horizon: second(1500), ..rules(ConflictPolicy::Siblings) };
+        assert_eq!(swept.judge(Some(&value(1)), Some(&value(2000))), Some(UnsentKind::Doubtful));
+    }
+
+    #[test]
+    fn only_a_tombstone_proves_a_delete() {
+        for policy in POLICIES {
+            let (copy, swept) = (value(1), UnsentRules { former_horizon: second(5000), ..rules(policy) });
+            let deleted = write(Some(&copy), 2, SiblingKind::Tombstone);
+            assert_eq!(swept.judge(Some(&deleted), Some(&copy)), Some(UnsentKind::Deleted));
+            assert_eq!(swept.judge(Some(&deleted), None), None);
+            assert_eq!(swept.judge(None, Some(&copy)), Some(UnsentKind::DoubtfulDelete));
+            assert_eq!(swept.judge(None, Some(&value(2000))), None, "the new primary has written it");
+            assert_eq!(rules(policy).judge(None, Some(&copy)), None, "no tombstone was purged");
+        }
+    }
+}
