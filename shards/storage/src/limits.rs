@@ -125,6 +125,19 @@ pub const SCAN_FIRST_RECORD_BYTES: usize = 32 << 10;
 pub const SCANS_REMEMBERED: usize = 8;
 /// The memory limit for the read-ahead buffers kept between scan pages, in bytes.
 pub const SCAN_BUFFERS_BYTES_MAX: usize = 8 << 20;
+/// The least read-ahead of a scan in one run, in bytes. It holds two blocks of a key index.
+pub const SCAN_AHEAD_BYTES_MIN: usize = 16 << 10;
+/// The number of memtable entries after which a page of a scan ends. The executor visits them in about 0.3 ms.
+pub const SCAN_MEMTABLE_ENTRIES_MAX: usize = 8192;
+/// The number of memtable entries after which a page of a fill ends. The executor sorts them for each page.
+pub const EXPORT_MEMTABLE_ENTRIES_MAX: usize = 2048;
+/// The number of key names that a scan reads in the time of one search for a single key. A scan of keyspaces with a
+/// smaller share of the keys takes their names from the catalogue, and searches for each.
+pub const SEARCH_COST_NAMES: usize = 64;
+/// The most keys that one page of a scan searches for singly. Each may take a device read.
+pub const SCAN_SEARCHES_MAX: usize = 32;
+/// The same for one page of a fill.
+pub const EXPORT_SEARCHES_MAX: usize = 128;
 /// The maximum number of keys that a scan reads from the sorted store for one page of results. Reading that many delays
 /// other reads by about a millisecond.
 pub const SCAN_ENTRIES_MAX: usize = 512;

@@ -122,6 +122,34 @@ fn open(disk: &TracedDisk, index_bytes: usize) -> RunStore<TracedDisk> {
     RunStore::with_limits(disk.clone(), LIMITS, index_bytes).expect("opened")
 }
 
+#[test]
+fn fills_that_share_a_store_of_many_runs_read_its_records_about_once() {
+    const RUNS: u64 = 40;
+    const KEYS_OF_RUN: u64 = 2000;
+    let disk = TracedDisk::default();
+    let mut store = RunStore::with_limits(disk.clone(), RunLimits::default(), usize::MAX).expect("opened");
+    let object = Bytes::from(vec![7; 400]);
+    for run in 0..RUNS {
+        let keys: Vec<_> = (0..KEYS_OF_RUN).map(|key| (run * KEYS_OF_RUN + key).to_le_bytes()).collect();
+        let (lsn, object) = (Lsn(run + 1), Some(&object));
+        let entries = keys.iter().map(|routed| SortedEntry { token: Token::of_routed(routed), routed, object, lsn });
+        write_checkpoint(&mut store, &table_of(entries, lsn)).expect("written");
+    }
+    disk.take_reads();
+    let quarter = |lane: u128| Some(TokenRange::new(lane << 126, (lane << 126) | (u128::MAX >> 2)));
+    let (mut lanes, mut sent) = ([0, 1, 2, 3].map(quarter), 0);
+    while lanes.iter().any(Option::is_some) {
+        for lane in &mut lanes {
+            let Some(range) = *lane else { continue };
+            let page = store.export(&export_of(range, 256 << 10)).expect("readable");
+            sent += page.records.records.len();
+            *lane = page.next.map(|first| TokenRange { first, ..range });
+        }
+    }
+    let (_, read) = disk.take_reads();
+    assert!((RUNS * KEYS_OF_RUN * 400) as usize <= sent && read < 2 * sent, "{read} bytes read for {sent}");
+}
+
 /// The content of the store according to gets. Asserts that a scan returns the same.
 fn content(store: &dyn SortedStore) -> Model {
     let found = |key| Some((key, cold_get(store, token(key), ROUTED).0.expect("readable")?.object));

@@ -6,6 +6,7 @@ use super::file::read_ahead::ReadAhead;
 use super::file::record::{Entry, Record};
 use super::file::run::Run;
 use crate::keys::token_at;
+use crate::limits::SCAN_AHEAD_BYTES_MIN;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::cmp::Reverse;
@@ -78,6 +79,35 @@ pub(super) struct Ahead {
     pub(super) is_paged: bool,
 }
 
+impl Ahead {
+    /// The sizes for a run that has the fraction `share` of the merged records. With equal sizes for all runs, the
+    /// buffers of a paged scan would grow with their number, and be dropped before the small runs' are used.
+    fn for_share(self, share: f64) -> Ahead {
+        let part = |bytes: usize| ((bytes as f64 * share) as usize).max(SCAN_AHEAD_BYTES_MIN).min(bytes);
+        Ahead {
+            bytes_max: part(self.bytes_max),
+            first_summary_bytes: part(self.first_summary_bytes),
+            first_record_bytes: part(self.first_record_bytes),
+            ..self
+        }
+    }
+}
+
+impl<D: RunDisk> Source<D> {
+    /// The bytes of the run's records for each token of its area.
+    fn density(&self) -> f64 {
+        let TokenRange { first, last } = self.run.name.area.tokens;
+        self.run.record_bytes() as f64 / ((last.0 - first.0) as f64 + 1.0)
+    }
+}
+
+/// The sum of the densities of the runs that a merge of `sources` begins with.
+fn first_density<D: RunDisk>(sources: &[Source<D>]) -> f64 {
+    let first_of = |source: &Source<D>| source.tokens.first().map(|range| range.first);
+    let first = sources.iter().filter_map(first_of).min();
+    sources.iter().filter(|source| first_of(source) == first).map(Source::density).sum()
+}
+
 /// A cursor that reads the entries of one input run of a merge.
 struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
@@ -143,7 +173,11 @@ impl<D: RunDisk> Merged<D> {
         ahead: Ahead,
         mut buffers: Buffers,
     ) -> Merged<D> {
-        let open = |Source { run, tokens: mut ranges }: Source<D>| {
+        let sources: Vec<Source<D>> = sources.into_iter().collect();
+        let density = first_density(&sources);
+        let open = |source: Source<D>| {
+            let ahead = if ahead.is_paged { ahead.for_share(source.density() / density) } else { ahead };
+            let Source { run, tokens: mut ranges } = source;
             ranges.reverse();
             let fresh = || (ReadAhead::new(ahead.bytes_max), ReadAhead::new(ahead.bytes_max));
             let mut buffers = buffers.0.remove(&run.name.number).unwrap_or_else(fresh);
