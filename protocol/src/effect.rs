@@ -1,5 +1,7 @@
 //! The actions that a shard's protocol state machine asks its caller to perform.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::causality::hlc::Hlc;
@@ -69,6 +71,9 @@ pub enum Effect {
     /// Read one page of the objects in these token ranges that were written after log position `since`. Objects that
     /// repair has copied in bulk bypass the log, and are never included.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
+    /// Like [`Effect::Scan`] or [`Effect::ScanSince`], for the objects of the sorted `keyspaces` alone. The store reads
+    /// little of the others.
+    ScanAmong { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Option<Lsn>, keyspaces: Arc<[Bytes]> },
     /// Execute one step of a fill, bypassing the log. Answered by [`crate::Event::Ingested`]. Only one bulk change runs at
     /// a time. A step that places a piece must not begin before the preceding log records are durable, because one of
     /// them bounds its timestamps.

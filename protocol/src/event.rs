@@ -147,6 +147,8 @@ pub struct ExportedRecords {
     pub next: Option<Token>,
     /// True if a record is missing because of damage.
     pub has_omitted: bool,
+    /// The bytes of the records that the store has read, including those that the page leaves out.
+    pub read_bytes: usize,
     /// The latest log record that the page contains.
     pub lsn_max: Lsn,
     /// The last record that was not in the memtable when the page was requested.
@@ -196,6 +198,8 @@ pub struct ScannedObject {
     /// The sequence number of the log record that wrote the object. It is 0 if repair copied the object in bulk,
     /// bypassing the log.
     pub lsn: Lsn,
+    /// The length of the encoded object, also if it was not requested.
+    pub object_bytes: u32,
     /// The full object, if requested.
     pub object: Option<EncodedObject>,
 }

@@ -22,6 +22,8 @@ probes! {
     QuietPairSkipped,
     /// A pull has a cursor, but the link to its source has a version without cursors.
     CursorAtOldPeer,
+    /// A scan takes the names of its keyspaces from the catalogue, and searches for each key.
+    KeyspacesSearched,
     ObjectsAnswerFull,
     ChangeScanFull,
     ChangeScanOutOfTime,

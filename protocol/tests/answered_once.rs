@@ -126,7 +126,7 @@ impl World {
                     assert_eq!(epoch, self.core.epoch(), "planned in the epoch in force");
                     self.answer(to, message);
                 }
-                Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => {
+                Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } | Effect::ScanAmong { ticket, .. } => {
                     self.pending.push(Event::Scanned { ticket, page: ScannedPage::default() });
                 }
                 Effect::Import { .. } | Effect::DropRanges { .. } => {

@@ -338,6 +338,7 @@ impl World {
                     Effect::Load { .. }
                     | Effect::Scan { .. }
                     | Effect::ScanSince { .. }
+                    | Effect::ScanAmong { .. }
                     | Effect::Import { .. }
                     | Effect::DropRanges { .. }
                     | Effect::Export { .. }
@@ -536,8 +537,9 @@ impl TestNode {
                 }
                 page.bytes += object.bytes().len() as u64;
                 let (key, purge_at) = (key.clone(), object.purge_at().unwrap_or_default());
+                let object_bytes = object.bytes().len() as u32;
                 let object = whole.then(|| object.clone());
-                page.objects.push(ScannedObject { key, digest: *digest, purge_at, lsn, object });
+                page.objects.push(ScannedObject { key, digest: *digest, purge_at, lsn, object_bytes, object });
                 if page.objects.len() == PAGE_ENTRIES || PAGE_BYTES as u64 <= page.bytes {
                     page.upto = Some(*token);
                     return page;

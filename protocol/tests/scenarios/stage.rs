@@ -347,7 +347,9 @@ impl Stage {
                     self.sent.entry(place).or_default().push(ticket);
                 }
                 Effect::Scan { ticket, keyspace: Some(_), .. } => self.key_scans.push_back(ticket),
-                Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => scans.push(ticket),
+                Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } | Effect::ScanAmong { ticket, .. } => {
+                    scans.push(ticket)
+                }
                 Effect::Append { .. }
                 | Effect::Reply { .. }
                 | Effect::KeyInspected { .. }

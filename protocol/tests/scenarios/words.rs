@@ -44,7 +44,7 @@ impl Names<'_> {
             Effect::Append { lsn, record: Record::Removed { key } } => {
                 format!("append {} {} removed", lsn.0 - self.lsn_offset, (self.key)(key.key()))
             }
-            Effect::Scan { .. } | Effect::ScanSince { .. } => "scan".to_owned(),
+            Effect::Scan { .. } | Effect::ScanSince { .. } | Effect::ScanAmong { .. } => "scan".to_owned(),
             Effect::Import(step) => format!("import {}", step.chunks.len()),
             Effect::DropRanges { ranges, .. } => format!("drop {}", ranges.len()),
             Effect::Export { .. } => "export".to_owned(),

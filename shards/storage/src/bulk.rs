@@ -7,6 +7,8 @@
 //! ```
 //! The records pass through the executors without being decoded.
 
+use crate::keys::keyspace_of;
+use crate::limits::EXPORT_SEARCHES_MAX;
 use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
@@ -23,6 +25,8 @@ pub struct RangeExport {
     /// Identifies the request for the caller; returned unchanged with the page.
     pub tag: u64,
     pub range: TokenRange,
+    /// True if another page follows, also if this one reaches the end of `range`.
+    pub has_more: bool,
     /// The export stops after reading this many bytes.
     pub bytes_max: usize,
     /// The prefixes of the routed keys to export, that is, their keyspaces.
@@ -45,6 +49,8 @@ pub struct ExportedPage {
     pub next: Option<Token>,
     /// True if the page lacks a requested record because of damage.
     pub has_omitted: bool,
+    /// The bytes of the records that were read, including those that the page leaves out.
+    pub read_bytes: usize,
     /// The highest LSN of the page's records.
     pub lsn_max: Lsn,
     pub checkpoint: Lsn,
@@ -134,12 +140,39 @@ impl RangeExport {
     /// Reads the requested page. A read error ends the export with an empty page that reports the omission. The
     /// replicas then compare their data, which finds the damage.
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
-        let page = store.export(&self).unwrap_or_else(|error| {
+        let page = self.search(store).unwrap_or_else(|| store.export(&self)).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the records to be sent to another replica");
             ExportedPage { has_omitted: true, ..ExportedPage::default() }
         });
         let has_omitted = page.has_omitted && !is_planted(StorageBug::OmissionUnreported);
-        ExportedPage { tag: self.tag, checkpoint: self.checkpoint, has_omitted, ..page }
+        let next = page.next.or_else(|| self.has_more.then(|| Token(self.range.last.0 + 1)));
+        ExportedPage { tag: self.tag, checkpoint: self.checkpoint, has_omitted, next, ..page }
+    }
+
+    /// Reads the page key by key, if the catalogue lists the requested keyspaces and they are small. The records are
+    /// plain, so that they can be joined.
+    fn search(&self, store: &dyn SortedStore) -> Option<Result<ExportedPage, SortedStoreError>> {
+        let name = |prefix: &Vec<u8>| Bytes::copy_from_slice(keyspace_of(prefix).unwrap_or_default());
+        let keyspaces: Vec<Bytes> = self.prefixes.iter().map(name).collect();
+        let (tokens, next) = store.catalogue()?.list_if_few(&keyspaces, self.range, EXPORT_SEARCHES_MAX)?;
+        let (mut page, mut records) = (ExportedPage { next, ..ExportedPage::default() }, Vec::new());
+        let mut single = RangeExport { keeps_compression: false, ..self.clone() };
+        for token in tokens {
+            if !records.is_empty() && self.bytes_max <= records.len() {
+                page.next = Some(token);
+                break;
+            }
+            single.range = TokenRange::single(token);
+            let found = match store.export(&single) {
+                Ok(found) => found,
+                Err(error) => return Some(Err(error)),
+            };
+            records.extend_from_slice(&found.records.records);
+            page.read_bytes += found.read_bytes;
+            page.has_omitted |= found.has_omitted;
+            page.lsn_max = page.lsn_max.max(found.lsn_max);
+        }
+        Some(Ok(ExportedPage { records: StoredRecords::plain(records.into()), ..page }))
     }
 }
 

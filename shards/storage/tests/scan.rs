@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use rondo_protocol::ring::{Token, TokenRange};
+use rondo_storage::limits::{EXPORT_MEMTABLE_ENTRIES_MAX, SCAN_MEMTABLE_ENTRIES_MAX};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     ColdRead, LogRecord, Lsn, MemorySortedStore, ReadResult, Scan, Scanned, ShardStore, SortedEntry, StoreAnswer,
@@ -102,6 +103,7 @@ impl Shard {
                     tag: 7,
                     since: None,
                     keyspace: None,
+                    among: None,
                     ranges: vec![TokenRange::new(from, to), TokenRange::new(to + 15, to + 40)],
                     whole,
                     bytes_max,
@@ -211,6 +213,7 @@ fn pages(worker: &mut StoreWorker, mut first: Token, entries_max: usize) -> Vec<
             tag: 1,
             since: None,
             keyspace: None,
+            among: None,
             ranges: vec![TokenRange { first, last: Token::MAX }],
             whole: false,
             bytes_max: 1 << 20,
@@ -252,4 +255,32 @@ fn a_damaged_object_is_a_wound_until_its_key_is_written_again() {
     assert_eq!(look(&store), (8, 1, vec![wound]));
     store.append(Lsn(11), LogRecord::Object { token: token(5), routed: &[5], object: Bytes::from_static(b"again") });
     assert_eq!(look(&store), (9, 0, vec![]));
+}
+
+#[test]
+fn pages_through_a_large_memtable_are_short_and_omit_nothing() {
+    const KEYS: u32 = 50_000;
+    let limits =
+        StoreLimits { memtable_bytes_max: 1 << 30, log_bytes_max: 1 << 30, pending_bytes_max: 1 << 30, ..LIMITS };
+    let mut store = ShardStore::new(limits, 8, Lsn(0), 0, true);
+    for number in 1..=KEYS {
+        let routed = &number.to_le_bytes();
+        let record = LogRecord::Object { token: Token::of_routed(routed), routed, object: Bytes::from_static(b"v") };
+        store.append(Lsn(number.into()), record);
+    }
+    for recent in [KEYS, 100] {
+        let (mut found, mut pages, mut next) = (0, 0, Some(Token::MIN));
+        while let Some(first) = next {
+            let (ranges, since) = (vec![TokenRange { first, last: Token::MAX }], Some(Lsn((KEYS - recent).into())));
+            let (keyspace, among) = (None, None);
+            let scan =
+                Scan { tag: 1, ranges, whole: false, since, keyspace, among, bytes_max: 1 << 20, entries_max: 512 };
+            let page = store.scan_in_memory(scan).expect("nothing is on disk");
+            (found, pages, next) = (found + page.entries.len(), pages + 1, page.upto.map(|upto| Token(upto.0 + 1)));
+        }
+        assert_eq!(found, recent as usize);
+        assert!(KEYS as usize / SCAN_MEMTABLE_ENTRIES_MAX <= pages, "{pages} pages have visited all entries");
+    }
+    let listed = store.tokens_in_memory(store.exported_part(TokenRange::ALL)).len();
+    assert!((EXPORT_MEMTABLE_ENTRIES_MAX..2 * EXPORT_MEMTABLE_ENTRIES_MAX).contains(&listed), "{listed}");
 }

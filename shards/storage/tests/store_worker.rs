@@ -178,6 +178,7 @@ fn an_export_leaves_out_replaced_keys_and_other_keyspaces() {
         let export = RangeExport {
             tag: 1,
             range: TokenRange::new(0, 9),
+            has_more: false,
             bytes_max: 1000,
             prefixes: vec![prefix.into()],
             replaced: vec![Token(2)],
@@ -310,6 +311,7 @@ fn scan() -> StoreRequest {
         tag: 3,
         since: None,
         keyspace: None,
+        among: None,
         ranges: vec![TokenRange::new(0, 99)],
         whole: false,
         bytes_max: 1000,

@@ -38,10 +38,9 @@ impl StoreScan {
 pub(crate) fn exported(ticket: Ticket, read: ExportedRecords, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { return };
     let Task::Export(export) = &mut scan.task else { return };
-    let ExportedRecords { mut records, next, mut has_omitted, lsn_max, checkpoint } = read;
+    let ExportedRecords { mut records, next, mut has_omitted, read_bytes, lsn_max, checkpoint } = read;
     let repair = &mut cx.state.repair;
-    // If the page ends before the range does, the store has read its full byte budget, counting skipped records.
-    let bytes = records.records.len().max(if next.is_some() { export.reserved } else { 0 });
+    let bytes = records.records.len().max(read_bytes);
     repair.rate_limiter.spend(RepairTraffic::Records, bytes as u64, cx.now.instant);
     let known = export.known_dictionaries.as_deref().unwrap_or_default();
     for dictionary in records.dictionaries.iter_mut().filter(|dictionary| known.contains(&dictionary.hash)) {

@@ -7,7 +7,7 @@ use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Now;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{Effect, Event};
-use rondo_storage::{LogRecord, Lsn};
+use rondo_storage::{LogRecord, Lsn, Scan};
 
 use super::Shard;
 use crate::output::{Output, Outputs};
@@ -94,6 +94,9 @@ impl Shard {
             }
             Effect::ScanSince { ticket, ranges, whole, since } => {
                 self.scan(scan_of(ticket, &ranges, whole, Some(since), None));
+            }
+            Effect::ScanAmong { ticket, ranges, whole, since, keyspaces } => {
+                self.scan(Scan { among: Some(keyspaces), ..scan_of(ticket, &ranges, whole, since, None) });
             }
             Effect::Import(step) => {
                 if self.may_change_in_bulk() {

@@ -65,8 +65,9 @@ impl Verdicts {
 }
 
 /// Converts the store thread's answer to [`BulkRequests::export`].
-pub(crate) fn exported(ExportedPage { tag, records, next, has_omitted, lsn_max, checkpoint }: ExportedPage) -> Event {
-    let page = ExportedRecords { records, next, has_omitted, lsn_max, checkpoint };
+pub(crate) fn exported(page: ExportedPage) -> Event {
+    let ExportedPage { tag, records, next, has_omitted, read_bytes, lsn_max, checkpoint } = page;
+    let page = ExportedRecords { records, next, has_omitted, read_bytes, lsn_max, checkpoint };
     Event::Exported { ticket: Ticket::from_u64(tag), page: Box::new(page) }
 }
 
@@ -74,12 +75,14 @@ impl BulkRequests {
     /// Asks the store thread to read a page of records.
     pub(crate) fn export(&mut self, ticket: Ticket, ask: &ExportAsk, store: &ShardStore) {
         let prefix = |name: &String| [&(name.len() as u16).to_le_bytes(), name.as_bytes()].concat();
+        let range = store.exported_part(ask.tokens);
         self.push(StoreRequest::Export(RangeExport {
             tag: ticket.to_u64(),
-            range: ask.tokens,
+            range,
+            has_more: range != ask.tokens,
             bytes_max: ask.bytes_max,
             prefixes: ask.keyspaces.iter().map(prefix).collect(),
-            replaced: store.tokens_in_memory(ask.tokens),
+            replaced: store.tokens_in_memory(range),
             checkpoint: store.checkpointed_lsn(),
             keeps_compression: ask.keeps_compression,
         }));

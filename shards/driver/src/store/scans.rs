@@ -20,7 +20,7 @@ pub(crate) fn scan_of(
 ) -> Scan {
     let ranges = ranges.to_vec();
     let (bytes_max, entries_max) = (SCAN_BYTES_MAX, probe::small(SCAN_ENTRIES_MAX));
-    Scan { tag: ticket.to_u64(), ranges, whole, since, keyspace, bytes_max, entries_max }
+    Scan { tag: ticket.to_u64(), ranges, whole, since, keyspace, among: None, bytes_max, entries_max }
 }
 
 pub(crate) fn page_of(scanned: Scanned, wounds: &Wounds) -> Event {
@@ -35,5 +35,6 @@ pub(crate) fn page_of(scanned: Scanned, wounds: &Wounds) -> Event {
 fn object_of(entry: ScanEntry) -> Option<ScannedObject> {
     let key = ObjectKey::from_routed(entry.routed)?;
     let object = entry.object.map(EncodedObject::decode).transpose().ok()?;
-    Some(ScannedObject { key, digest: entry.digest?, purge_at: Hlc(entry.purge_at), lsn: entry.lsn, object })
+    let ScanEntry { digest, purge_at, lsn, object_bytes, .. } = entry;
+    Some(ScannedObject { key, digest: digest?, purge_at: Hlc(purge_at), lsn, object_bytes, object })
 }

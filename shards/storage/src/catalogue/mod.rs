@@ -67,6 +67,7 @@ use bytes::Bytes;
 use codec::Codec;
 use engine::guarded;
 use listed::Listed;
+use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::{Arc, Mutex};
 use writer::CatalogueWriter;
@@ -106,10 +107,36 @@ impl CataloguedStore {
     /// Lists one page of a keyspace's keys from the catalogue. The result is like that of [`SortedStore::scan`], but
     /// has no digests or LSNs. Returns `None` if the catalogue cannot answer; the caller must then scan the store.
     pub fn list(&self, keyspace: &[u8], tokens: TokenRange, limits: PageLimits) -> Option<ScanPage> {
-        let TokenRange { first, last } = tokens;
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
+        self.read_names(listed, [keyspace], tokens, limits)
+    }
+
+    /// Lists about `count_max` ascending tokens of the keys of `keyspaces`, and the token at which the next page begins.
+    /// Returns `None` if the catalogue cannot answer, or if scanning the store costs less than a search for each key.
+    pub(crate) fn list_if_few(
+        &self,
+        keyspaces: &[Bytes],
+        tokens: TokenRange,
+        count_max: usize,
+    ) -> Option<(Vec<Token>, Option<Token>)> {
+        let listed = lock(&self.catalogue.listed).clone().filter(|listed| listed.has_few(keyspaces))?;
+        let limits = PageLimits { entries_max: count_max, bytes_max: usize::MAX };
+        let page = self.read_names(listed, keyspaces.iter().map(|name| &name[..]), tokens, limits)?;
+        let mut tokens: Vec<Token> = page.entries.iter().map(|entry| entry.token).collect();
+        tokens.dedup();
+        probe::reach(Probe::KeyspacesSearched);
+        Some((tokens, page.next))
+    }
+
+    fn read_names<'a>(
+        &self,
+        listed: Arc<Listed>,
+        keyspaces: impl IntoIterator<Item = &'a [u8]>,
+        TokenRange { first, last }: TokenRange,
+        limits: PageLimits,
+    ) -> Option<ScanPage> {
         let fresh_upto = listed.stale.free_upto(first)?.min(last);
-        match guarded(|| listed.table.read([keyspace], first, fresh_upto, limits)) {
+        match guarded(|| listed.table.read(keyspaces, first, fresh_upto, limits)) {
             Ok(page) => Some(ScanPage {
                 next: (page.last < last).then(|| Token(page.last.0 + 1)),
                 entries: page.names.into_iter().map(Into::into).collect(),

@@ -1,9 +1,11 @@
 use super::*;
+use crate::bulk::RangeExport;
 use crate::keys::keyspace_of;
 use crate::memory::frozen::FrozenMemtable;
+use crate::reads::scan::{Scan, read_page};
 use crate::record::Lsn;
 use crate::sorted_store::{Engine, FlushTask, SortedEntry, StoreSizes, Stored};
-use crate::testing::{import_of, purged_at, table_of};
+use crate::testing::{export_of, import_of, purged_at, table_of};
 use crate::{LogRecord, MemorySortedStore, ShardStore, StoreLimits};
 use core::ops::Range;
 use core::sync::atomic::{AtomicUsize, Ordering};
@@ -161,6 +163,49 @@ fn a_small_keyspace_is_listed_and_counted_without_reading_a_large_one() {
     let large = count(&report, "large");
     assert!(large.is_estimate && (16_000..24_000).contains(&large.keys), "{large:?}");
     assert!(report.names <= 30 + 256 && home.changes() < 2000, "{} names, {} changes", report.names, home.changes());
+}
+
+/// Scans the whole ring for the objects of `keyspace`, and returns their keys and the number of values that were read.
+fn scan_among(store: &CataloguedStore, keyspace: &'static str) -> (Vec<Bytes>, usize) {
+    let (mut keys, mut bytes, mut next) = (Vec::new(), 0, Some(Token::MIN));
+    while let Some(first) = next {
+        let ranges = vec![TokenRange { first, last: Token::MAX }];
+        let among = Some([Bytes::from(keyspace)].into());
+        let scan = Scan {
+            tag: 0,
+            ranges,
+            whole: true,
+            since: None,
+            keyspace: None,
+            among,
+            bytes_max: 1 << 20,
+            entries_max: 20,
+        };
+        let page = read_page(store, &scan, Lsn(0)).expect("read");
+        assert!(page.entries.iter().all(|entry| entry.object.as_deref() == Some(b"value") && entry.lsn != Lsn(0)));
+        keys.extend(page.entries.into_iter().map(|entry| entry.routed));
+        (bytes, next) = (bytes + page.bytes as usize, page.upto.map(|upto| Token(upto.0 + 1)));
+    }
+    (keys, bytes / (routed(keyspace, 0).len() + "value".len()))
+}
+
+#[test]
+fn a_scan_or_a_fill_of_a_small_keyspace_reads_no_values_of_a_large_one() {
+    let (runs, home) = (Watched::default(), MemoryHome::default());
+    let mut store = open(&runs, home);
+    write(&mut store, "small", 0..30, "value");
+    write(&mut store, "large", 0..5000, "value");
+    settle(&store);
+    runs.take_scanned();
+    assert_eq!((scan_among(&store, "small"), runs.take_scanned()), ((stored(&runs, "small"), 30), 30));
+    assert_eq!((scan_among(&store, "empty"), runs.take_scanned()), ((Vec::new(), 0), 0));
+    let export = RangeExport { prefixes: vec![b"\x05\0small".to_vec()], ..export_of(TokenRange::ALL, 1 << 20) };
+    let (searched, scanned) = (export.clone().read(&store), export.read(&runs));
+    assert_eq!((searched.records, searched.next, searched.lsn_max), (scanned.records, None, scanned.lsn_max));
+    assert_eq!(scan_among(&store, "large").0, stored(&runs, "large"));
+    // Without the catalogue, only the names of the other keyspace are read.
+    store.doubt(&[TokenRange::ALL]);
+    assert_eq!(scan_among(&store, "small"), (stored(&runs, "small"), 30));
 }
 
 fn assert_near(report: &CatalogueReport, keyspace: &str, bytes: u64) {

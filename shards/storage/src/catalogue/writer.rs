@@ -19,6 +19,7 @@ use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::SortedStore;
 use bytes::Bytes;
 use rondo_protocol::ring::TokenRange;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::io;
 
@@ -254,7 +255,10 @@ impl CatalogueWriter {
         let open = self.open.as_ref()?;
         let sampled = open.samples.keyspaces.iter().filter(|(_, sample)| 0 < sample.counted_level);
         let sampled = sampled.map(|(keyspace, _)| keyspace.clone()).collect();
-        Some(Listed { table: open.table.clone(), stale: open.stale.clone(), sampled })
+        let keys = open.samples.keyspaces.iter().map(|(keyspace, sample)| (keyspace.clone(), sample.estimate().names));
+        let keys: BTreeMap<_, _> = keys.collect();
+        let all_keys = keys.values().sum();
+        Some(Listed { table: open.table.clone(), stale: open.stale.clone(), sampled, keys, all_keys })
     }
 
     pub(super) fn report(&mut self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {

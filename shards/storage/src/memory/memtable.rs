@@ -36,8 +36,19 @@ fn stripe_of(token: Token) -> usize {
     (token.0 >> (u128::BITS - STRIPE_BITS)) as usize
 }
 
+/// Divides `range` at the borders of the stripes.
+pub(crate) fn stripes_of(range: TokenRange) -> impl Iterator<Item = TokenRange> {
+    (stripe_of(range.first)..=stripe_of(range.last)).map(move |stripe| {
+        let first = (stripe as u128) << (u128::BITS - STRIPE_BITS);
+        TokenRange {
+            first: range.first.max(Token(first)),
+            last: range.last.min(Token(first | u128::MAX >> STRIPE_BITS)),
+        }
+    })
+}
+
 /// Hashes a keyspace name to a 64-bit mask with exactly one bit set.
-fn keyspace_bit(keyspace: &[u8]) -> u64 {
+pub(crate) fn keyspace_bit(keyspace: &[u8]) -> u64 {
     1 << (xxh3_64(keyspace) % 64)
 }
 
@@ -254,21 +265,15 @@ impl Memtable {
 
     /// The entries with tokens in `ranges`, in no particular order. `ranges` must be sorted and disjoint.
     pub(crate) fn entries_in(&self, ranges: &[TokenRange]) -> impl Iterator<Item = &Entry> {
-        self.entries_for(ranges, None)
+        ranges.iter().flat_map(|&range| stripes_of(range)).flat_map(|stripe| self.entries_of_stripe(stripe, u64::MAX))
     }
 
-    /// Returns the entries with tokens in `ranges`. If `keyspace` is given, most entries of other keyspaces are
-    /// skipped, but some may still be returned.
-    pub(crate) fn entries_for(&self, ranges: &[TokenRange], keyspace: Option<&[u8]>) -> impl Iterator<Item = &Entry> {
-        let wanted = keyspace.map_or(u64::MAX, keyspace_bit);
-        ranges.iter().flat_map(move |&range| {
-            let stripes = (stripe_of(range.first)..=stripe_of(range.last))
-                .filter(move |stripe| self.keyspaces[*stripe] & wanted != 0);
-            stripes.flat_map(move |stripe| {
-                let linked = core::iter::successors(self.linked(self.stripes[stripe]), |entry| self.linked(entry.next));
-                linked.filter(move |entry| range.contains(entry.token))
-            })
-        })
+    /// The entries with tokens in `range`, which lies within one stripe. Returns none if the stripe has no keyspace of
+    /// the mask `keyspaces`; see [`keyspace_bit`].
+    pub(crate) fn entries_of_stripe(&self, range: TokenRange, keyspaces: u64) -> impl Iterator<Item = &Entry> {
+        let stripe = stripe_of(range.first);
+        let head = self.linked(self.stripes[stripe]).filter(|_| self.keyspaces[stripe] & keyspaces != 0);
+        core::iter::successors(head, |entry| self.linked(entry.next)).filter(move |entry| range.contains(entry.token))
     }
 
     fn linked(&self, place: u32) -> Option<&Entry> {

@@ -6,15 +6,17 @@
 //! ```
 //! A scan only reports the entries and the wounds that it finds. The caller decides how to act on them.
 
+use super::keyspace_scan::read_among;
 use crate::keys::{keyspace_of, split_stored_key};
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_OLD_ENTRIES_COST, SCAN_RANGE_ENTRIES};
-use crate::memory::memtable::Entry;
+use crate::memory::memtable::{Entry, keyspace_bit};
 use crate::purge::purge_at;
 use crate::record::Lsn;
-use crate::sorted_store::{PageLimits, ScanEntry, SortedStore, SortedStoreError};
+use crate::sorted_store::{PageLimits, ScanEntry, ScanPage, SortedStore, SortedStoreError};
 use crate::wounds::{Wound, Wounds};
 use bytes::Bytes;
 use rondo_protocol::ring::{Token, TokenRange};
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A scan request: the token ranges to read, and the page limits.
@@ -32,6 +34,8 @@ pub struct Scan {
     /// If set, the scan only lists the key names in this keyspace, and its entries may lack digests and LSNs. Cannot be
     /// combined with `whole`.
     pub keyspace: Option<Bytes>,
+    /// If set, the scan returns only the entries of these keyspaces, which are sorted. It reads few values of others.
+    pub among: Option<Arc<[Bytes]>>,
     /// The size limit of a page, in bytes of keys and of any requested objects; capped at [`SCAN_BYTES_MAX`]. Once the
     /// limit is reached, the page ends after the remaining entries of the current token. Entries from the memtables can
     /// double the page's size.
@@ -63,15 +67,37 @@ pub struct Scanned {
 }
 
 impl Scan {
-    fn wants(&self, lsn: Lsn) -> bool {
+    pub(crate) fn wants(&self, lsn: Lsn) -> bool {
         self.since.is_none_or(|since| since < lsn)
     }
 
-    fn wants_key(&self, routed: &[u8]) -> bool {
-        self.keyspace.as_deref().is_none_or(|keyspace| keyspace_of(routed) == Some(keyspace))
+    pub(crate) fn wants_key(&self, routed: &[u8]) -> bool {
+        let of_key = || keyspace_of(routed).unwrap_or_default();
+        self.keyspace.as_deref().is_none_or(|keyspace| of_key() == keyspace)
+            && self.among.as_deref().is_none_or(|among| among.binary_search_by(|name| name[..].cmp(of_key())).is_ok())
     }
 
-    fn limits(&self) -> PageLimits {
+    /// The bits of the wanted keyspaces in a memtable's masks.
+    pub(crate) fn keyspace_mask(&self) -> u64 {
+        let names = self.keyspace.as_ref().map(core::slice::from_ref).or(self.among.as_deref());
+        names.map_or(u64::MAX, |names| names.iter().fold(0, |mask, name| mask | keyspace_bit(name)))
+    }
+
+    /// Reads one page of `range`, with the entries of all keyspaces.
+    pub(super) fn read(
+        &self,
+        store: &dyn SortedStore,
+        range: TokenRange,
+        limits: PageLimits,
+        whole: bool,
+    ) -> Result<ScanPage, SortedStoreError> {
+        match self.since {
+            Some(since) => store.scan_since(range, limits, whole, since),
+            None => store.scan(range, limits, whole),
+        }
+    }
+
+    pub(crate) fn limits(&self) -> PageLimits {
         PageLimits {
             entries_max: self.entries_max.clamp(1, SCAN_ENTRIES_MAX),
             bytes_max: self.bytes_max.clamp(1, SCAN_BYTES_MAX),
@@ -108,6 +134,13 @@ impl Scanned {
         wounds.iter().filter(is_asked_for).any(overlaps)
     }
 
+    /// Shortens the page to the tokens up to `last`.
+    pub(crate) fn end_at(&mut self, last: Token) {
+        self.upto = Some(last);
+        self.entries.retain(|entry| entry.token <= last);
+        self.unreadable.retain(|(token, _)| *token <= last);
+    }
+
     /// Merges memtable entries into this scan page. `newer` must contain all memtable entries within the page's token
     /// ranges, each key once.
     pub(crate) fn with_newer(mut self, mut newer: Vec<&Entry>) -> Scanned {
@@ -118,9 +151,7 @@ impl Scanned {
         newer.retain(|entry| self.scan.wants_key(&entry.routed));
         newer.sort_unstable_by(|one, other| key_of(one).cmp(&key_of(other)));
         if let Some(last) = bound(&mut newer, self.scan.limits()) {
-            self.upto = Some(last);
-            self.entries.retain(|entry| entry.token <= last);
-            self.unreadable.retain(|(token, _)| *token <= last);
+            self.end_at(last);
         }
         // Do not report a key as unreadable if a memtable holds a newer version of it.
         let is_newer =
@@ -191,17 +222,17 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
             return Ok(page);
         }
         let listed = scan.keyspace.as_ref().and_then(|keyspace| store.catalogue()?.list(keyspace, range, left));
-        let read = || match scan.since {
-            Some(since) => store.scan_since(range, left, scan.whole, since),
-            None => store.scan(range, left, scan.whole),
+        let mut found = match (listed, &scan.among) {
+            (Some(listed), _) => listed,
+            (None, Some(keyspaces)) => read_among(store, scan, keyspaces, range, left, &mut page.skipped)?,
+            (None, None) => scan.read(store, range, left, scan.whole)?,
         };
-        let mut found = listed.map_or_else(read, Ok)?;
         let bytes = found.entries.iter().map(ScanEntry::bytes).sum::<usize>();
         page.bytes += bytes as u64;
         left.bytes_max = left.bytes_max.saturating_sub(bytes);
         let entries = found.entries.len() + found.unreadable.len() + SCAN_RANGE_ENTRIES;
         left.entries_max = left.entries_max.saturating_sub(entries);
-        if scan.since.is_some() && found.next.is_some() && 0 < left.bytes_max {
+        if scan.since.is_some() && scan.among.is_none() && found.next.is_some() && 0 < left.bytes_max {
             // The page ended early because the store skipped many entries older than `since`. Estimate their number
             // from the unused part of the page's entry limit.
             page.skipped += left.entries_max * SCAN_OLD_ENTRIES_COST;

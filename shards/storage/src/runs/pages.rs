@@ -147,7 +147,7 @@ impl<D: RunDisk> StoreState<D> {
             let (mut bytes, mut reached, mut next) = (0, None, None);
             while let Some(newest) = merged.next()? {
                 let (token, entry) = (newest.token, newest.entry);
-                if reached.is_none() {
+                if reached.is_none() && range.first != range.last {
                     records.reserve(bytes_max.min(PIECE_BYTES_BEHIND) + PAGE_BYTES);
                 }
                 if reached.replace(token).is_some_and(|last| last != token) && bytes_max <= bytes {
@@ -173,6 +173,7 @@ impl<D: RunDisk> StoreState<D> {
                 }
             }
             page.has_omitted |= !merged.gaps.is_empty();
+            page.read_bytes = bytes;
             Ok(next)
         })?;
         Ok(ExportedPage { records: records.finish(), ..page })

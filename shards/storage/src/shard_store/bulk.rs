@@ -3,7 +3,10 @@
 
 use super::ShardStore;
 use super::checkpoint::Frozen;
+use crate::limits::EXPORT_MEMTABLE_ENTRIES_MAX;
+use crate::memory::memtable::{Memtable, stripes_of};
 use crate::record::Lsn;
+use rondo_protocol::probe;
 use rondo_protocol::ring::{Token, TokenRange};
 
 /// True if one of the sorted `ranges` contains `token`.
@@ -25,6 +28,18 @@ impl ShardStore {
             tables.flat_map(|table| table.entries_in(&ranges)).map(|entry| entry.token).collect();
         tokens.sort_unstable();
         tokens
+    }
+
+    /// The first part of `range` that one page of a fill may cover, so that [`ShardStore::tokens_in_memory`] lists few.
+    pub fn exported_part(&self, range: TokenRange) -> TokenRange {
+        let tables = [Some(&self.active), self.frozen.table()];
+        let mut entries = 0;
+        let last = stripes_of(range).find(|stripe| {
+            let count = |table: &&Memtable| table.entries_of_stripe(*stripe, u64::MAX).count();
+            entries += tables.iter().flatten().map(count).sum::<usize>();
+            probe::small(EXPORT_MEMTABLE_ENTRIES_MAX) <= entries
+        });
+        TokenRange { last: last.map_or(range.last, |stripe| stripe.last), ..range }
     }
 
     /// The last record whose entry is not in the memtables. [`ShardStore::tokens_in_memory`] lists only later ones.

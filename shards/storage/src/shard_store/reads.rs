@@ -3,9 +3,10 @@
 
 use super::checkpoint::Frozen;
 use super::{ShardStore, bulk};
+use crate::limits::SCAN_MEMTABLE_ENTRIES_MAX;
 use crate::memory::checksums::CachedChecksums;
 use crate::memory::hashed_key::HashedKey;
-use crate::memory::memtable::{Entry, Memtable};
+use crate::memory::memtable::{Entry, Memtable, stripes_of};
 use crate::planted::{StorageBug, is_planted};
 use crate::reads::cold_get::{ColdFound, ColdGet, ColdRead, ColdStep};
 use crate::reads::scan::{Scan, Scanned};
@@ -223,12 +224,25 @@ impl ShardStore {
     /// Merges the memtables into a scan page from the sorted store. Newer objects replace older ones, and keys that
     /// exist only in the memtables are added. As with [`ShardStore::loaded`], results must be handled in the order in
     /// which the store thread sent them.
-    pub fn scanned(&self, page: Scanned) -> Scanned {
-        let (covered, keyspace) = (page.covered(), page.scan.keyspace.clone());
-        let mut newer: Vec<&Entry> = self.active.entries_for(&covered, keyspace.as_deref()).collect();
-        if let Some(frozen) = self.frozen.table() {
-            let entries = frozen.entries_for(&covered, keyspace.as_deref());
-            newer.extend(entries.filter(|entry| self.active.find(&entry.key()).is_none()));
+    ///
+    /// The page may end earlier than it did in the sorted store, so that its cost does not grow with the memtables.
+    pub fn scanned(&self, mut page: Scanned) -> Scanned {
+        let (covered, keyspaces) = (page.covered(), page.scan.keyspace_mask());
+        let (mut newer, mut wanted, mut reached) = (Vec::<&Entry>::new(), 0, None);
+        for stripe in covered.into_iter().flat_map(stripes_of) {
+            let is_full = page.scan.limits().entries_max <= wanted || SCAN_MEMTABLE_ENTRIES_MAX <= newer.len();
+            if let Some(last) = reached.replace(stripe.last).filter(|_| is_full) {
+                page.end_at(last);
+                break;
+            }
+            let known = newer.len();
+            newer.extend(self.active.entries_of_stripe(stripe, keyspaces));
+            if let Some(frozen) = self.frozen.table() {
+                let entries = frozen.entries_of_stripe(stripe, keyspaces);
+                newer.extend(entries.filter(|entry| self.active.find(&entry.key()).is_none()));
+            }
+            let is_wanted = |entry: &&&Entry| page.scan.wants(entry.lsn) && page.scan.wants_key(&entry.routed);
+            wanted += newer[known..].iter().filter(is_wanted).count();
         }
         page.with_newer(newer)
     }

@@ -69,6 +69,7 @@ pub fn export_of(range: TokenRange, bytes_max: usize) -> RangeExport {
     RangeExport {
         tag: 0,
         range,
+        has_more: false,
         bytes_max,
         prefixes: vec![Vec::new()],
         replaced: Vec::new(),

@@ -260,6 +260,8 @@ impl<D: RunDisk> Run<D> {
     /// that block, because the missing keys are unknown.
     pub(crate) fn lost_stretch(&self, at: usize, tokens: TokenRange, error: &io::Error) -> Wound {
         let lost = self.tokens_of(at).intersection(tokens).unwrap_or(tokens);
+        // A wound of one token stands for a damaged record, which still hides the older ones of its key. This loss does not.
+        let lost = if lost.first == lost.last { self.tokens_of(at) } else { lost };
         Wound::of_store(lost, self.footer.upto, None, &format!("{}: {error}", self.label), unix_seconds())
     }
 
