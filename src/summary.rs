@@ -123,9 +123,16 @@ impl Summary {
             // Do not report the unreachable nodes separately: the message about the lost quorum already names them.
             troubles.remove(&Trouble::OutOfReach);
         }
-        // Versions in the future and a paused move keep replicas from catching up, so they are named first.
+        // These keep replicas from catching up, so they are named first.
+        let causes = [
+            Trouble::FutureVersions,
+            Trouble::MovePaused,
+            Trouble::RepairUnanswered,
+            Trouble::RepairNotStored,
+            Trouble::ObjectsRefused,
+        ];
         let mut troubles = Vec::from_iter(troubles);
-        troubles.sort_by_key(|(trouble, _)| match [Trouble::FutureVersions, Trouble::MovePaused].contains(trouble) {
+        troubles.sort_by_key(|(trouble, _)| match causes.contains(trouble) {
             true => (Trouble::Behind, 0),
             false => (*trouble, 1),
         });
@@ -292,6 +299,31 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             format!("The move of keys to {list} is paused, because it would leave too little disk space for puts."),
             "Requests are served. Delete data or enlarge the disk, and it continues by itself. Or cancel it with `rondo \
              cluster abort`, and add nodes: other members free no space while it waits."
+                .into(),
+        ),
+        Trouble::RepairUnanswered => (
+            format!("Repair on {list} has made no progress for a minute: a reachable replica does not answer its requests, \
+                 or refuses them."),
+            "The log of that node names the replica. Check its disk and the link to it, and upgrade it if it runs 0.4.0 or \
+             earlier. Repair continues by itself where it has stopped."
+                .into(),
+        ),
+        Trouble::RepairNotStored => (
+            format!("Repair on {list} has made no progress for a minute: the fetched data cannot be stored there."),
+            "Check the free space, the disk and the load of that node. Repair continues by itself where it has stopped."
+                .into(),
+        ),
+        Trouble::ObjectsRefused => (
+            format!("Repair on {list} has fetched all but some keys, which are refused there: their time is in the future, \
+                 or they would have too many siblings."),
+            "Other keys are not affected, but sweeps and moves wait. Correct the clock that is wrong, or merge the \
+             siblings of the keys that `rondo bigkeys` lists."
+                .into(),
+        ),
+        Trouble::HintsOverdue => (
+            format!("Writes that were kept as hints on {list} have not reached a reachable replica within 30 s."),
+            "Gets may not find these writes yet. If no other line names the cause, check the disks of the replicas and \
+             `repair-mib-per-second`. Do not restart that node with an empty data directory."
                 .into(),
         ),
         Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),

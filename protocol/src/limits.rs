@@ -367,7 +367,7 @@ pub const NAMED_CHANGES: usize = 1024;
 /// Reading those costs less than a seek of its own.
 pub const RANGE_GAP_OBJECTS_MAX: usize = 4;
 /// Time limit of the scan that finds recently written objects for an incremental repair. At the limit the scan returns
-/// a partial result. The limit is well below the requester's timeout, [`PULL_ANSWER_MIN`].
+/// a partial result. The limit is well below the second that requesters before version 7 wait.
 pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
 /// How often a replica runs an incremental repair with each other replica of its keys. An incremental repair fetches
 /// only what the other replica has written since the previous one. After a restart, repair therefore has to revisit at
@@ -417,9 +417,11 @@ pub const FILL_PIECE_AGE_MAX: Duration = Duration::from_secs(10);
 /// The rate below which requests do not slow down a shard that receives a fill, in bytes per second. It fills 170 GB in
 /// four hours.
 pub const FILL_BYTES_A_SECOND_MIN: NonZeroU64 = NonZeroU64::new(12_000_000).expect("it is more than 0");
-/// The pause of a fill whose source is in another epoch, and how often in a row the fill asks again.
-pub const FILL_EPOCH_PAUSE: Duration = Duration::from_millis(20);
-pub const FILL_EPOCH_RETRIES_MAX: u8 = 100;
+/// The pause of a fill whose source is busy or in another epoch.
+pub const FILL_RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How long a fill waits for a source that is silent, unreachable or refuses. Another source can continue the fill, but
+/// the group must then be compared.
+pub const FILL_SOURCE_AWAITED_FOR: Duration = Duration::from_secs(10);
 /// How long the removal of a dropped keyspace pauses while the store is overloaded.
 pub const REMOVAL_PAUSE: Duration = Duration::from_millis(20);
 /// The time after which a pull that waits for a lane checks whether it still needs one.
@@ -437,16 +439,54 @@ pub const DROP_VNODES_AFTER: Duration = Duration::from_millis(500);
 pub const PART_OBJECTS_MAX: usize = LIST_ITEMS_MAX / 2;
 /// Maximum number of token ranges in one page of a scan.
 pub const SCAN_RANGES_MAX: usize = 512;
-/// Initial timeout for a repair request to another replica. The timeout doubles after each failure, because that
-/// replica may have a lot to read. The replica keeps the hashes that it has already computed, so a retry has less to
-/// do.
+/// The silence after which a pull gives up its request. It doubles after each failure.
 pub const PULL_ANSWER_MIN: Duration = Duration::from_secs(1);
-/// Maximum number of times that the timeout of a repair request doubles. A lost request is therefore retried after at
-/// most 8 seconds.
+/// Maximum number of times that [`PULL_ANSWER_MIN`] doubles. A silent source therefore holds a pull for at most 8 seconds.
 pub const PULL_PATIENCE_MAX: u8 = 3;
-/// Maximum duration of a repair pull. After this time the pull is restarted, and the objects already merged are kept.
-/// Without the limit, a replica that always has more objects to send would block other pulls.
+/// How often a pull asks its source whether that still works on a request.
+pub const SCAN_STATUS_INTERVAL: Duration = Duration::from_millis(500);
+/// The time after which a source takes a read of its store for hung, and stops saying that it works.
+pub const SCAN_HUNG_AFTER: Duration = Duration::from_secs(10);
+/// How often a pull repeats a request that was lost, before it fails.
+pub const REQUEST_REPEATS_MAX: u8 = 8;
+/// The time after which a fill repeats its request to a source before version 7, which gives no status.
+pub const REQUEST_REPEAT_AFTER: Duration = Duration::from_secs(4);
+/// The longest silence that pulls allow a source whose answers have been late. The largest object takes that long at
+/// 230 kbit/s.
+pub const SLOW_LINK_SILENCE_MAX: Duration = Duration::from_secs(300);
+/// For how long a late answer makes pulls wait longer for its source.
+pub const SLOW_LINK_REMEMBERED_FOR: Duration = Duration::from_secs(600);
+/// The time in which a large answer should arrive. Pulls request smaller ones if it takes longer, so that the queue of a
+/// slow link stays about this short.
+pub const ANSWER_TIME_WANTED: Duration = Duration::from_millis(200);
+/// The smallest size that pulls request for their answers, in bytes.
+pub const ANSWER_BYTES_MIN: u32 = 16 * 1024;
+/// The longest time for which a pull may go on without progress. It stops a source that reports differences without end.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(600);
+/// The time after which a pull yields to work that waits for it.
+pub const PULL_TURN_MIN: Duration = Duration::from_secs(1);
+/// The time after which a pull yields in any case, so that a long comparison does not stop its own cursor.
+pub const PULL_TURN_MAX: Duration = CURSOR_INTERVAL;
+/// The default for the most keys in one slice of a comparison. Reading their names takes about 30 ms.
+pub const SLICE_OBJECTS: u32 = 32 * 1024;
+/// A scan estimates the keys of its virtual node once it has read this part of the largest slice.
+pub const ESTIMATE_PART_OF_SLICE: usize = 128;
+/// The most keys under one digest of a slice. A difference costs reading an eighth of them again.
+pub const SLICE_PART_OBJECTS_MAX: u64 = 4096;
+/// A slice that is compared in less than the first time is followed by a larger one, and one that takes more than the
+/// second by a smaller one.
+pub const SLICE_TIMES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+/// The most refused objects that a pull remembers singly. With more it keeps no further progress.
+pub const REFUSED_KEYS_MAX: usize = 4096;
+/// The pause before refused objects are fetched again: a second for each MiB, within these bounds. The source must meet a
+/// future version within [`CLOCK_HEARD_WITHIN`] to keep reporting it.
+pub const REFUSED_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(8)];
+/// The time for which the pulls of a group from a reachable source may fail without progress before that is a trouble.
+pub const STALLED_AFTER: Duration = Duration::from_secs(60);
+/// Failures of a pull that are further apart than this belong to different stalls.
+pub const STALL_GAP_MAX: Duration = Duration::from_secs(30);
+/// The most stalled pulls that a shard remembers. One is enough for the trouble.
+pub const STALLS_MAX: usize = 1024;
 /// The pause before a failed repair pull is retried.
 pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The pause before retrying a repair pull that lacked disk space.
@@ -497,6 +537,10 @@ pub const HINT_VNODE_PART: u64 = 16;
 pub const HINT_BYTES_SHARD_MAX: u64 = 1024 * 1024 * 1024;
 /// The interval at which a node offers its stored hints to the replicas that they are meant for.
 pub const HINT_OFFER_INTERVAL: Duration = Duration::from_secs(10);
+/// The time after their first offer to a reachable replica from which undelivered hints are a trouble.
+pub const HINTS_OVERDUE_AFTER: Duration = Duration::from_secs(20);
+/// The most replica groups with hints that a shard saves. With more, its next start searches the store for them.
+pub const SAVED_HINT_GROUPS_MAX: usize = 1024;
 /// Maximum number of queued hint offers (notices that another node holds hints for this shard). Further offers are
 /// dropped, and their senders repeat them.
 pub const HINT_OFFERS_MAX: usize = 4096;

@@ -38,6 +38,8 @@ pub enum Planted {
     /// Planted bug: a replica that has lost data takes no old objects from a wounded source, because it has heard from
     /// an intact replica of the next ring, which is still empty.
     ComingReplicaIsWitness,
+    /// Planted bug: a pull that completes the pass of an earlier one succeeds without the writes since that pass began.
+    ResumedPassCounts,
     /// Planted bug: a scan for a peer's repair is answered although the epoch has changed, or the scan has met damage,
     /// since it began.
     OutdatedScanAnswered,

@@ -16,7 +16,18 @@ macro_rules! probes {
 }
 
 probes! {
-    PullOutOfTime,
+    /// A pull goes on at the token that an earlier one had reached.
+    PassResumed,
+    PullYields,
+    /// A slice of a comparison has too many keys, and is divided.
+    SliceDivided,
+    RequestRepeated,
+    /// A fill goes on where one that has failed had stopped.
+    FillResumed,
+    /// A pull ends without some objects, which this replica has refused.
+    ObjectsRefused,
+    /// A source with damaged records answers a pull by cursor.
+    DamagedSourceKeepsCursor,
     CursorRefused,
     /// The round leaves out a pull, because its source has written nothing.
     QuietPairSkipped,

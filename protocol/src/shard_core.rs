@@ -304,6 +304,11 @@ impl ShardCore {
         self.state.repair.behind_cause()
     }
 
+    /// One of the pulls that make no progress, if there is any.
+    pub fn stall(&self, now: Instant) -> Option<repair::Stall> {
+        self.state.repair.stalls(now).next()
+    }
+
     /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart.
     pub fn saved_cursors(&self) -> Vec<u8> {
         self.state.repair.save(self.view(), self.state.durability.durable(), self.state.feeds.save())
@@ -555,6 +560,7 @@ fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &
         | PeerMessage::WantChanges { ticket, .. }
         | PeerMessage::WantRecords { ticket, .. }
         | PeerMessage::WantStart { ticket, .. }
+        | PeerMessage::WantScanStatus { ticket, .. }
         | PeerMessage::WantPage { ticket, .. } => PeerMessage::PullRefused { ticket, refusal },
         PeerMessage::ListKeys { ticket, .. } => PeerMessage::KeysListed { ticket, answer: KeyAnswer::Refused(refusal) },
         // The holder offers its hints again.

@@ -114,6 +114,8 @@ pub struct Stats {
     pub repair_objects: u64,
     /// Operator-requested replica comparisons that were skipped because the other replica was unreachable.
     pub comparisons_missed: u64,
+    /// Requested comparisons that have found objects which this replica refuses to store.
+    pub comparisons_refused: u64,
     /// Virtual nodes that were repaired after a loss of data.
     pub vnodes_healed: u64,
     /// Virtual nodes that were repaired from a replica that had lost data too. A write that was stored on only these
@@ -199,7 +201,8 @@ counters! {
 counters! {
     /// Counters of pulls, scans, wounds and hinted handoff.
     RepairCounters: pulls_by_cursor, pulls_failed, repair_scanned_keys, repair_compared_bytes, repair_moved_bytes,
-        repair_objects, sweeps, comparisons_missed, vnodes_healed, heals_uncertain, hints_handed_over, vnodes_dropped
+        repair_objects, sweeps, comparisons_missed, comparisons_refused, vnodes_healed, heals_uncertain,
+        hints_handed_over, vnodes_dropped
 }
 
 counters! {

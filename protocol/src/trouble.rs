@@ -63,6 +63,14 @@ numbered! {
         RequestsFail = 26,
         /// A user's quota or suspension refuses or delays requests. This is no fault of the cluster.
         Throttled = 27,
+        /// Repair makes no progress, because a reachable replica does not answer its requests, or refuses them.
+        RepairUnanswered = 28,
+        /// Repair makes no progress, because the node does not store what it fetches.
+        RepairNotStored = 29,
+        /// Repair has fetched all but some objects, which the node refuses: for their time, or for their siblings.
+        ObjectsRefused = 30,
+        /// The node holds hints that a reachable replica has not fetched in time.
+        HintsOverdue = 31,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -96,6 +104,10 @@ impl Trouble {
             Trouble::KeyspaceFull => "keyspace-full",
             Trouble::RequestsFail => "requests-fail",
             Trouble::Throttled => "throttled",
+            Trouble::RepairUnanswered => "repair-unanswered",
+            Trouble::RepairNotStored => "repair-not-stored",
+            Trouble::ObjectsRefused => "objects-refused",
+            Trouble::HintsOverdue => "hints-overdue",
             Trouble::Unknown => "unknown",
         }
     }
@@ -124,6 +136,10 @@ impl Trouble {
             | Trouble::MergeBacklog
             | Trouble::RewritePaused
             | Trouble::MovePaused
+            | Trouble::RepairUnanswered
+            | Trouble::RepairNotStored
+            | Trouble::ObjectsRefused
+            | Trouble::HintsOverdue
             | Trouble::KeyspaceFull
             | Trouble::RequestsFail
             | Trouble::Throttled

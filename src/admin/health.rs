@@ -152,6 +152,10 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::NoQuorum
         | Trouble::FutureVersions
         | Trouble::MovePaused
+        | Trouble::RepairUnanswered
+        | Trouble::RepairNotStored
+        | Trouble::ObjectsRefused
+        | Trouble::HintsOverdue
         | Trouble::OutOfReach => true,
         Trouble::ClockApart
         | Trouble::ClockAhead

@@ -116,6 +116,7 @@ pub(crate) fn resolve(
             fill_bytes_a_second: fill_rate(&keys, shards),
             hint_bytes_max: mib(keys.hint_mib) as u64,
             sweep_interval: Duration::from_secs(keys.sweep_interval_seconds as u64),
+            ..RepairLimits::default()
         },
         rewinds_clock: keys.rewind_clock,
         connections_max: keys.connections_max as usize,

@@ -96,6 +96,11 @@ fn conclude(before: &[RepairView], first: &[RepairView], now: &[RepairView], job
         _ if job.is_cancelled() => {
             (JobState::Cancelled, "the repair was cancelled; data that was already fetched is kept".to_owned())
         }
+        _ if 0 < grown(|stats| stats.comparisons_refused) => {
+            let message = "all keys were compared, but this node refuses some objects of other replicas: their time is in \
+                the future, or they would have too many siblings; `rondo status` says what to do";
+            (JobState::Failed, message.to_owned())
+        }
         0 => (JobState::Done, String::new()),
         missed => {
             let message = format!(

@@ -174,7 +174,8 @@ pub(crate) fn fetched(
 /// Reports that the version of `peer` does not support the request that the operation has sent.
 pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     match operations.get_mut(ticket) {
-        Some(Operation::Pull(_)) => pull::peer_too_old(ticket, peer, operations, cx),
+        // The request of a pull has a ticket of its own.
+        Some(Operation::Pull(_)) | None => pull::peer_too_old(ticket, peer, operations, cx),
         Some(Operation::KeyList(_)) => key_list::peer_too_old(ticket, peer, operations, cx),
         Some(
             Operation::Get(_)
@@ -196,7 +197,6 @@ pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InF
             | Operation::WriteBack(_)
             | Operation::WatchLoad(_)
             | Operation::FeedScan(_),
-        )
-        | None => {}
+        ) => {}
     }
 }

@@ -393,7 +393,9 @@ impl CoreState {
             (Trouble::NoQuorum, self.lacks_quorum(members, now)),
             (Trouble::DiskSlow, self.clock.has_slow_disk(now.instant)),
         ];
-        troubles.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble)).collect()
+        let own: Troubles =
+            troubles.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble)).collect();
+        own.and(self.repair.troubles(members, now.instant))
     }
 }
 

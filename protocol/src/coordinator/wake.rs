@@ -113,7 +113,7 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
             Some(Operation::Outstanding(change)) => change.link_down(peer.node, cx),
             Some(Operation::StandbyCopy(copy)) => copy.link_down(peer.node, cx),
             Some(Operation::Pull(pull)) if pull.source() == peer => {
-                pull::fail(ticket, operations, cx);
+                pull::link_down(ticket, operations, cx);
                 continue;
             }
             Some(

@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::messages::ChangeAsk;
 use crate::event::ScannedObject;
 use crate::limits::{
     CHANGE_SCAN_TIME_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, RANGE_GAP_OBJECTS_MAX,
@@ -31,6 +32,8 @@ pub(crate) struct ChangeScan {
     known: BTreeSet<u64>,
     /// The scan's time limit: no further page is read after it.
     ends_at: Instant,
+    /// The size at which the answer ends, if the requester has named one. It then waits as long as the source works.
+    pub(super) bytes_max: Option<usize>,
     /// The first token that the scan does not cover, if it has ended early.
     next: Option<Token>,
 }
@@ -45,6 +48,7 @@ enum ChangeStage {
     Listing {
         lacking: Vec<TokenRange>,
         objects: usize,
+        bytes: usize,
         /// The number of known objects since the last lacking one.
         gap: usize,
     },
@@ -59,17 +63,22 @@ impl ChangeScan {
     /// local objects written after log record `since`.
     pub(super) fn naming(since: Lsn, tokens: TokenRange, now: Instant) -> ChangeScan {
         let (stage, ends_at) = (ChangeStage::Naming(Vec::new()), now + CHANGE_SCAN_TIME_MAX);
-        ChangeScan { since, tokens, stage, known: BTreeSet::new(), ends_at, next: None }
+        ChangeScan { since, tokens, stage, known: BTreeSet::new(), ends_at, bytes_max: None, next: None }
     }
 
     /// Creates the scan that answers a request for incremental repair. It collects the local objects written after log
     /// record `since`, except those whose hash is in `known`.
-    pub(super) fn answering(since: Lsn, tokens: TokenRange, known: Vec<u64>, now: Instant) -> ChangeScan {
+    pub(super) fn answering(
+        since: Lsn,
+        ChangeAsk { tokens, known, bytes_max, .. }: ChangeAsk,
+        now: Instant,
+    ) -> ChangeScan {
         let stage = match known.is_empty() {
             true => ChangeStage::Reading { objects: Vec::new(), bytes: 0 },
-            false => ChangeStage::Listing { lacking: Vec::new(), objects: 0, gap: 0 },
+            false => ChangeStage::Listing { lacking: Vec::new(), objects: 0, bytes: 0, gap: 0 },
         };
-        ChangeScan { stage, known: known.into_iter().collect(), ..ChangeScan::naming(since, tokens, now) }
+        let bytes_max = bytes_max.map(|bytes| OBJECTS_ANSWER_BYTES.min(bytes as usize));
+        ChangeScan { stage, known: known.into_iter().collect(), bytes_max, ..ChangeScan::naming(since, tokens, now) }
     }
 
     /// True if the scan's next page needs full objects rather than digests.
@@ -81,6 +90,7 @@ impl ChangeScan {
     /// memory for it. Returns false if the result is full; the scan then ends before this object.
     pub(super) fn add(&mut self, found: ScannedObject, mark: u64, take_room: impl FnOnce(usize) -> bool) -> bool {
         let (token, is_known) = (found.key.token(), self.known.contains(&mark));
+        let bytes_max = self.bytes_max.unwrap_or(OBJECTS_ANSWER_BYTES);
         let goes_on = match &mut self.stage {
             ChangeStage::Naming(marks) => {
                 let has_room = marks.len() < probe::small(NAMED_CHANGES);
@@ -91,13 +101,17 @@ impl ChangeScan {
                 *gap += 1;
                 true
             }
-            ChangeStage::Listing { objects, .. } if probe::small(OBJECTS_ANSWER_MAX) <= *objects => false,
-            ChangeStage::Listing { lacking, objects, gap } => {
+            ChangeStage::Listing { objects, bytes, .. }
+                if probe::small(OBJECTS_ANSWER_MAX) <= *objects || bytes_max < *bytes =>
+            {
+                false
+            }
+            ChangeStage::Listing { lacking, objects, bytes, gap } => {
                 match lacking.last_mut().filter(|range| *gap <= RANGE_GAP_OBJECTS_MAX || range.last == token) {
                     Some(range) => range.last = token,
                     None => lacking.push(TokenRange { first: token, last: token }),
                 }
-                (*objects, *gap) = (*objects + 1, 0);
+                (*objects, *bytes, *gap) = (*objects + 1, *bytes + found.object_bytes as usize, 0);
                 true
             }
             ChangeStage::Reading { objects, bytes } => {
@@ -106,7 +120,7 @@ impl ChangeScan {
                 *bytes += keyed.bytes();
                 // Leave out an object that would overflow the answer, unless it is the first. A message can hold one
                 // object of maximum size, but nothing more.
-                let is_full = OBJECTS_ANSWER_BYTES < *bytes || probe::small(OBJECTS_ANSWER_MAX) <= objects.len();
+                let is_full = bytes_max < *bytes || probe::small(OBJECTS_ANSWER_MAX) <= objects.len();
                 let has_room = (objects.is_empty() || !is_full) && take_room(keyed.bytes());
                 objects.extend(has_room.then_some(keyed));
                 has_room
@@ -131,6 +145,10 @@ impl ChangeScan {
             && rest.is_empty()
         {
             *rest = core::mem::take(lacking).into();
+            // An answer that ends before all listed objects are read has them listed again.
+            if self.bytes_max.is_some() {
+                self.ends_at = Instant(u64::MAX);
+            }
             self.stage = ChangeStage::Reading { objects: Vec::new(), bytes: 0 };
         }
     }

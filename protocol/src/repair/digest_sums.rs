@@ -29,12 +29,52 @@ pub(crate) struct DigestSums {
     /// The Merkle tree leaves whose hashes are being recomputed from the store in the current step, in token order.
     readings: VecDeque<Reading>,
     has_read_page: bool,
+    /// The number of names that were read, and the width of their token ranges in units of 2^64 tokens.
+    read: (u64, u128),
+    /// The estimated number of keys in the virtual node; 0 without an estimate.
+    estimate: u64,
+    /// If set, the computation stops once the estimate is higher.
+    estimate_max: Option<u64>,
 }
 
 impl DigestSums {
-    pub(super) fn new(group: ReplicaGroup, parts: Vec<TreeNode>) -> DigestSums {
-        let digests = vec![NodeDigest::default(); parts.len()];
-        DigestSums { group, parts, digests, covered: 0, readings: VecDeque::new(), has_read_page: false }
+    pub(super) fn new(group: ReplicaGroup, parts: Vec<TreeNode>, estimate_max: Option<u64>) -> DigestSums {
+        DigestSums {
+            group,
+            digests: vec![NodeDigest::default(); parts.len()],
+            parts,
+            covered: 0,
+            readings: VecDeque::new(),
+            has_read_page: false,
+            read: (0, 0),
+            estimate: 0,
+            estimate_max,
+        }
+    }
+
+    pub(super) fn estimate(&self) -> u64 {
+        self.estimate
+    }
+
+    /// True if the computation has stopped, because its tree nodes have too many keys.
+    pub(super) fn is_oversized(&self) -> bool {
+        self.estimate_max.is_some_and(|most| most < self.estimate)
+    }
+
+    /// Updates the estimate with a page that has read `names` names of any keyspace in the ranges `read`. Fewer than
+    /// `names_min` names in all say too little.
+    pub(super) fn count_page(
+        &mut self,
+        (names, names_min): (usize, usize),
+        read: impl Iterator<Item = TokenRange>,
+        bits: VNodeBits,
+    ) {
+        let width = |range: TokenRange| ((range.last.0 - range.first.0) >> 64) + 1;
+        self.read = (self.read.0 + names as u64, self.read.1 + read.map(width).sum::<u128>());
+        if names_min as u64 <= self.read.0 {
+            let estimate = u128::from(self.read.0) * width(bits.tokens(self.group.vnode)) / self.read.1.max(1);
+            self.estimate = u64::try_from(estimate).unwrap_or(u64::MAX);
+        }
     }
 
     pub(super) fn group(&self) -> ReplicaGroup {
@@ -44,7 +84,7 @@ impl DigestSums {
     /// True if the digest computation has reached the end of the requested Merkle tree nodes, so it needs no further
     /// step.
     pub(super) fn is_covered(&self) -> bool {
-        self.parts.last().is_none_or(|part| part.span().1 <= self.covered)
+        self.is_oversized() || self.parts.last().is_none_or(|part| part.span().1 <= self.covered)
     }
 
     /// Performs one step of the digest computation, over the next Merkle tree leaves. Leaves with cached hashes are
@@ -53,6 +93,12 @@ impl DigestSums {
     pub(super) fn step(&mut self, tree: &Tree, view: &ClusterView) -> Vec<TokenRange> {
         let (vnode, bits) = (self.group.vnode, view.ring.bits());
         let leaf_span = TreeNode::at(tree.level, 0).span().1;
+        if self.parts == [TreeNode::WHOLE] && self.covered == 0 && !self.has_read_page {
+            self.estimate = tree.objects_min();
+        }
+        if self.is_oversized() {
+            return Vec::new();
+        }
         let (mut unread, mut summed) = (Vec::<TokenRange>::new(), 0);
         for (part, digest) in self.parts.iter().zip(&mut self.digests) {
             let (first, end) = part.span();
@@ -90,20 +136,26 @@ impl DigestSums {
     }
 
     /// Resizes the Merkle tree to suit the replica group's object count. The count is estimated from `page`, the first
-    /// page of a full scan. Returns true if the tree was resized. The digest computation then restarts, but can reuse
-    /// `page`.
+    /// page of a scan of all requested tree nodes. Returns true if the tree was resized. The digest computation then
+    /// restarts, but can reuse `page`.
     pub(super) fn fit_leaves(
         &mut self,
-        (page, whole): (&ScannedPage, TokenRange),
+        (page, bits): (&ScannedPage, VNodeBits),
         unread: Option<&TokenRange>,
         fingerprints: &mut Fingerprints,
         now: Instant,
     ) -> bool {
         let is_first = !core::mem::replace(&mut self.has_read_page, true);
-        if !is_first || self.parts != [TreeNode::WHOLE] || unread != Some(&whole) {
+        let tokens = |part: Option<&TreeNode>| Some(part?.tokens(self.group.vnode, bits));
+        let asked = tokens(self.parts.first()).zip(tokens(self.parts.last()));
+        let asked = asked.map(|(first, last)| TokenRange { first: first.first, last: last.last });
+        let Some(asked) = asked.filter(|asked| is_first && unread == Some(asked)) else { return false };
+        // A slice sizes only a tree that has no size yet, and only if it has a page full of keys.
+        if self.parts != [TreeNode::WHOLE] && (page.upto.is_none() || fingerprints.is_fitted(self.group)) {
             return false;
         }
-        let seen = page.upto.map_or(u128::MAX, |upto| upto.0.saturating_sub(whole.first.0)) >> 32;
+        let whole = bits.tokens(self.group.vnode);
+        let seen = page.upto.map_or(u128::MAX, |upto| upto.0.saturating_sub(asked.first.0)) >> 32;
         let all = (whole.last.0 - whole.first.0) >> 32;
         let objects = page.objects.len() as u128 * all / seen.clamp(1, all.max(1));
         let is_split = fingerprints.fit(self.group, u64::try_from(objects).unwrap_or(u64::MAX), now);
@@ -177,7 +229,7 @@ mod tests {
 
         // Returns the number of steps and of objects read. The leaves are dropped before the step `dropped_at`.
         let compute = |fingerprints: &mut Fingerprints, dropped_at: usize| {
-            let (mut sums, mut steps, mut read) = (DigestSums::new(group, vec![TreeNode::WHOLE]), 0, 0);
+            let (mut sums, mut steps, mut read) = (DigestSums::new(group, vec![TreeNode::WHOLE], None), 0, 0);
             while !sums.is_covered() {
                 if steps == dropped_at {
                     fingerprints.forget_all(bits);

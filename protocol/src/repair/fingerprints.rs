@@ -168,6 +168,11 @@ impl Fingerprints {
         level != before
     }
 
+    /// True if the tree of `group` has more leaves than a new one.
+    pub(super) fn is_fitted(&mut self, group: ReplicaGroup) -> bool {
+        self.tree(group).is_some_and(|tree| LEVEL_MIN < tree.level)
+    }
+
     /// The memory used by all cached Merkle tree leaves, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
@@ -223,6 +228,11 @@ impl Leaf {
 }
 
 impl Tree {
+    /// The fewest objects for which the tree has got its size.
+    pub(super) fn objects_min(&self) -> u64 {
+        if self.level <= LEVEL_MIN { 0 } else { LEAF_OBJECTS << (3 * (self.level - 1)) }
+    }
+
     /// Drops the Merkle tree's leaves, and returns the number of bytes freed.
     fn clear(&mut self) -> usize {
         let bytes = self.bytes();

@@ -4,6 +4,9 @@
 //! their hints and pull them. Hints are removed only when all replicas have them, because a hint may have counted
 //! towards the quorum of an acknowledged write.
 //!
+//! A shard knows a log record before the hints of each group, and saves that with its cursors. So no scan for hints reads
+//! older runs, or the values of other keyspaces.
+//!
 //! When a virtual node moves to other nodes, its remaining local data also count as hints. The store drops them as a
 //! whole range, and only the keys in the memtable are removed one by one.
 
@@ -18,7 +21,6 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::event::ScannedObject;
 use crate::limits::{DROP_VNODES_AFTER, HINT_OFFER_INTERVAL};
-use crate::membership::Membership;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
@@ -39,9 +41,17 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
         let lacks = |node: &NodeId| held.handed.get(node).is_none_or(|upto| *upto < held.last);
         let lacking = cx.members.view().replicas(*group).filter(lacks);
         let reachable = lacking.filter_map(|node| cx.members.reach().owner(node, group.vnode));
-        offers.extend(reachable.map(|to| (to, PeerMessage::HintsHeld { group: *group, bytes: held.bytes })));
+        offers.extend(reachable.map(|to| (to, *group, held.bytes)));
     }
-    offers.into_iter().for_each(|(to, offer)| cx.send_back(to, offer));
+    let earlier = core::mem::take(&mut cx.state.repair.hints.unconfirmed);
+    for (to, group, bytes) in offers {
+        // No request relies on a replica of the next ring, which takes its hints after its fill.
+        if cx.members.view().is_present_at(group, to.node) {
+            let since = earlier.get(&(group, to.node)).copied().unwrap_or(now);
+            cx.state.repair.hints.unconfirmed.insert((group, to.node), since);
+        }
+        cx.send_back(to, PeerMessage::HintsHeld { group, bytes });
+    }
     // Retry deleting the hints that every replica has fetched. They are normally deleted right after the last fetch,
     // but that can fail.
     let held: Vec<ReplicaGroup> = cx.state.repair.hints.held.keys().copied().collect();
@@ -60,16 +70,19 @@ pub(super) fn on_offer(peer: PeerShard, group: ReplicaGroup, cx: &mut Context<'_
 
 /// Starts removing the hints stored for `group`, if every replica of the group has received them.
 fn remove_if_delivered(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let state = &mut *cx.state;
-    let Some(held) = state.repair.hints.held.get_mut(&group) else { return };
-    if held.is_going || !held.is_handed_over(group, cx.members.view()) {
+    let hints = &mut cx.state.repair.hints;
+    let Some(held) = hints.held.get_mut(&group) else { return };
+    // The count may not have reached all hints of the group.
+    if held.removal.is_some() || !held.is_handed_over(group, cx.members.view()) || hints.count != Count::Done {
         return;
     }
     if held.is_former_copy && is_foreign(group.vnode, cx.members.view()) {
-        state.repair.hints.drop_at.get_or_insert(cx.now.instant + DROP_VNODES_AFTER);
+        hints.drop_at.get_or_insert(cx.now.instant + DROP_VNODES_AFTER);
     } else {
-        held.is_going = true;
-        store_scan::begin(ScanRequester::Own, group, Task::Forget, operations, cx);
+        hints.removals += 1;
+        held.removal = Some(hints.removals);
+        let task = Task::Forget { removal: hints.removals, since: held.since };
+        store_scan::begin(ScanRequester::Own, group, task, operations, cx);
     }
 }
 
@@ -131,16 +144,18 @@ pub(crate) fn handed_over(
     let Some(held) = hints.held.get_mut(&group).filter(|_| counts) else { return };
     let known = held.handed.entry(from).or_default();
     *known = mark.taken.max(*known);
+    hints.unconfirmed.remove(&(group, from));
     remove_if_delivered(group, operations, cx);
 }
 
 /// Deletes the fully delivered hint for `key`. Returns false instead if a new hint has arrived for `group`, or the disk
 /// accepts no writes. The caller must then stop deleting the group's hints.
-pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>) -> bool {
+pub(super) fn forget(group: ReplicaGroup, removal: u64, key: &ObjectKey, cx: &mut Context<'_>) -> bool {
     let can_write = cx.may_remove();
-    let Some(held) = cx.state.repair.hints.held.get_mut(&group) else { return false };
-    held.is_going &= can_write;
-    if !held.is_going {
+    let held = cx.state.repair.hints.held.get_mut(&group).filter(|held| held.removal == Some(removal));
+    let Some(held) = held else { return false };
+    if !can_write {
+        held.removal = None;
         return false;
     }
     cx.remove(group, key);
@@ -153,15 +168,13 @@ pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>)
 pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
     let hints = &mut cx.state.repair.hints;
     match task {
-        Task::Forget => {
-            if let Some(held) = hints.held.get_mut(&group)
-                && core::mem::take(&mut held.is_going)
-            {
+        Task::Forget { removal, .. } => {
+            if let Some(held) = hints.held.get(&group).filter(|held| held.removal == Some(*removal)) {
                 hints.bytes -= held.bytes;
                 hints.held.remove(&group);
             }
         }
-        Task::Count => (hints.count, hints.offer_at) = (Count::Done, Instant(0)),
+        Task::Count { .. } => (hints.count, hints.offer_at) = (Count::Done, Instant(0)),
         Task::RemoveDropped => cx.state.dropped_keyspaces.on_scan_ended(),
         Task::Compare(_)
         | Task::Changes(_)
@@ -177,36 +190,32 @@ pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'
 
 /// Starts the scan that counts the hints in the store. It runs only once after each start of the shard.
 pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
-    let count = &mut cx.state.repair.hints.count;
-    if *count == Count::Owed {
-        *count = Count::Begun;
-        // Check whether a data loss still needs repair. It may not: if the loss hit only vnodes that no other node
-        // replicates, it affected only hints.
-        wounds::conclude(cx);
-        store_scan::begin(
-            ScanRequester::Own,
-            ReplicaGroup { vnode: VNode(0), copies: Copies::default() },
-            Task::Count,
-            operations,
-            cx,
-        );
-    }
+    let Count::Owed(since) = cx.state.repair.hints.count else { return };
+    cx.state.repair.hints.count = Count::Begun(cx.now.instant);
+    // Check whether a data loss still needs repair. It may not: if the loss hit only vnodes that no other node replicates,
+    // it affected only hints.
+    wounds::conclude(cx);
+    let view = cx.members.view();
+    let factors: BTreeSet<Copies> = view.copies().collect();
+    let part = |copies: Copies| {
+        let foreign = cx.members.own_vnodes().filter(|vnode| !view.is_replica(ReplicaGroup { vnode: *vnode, copies }));
+        let ranges: VecDeque<TokenRange> = foreign.map(|vnode| view.ring.bits().tokens(vnode)).collect();
+        (!ranges.is_empty()).then(|| (ranges, cx.state.repair.keyspaces_among(view, copies)))
+    };
+    let task = Task::Count { since, parts: factors.into_iter().filter_map(part).collect(), keyspaces: None };
+    let nowhere = ReplicaGroup { vnode: VNode(0), copies: Copies::default() };
+    store_scan::begin(ScanRequester::Own, nowhere, task, operations, cx);
 }
 
 /// Accounts for an object found by the startup scan, if it is a hint.
 pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
     let Some(group) = cx.members.group(&found.key) else { return };
-    if !cx.members.view().is_replica(group) && !cx.members.view().is_gone(found.purge_at) {
-        let bytes = found.object.as_ref().map_or(0, |object| object.bytes().len());
-        cx.state.repair.hints.take(group, bytes as u64);
+    if cx.members.view().is_replica(group) || cx.members.view().is_gone(found.purge_at) {
+        return;
     }
-}
-
-/// Returns the token ranges in which this shard may hold hints. A vnode is included unless this node is its replica for
-/// every keyspace.
-pub(super) fn places(members: &Membership) -> VecDeque<TokenRange> {
-    let view = members.view();
-    let is_kept = |vnode: &VNode| view.copies().all(|copies| view.is_replica(ReplicaGroup { vnode: *vnode, copies }));
-    let others = members.own_vnodes().filter(|vnode| !is_kept(vnode));
-    others.map(|vnode| view.ring.bits().tokens(vnode)).collect()
+    let hints = &mut cx.state.repair.hints;
+    hints.take(group, found.object_bytes.into(), found.lsn);
+    if hints.exceeds_hints(group) {
+        hints.held.entry(group).or_default().is_former_copy = true;
+    }
 }

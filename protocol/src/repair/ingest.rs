@@ -16,6 +16,7 @@
 //!    second pull compares the group.
 //! 4. The cursor counts, and is saved, only when the second pull has succeeded. After a crash the replica compares the
 //!    group, keeps the placed pieces, and fills the parts that are still empty.
+//! 5. A fill that is interrupted keeps its pages, and goes on at the next token from any source. It is not exact then.
 //!
 //! No client relies on the range until the second pull has ended.
 
@@ -35,7 +36,7 @@ use crate::event::Imported;
 use crate::limits::FILL_LANES;
 use crate::ring::VNode;
 use crate::watch::feed;
-use fill::{Fill, Resumption};
+use fill::Fill;
 use state::BulkWrite;
 
 /// Starts the fills that wait for a lane, and passes the next step of an import to the store.
@@ -81,16 +82,19 @@ pub(super) fn write_next(cx: &mut Context<'_>) {
 /// Lets the pulls run again whose pieces are all placed, or have failed.
 fn end_fills(cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
-    while let Some(Fill { task, has_failed, whole, hidden, is_exact, .. }) = repair.ingest.take_ended_fill() {
-        repair.scheduler.filled(task, !has_failed, cx.now.instant);
-        let Some((whole, cursor)) = whole.filter(|_| !has_failed).and_then(|whole| Some((whole, whole.cursor?))) else {
+    while let Some(fill) = repair.ingest.take_ended_fill() {
+        let Fill { task, has_failed, is_interrupted, rest, whole, hidden, is_exact, .. } = fill;
+        repair.ingest.unfinished.remove(&task.group);
+        repair.ingest.unfinished.extend(rest.filter(|_| !has_failed).map(|rest| (task.group, rest)));
+        let is_done = !has_failed && !is_interrupted;
+        repair.scheduler.filled(task, is_done, cx.now.instant);
+        let Some((whole, cursor)) = whole.filter(|_| is_done).and_then(|whole| Some((whole, whole.cursor?))) else {
             continue;
         };
         let imported = Some((task.source, cursor.at(whole.lsn_max)));
         repair.history.set_base(task.group, CursorBase { upto: whole.own, imported, older: None });
         if is_exact {
-            let position = PullPosition { cursor, own: whole.own };
-            repair.ingest.resumptions.insert(task.group, Resumption { source: task.source, position, hidden });
+            repair.scheduler.continue_fill(task, PullPosition { cursor, own: whole.own }, hidden);
         }
     }
 }

@@ -6,21 +6,24 @@ use std::collections::BTreeMap;
 
 use super::behind_cause::BehindCause;
 use super::scheduler::Tally;
+use super::stalls::Stall;
 use super::state::RepairState;
 use crate::coordinator::context::Context;
+use crate::membership::Membership;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, VNode};
 use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
+use crate::trouble::{Trouble, Troubles};
 use crate::wire::reply::Refusal;
 
 /// All that other operations may change in the state of repair.
 impl Context<'_> {
     /// Queues the outcome of a merge for the pull that has fetched the object.
-    pub(crate) fn report_merged(&mut self, pull: Ticket, outcome: Result<(), Refusal>) {
-        self.state.repair.merged.push((pull, outcome));
+    pub(crate) fn report_merged(&mut self, pull: Ticket, index: Option<u16>, outcome: Result<(), Refusal>) {
+        self.state.repair.merged.push((pull, index, outcome));
     }
 
     /// Schedules pulls of `group` from all other replicas, because this one has missed a write.
@@ -43,9 +46,9 @@ impl Context<'_> {
         self.state.repair.scheduler.note_outside_coordinator(peer);
     }
 
-    /// Accounts for a newly stored hint, which has grown its key's object by `grown` bytes.
-    pub(crate) fn on_hint_stored(&mut self, group: ReplicaGroup, grown: u64) {
-        self.state.repair.hints.take(group, grown);
+    /// Accounts for a newly stored hint, which has grown its key's object by `grown` bytes in the record `lsn`.
+    pub(crate) fn on_hint_stored(&mut self, group: ReplicaGroup, grown: u64, lsn: Lsn) {
+        self.state.repair.hints.take(group, grown, lsn);
     }
 }
 
@@ -130,6 +133,17 @@ impl RepairState {
 impl RepairState {
     pub(crate) fn behind_cause(&self) -> BehindCause {
         self.scheduler.cause()
+    }
+
+    /// The pulls that make no progress.
+    pub(crate) fn stalls(&self, now: Instant) -> impl Iterator<Item = Stall> {
+        self.stalls.at(now)
+    }
+
+    /// The troubles of background work that makes no progress.
+    pub(crate) fn troubles(&self, members: &Membership, now: Instant) -> Troubles {
+        let are_overdue = self.hints.are_overdue(|node, vnode| members.is_reachable(node, vnode), now);
+        self.stalls(now).map(|stall| stall.trouble).chain(are_overdue.then_some(Trouble::HintsOverdue)).collect()
     }
 
     pub(crate) fn take_ended_fills(&mut self) -> Vec<crate::ring::ReplicaGroup> {

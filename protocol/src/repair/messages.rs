@@ -23,8 +23,9 @@ pub struct SourceState {
     /// The position in the answering replica's log from which the next incremental repair can resume. The requester may
     /// use it only after merging all data that this replica had when it began reading.
     ///
-    /// `None` if the answering replica has lost data, or is only in the next ring. Only connections from protocol
-    /// version 4 on carry this field, at the end of the message.
+    /// `None` if the answering replica has lost data, or is only in the next ring. An answer to a [`ChangeAsk`] of version 7
+    /// has a cursor also if single records are damaged. Only connections from protocol version 4 on carry this field, at
+    /// the end of the message.
     pub cursor: Option<RepairCursor>,
 }
 
@@ -75,7 +76,7 @@ pub struct CursorBase {
 }
 
 fields!(CursorBase: upto, imported, older);
-optional!(CursorBase, (NodeId, RepairCursor), u64);
+optional!(CursorBase, (NodeId, RepairCursor), u64, u32, Lsn);
 
 /// The source's answer to a pull that has no cursor.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -97,9 +98,12 @@ pub struct ChangeAsk {
     /// The hashes (of key and object) of objects that the requester already has, at most
     /// [`crate::limits::NAMED_CHANGES`].
     pub known: Vec<u64>,
+    /// The size at which the answer ends. `None` on links before version 7, whose requesters wait only for a second, and
+    /// take a cursor only from an intact source.
+    pub bytes_max: Option<u32>,
 }
 
-fields!(ChangeAsk: cursor, tokens, known);
+fields!(ChangeAsk: cursor, tokens, known; bytes_max);
 
 /// The answer to a [`ChangeAsk`] whose cursor is valid.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -138,9 +142,11 @@ pub struct PageAsk {
     pub tokens: TokenRange,
     /// The hashes of the dictionaries that the requester has, at most [`crate::limits::FILL_DICTIONARIES_MAX`].
     pub dictionaries: Vec<u64>,
+    /// The size at which the page ends. `None` on links before version 7.
+    pub bytes_max: Option<u32>,
 }
 
-fields!(PageAsk: tokens, dictionaries);
+fields!(PageAsk: tokens, dictionaries; bytes_max);
 
 /// A page of a fill. The cursor that comes with it is the source's last checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]

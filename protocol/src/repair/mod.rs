@@ -13,6 +13,8 @@
 //! pull asks for what the source has written since a *cursor*, the log position that the previous pull reached. Without
 //! a valid cursor, it compares Merkle trees whose fingerprints are computed from the store.
 //!
+//! No request grows with the data: each covers a slice of tokens, and a pull that fails leaves its token to the next.
+//!
 //! A *wound* is a range of tokens in which this replica may have lost data. A *hint* is an object at a node that is not
 //! a replica of its key. `docs/adr/0017` gives the rules.
 
@@ -38,6 +40,8 @@ mod record_check;
 mod repair_limits;
 mod saved;
 pub mod scheduler;
+mod sources;
+mod stalls;
 pub(crate) mod state;
 pub(crate) mod store_scan;
 pub mod tree_node;
@@ -60,6 +64,7 @@ pub use messages::CursorBase;
 pub use record_check::{RecordCheck, RecordChunk, RecordVerdict};
 pub use repair_limits::RepairLimits;
 pub(crate) use saved::saved_timeline;
+pub use stalls::Stall;
 pub use tree_node::{NodeDigest, TreeNode};
 pub use wounds::state::Wounded;
 
@@ -76,6 +81,10 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
     while cx.state.repair.may_pull() && !cx.state.is_stopping {
         let Some(task) = cx.state.repair.scheduler.next(cx.now.instant) else { break };
+        pull::begin(task, None, operations, cx);
+    }
+    while cx.state.repair.may_pull_hints() && !cx.state.is_stopping {
+        let Some(task) = cx.state.repair.scheduler.next_hints(cx.now.instant) else { break };
         pull::begin(task, None, operations, cx);
     }
     hints::drop_former_copies(cx);
@@ -114,7 +123,8 @@ pub(crate) fn next_deadline(repair: &RepairState, dropped: &DroppedKeyspaces) ->
     let pulls = if repair.may_pull() { repair.scheduler.next_at() } else { None };
     let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
     let removal = is_removal_due(repair, dropped).then_some(Instant(0));
-    let later = [repair.hints.next_offer(), drop, removal];
+    let hints = repair.scheduler.next_hints_at().filter(|_| repair.may_pull_hints());
+    let later = [repair.hints.next_offer(), hints, drop, removal];
     pulls.into_iter().chain(later.into_iter().flatten()).min()
 }
 
@@ -140,7 +150,9 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
     if ends_fills {
         repair.ingest.forget().into_iter().for_each(|task| repair.scheduler.filled(task, false, now));
     }
-    repair.ingest.resumptions.retain(|group, _| change.keeps_replicas(*group));
+    repair.ingest.unfinished.retain(|group, _| change.keeps_replicas(*group));
+    repair.sources.keep(|node| view.ring.node(node).is_some());
+    repair.keyspaces.clear();
     cx.state.dropped_keyspaces.adopt(before, view);
     if view.has_regrouped(before) || !view.keeps_as(before) {
         adopt_ring(change, &fills, cx);
@@ -173,7 +185,12 @@ fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut C
     let has_lost_group = change.before.copies().any(|copies| view.copies().all(|kept| kept != copies));
     let has_changed =
         |vnode| has_lost_group || view.copies().any(|copies| !change.keeps(ReplicaGroup { vnode, copies }));
-    repair.wounds.keep(|vnode| !has_changed(vnode) || repair.scheduler.owe(vnode, now));
+    repair.wounds.keep(|vnode, is_wide| {
+        if is_wide && has_changed(vnode) {
+            repair.scheduler.forget_cursors(vnode);
+        }
+        !has_changed(vnode) || repair.scheduler.owe(vnode, now)
+    });
     repair.begin_to_complete(view);
     // This node may have delivered and deleted hints of keys of which it becomes a replica. It then takes a new writer
     // ID, or new writes would wrongly appear to supersede those hints.

@@ -54,8 +54,13 @@ pub(crate) fn deliver(
         PeerMessage::Page { ticket, source_state, page } => {
             pull::on_page(ticket, from, source_state, *page, operations, cx)
         }
+        PeerMessage::WantScanStatus { ticket, group } => {
+            store_scan::send_status(question(ticket), group, operations, cx)
+        }
+        PeerMessage::ScanStatus { ticket, working } => pull::on_status(ticket, peer, working, operations, cx),
         PeerMessage::PullRefused { ticket, refusal } => pull::refused(ticket, peer, refusal, operations, cx),
         PeerMessage::HintsHeld { group, .. } => hints::on_offer(peer, group, cx),
+        PeerMessage::Alive => cx.state.repair.sources.on_heartbeat(peer, cx.now.instant),
         PeerMessage::Missed => pull::on_missed(peer, cx),
         PeerMessage::HintsTaken { group, mark } => {
             hints::handed_over(peer.node, group, mark, operations, cx);

@@ -1,67 +1,65 @@
 //! A pull: fetches from another replica (the source) the objects that this replica lacks.
 //!
 //! ```text
-//! with a cursor: naming own recent objects ──► fetching the source's others ──► merging ──► the next range, or settling
-//!                                                ╰──the cursor is void──► opening
-//! opening ──► from the source's base as with a cursor; or filling, then the pull runs again; or comparing
-//! comparing digests ──few objects differ──► listing own objects ──► fetching the others ──► merging
-//!   ▲  ╰──nothing is left──► settling: waits until all is durable ──► pulled                   │
-//!   ╰──────────────────────────────parts are left to compare or fetch──────────────────────────╯
-//! any state ──timeout, refusal, new incarnation or epoch──► failed, retried later
+//! by cursor:  naming own recent objects ──► fetching the source's others ──► merging ──► the next range
+//! comparing:  digests of a slice ──► descending ──► listing own objects ──► fetching the others ──► merging ──► the next slice
+//! filling:    fetching a page ──► the store ──► the next page
+//! at the end: settling, until all is durable ──► pulled
+//! any step ──silence, refusal, new incarnation or epoch──► failed; the next pull goes on where this one has stopped
 //! ```
-//! A pull with a cursor is incremental. It lists the recently written local objects, and fetches the source's other
-//! recent objects. Without a valid cursor, it compares Merkle tree digests and fetches the objects where they differ.
-//! In both cases it then waits until the merged objects are durable ("settling").
+//! A pull with a cursor is incremental. Without a valid one, it compares Merkle tree digests and fetches the objects where
+//! they differ. Token ranges that are empty or nearly empty locally are filled in bulk (`ingest`) instead.
 //!
 //! A successful pull has merged everything that the source had when it first answered. It saves the cursor from that
 //! answer for the next pull, and inherits the source's cursors for the other replicas. If an operator has requested a
-//! comparison, it runs after the incremental phase and counts the objects which that phase has missed.
+//! comparison, that *audit* runs after the pass by cursor, and counts the objects which the pass has missed.
 //!
-//! Token ranges that are empty or nearly empty locally are filled in bulk (`ingest`) instead of merged. A pull pauses
-//! when the rate limiter requires it. Merging never overwrites, so neither the order of objects nor concurrent writes
-//! matter.
+//! No step grows with the virtual node. [`phases`] orders the steps and keeps their progress, [`waiting`] decides when the
+//! source has failed, and [`ending`] reports the outcome. Merging never overwrites, so neither the order of objects nor
+//! concurrent writes matter.
 
-use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::messages::{PageAsk, SourceState};
-use super::scheduler::{PullTask, Urgency};
+use super::scheduler::PullTask;
+use super::store_scan;
 use super::store_scan::operation::{ScanRequester, Task};
-use super::tree_node::TreeNode;
-use super::{store_scan, wounds};
+use super::tree_node::NodeDigest;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{
-    FILL_EPOCH_PAUSE, FILL_EPOCH_RETRIES_MAX, FULL_DISK_PAUSE, LANE_WAIT_MAX, PULL_AGAIN_AFTER, PULL_TIME_MAX,
-    SILENT_SOURCE_PAUSE_MAX,
+    FILL_RETRY_PAUSE, FULL_DISK_PAUSE, LANE_WAIT_MAX, PULL_AGAIN_AFTER, PULL_TIME_MAX, SCAN_STATUS_INTERVAL,
 };
 use crate::node::PeerShard;
-use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::probe::{self, Probe};
 use crate::ring::ReplicaGroup;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
-use crate::wire::reply::Refusal;
-use change_pull::ChangePull;
-use operation::{Opening, Pull, PullStage};
+use ending::{postpone, take};
+use operation::{Phase, Pull, PullStage};
 use requests::Step;
 
 pub(crate) use changes::on_changes;
 pub(crate) use comparison::compared;
 pub(super) use comparison::on_scan_ended;
+pub(crate) use ending::{end, fail};
 pub(crate) use merging::{merged, on_objects};
 pub(crate) use opening::on_start;
 pub(crate) use records::on_page;
+pub(crate) use waiting::{link_down, on_status, peer_too_old, refused};
 
 mod change_pull;
 mod changes;
 mod comparison;
+mod ending;
 mod merging;
 mod opening;
 pub(crate) mod operation;
+mod phases;
 mod records;
 mod requests;
+mod waiting;
+mod walk;
 
 impl SourceState {
     /// Returns the state that this shard reports to a replica that is repairing `group` from it.
@@ -85,11 +83,12 @@ pub(super) fn on_missed(peer: PeerShard, cx: &mut Context<'_>) {
 
 /// Starts a pull, or postpones it if it waits for disk space, for a lane or for its source. A fill needs a `lane`.
 pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let (now, bits) = (cx.now.instant, cx.members.view().ring.bits());
+    let now = cx.now.instant;
     if cx.state.repair.waits_for_space(cx.members.view(), task.group) {
         return cx.state.repair.scheduler.postpone(task, now + FULL_DISK_PAUSE);
     }
     let Some(source) = cx.members.reach().owner(task.source, task.group.vnode) else {
+        cx.state.repair.stalls.forget(task.group, task.source);
         let was_asked = cx.state.repair.scheduler.put_off(task);
         cx.state.repair.counters.comparisons_missed += u64::from(was_asked);
         return;
@@ -97,9 +96,9 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     if cx.state.repair.ingest.is_filling(task.group) {
         return cx.state.repair.scheduler.wait_for_group(task, now + PULL_AGAIN_AFTER);
     }
-    let resumption = cx.state.repair.ingest.resumptions.get(&task.group).filter(|known| known.source == task.source);
-    let position = resumption.map(|resumption| resumption.position).or(task.position);
-    let hidden = resumption.map(|resumption| requests::parts_at(resumption.hidden.iter().copied(), bits));
+    let progress = cx.state.repair.scheduler.progress(task);
+    let position = progress.and_then(|progress| progress.position).or(task.position);
+    let resumed = progress.and_then(|progress| progress.pass);
     let needs_lane = position.is_none() && opening::may_fill(&task, cx);
     if needs_lane && lane.is_none() {
         cx.state.repair.ingest.lanes.wait(task.group);
@@ -107,45 +106,51 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     }
     cx.state.repair.pulls += 1;
     let lane = lane.filter(|_| needs_lane);
-    let damaged = cx.state.repair.wounds.single_tokens(task.group.vnode);
-    let pull = Pull {
+    let mut pull = Pull {
         task,
         source,
         epoch: cx.members.epoch(),
         end: now + PULL_TIME_MAX,
+        phase: Phase::Start,
+        stage: PullStage::Resting,
+        step: Ticket { index: 0, generation: 0 },
+        request: None,
         source_state: None,
         relayed: Vec::new(),
-        opening: if position.is_some() { Opening::Unneeded } else { Opening::Start },
-        changes: position.map(|position| ChangePull::new(position, bits.tokens(task.group.vnode))),
+        resumed,
+        has_opened: false,
+        is_catching_up: false,
         is_caught_up: false,
-        covered: Vec::new(),
-        unmerged: VecDeque::new(),
+        has_advanced: false,
+        has_gaps: false,
         own: cx.state.durability.appended(),
         own_before: position.map_or(task.since, |position| position.own),
-        parts: if task.is_asked { vec![TreeNode::WHOLE] } else { Vec::new() },
         blind_max: opening::blind_max(&task),
+        parts: Vec::new(),
         wanted_nodes: Vec::new(),
-        hidden: hidden.unwrap_or_default(),
-        is_fetching_hidden: false,
-        damaged: requests::parts_at(damaged.filter(|_| !is_planted(Planted::CursorOutlivesWound)), bits),
+        begun: None,
+        covered: Vec::new(),
+        unmerged: VecDeque::new(),
+        refused: BTreeSet::new(),
+        refusal: None,
+        bytes: 0,
+        has_objects: false,
         lane,
         fills: Vec::new(),
         filling: None,
         has_pages: false,
-        is_whole_fill: false,
-        epoch_retries: 0,
-        begun: None,
-        stage: PullStage::Settling,
-        has_objects: false,
-        refusal: None,
+        refused_since: None,
     };
+    position.into_iter().for_each(|position| pull.begin_changes(position, cx));
     let ticket = operations.insert(Operation::Pull(Box::new(pull)), None);
     lane.into_iter().for_each(|lane| cx.state.repair.ingest.lanes.occupy(lane, ticket, task.group));
     go_on(ticket, operations, cx);
 }
 
+/// Takes the next step, unless the pull must wait or end.
 fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    (pull.step, pull.request) = (cx.state.repair.draw_step(ticket), None);
     let filled_from = pull.lane.and(cx.state.repair.ingest.source_of(pull.task.group));
     // Two pulls of a group run at once if one source has failed before. Only the first one to begin its fill continues.
     if filled_from.is_some_and(|source| source != pull.task.source) {
@@ -153,20 +158,11 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         return cx.state.repair.scheduler.wait_for_group(pull.task, cx.now.instant + PULL_AGAIN_AFTER);
     }
     let has_filled = filled_from.is_some();
-    if pull.end < cx.now.instant {
-        probe::reach(Probe::PullOutOfTime);
-        // A comparison keeps its computed hashes across retries, whereas a pull by cursor would start from scratch.
-        if pull.changes.is_some() {
-            pull.give_up_cursor(cx);
-            cx.state.repair.scheduler.insist_on_comparison(pull.task.group, pull.task.source);
-        }
-        return fail(ticket, operations, cx);
-    }
     let lacks_space = cx.state.repair.waits_for_space(cx.members.view(), pull.task.group);
     if lacks_space && !has_filled {
         return postpone(ticket, cx.now.instant + FULL_DISK_PAUSE, operations, cx);
     }
-    if lacks_space || cx.state.repair.ingest.has_failed(pull.task.group) {
+    if lacks_space || pull.end < cx.now.instant || cx.state.repair.ingest.has_failed(pull.task.group) {
         return fail(ticket, operations, cx);
     }
     if !pull.unmerged.is_empty() {
@@ -175,62 +171,78 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let is_filling = pull.filling.is_some() || !pull.fills.is_empty();
     if is_filling && cx.state.repair.ingest.is_backlogged() {
         pull.stage = PullStage::AwaitingStore;
-        let end = pull.end + FILL_EPOCH_PAUSE;
+        let end = pull.end + FILL_RETRY_PAUSE;
         return operations.wake_at(ticket, end);
     }
-    let (step, task, source) = (pull.next(has_filled, cx), pull.task, pull.source);
-    let group = task.group;
-    let wait = pull.patience();
-    operations.wake_at(ticket, cx.now.instant + wait);
-    match step {
-        Step::Start => cx.send_back(source, PeerMessage::WantStart { ticket, group }),
+    let step = pull.next(has_filled, cx);
+    operations.wake_at(ticket, cx.now.instant + SCAN_STATUS_INTERVAL);
+    take_step(ticket, step, operations, cx);
+}
+
+fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Pull(pull)) = operations.get_mut(own_ticket) else { return };
+    let (ticket, group) = (pull.step, pull.task.group);
+    let scan = match step {
+        Step::Start => {
+            pull.stage = PullStage::Starting;
+            return pull.send_request(PeerMessage::WantStart { ticket, group }, cx);
+        }
         Step::Survey => {
-            let doubted_until = cx.state.repair.wounds.touch(group.vnode).then(|| cx.members.view().sweeps.swept.time);
-            store_scan::begin(ScanRequester::Pull(ticket), group, Task::survey(doubted_until), operations, cx);
+            pull.stage = PullStage::Surveying;
+            Task::survey(cx.state.repair.wounds.touch(group.vnode).then(|| cx.members.view().sweeps.swept.time))
         }
-        Step::Describe(parts) => cx.send_back(source, PeerMessage::Compare { ticket, group, parts }),
-        Step::Name(scan) => store_scan::begin(ScanRequester::Pull(ticket), group, Task::Changes(scan), operations, cx),
-        Step::FetchChanges(ask) => cx.send_back(source, PeerMessage::WantChanges { ticket, group, ask: Box::new(ask) }),
-        Step::Compare(parts) => {
-            cx.send_back(source, PeerMessage::Compare { ticket, group, parts: parts.clone() });
-            store_scan::begin(ScanRequester::Pull(ticket), group, Task::compare(group, parts), operations, cx);
+        Step::Name(scan) => {
+            pull.stage = PullStage::Naming;
+            Task::Changes(scan)
         }
-        Step::List(parts) => store_scan::begin(ScanRequester::Pull(ticket), group, Task::list(parts), operations, cx),
-        Step::Fetch(wanted, objects_max) => {
-            cx.send_back(source, PeerMessage::Want { ticket, group, wanted, objects_max });
+        Step::FetchChanges(ask) => {
+            pull.stage = PullStage::FetchingChanges;
+            return pull.send_request(PeerMessage::WantChanges { ticket, group, ask: Box::new(ask) }, cx);
+        }
+        Step::Compare { parts, is_slice } => {
+            let own = pull.blind_max.map(|_| vec![NodeDigest::default(); parts.len()]);
+            pull.stage = PullStage::Comparing { parts: parts.clone(), is_slice, own, theirs: None };
+            pull.send_request(PeerMessage::Compare { ticket, group, parts: parts.clone() }, cx);
+            if pull.blind_max.is_some() {
+                return;
+            }
+            Task::compare(group, parts, pull.walk().filter(|_| is_slice).and_then(|walk| walk.estimate_max()))
+        }
+        Step::Fetch(wanted_nodes) => {
+            let named: Vec<_> = wanted_nodes.iter().filter(|node| node.names_own).map(|node| node.part).collect();
+            if named.is_empty() {
+                return pull.fetch(wanted_nodes, Vec::new(), cx);
+            }
+            pull.stage = PullStage::Listing { wanted_nodes };
+            Task::list(named)
         }
         Step::FetchPage(tokens) => {
-            let ask = Box::new(PageAsk { tokens, dictionaries: cx.state.repair.ingest.known_dictionaries() });
-            cx.send_back(source, PeerMessage::WantPage { ticket, group, ask });
+            pull.stage = PullStage::FetchingRecords;
+            let repair = &cx.state.repair;
+            let bytes_max = Some(repair.sources.answer_bytes(pull.source));
+            let ask = Box::new(PageAsk { tokens, dictionaries: repair.ingest.known_dictionaries(), bytes_max });
+            return match pull.has_pages {
+                true => pull.send_request(PeerMessage::WantPage { ticket, group, ask }, cx),
+                false => pull.send_request(PeerMessage::WantRecords { ticket, group, tokens }, cx),
+            };
         }
-        Step::FetchRecords(tokens) => cx.send_back(source, PeerMessage::WantRecords { ticket, group, tokens }),
-        Step::Settle if is_planted(Planted::PulledBeforeSync) || cx.await_all_durable(ticket) => {
-            end(ticket, operations, cx);
-        }
-        Step::Settle => {}
-        Step::Leave if is_planted(Planted::FilledBeforeStored) => end(ticket, operations, cx),
-        Step::Leave => {
-            take(ticket, operations, cx);
-            cx.state.repair.ingest.end_pages(group, false);
-            super::proceed(operations, cx);
-        }
-    }
+        Step::Settle => return ending::settle(own_ticket, operations, cx),
+        Step::Leave if is_planted(Planted::FilledBeforeStored) => return end(own_ticket, operations, cx),
+        Step::Leave => return ending::leave(own_ticket, operations, cx),
+        Step::Yield => return ending::suspend(own_ticket, operations, cx),
+    };
+    store_scan::begin(ScanRequester::Pull(ticket), group, scan, operations, cx);
 }
 
-/// Removes a pull, and frees its lane.
-fn take(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) -> Option<Box<Pull>> {
-    let Some(Operation::Pull(pull)) = operations.remove(ticket) else { return None };
-    cx.state.repair.pulls -= 1;
-    if let Some(lane) = pull.lane {
-        cx.state.repair.ingest.lanes.release(lane, pull.is_whole_fill && pull.filling.is_none());
-    }
-    Some(pull)
+/// True if a pull still waits for the scan of its `step`.
+pub(super) fn awaits_scan(step: Ticket, operations: &mut InFlight) -> bool {
+    waiting::pull_at(step, operations).is_some()
 }
 
-/// Ends a pull that has begun no fill, and queues it again for `until` without counting it as failed.
-fn postpone(ticket: Ticket, until: Instant, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if let Some(pull) = take(ticket, operations, cx) {
-        cx.state.repair.scheduler.postpone(pull.task, until);
+/// Counts a page of a survey as progress. Beside a large keyspace, a survey may have to read the whole virtual node.
+pub(super) fn on_survey_page(step: Ticket, operations: &mut InFlight, cx: &Context<'_>) {
+    if let Some((_, pull)) = waiting::pull_at(step, operations) {
+        pull.end = cx.now.instant + PULL_TIME_MAX;
     }
 }
 
@@ -242,145 +254,20 @@ pub(super) fn on_store_progress(ticket: Ticket, operations: &mut InFlight, cx: &
     }
 }
 
-/// Completes a repair pull. Called once everything that the pull has merged is durable.
-pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.refusal.is_some()) {
-        return fail(ticket, operations, cx);
-    }
-    let Some(pull) = take(ticket, operations, cx) else { return };
-    let Pull { task, source, source_state, has_objects, is_caught_up, .. } = *pull;
-    let SourceState { is_whole, hints, .. } = source_state.unwrap_or_default();
-    let repair = &mut cx.state.repair;
-    if pull.lane.is_some() && is_planted(Planted::FilledBeforeStored) {
-        repair.ingest.end_pages(task.group, false);
-    }
-    repair.pulls_done[task.urgency as usize] += 1;
-    repair.scheduler.set_position(task.group, task.source, pull.reached());
-    if task.urgency == Urgency::Hints {
-        repair.scheduler.hints_ended(task, true, cx.now.instant);
-        return cx.send_back(source, PeerMessage::HintsTaken { group: task.group, mark: hints });
-    }
-    let was_non_voting = repair.scheduler.is_mute();
-    repair.scheduler.ended(task, true, cx.now.instant);
-    if repair.ingest.resumptions.get(&task.group).is_some_and(|known| known.source == task.source) {
-        repair.ingest.resumptions.remove(&task.group);
-        repair.ingest.ended_fills.iter_mut().for_each(|ended| ended.push(task.group));
-    }
-    if pull.reached().is_some() {
-        repair.scheduler.inherit(task.group, &pull.relayed, pull.own_before);
-    }
-    if let Some(position) = pull.reached() {
-        repair.scheduler.note_log_end(task, source, position.cursor);
-    }
-    repair.counters.pulls_by_cursor += u64::from(is_caught_up);
-    if repair.scheduler.has_all_cursors(task.group) {
-        repair.fingerprints.release(task.group, cx.now.instant);
-    }
-    repair.scheduler.came(task, is_whole || is_planted(Planted::WoundedSourceCounts), cx.now.instant);
-    repair.wounds.on_pulled(task.group.vnode, is_whole, has_objects);
-    wounds::pulled(task.group.vnode, was_non_voting, cx);
-    let repair = &mut cx.state.repair;
-    repair.recheck_complete(cx.members.view(), task.group.vnode);
-    if !is_whole && repair.incomplete.has(task.group) {
-        repair.scheduler.pull_again(task, cx.now.instant);
-    } else if !is_whole && pull.has_pages && !repair.wounds.touch(task.group.vnode) {
-        repair.scheduler.await_base(task, cx.now.instant);
-    }
-}
-
-/// Handles the timer of a repair session. A paused session resumes; any other has timed out and fails. If the source
-/// replica did not answer, all repairs from it are delayed, so that other replicas are tried first.
+/// Handles the timer of a pull.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {
-        PullStage::Resting | PullStage::AwaitingStore => return go_on(ticket, operations, cx),
-        PullStage::Comparing { theirs: None, .. }
-        | PullStage::Starting
-        | PullStage::Fetching { .. }
-        | PullStage::FetchingChanges { .. }
-        | PullStage::FetchingRecords => {
-            let pause = pull.patience().min(SILENT_SOURCE_PAUSE_MAX);
-            cx.state.repair.scheduler.spare(pull.task.source, cx.now.instant + pause);
-        }
-        PullStage::Comparing { .. }
-        | PullStage::Naming
+        PullStage::Resting | PullStage::AwaitingStore => go_on(ticket, operations, cx),
+        PullStage::Merging { .. } | PullStage::Settling => fail(ticket, operations, cx),
+        PullStage::Starting
         | PullStage::Surveying
+        | PullStage::Naming
+        | PullStage::FetchingChanges
+        | PullStage::Comparing { .. }
         | PullStage::Listing { .. }
-        | PullStage::Doubting { .. }
-        | PullStage::Merging { .. }
-        | PullStage::Settling => {}
-    }
-    fail(ticket, operations, cx);
-}
-
-/// Fails a pull because its source has refused a request. A fill waits for both sides to reach the same epoch.
-pub(crate) fn refused(
-    ticket: Ticket,
-    from: PeerShard,
-    refusal: Refusal,
-    operations: &mut InFlight,
-    cx: &mut Context<'_>,
-) {
-    let Some(pull) = pull_from(from, ticket, operations) else { return };
-    let is_fill = matches!(pull.stage, PullStage::FetchingRecords);
-    if !is_fill || refusal != Refusal::EpochTooOld || FILL_EPOCH_RETRIES_MAX <= pull.epoch_retries {
-        return fail(ticket, operations, cx);
-    }
-    pull.epoch_retries += 1;
-    pull.stage = PullStage::Resting;
-    operations.wake_at(ticket, cx.now.instant + FILL_EPOCH_PAUSE);
-}
-
-/// Handles a request that the source's version does not know. The pull then compares the group.
-pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(pull) = pull_from(from, ticket, operations) else { return };
-    if matches!(pull.stage, PullStage::Starting) {
-        pull.opening = Opening::Done;
-        pull.compare_all();
-        return go_on(ticket, operations, cx);
-    }
-    probe::reach(Probe::CursorAtOldPeer);
-    pull.give_up_cursor(cx);
-    fail(ticket, operations, cx);
-}
-
-/// Returns the repair pull with the ID `ticket`, if it is pulling from the peer `from`. Checking the peer keeps
-/// unsolicited answers from affecting pulls or other operations.
-fn pull_from(from: PeerShard, ticket: Ticket, operations: &mut InFlight) -> Option<&mut Pull> {
-    match operations.get_mut(ticket) {
-        Some(Operation::Pull(pull)) if pull.source == from => Some(pull),
-        Some(_) | None => None,
-    }
-}
-
-/// Ends a pull without success. It is retried later.
-pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(pull) = take(ticket, operations, cx) else { return };
-    cx.state.repair.counters.pulls_failed += 1;
-    // The pages so far are kept. The pull counts as failed when they are placed.
-    let has_filled = pull.lane.and(cx.state.repair.ingest.source_of(pull.task.group)) == Some(pull.task.source);
-    if has_filled && cx.state.repair.ingest.end_pages(pull.task.group, true) {
-        return;
-    }
-    // Pause before the retry if the disk is full, because no pull can succeed until there is space.
-    let pause = if pull.refusal == Some(Refusal::DiskFull) { FULL_DISK_PAUSE } else { Duration::ZERO };
-    cx.state.repair.scheduler.ended(pull.task, false, cx.now.instant + pause);
-    cx.state.repair.scheduler.came(pull.task, false, cx.now.instant + pause);
-}
-
-impl Pull {
-    /// Discards the position in the source's log. The pull continues as one without a cursor.
-    fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
-        if self.changes.take().is_none() {
-            return;
-        }
-        match self.opening {
-            Opening::Unneeded => self.opening = Opening::Start,
-            Opening::Start | Opening::Survey | Opening::Done => self.compare_all(),
-        }
-        self.hidden.clear();
-        let repair = &mut cx.state.repair;
-        repair.ingest.resumptions.retain(|group, known| (*group, known.source) != (self.task.group, self.task.source));
-        repair.scheduler.set_position(self.task.group, self.task.source, None);
+        | PullStage::Fetching { .. }
+        | PullStage::FetchingRecords
+        | PullStage::Doubting { .. } => waiting::on_timer(ticket, operations, cx),
     }
 }

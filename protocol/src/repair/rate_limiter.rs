@@ -144,8 +144,8 @@ impl RepairRateLimiter {
         self.ceilings[RepairTraffic::Records as usize].bytes_a_second.get()
     }
 
-    /// Returns the page size for fills, in bytes. A lower rate gives smaller pages, and so shorter pauses after each
-    /// page. The pauses for many pages must fit within the timeout of a pull.
+    /// Returns the page size for fills, in bytes. A lower rate gives smaller pages, and so shorter pauses before
+    /// each page.
     pub(super) fn page_bytes(&self, now: Instant) -> usize {
         let most = if self.is_limited(now) { FILL_PAGE_BYTES_LIMITED } else { OBJECTS_ANSWER_BYTES };
         (self.fill_rate() / 32).clamp(4096, most as u64) as usize

@@ -3,7 +3,7 @@
 use core::num::NonZeroU64;
 use core::time::Duration;
 
-use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, SWEEP_INTERVAL};
+use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, SLICE_OBJECTS, SWEEP_INTERVAL};
 
 /// Limits for the resources that repair uses on a shard. An operator may set them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,6 +16,8 @@ pub struct RepairLimits {
     pub hint_bytes_max: u64,
     /// The minimum time between two rounds of tombstone expiry ([`crate::topology::sweeps`]) that this node requests.
     pub sweep_interval: Duration,
+    /// The most keys in one slice of a comparison. Only tests change it.
+    pub slice_objects: u32,
 }
 
 impl Default for RepairLimits {
@@ -25,6 +27,7 @@ impl Default for RepairLimits {
             fill_bytes_a_second: NODE_FILL_BYTES_A_SECOND,
             hint_bytes_max: HINT_BYTES_SHARD_MAX,
             sweep_interval: SWEEP_INTERVAL,
+            slice_objects: SLICE_OBJECTS,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Persists the state of incremental repair and of change feeds, so that after a restart they read only what has
-//! changed. The state has three parts: the repair cursors (positions in other replicas' logs), the history of this
-//! shard's log, and the feeds' index from times to log positions.
+//! changed. The state has four parts: the repair cursors (positions in other replicas' logs), the history of this
+//! shard's log, the feeds' index from times to log positions, and the groups with hints.
 //!
 //! It is safe to lose this state or restore an older copy, because an older cursor only repeats work. But a cursor must
 //! not be restored after a ring change or a data loss has invalidated it. This module detects a ring change by
@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 
+use super::hints::state::SavedHints;
 use super::history::{FormerRun, GroupHistory};
 use super::messages::{CursorBase, RepairCursor};
 use super::scheduler::PullPosition;
@@ -32,21 +33,27 @@ struct SavedCursors {
     lineages: Vec<(VNode, u64)>,
     pairs: Vec<SavedPair>,
     timeline: SavedTimeline,
-    groups: SavedGroups,
+    later: LaterParts,
 }
 
-/// Left out if it is empty. Versions up to 0.3.0 never write it, and ignore a value that has it.
-struct SavedGroups(Vec<GroupHistory>);
+/// The parts that later versions have added. They are left out if they are empty, because a version ignores a value with
+/// parts that it does not know: 0.3.0 knows neither, and 0.4.0 only `groups`.
+struct LaterParts {
+    groups: Vec<GroupHistory>,
+    hints: Option<SavedHints>,
+}
 
-impl Field for SavedGroups {
+impl Field for LaterParts {
     fn append(&self, out: &mut Vec<u8>) {
-        if !self.0.is_empty() {
-            self.0.append(out);
+        if !self.groups.is_empty() || self.hints.is_some() {
+            self.groups.append(out);
         }
+        self.hints.iter().for_each(|hints| hints.append(out));
     }
 
-    fn read(reader: &mut Reader, what: &'static str) -> Result<SavedGroups, DecodeError> {
-        Ok(SavedGroups(if reader.remaining() == 0 { Vec::new() } else { reader.read(what)? }))
+    fn read(reader: &mut Reader, what: &'static str) -> Result<LaterParts, DecodeError> {
+        let groups = if reader.remaining() == 0 { Vec::new() } else { reader.read(what)? };
+        Ok(LaterParts { groups, hints: (reader.remaining() != 0).then(|| reader.read(what)).transpose()? })
     }
 }
 
@@ -57,7 +64,7 @@ struct SavedPair {
     own: Lsn,
 }
 
-fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline, groups);
+fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline, later);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
@@ -81,6 +88,9 @@ impl RepairState {
             cursor: position.cursor,
             own: position.own.min(durable),
         };
+        // With one replication factor, a virtual node has either hints or copies. A search for hints then reads no others.
+        let has_several_factors = view.copies().any(|copies| view.copies().next() != Some(copies));
+        let hints = has_several_factors.then(|| self.hints.save(durable)).flatten();
         let saved = SavedCursors {
             version: VERSION,
             epoch: view.epoch,
@@ -88,7 +98,7 @@ impl RepairState {
             lineages: lineages.collect(),
             pairs: self.scheduler.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
             timeline,
-            groups: SavedGroups(groups.map(settled).collect()),
+            later: LaterParts { groups: groups.map(settled).collect(), hints },
         };
         let mut bytes = Vec::new();
         saved.append(&mut bytes);
@@ -103,7 +113,8 @@ impl RepairState {
             saved.version == VERSION && saved.epoch == boot.view.epoch && is_in_log
         };
         let Some(saved) = read_body(Bytes::clone(&boot.cursors), "cursors").ok().filter(is_valid) else { return };
-        self.history.resume(saved.runs, saved.lineages, saved.groups.0);
+        self.history.resume(saved.runs, saved.lineages, saved.later.groups);
+        saved.later.hints.into_iter().for_each(|hints| self.hints.resume(hints));
         for SavedPair { group, source, cursor, own } in saved.pairs {
             self.scheduler.set_position(group, source, Some(PullPosition { cursor, own }));
         }

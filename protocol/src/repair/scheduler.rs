@@ -8,10 +8,9 @@ use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::BehindCause;
-use crate::limits::{HEAR_WHOLE_AFTER, HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL};
+use crate::limits::{HEAR_WHOLE_AFTER, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, VNode, VNodeBits};
 use crate::ticket::Lsn;
 
@@ -19,14 +18,17 @@ pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
 use places::VNodeEnds;
+pub(crate) use progress::{Audit, Pass, PullProgress, WalkPace};
 use quiet::LogEnd;
 use unreachable::Checks;
 
 mod adopt;
 mod cursors;
+mod holders;
 mod missed;
 mod pair;
 mod places;
+mod progress;
 mod quiet;
 #[cfg(test)]
 mod tests;
@@ -61,7 +63,7 @@ pub(crate) struct PullTask {
     pub(crate) group: ReplicaGroup,
     pub(crate) source: NodeId,
     pub(crate) urgency: Urgency,
-    begun: Instant,
+    pub(crate) begun: Instant,
     /// The number of consecutive failed pulls from this source. Each one doubles the timeout.
     pub(crate) patience: u8,
     /// True if this repair pull may import objects in bulk, without merging, into ranges that are empty locally.
@@ -71,6 +73,8 @@ pub(crate) struct PullTask {
     pub(crate) position: Option<PullPosition>,
     /// True if an operator has requested a full Merkle tree comparison. It runs even if incremental repair is possible.
     pub(crate) is_asked: bool,
+    /// See [`Pair::asks`].
+    pub(crate) asks: u8,
     /// See [`Pair::since`].
     pub(crate) since: Lsn,
     /// True if the source's base must not replace the comparison.
@@ -102,6 +106,9 @@ pub(crate) struct RepairScheduler {
     hints_owed: BTreeSet<(ReplicaGroup, NodeId)>,
     /// The positions in the logs of nodes that hold hints or a former copy of a group.
     holder_positions: BTreeMap<(ReplicaGroup, NodeId), PullPosition>,
+    /// The pulls of hints that are running.
+    running_hints: BTreeSet<(ReplicaGroup, NodeId)>,
+    progress: BTreeMap<(ReplicaGroup, NodeId), PullProgress>,
     /// The number of virtual nodes with pairs that this shard keeps in the current ring, and in either ring.
     vnodes: (usize, usize),
     /// The peer shards that have coordinated a Paxos write to a key of this shard without being replicas of that key.
@@ -127,17 +134,9 @@ impl RepairScheduler {
         while let Some((urgency, duty)) = self.take_due(now) {
             match duty {
                 Duty::Hints(group, source) => {
-                    if HINT_OFFERS_MAX <= self.hint_holders.len() {
-                        self.hint_holders.pop_first();
+                    if let Some(task) = self.start_hints(group, source, now) {
+                        return Some(task);
                     }
-                    self.hint_holders.insert((group, source));
-                    let since = self.pairs_of(group).map(|pair| pair.since).max().unwrap_or_default();
-                    let position = self.position(group, source);
-                    return Some(PullTask {
-                        may_fill: false,
-                        position,
-                        ..Pair::new(group, source, since).start(urgency, now)
-                    });
                 }
                 Duty::Pair(place) if self.must_wait(place as usize) => {
                     self.pairs[place as usize].queued = None;
@@ -152,10 +151,14 @@ impl RepairScheduler {
 
     /// True if the repair at index `place` must wait for a running repair of the same replica group. This keeps two
     /// source replicas from sending the same objects. Exception: it does not wait for a repair from another source that
-    /// is retrying after a failure.
+    /// is retrying after a failure. It also waits for a pull that has yielded, unless it is more urgent.
     fn must_wait(&self, place: usize) -> bool {
-        let Pair { group, source, .. } = self.pairs[place];
-        self.pairs_of(group).any(|pair| pair.is_running && (pair.patience == 0 || pair.source == source))
+        let Pair { group, source, queued, is_suspended, .. } = self.pairs[place];
+        let urgency = queued.map_or(Urgency::Round, |(urgency, _)| urgency);
+        let goes_first = |pair: &Pair| pair.is_suspended && pair.queued.is_some_and(|(other, _)| other <= urgency);
+        self.pairs_of(group).any(|pair| {
+            pair.is_running && (pair.patience == 0 || pair.source == source) || !is_suspended && goes_first(pair)
+        })
     }
 
     fn take_due(&mut self, now: Instant) -> Option<(Urgency, Duty)> {
@@ -205,10 +208,10 @@ impl RepairScheduler {
     /// Records the end of a repair pull; `is_pulled` is true if it succeeded. A failed pull is queued again if it is
     /// still needed.
     pub(super) fn ended(&mut self, task: PullTask, is_pulled: bool, now: Instant) {
-        let Some(place) = self.place(task.group, task.source) else {
-            return self.hints_ended(task, is_pulled, now);
-        };
-        let others_at = if is_pulled && self.pairs[place].is_filled { FRONT_OF_QUEUE } else { now };
+        let Some(place) = self.place_of_task(task) else { return self.hints_ended(task, is_pulled, now) };
+        let is_audited = is_pulled && self.is_still_asked(task);
+        // After an audit the local digests are still cached.
+        let others_at = if is_audited || is_pulled && self.pairs[place].is_filled { FRONT_OF_QUEUE } else { now };
         let is_wanted = self.change(place, |pair| {
             pair.is_running = false;
             pair.patience = if is_pulled { 0 } else { (pair.patience + 1).min(PULL_PATIENCE_MAX) };
@@ -221,8 +224,7 @@ impl RepairScheduler {
                 pair.must_compare = false;
                 pair.has_deferred = false;
                 pair.mute_until = pair.mute_until.filter(|until| task.begun < *until);
-                // If an operator requested a comparison during this repair session, keep the request for the next one.
-                pair.is_asked &= pair.queued.is_some();
+                pair.is_asked &= !is_audited;
             }
             !is_pulled && (!pair.is_pulled || pair.is_asked)
         });
@@ -231,6 +233,10 @@ impl RepairScheduler {
         } else if let Some(until) = self.pairs[place].mute_until {
             let soonest = if is_pulled { now } else { now + PULL_AGAIN_AFTER };
             self.want(place, Urgency::Returned, soonest.max(until));
+        }
+        if is_pulled && self.pairs[place].is_asked {
+            // Few audits should be open at once, because their digests share a bounded cache.
+            self.want(place, Urgency::Asked, FRONT_OF_QUEUE);
         }
         for other in self.places_of(task.group.vnode) {
             let pair = &mut self.pairs[other];
@@ -243,14 +249,23 @@ impl RepairScheduler {
         }
     }
 
-    /// Records the end of an attempt to fetch hints. Schedules a retry if it failed and the hints are needed to recover
-    /// from a data loss.
-    pub(super) fn hints_ended(&mut self, PullTask { group, source, .. }: PullTask, is_pulled: bool, now: Instant) {
-        if is_pulled {
-            self.hints_owed.remove(&(group, source));
-        } else if self.hints_owed.contains(&(group, source)) {
-            self.queue.insert((Urgency::Hints, now + PULL_AGAIN_AFTER, Duty::Hints(group, source)));
-        }
+    /// Records the end of a pull that lacks only objects which this replica has refused. It is repeated at `at`.
+    pub(super) fn ended_with_refusals(&mut self, task: PullTask, at: Instant) {
+        let Some(place) = self.place_of_task(task) else { return self.hints_ended(task, false, at) };
+        let is_audited = self.is_still_asked(task);
+        let lacks_only_owed = self.progress(task).is_some_and(|progress| progress.lacks_only_owed);
+        self.change(place, |pair| {
+            (pair.is_running, pair.is_pulled, pair.patience) = (false, false, 1);
+            pair.is_asked &= !is_audited;
+            // The refused keys of a wounded virtual node stay wounded, so the others can vote.
+            pair.mute_until.take_if(|until| pair.is_owed && lacks_only_owed && *until <= task.begun);
+        });
+        self.want(place, task.urgency.min(Urgency::Returned), at);
+    }
+
+    /// The index of the pair of `task`; `None` for a pull of hints.
+    fn place_of_task(&self, task: PullTask) -> Option<usize> {
+        self.place(task.group, task.source).filter(|_| task.urgency != Urgency::Hints)
     }
 
     /// Records whether a finished repair session had an intact source replica (`is_whole`). Intact means free of
@@ -268,6 +283,8 @@ impl RepairScheduler {
     pub(super) fn compare_anew(&mut self, now: Instant) {
         // A sweep proves that no node holds hints.
         self.hint_holders.clear();
+        let progress = core::mem::take(&mut self.progress).into_iter();
+        self.progress = progress.filter(|((group, source), _)| self.place(*group, *source).is_some()).collect();
         for place in 0..self.pairs.len() {
             self.pairs[place].is_heard_whole = false;
             self.want(place, Urgency::Round, now);
@@ -317,7 +334,8 @@ impl RepairScheduler {
     /// Postpones a repair pull until the replica to pull from is reachable. Returns true if an operator had requested
     /// the pull.
     pub(super) fn put_off(&mut self, task: PullTask) -> bool {
-        let Some(place) = self.place(task.group, task.source) else { return false };
+        self.running_hints.remove(&(task.group, task.source));
+        let Some(place) = self.place_of_task(task) else { return false };
         self.change(place, |pair| {
             (pair.is_running, pair.is_put_off) = (false, true);
             core::mem::take(&mut pair.is_asked)
@@ -326,7 +344,7 @@ impl RepairScheduler {
 
     /// Queues a pull again for the time `until`, without counting it as failed.
     pub(super) fn postpone(&mut self, task: PullTask, until: Instant) {
-        match self.place(task.group, task.source).filter(|_| task.urgency != Urgency::Hints) {
+        match self.place_of_task(task) {
             Some(place) => {
                 self.change(place, |pair| pair.is_running = false);
                 self.want(place, task.urgency, until);
@@ -339,7 +357,7 @@ impl RepairScheduler {
     /// ended, or until `until`.
     pub(super) fn wait_for_group(&mut self, task: PullTask, until: Instant) {
         self.postpone(task, until);
-        if let Some(place) = self.place(task.group, task.source).filter(|_| task.urgency != Urgency::Hints) {
+        if let Some(place) = self.place_of_task(task) {
             self.pairs[place].is_waiting = true;
         }
     }
@@ -428,10 +446,17 @@ impl RepairScheduler {
         for place in 0..self.pairs.len() {
             let Pair { group, source: other, .. } = self.pairs[place];
             if copies.is_none_or(|copies| group.copies.ring == copies) && source.is_none_or(|source| source == other) {
-                self.change(place, |pair| pair.is_asked = true);
-                self.want(place, Urgency::Asked, now);
+                self.ask_pair(place, now);
             }
         }
+    }
+
+    /// Queues a comparison of one pair from its first token.
+    fn ask_pair(&mut self, place: usize, now: Instant) {
+        self.change(place, |pair| (pair.is_asked, pair.asks) = (true, pair.asks.wrapping_add(1)));
+        let Pair { group, source, .. } = self.pairs[place];
+        self.progress.entry((group, source)).and_modify(|progress| progress.audit = Audit::Unbegun);
+        self.want(place, Urgency::Asked, now);
     }
 
     /// Cancels the comparisons that operators have asked for, except those that are needed anyway.
@@ -447,45 +472,33 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues a pull of the hints that `holder` keeps for this node in `group`.
-    pub(crate) fn offered(&mut self, group: ReplicaGroup, holder: NodeId) {
-        // Use a constant due time, so that a repeated offer of the same hints does not add a second queue entry.
-        if self.queue.len() < self.pairs.len() + HINT_OFFERS_MAX {
-            self.queue.insert((Urgency::Hints, Instant(0), Duty::Hints(group, holder)));
-        }
-    }
-
-    /// Queues urgent pulls of a wounded vnode from all its other replicas. Returns false if it has no other replica.
+    /// Queues urgent pulls of a wounded vnode from all its other replicas, and from the holders of its hints. Returns false
+    /// if it has no other replica.
     pub(super) fn owe(&mut self, vnode: VNode, now: Instant) -> bool {
         self.note_cause(BehindCause::DataLost);
         let places = self.places_of(vnode);
         for place in places.clone() {
-            self.change(place, |pair| {
-                (pair.is_pulled, pair.is_owed, pair.is_heard_whole) = (false, true, false);
-                pair.older = None;
-                pair.position.take_if(|_| !is_planted(Planted::CursorOutlivesWound));
-            });
+            self.change(place, |pair| (pair.is_pulled, pair.is_owed, pair.is_heard_whole) = (false, true, false));
             self.want(place, Urgency::Wounded, now);
         }
-        self.holder_positions.retain(|(group, _), _| group.vnode != vnode || is_planted(Planted::CursorOutlivesWound));
-        let holders = self.hint_holders.extract_if(.., |(group, _)| group.vnode == vnode);
-        for (group, holder) in holders.collect::<Vec<_>>() {
-            if self.hints_owed.len() < HINT_OFFERS_MAX {
-                self.hints_owed.insert((group, holder));
-            }
-            self.offered(group, holder);
-        }
+        self.progress_of(vnode).for_each(|(_, progress)| progress.lacks_only_owed = false);
+        self.owe_hints(vnode);
         !places.is_empty()
     }
 
     /// Stops waiting for some replicas to restore the lost data of `vnode`. `is_gone` selects these replicas.
     pub(super) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
         for place in self.places_of(vnode) {
-            self.change(place, |pair| {
-                if is_gone(pair.source) {
-                    (pair.is_owed, pair.mute_until) = (false, None);
-                }
-            });
+            let Pair { group, source, is_owed, .. } = self.pairs[place];
+            if !is_gone(source) {
+                continue;
+            }
+            self.change(place, |pair| (pair.is_owed, pair.mute_until) = (false, None));
+            // The cursors of a source that returns would pass its copies of the damaged records.
+            if is_owed {
+                self.change(place, |pair| (pair.position, pair.older) = (None, None));
+                self.forget_progress(|other, node| (other, node) == (group, source), vnode);
+            }
         }
     }
 

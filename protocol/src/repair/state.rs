@@ -1,6 +1,11 @@
 //! A shard's state for repair. Its fields are visible only within `repair`; other operations read it through
 //! `local_replica`, and report to it through `interface`.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
 use super::complete::Incomplete;
 use super::fingerprints::Fingerprints;
 use super::hints::state::Hints;
@@ -9,6 +14,8 @@ use super::ingest::state::Ingest;
 use super::messages::RepairCursor;
 use super::rate_limiter::RepairRateLimiter;
 use super::scheduler::{PullTask, RepairScheduler};
+use super::sources::Sources;
+use super::stalls::Stalls;
 use super::store_scan::peer_scan::PeerScan;
 use super::wounds::state::{Wounded, Wounds};
 use crate::boot::Boot;
@@ -17,7 +24,7 @@ use crate::membership::own_vnodes;
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ReplicaGroup, TokenRange, VNode};
+use crate::ring::{Copies, ReplicaGroup, TokenRange, VNode};
 use crate::stats::RepairCounters;
 use crate::ticket::{Lsn, Ticket};
 use crate::view::{ClusterView, ConflictPolicy};
@@ -33,14 +40,21 @@ pub(crate) struct RepairState {
     pub(super) hints: Hints,
     pub(super) ingest: Ingest,
     pub(super) incomplete: Incomplete,
-    /// The results of merging objects fetched by repair, each with the ID of its repair session. They are delivered
-    /// once the current event has been handled.
-    pub(super) merged: Vec<(Ticket, Result<(), Refusal>)>,
+    pub(super) sources: Sources,
+    pub(super) stalls: Stalls,
+    /// The results of merging objects fetched by repair, each with the ticket of its pull and the index of its object.
+    /// They are delivered once the current event has been handled.
+    pub(super) merged: Vec<(Ticket, Option<u16>, Result<(), Refusal>)>,
     /// The IDs of the operations that were in progress at the last topology change. They may carry old versions of
     /// deleted objects, so the next tombstone garbage collection waits for them.
     pub(super) begun_before: Vec<Ticket>,
     /// The number of repair pulls in progress.
     pub(super) pulls: usize,
+    /// The generation of the ticket of the latest step of a pull.
+    steps: u32,
+    pub(super) slice_objects: u32,
+    /// The sorted keyspaces of each replication factor that a scan has needed in this view.
+    pub(super) keyspaces: BTreeMap<Copies, Option<Arc<[Bytes]>>>,
     /// The store scans that this shard is running for its peers' repair requests.
     pub(super) peer_scans: Vec<PeerScan>,
     pub(super) rate_limiter: RepairRateLimiter,
@@ -65,9 +79,15 @@ impl RepairState {
             hints: Hints::new(*salt, limits.hint_bytes_max),
             ingest: Ingest::default(),
             incomplete: Incomplete::default(),
+            sources: Sources::default(),
+            stalls: Stalls::default(),
             merged: Vec::new(),
             begun_before: Vec::new(),
             pulls: 0,
+            // Peers may still answer the requests from before a restart.
+            steps: xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes()) as u32,
+            slice_objects: limits.slice_objects,
+            keyspaces: BTreeMap::new(),
             peer_scans: Vec::new(),
             rate_limiter: RepairRateLimiter::new(limits),
             is_below_reserve: false,
@@ -76,7 +96,7 @@ impl RepairState {
             pulls_done: [0; 5],
         };
         repair.resume(boot);
-        repair.wound(view, wounded, Instant(0));
+        repair.wound(view, wounded, None);
         for range in non_voting {
             let bits = view.ring.bits();
             (bits.vnode(range.first).0..=bits.vnode(range.last).0)
@@ -88,8 +108,13 @@ impl RepairState {
 
     /// True if other replicas may rely on cursors for `group`: this node is intact, and no fill may follow.
     pub(super) fn has_valid_history(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
+        self.is_intact_source(view, group) && self.logs_all_changes(view, group)
+    }
+
+    /// True if every object that `group` gains gets a log record, so that pulls by cursor find it.
+    pub(super) fn logs_all_changes(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
         let is_coming = !view.is_present(group) && view.is_replica(group);
-        self.is_intact_source(view, group) && !is_coming && !self.ingest.changes_keys_of(group)
+        !is_coming && !self.ingest.changes_keys_of(group) && !self.wounds.is_wide(group.vnode)
     }
 
     /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.
@@ -107,19 +132,28 @@ impl RepairState {
 
     /// Marks `ranges` as wounded, meaning that this replica may have lost data in them. It does not serve these ranges
     /// until it has repaired them from every other replica.
-    pub(super) fn wound(&mut self, view: &ClusterView, ranges: &[TokenRange], now: Instant) {
-        let bits = view.ring.bits();
+    ///
+    /// `found_at` is `None` at a start. The shard has then forgotten which keys it must write again, so no cursor stays.
+    pub(super) fn wound(&mut self, view: &ClusterView, ranges: &[TokenRange], found_at: Option<Instant>) {
+        let (bits, now) = (view.ring.bits(), found_at.unwrap_or_default());
         let has_registers = view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
         for range in ranges {
             for vnode in (bits.vnode(range.first).0..=bits.vnode(range.last).0).map(VNode) {
                 let whole = bits.tokens(vnode);
                 let part = TokenRange { first: whole.first.max(range.first), last: whole.last.min(range.last) };
+                let is_record = range.first == range.last && found_at.is_some() && self.wounds.takes_record(vnode);
                 self.fingerprints.forget(vnode, part);
-                self.history.forget_bases(vnode);
                 self.ingest.distrust(vnode);
+                if !is_record {
+                    self.history.forget_bases(vnode);
+                    self.scheduler.forget_cursors(vnode);
+                    self.scheduler.forget_progress(|_, _| true, vnode);
+                }
                 if self.scheduler.owe(vnode, now) {
-                    self.history.draw_lineage(vnode);
-                    self.wounds.add(vnode, part);
+                    if !is_record {
+                        self.history.draw_lineage(vnode);
+                    }
+                    self.wounds.add(vnode, part, is_record);
                     self.recheck_complete(view, vnode);
                     if has_registers {
                         self.mute(vnode, now);
@@ -137,9 +171,33 @@ impl RepairState {
         self.ingest.begin_fill(task, own);
     }
 
-    /// True if another pull may start. Those in a lane do not count.
+    /// True if another pull may start. Those in a lane do not count, and neither does one pull of hints.
     pub(super) fn may_pull(&self) -> bool {
-        self.pulls < PULLS_MAX + self.ingest.lanes.pulls().count() && !self.ingest.delays_pulls()
+        let uncounted = self.ingest.lanes.pulls().count() + usize::from(self.scheduler.is_pulling_hints());
+        self.pulls < PULLS_MAX + uncounted && !self.ingest.delays_pulls()
+    }
+
+    /// True if a pull of hints may start, however many others run.
+    pub(super) fn may_pull_hints(&self) -> bool {
+        !self.scheduler.is_pulling_hints() && !self.ingest.delays_pulls()
+    }
+
+    /// Returns the ticket for the next step of the pull `ticket`.
+    pub(super) fn draw_step(&mut self, ticket: Ticket) -> Ticket {
+        self.steps = self.steps.wrapping_add(1);
+        Ticket { generation: self.steps, ..ticket }
+    }
+
+    /// The sorted keyspaces with `copies`; `None` if there are no others.
+    pub(super) fn keyspaces_among(&mut self, view: &ClusterView, copies: Copies) -> Option<Arc<[Bytes]>> {
+        let list = || {
+            let names = view.keyspaces.iter().map(|keyspace| keyspace.name.as_bytes());
+            let names = names.filter(|name| view.place(name).is_some_and(|(_, other)| other == copies));
+            let mut names: Vec<Bytes> = names.map(Bytes::copy_from_slice).collect();
+            names.sort_unstable();
+            (names.len() < view.keyspaces.len()).then(|| names.into())
+        };
+        self.keyspaces.entry(copies).or_insert_with(list).clone()
     }
 }
 

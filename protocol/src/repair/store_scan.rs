@@ -9,127 +9,45 @@
 //! peer is sent only once the data that it describes are durable. The peer gets a refusal instead if the epoch has
 //! changed, or the virtual node has been wounded, since the scan began.
 //!
+//! A scan for one replica group names its keyspaces, so that the store reads little of the others.
+//!
 //! A repair pull sends the same request to the other replica and to the local store, and compares the answers.
 
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-
 use super::change_scan::ChangeScan;
-use super::messages::{ChangeAnswer, ChangeAsk, FillPage, PageAsk, RecordPage, SourceState, StartOffer, Wanted};
+use super::messages::SourceState;
 use super::rate_limiter::RepairTraffic;
-use super::tree_node::{TreeNode, mark_of, part_of};
+use super::tree_node::{mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
-use crate::limits::{
-    OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX, PEER_SCANS_MAX, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES,
-    SCANS_PER_PEER_MAX,
-};
+use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES};
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
-use crate::view::ClusterView;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
-use operation::{RecordExport, ScanRequester, StoreScan, Task};
+use operation::{ScanRequester, StoreScan, Task};
 use peer_scan::PeerScan;
+use peers::take_room;
 
 pub(crate) use export::exported;
+pub(crate) use peers::{PeerAsk, asked, send_status};
 
 mod export;
 pub(crate) mod operation;
 pub(crate) mod peer_scan;
+mod peers;
 
 /// The shortest possible pause between scan steps. It yields to the event loop, so that client requests can run.
 const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
-
-pub(crate) fn asked(
-    question: PeerRequest,
-    group: ReplicaGroup,
-    ask: PeerAsk,
-    operations: &mut InFlight,
-    cx: &mut Context<'_>,
-) {
-    if let Err(refusal) = admit(question, group, operations, cx) {
-        let ticket = question.ticket;
-        return cx.send_back(question.peer, PeerMessage::PullRefused { ticket, refusal });
-    }
-    let task = match ask {
-        PeerAsk::Compare(parts) => Task::compare(group, in_order(parts, |part| *part)),
-        PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
-        PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens, None)),
-        PeerAsk::Page(PageAsk { tokens, dictionaries }) => Task::Export(RecordExport::new(tokens, Some(dictionaries))),
-        PeerAsk::Start => Task::Start,
-        PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
-            match cx.state.local_replica().merged_upto(cx.members.view(), group, cursor) {
-                Some(since) => Task::Changes(ChangeScan::answering(since, tokens, known, cx.now.instant)),
-                None => Task::RefuseCursor,
-            }
-        }
-    };
-    begin(ScanRequester::Peer(question), group, task, operations, cx);
-}
-
-fn admit(
-    question: PeerRequest,
-    group: ReplicaGroup,
-    operations: &mut InFlight,
-    cx: &mut Context<'_>,
-) -> Result<(), Refusal> {
-    if !cx.members.view().has(group) {
-        return Err(Refusal::UnknownKeyspace);
-    }
-    // A repeated request means that the peer has given up on the first one, so cancel the earlier scan. The Merkle tree
-    // hashes that it computed stay cached.
-    let peer_scans = &mut cx.state.repair.peer_scans;
-    if let Some(place) =
-        peer_scans.iter().position(|store_scan| (store_scan.peer, store_scan.group) == (question.peer, group))
-    {
-        operations.remove(peer_scans.swap_remove(place).ticket);
-    }
-    let of_peer = peer_scans.iter().filter(|store_scan| store_scan.peer == question.peer).count();
-    let has_room = peer_scans.len() < PEER_SCANS_MAX && of_peer < SCANS_PER_PEER_MAX && operations.has_room();
-    if !has_room {
-        probe::reach(Probe::TooManyPeerScans);
-        return Err(Refusal::Busy);
-    }
-    Ok(())
-}
-
-#[derive(Debug)]
-pub(crate) enum PeerAsk {
-    /// A request for the digests of Merkle tree nodes, from [`PeerMessage::Compare`].
-    Compare(Vec<TreeNode>),
-    /// A request for objects, from [`PeerMessage::Want`], with the maximum number of objects in the answer.
-    Want(Vec<Wanted>, u16),
-    /// A request for the objects written after a cursor, from [`PeerMessage::WantChanges`].
-    Changes(ChangeAsk),
-    /// A request for raw stored records to import in bulk, from [`PeerMessage::WantRecords`].
-    Records(TokenRange),
-    Page(PageAsk),
-    Start,
-}
-
-/// Sorts the requested Merkle tree nodes by token, and drops any that overlap an earlier one. So a request with
-/// overlapping tree nodes gets no valid answer.
-fn in_order<T>(mut asked: Vec<T>, part: impl Fn(&T) -> TreeNode) -> Vec<T> {
-    asked.sort_by_key(|one| part(one).span());
-    let mut end = 0;
-    asked.retain(|one| {
-        let (first, behind) = part(one).span();
-        let is_apart = end <= first;
-        end = end.max(behind);
-        is_apart
-    });
-    asked
-}
 
 /// Starts a scan of the local store, or answers the requester immediately if nothing has to be read.
 pub(crate) fn begin(
@@ -139,14 +57,21 @@ pub(crate) fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let (source_state, epoch) = (SourceState::of(group, cx), cx.members.epoch());
+    let (mut source_state, epoch) = (SourceState::of(group, cx), cx.members.epoch());
     let cursors = match (requester, &task) {
         (ScanRequester::Peer(_), Task::Start | Task::Changes(_)) if source_state.cursor.is_some() => {
             cx.state.repair.scheduler.cursors_for(group)
         }
         _ => Vec::new(),
     };
-    let mut store_scan = StoreScan { requester, group, task, source_state, cursors, epoch, rest: VecDeque::new() };
+    // A damaged record gets a new one when it is repaired, so a cursor may pass it. An older requester would also let the
+    // cursor pass the old objects that it refuses from a wounded source.
+    if let (Task::Changes(ChangeScan { bytes_max: Some(_), .. }), None) = (&task, source_state.cursor) {
+        probe::reach(Probe::DamagedSourceKeepsCursor);
+        source_state.cursor = Some(cx.state.repair.history.cursor(group, cx.state.durability.appended()));
+    }
+    let rest = VecDeque::new();
+    let mut store_scan = StoreScan { requester, group, task, source_state, cursors, epoch, rest, waits_since: None };
     store_scan.plan(cx);
     let ticket = operations.insert(Operation::StoreScan(Box::new(store_scan)), None);
     if let ScanRequester::Peer(question) = requester {
@@ -160,13 +85,16 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
     let (rate_limiter, entries) = (&mut cx.state.repair.rate_limiter, page.objects.len() + page.skipped);
     rate_limiter.spend(RepairTraffic::Objects, entries as u64 * SCANNED_ENTRY_BYTES + page.bytes, cx.now.instant);
-    if matches!(store_scan.task, Task::Forget | Task::RemoveDropped) {
+    if matches!(store_scan.task, Task::Forget { .. } | Task::RemoveDropped) {
         rate_limiter.spend_removals(page.objects.len(), cx.now.instant);
     }
     cx.state.repair.counters.repair_scanned_keys += page.objects.len() as u64;
+    store_scan.waits_since = None;
     store_scan.take(page, cx);
-    if let Task::Changes(scan) = &mut store_scan.task {
-        scan.after_page(&mut store_scan.rest, cx.now.instant);
+    match (&mut store_scan.task, store_scan.requester) {
+        (Task::Changes(scan), _) => scan.after_page(&mut store_scan.rest, cx.now.instant),
+        (Task::Survey(_), ScanRequester::Pull(step)) => pull::on_survey_page(step, operations, cx),
+        _ => {}
     }
     // Apply the rate limit after the last page too. Most virtual nodes fit in one page, and would otherwise escape the
     // limit.
@@ -183,6 +111,10 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         return;
     }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
+    if let Some(until) = store_scan.export_waits_until(cx) {
+        return operations.wake_at(ticket, until);
+    }
+    store_scan.waits_since = Some(cx.now.instant);
     if store_scan.begin_export(ticket, cx) {
         return;
     }
@@ -194,38 +126,27 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         }
     }
     if !store_scan.rest.is_empty() {
-        let whole = store_scan.task.reads_objects();
         let ranges = store_scan.rest.iter().copied().take(SCAN_RANGES_MAX).collect();
-        if let Task::Changes(ChangeScan { since, .. }) = store_scan.task {
-            return cx.effects.push(Effect::ScanSince { ticket, ranges, whole, since });
-        }
-        if let Task::RemoveDropped = store_scan.task {
-            return dropped_keyspaces::scan(ticket, ranges, operations, cx);
-        }
-        let needs_names = !whole && matches!(store_scan.task, Task::Forget | Task::Survey(_));
-        return match needs_names.then(|| lone_keyspace(store_scan.group, cx.members.view())).flatten() {
-            Some(keyspace) => cx.scan_keyspace(ticket, ranges, keyspace),
-            None => cx.scan(ticket, ranges, whole),
+        let keyspaces = match &store_scan.task {
+            Task::RemoveDropped => return dropped_keyspaces::scan(ticket, ranges, operations, cx),
+            Task::Count { keyspaces, .. } => keyspaces.clone(),
+            _ => cx.state.repair.keyspaces_among(cx.members.view(), store_scan.group.copies),
         };
+        let whole = store_scan.task.reads_objects();
+        return cx.effects.push(match (keyspaces, store_scan.task.since()) {
+            (Some(keyspaces), since) => Effect::ScanAmong { ticket, ranges, whole, since, keyspaces },
+            (None, Some(since)) => Effect::ScanSince { ticket, ranges, whole, since },
+            (None, None) => Effect::Scan { ticket, ranges, whole, keyspace: None },
+        });
     }
     // The pages of a fill come from runs, which are durable.
     let is_for_peer =
         matches!(store_scan.requester, ScanRequester::Peer(_)) && !matches!(store_scan.task, Task::Export(_));
-    let speaks_of_disk = is_for_peer || matches!(store_scan.task, Task::RemoveDropped);
+    let speaks_of_disk = is_for_peer || matches!(store_scan.task, Task::RemoveDropped | Task::Forget { .. });
     // A scan for this shard's own repair session need not wait for durability here. The session waits once, at its end.
     if !speaks_of_disk || cx.await_all_durable(ticket) {
         answer(ticket, operations, cx);
     }
-}
-
-/// The keyspace of `group`, if it has only one and this node keeps other groups of its virtual node. The store can list a
-/// small keyspace without reading those.
-fn lone_keyspace(group: ReplicaGroup, view: &ClusterView) -> Option<Bytes> {
-    let keeps_others =
-        view.copies().any(|copies| copies != group.copies && view.is_replica(ReplicaGroup { copies, ..group }));
-    let names = view.keyspaces.iter().map(|keyspace| keyspace.name.as_bytes());
-    let mut names = names.filter(|name| view.place(name).is_some_and(|(_, copies)| copies == group.copies));
-    names.next().filter(|_| keeps_others && names.next().is_none()).map(Bytes::copy_from_slice)
 }
 
 /// Ends the scans for pulls and peers, whose virtual nodes a split has renumbered. The peers repeat their requests.
@@ -245,12 +166,12 @@ pub(super) fn end_for_others(operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.repair.peer_scans.clear();
 }
 
-/// True if this scan is useless, because the repair session that requested it has failed. The Merkle tree hashes
+/// True if this scan is useless, because the pull that requested it has failed or moved on. The Merkle tree hashes
 /// computed so far stay cached for the retry.
 fn is_abandoned(ticket: Ticket, operations: &mut InFlight) -> bool {
     match operations.get_mut(ticket) {
         Some(Operation::StoreScan(store_scan)) => match store_scan.requester {
-            ScanRequester::Pull(pull) => operations.get_mut(pull).is_none(),
+            ScanRequester::Pull(step) => !pull::awaits_scan(step, operations),
             ScanRequester::Peer(_) | ScanRequester::Own => false,
         },
         Some(_) | None => false,
@@ -261,79 +182,22 @@ fn is_abandoned(ticket: Ticket, operations: &mut InFlight) -> bool {
 /// required.
 pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.remove(ticket) else { return };
-    let refusal = store_scan.why_outdated(cx);
-    let StoreScan { requester, group, task, source_state, cursors, .. } = *store_scan;
-    match requester {
-        ScanRequester::Pull(pull) => pull::on_scan_ended(pull, task, operations, cx),
-        ScanRequester::Own => hints::on_scan_ended(group, &task, cx),
+    match store_scan.requester {
+        ScanRequester::Pull(step) => pull::on_scan_ended(step, store_scan.task, operations, cx),
+        ScanRequester::Own => hints::on_scan_ended(store_scan.group, &store_scan.task, cx),
         ScanRequester::Peer(question) => {
-            cx.state.repair.peer_scans.retain(|store_scan| store_scan.ticket != ticket);
-            let PeerRequest { peer, ticket, .. } = question;
-            if let Some(refusal) = refusal {
-                let is_of_epoch = refusal == Refusal::EpochTooOld;
-                probe::reach(if is_of_epoch { Probe::PeerScanOutlivesEpoch } else { Probe::PeerScanMeetsDamage });
-                return cx.send_back(peer, PeerMessage::PullRefused { ticket, refusal });
-            }
-            let answer = match task {
-                Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
-                Task::Changes(scan) => {
-                    let (first, is_behind) = (scan.tokens.first, cx.state.repair.scheduler.is_behind(group, peer.node));
-                    let (objects, next) = scan.into_objects();
-                    let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects, cursors }));
-                    PeerMessage::Changes { ticket, source_state, answer }
-                }
-                Task::Export(RecordExport { page: Some(page), known_dictionaries: Some(_), .. }) => {
-                    PeerMessage::Page { ticket, source_state, page: Box::new(page) }
-                }
-                Task::Export(RecordExport { page: Some(FillPage { first, next, records, .. }), .. }) => {
-                    let page = Box::new(RecordPage { first, next, records: records.records });
-                    PeerMessage::Records { ticket, source_state, page }
-                }
-                Task::Start => {
-                    let base = cx.state.repair.history.base(group).filter(|_| source_state.cursor.is_some());
-                    PeerMessage::Start { ticket, source_state, offer: Box::new(StartOffer { base, cursors }) }
-                }
-                Task::RefuseCursor => PeerMessage::Changes { ticket, source_state, answer: Box::new(None) },
-                Task::Give { wanted, objects, lsns, left, .. } => {
-                    let done = wanted.len().saturating_sub(left.into());
-                    let unknown = wanted.into_iter().take(done).flat_map(|(_, marks)| marks).collect();
-                    PeerMessage::Objects { ticket, source_state: Box::new(source_state), left, objects, unknown, lsns }
-                }
-                Task::Export(_)
-                | Task::Survey(_)
-                | Task::List { .. }
-                | Task::Doubt { .. }
-                | Task::Forget
-                | Task::Count
-                | Task::RemoveDropped => {
-                    return;
-                }
-            };
-            cx.send_back(peer, answer);
+            cx.state.repair.peer_scans.retain(|known| known.ticket != ticket);
+            peers::answer(question, *store_scan, cx);
         }
     }
 }
 
 impl StoreScan {
-    /// The reason why a peer must not rely on this scan, if there is one.
-    ///
-    /// An answer is stamped with the current epoch, and the peer concludes that it has all writes of earlier epochs.
-    /// A scan that began in such an epoch lacks the writes that arrived behind its position. Likewise, a scan that has
-    /// met damage omits objects, although its `source_state` says that this replica is intact.
-    fn why_outdated(&self, cx: &Context<'_>) -> Option<Refusal> {
-        if is_planted(Planted::OutdatedScanAnswered) {
-            return None;
-        }
-        if self.epoch != cx.members.epoch() {
-            return Some(Refusal::EpochTooOld);
-        }
-        let is_intact = cx.state.repair.is_intact_source(cx.members.view(), self.group);
-        (self.source_state.is_whole && !is_intact).then_some(Refusal::Unreadable)
-    }
-
-    /// True if the current step has read all its token ranges, but the Merkle tree digests need a further step.
+    /// True if the current step has read all its token ranges, but the scan needs a further step.
     fn has_step_left(&self) -> bool {
-        self.rest.is_empty() && matches!(&self.task, Task::Compare(sums) if !sums.is_covered())
+        self.rest.is_empty()
+            && (matches!(&self.task, Task::Compare(sums) if !sums.is_covered())
+                || matches!(&self.task, Task::Count { parts, .. } if !parts.is_empty()))
     }
 
     /// Sets `rest` to the token ranges that this scan must read next. They depend on the scan's purpose (`task`).
@@ -347,8 +211,12 @@ impl StoreScan {
             Task::Give { wanted, .. } => wanted.iter().map(|(part, _)| part.tokens(vnode, bits)).collect(),
             Task::Changes(scan) if cx.state.repair.history.has_changed(vnode, scan.since) => [scan.tokens].into(),
             Task::Changes(_) | Task::Export(_) | Task::RefuseCursor | Task::Start => VecDeque::new(),
-            Task::Forget | Task::Survey(_) => [bits.tokens(vnode)].into(),
-            Task::Count => hints::places(cx.members),
+            Task::Forget { .. } | Task::Survey(_) => [bits.tokens(vnode)].into(),
+            Task::Count { parts, keyspaces, .. } => {
+                let ranges;
+                (ranges, *keyspaces) = parts.pop().unwrap_or_default();
+                ranges
+            }
             Task::RemoveDropped => cx.members.own_vnodes().map(|vnode| bits.tokens(vnode)).collect(),
         };
     }
@@ -357,14 +225,22 @@ impl StoreScan {
     fn take(&mut self, page: ScannedPage, cx: &mut Context<'_>) {
         let bits = cx.members.view().ring.bits();
         if let Task::Compare(sums) = &mut self.task {
-            let (first_page, fingerprints) =
-                ((&page, bits.tokens(self.group.vnode)), &mut cx.state.repair.fingerprints);
-            if sums.fit_leaves(first_page, self.rest.front(), fingerprints, cx.now.instant) {
+            // A page that ends the step is no reason to divide the slice.
+            if let Some(upto) = page.upto {
+                let read = self.rest.iter().take_while(|range| range.first <= upto);
+                let names_min = probe::small(cx.state.repair.slice_objects as usize).div_ceil(ESTIMATE_PART_OF_SLICE);
+                let read = read.map(|range| TokenRange { last: range.last.min(upto), ..*range });
+                sums.count_page((page.objects.len() + page.skipped, names_min), read, bits);
+            }
+            if sums.fit_leaves((&page, bits), self.rest.front(), &mut cx.state.repair.fingerprints, cx.now.instant) {
                 self.plan(cx);
             }
         }
+        if matches!(&self.task, Task::Compare(sums) if sums.is_oversized()) {
+            return self.rest.clear();
+        }
         for found in page.objects {
-            if let Task::Count = self.task {
+            if let Task::Count { .. } = self.task {
                 hints::counted(&found, cx);
             } else if let Task::RemoveDropped = self.task {
                 dropped_keyspaces::found(&found.key, cx);
@@ -446,23 +322,10 @@ impl StoreScan {
                     cx.remove(self.group, &found.key);
                 }
             }
-            Task::Forget => return hints::forget(self.group, &found.key, cx),
+            Task::Forget { removal, .. } => return hints::forget(self.group, *removal, &found.key, cx),
             Task::Survey(survey) => return survey.add(found),
-            Task::Export(_) | Task::RefuseCursor | Task::Start | Task::Count | Task::RemoveDropped => {}
+            Task::Export(_) | Task::RefuseCursor | Task::Start | Task::Count { .. } | Task::RemoveDropped => {}
         }
         true
     }
-}
-
-/// Reserves `bytes` from the memory budget that all scans for peers share. Returns false if the budget is exhausted;
-/// the peer then asks again later.
-fn take_room(peer_scans: &mut [PeerScan], requester: ScanRequester, group: ReplicaGroup, bytes: usize) -> bool {
-    let ScanRequester::Peer(PeerRequest { peer, .. }) = requester else { return true };
-    let held: usize = peer_scans.iter().map(|store_scan| store_scan.bytes).sum();
-    let own = peer_scans.iter_mut().find(|store_scan| (store_scan.peer, store_scan.group) == (peer, group));
-    let has_room = held + bytes <= PEER_SCANS_BYTES_MAX;
-    if let Some(own) = own.filter(|_| has_room) {
-        own.bytes += bytes;
-    }
-    has_room
 }

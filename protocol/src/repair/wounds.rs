@@ -3,6 +3,9 @@
 //! After a loss, an acknowledged write may survive on only one other replica, and it is unknown which one. This replica
 //! therefore serves no reads or writes in a wounded range until it has pulled the range from every other replica. That
 //! includes replicas that have lost data themselves.
+//!
+//! A damaged record is a wound of one token. It costs a pull by cursor and a fetch of its key from each other replica. Any
+//! other loss voids the cursors of its virtual node, which is then compared or filled.
 
 pub(crate) mod losses;
 pub(crate) mod state;
@@ -23,6 +26,7 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     let is_whole = repair.scheduler.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
     if is_whole && let Some(ranges) = repair.wounds.ranges.remove(&vnode) {
         repair.counters.vnodes_healed += 1;
+        repair.wounds.wide.remove(&vnode);
         let heard = repair.wounds.heard.remove(&vnode).unwrap_or_default();
         if heard.is_doubtful && heard.has_objects {
             probe::reach(Probe::HealedFromWoundedSource);
@@ -30,10 +34,18 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
             repair.counters.heals_uncertain += 1;
         }
         clean_up(cx);
-        conclude(cx);
-    } else if was_non_voting && !cx.state.repair.scheduler.is_mute() {
+        return conclude(cx);
+    }
+    narrow(vnode, cx);
+    if was_non_voting && !cx.state.repair.scheduler.is_mute() {
         conclude(cx);
     }
+}
+
+/// Reduces the wounds of `vnode` to the objects that this replica refuses, once it has everything else.
+pub(super) fn narrow(vnode: VNode, cx: &mut Context<'_>) {
+    let repair = &mut cx.state.repair;
+    repair.wounds.narrow(vnode, repair.scheduler.owed_tokens(vnode), cx.members.view().ring.bits());
 }
 
 /// Accepts the data loss in `vnode`: stops waiting for its unreachable replicas. The vnode is served again once it has

@@ -37,6 +37,8 @@ pub(crate) struct PulledBy {
     /// True if incremental repair should already have delivered this object. If the merge still changes the store, the
     /// `cursor_misses` counter is incremented.
     pub(crate) is_covered: bool,
+    /// The index of the object among those that the pull merges at once.
+    pub(crate) index: u16,
 }
 
 /// An object of another replica that is being merged into the store.
@@ -54,7 +56,7 @@ impl MergeSource {
     pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
             MergeSource::Peer(question) => question.reply(outcome, cx),
-            MergeSource::Pull(PulledBy { ticket, .. }) => cx.report_merged(ticket, outcome),
+            MergeSource::Pull(PulledBy { ticket, index, .. }) => cx.report_merged(ticket, Some(index), outcome),
             MergeSource::ReadRepair(Some(group)) if outcome.is_err() => {
                 cx.report_missed(group);
             }
@@ -180,7 +182,7 @@ impl Merge {
             cx.state.replica_counters.cursor_misses += u64::from(!is_lost);
         }
         let lsn = cx.append(self.group, &self.key, &merged);
-        note_hint(self.group, current.as_deref(), &merged, cx);
+        note_hint(self.group, current.as_deref(), (&merged, lsn), cx);
         if let Some(current) = current {
             *current = LoadResult::Object { object: merged, lsn };
         }
@@ -200,7 +202,12 @@ impl Merge {
 }
 
 /// Counts a newly stored object as a hint, unless this node is a replica of `group`.
-pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &EncodedObject, cx: &mut Context<'_>) {
+pub(crate) fn note_hint(
+    group: ReplicaGroup,
+    before: Option<&LoadResult>,
+    (now, lsn): (&EncodedObject, Lsn),
+    cx: &mut Context<'_>,
+) {
     if cx.members.view().is_replica(group) {
         return;
     }
@@ -208,6 +215,6 @@ pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &
         Some(LoadResult::Object { object, .. }) => object.bytes().len(),
         Some(LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable) | None => 0,
     };
-    cx.on_hint_stored(group, now.bytes().len().saturating_sub(before) as u64);
+    cx.on_hint_stored(group, now.bytes().len().saturating_sub(before) as u64, lsn);
     cx.state.replica_counters.hints_taken += 1;
 }

@@ -123,5 +123,8 @@ numbered! {
         Start = 0xad,
         WantPage = 0xae,
         Page = 0xaf,
+        /// Since peer version 7: the opcode of [`crate::wire::peer::PeerMessage::WantScanStatus`].
+        WantScanStatus = 0xb0,
+        ScanStatus = 0xb1,
     }
 }

@@ -213,6 +213,18 @@ pub enum PeerMessage {
         source_state: SourceState,
         page: Box<FillPage>,
     },
+    /// Asks whether the receiver still works on the repair request `ticket`, whose answer is late.
+    WantScanStatus {
+        ticket: Ticket,
+        group: ReplicaGroup,
+    },
+    /// The answer to `WantScanStatus`. It does not pass the answer to the request itself.
+    ScanStatus {
+        ticket: Ticket,
+        /// `None` if the request has not arrived, or was answered. Otherwise the estimated number of keys in the virtual
+        /// node, or 0 without an estimate.
+        working: Option<u64>,
+    },
     /// The answer of a replica that refuses another replica's repair request.
     PullRefused {
         /// The ID from the repair request that is refused.
@@ -302,6 +314,7 @@ impl PeerMessage {
             | PeerMessage::Start { .. }
             | PeerMessage::WantPage { .. }
             | PeerMessage::Page { .. } => PeerVersion::Six,
+            PeerMessage::WantScanStatus { .. } | PeerMessage::ScanStatus { .. } => PeerVersion::Seven,
             _ => PeerVersion::One,
         }
     }
@@ -323,6 +336,7 @@ impl PeerMessage {
             | PeerMessage::WantRecords { group, .. }
             | PeerMessage::WantStart { group, .. }
             | PeerMessage::WantPage { group, .. }
+            | PeerMessage::WantScanStatus { group, .. }
             | PeerMessage::HintsHeld { group, .. }
             | PeerMessage::HintsTaken { group, .. } => Some(group.vnode),
             PeerMessage::ListKeys { ask, .. } => ask.vnodes.first().copied(),
@@ -337,6 +351,7 @@ impl PeerMessage {
             | PeerMessage::Records { .. }
             | PeerMessage::Start { .. }
             | PeerMessage::Page { .. }
+            | PeerMessage::ScanStatus { .. }
             | PeerMessage::PullRefused { .. }
             | PeerMessage::Missed
             | PeerMessage::Stopping

@@ -109,6 +109,8 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
     match message {
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => cover.append(out),
+        PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
+        PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
         _ if version < PeerVersion::Four => {}
         PeerMessage::Compared { source_state, .. }
         | PeerMessage::Start { source_state, .. }
@@ -132,6 +134,8 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
     match message {
         PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => *cover = reader.read("cursor")?,
+        PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
+        PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
         _ if version < PeerVersion::Four => {}
         PeerMessage::Compared { source_state, .. }
         | PeerMessage::Start { source_state, .. }
@@ -214,6 +218,8 @@ messages! {
     Start { ticket, source_state, offer }
     WantPage { ticket, group, ask }
     Page { ticket, source_state, page }
+    WantScanStatus { ticket, group }
+    ScanStatus { ticket, working }
     PullRefused { ticket, refusal }
     HintsHeld { group, bytes }
     HintsTaken { group, mark }

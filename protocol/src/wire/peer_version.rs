@@ -19,13 +19,15 @@ numbered! {
         Five = 5,
         /// Adds the notice of a stop, fills that end with cursors, and topologies with split virtual nodes.
         Six = 6,
+        /// Adds the status of a scan for repair, and a requested size for its answers.
+        Seven = 7,
     }
 }
 
 impl PeerVersion {
     /// The lowest version that this code supports.
     pub const LOWEST: PeerVersion = PeerVersion::One;
-    pub const HIGHEST: PeerVersion = PeerVersion::Six;
+    pub const HIGHEST: PeerVersion = PeerVersion::Seven;
 
     /// The highest supported version between `lowest` and `highest`, if there is one.
     pub fn common(lowest: u8, highest: u8) -> Option<PeerVersion> {

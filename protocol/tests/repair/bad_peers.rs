@@ -72,7 +72,7 @@ fn want_changes(tokens: TokenRange, known: usize) -> PeerMessage {
     PeerMessage::WantChanges {
         ticket: TICKET,
         group: GROUP,
-        ask: Box::new(ChangeAsk { cursor, tokens, known: vec![1; known] }),
+        ask: Box::new(ChangeAsk { cursor, tokens, known: vec![1; known], bytes_max: None }),
     }
 }
 
@@ -85,6 +85,8 @@ fn told(world: &mut World, epoch: u64, message: PeerMessage) -> Vec<PeerMessage>
     world.told.clear();
     world.say_in(epoch, "guest", 0, message);
     world.pass(Duration::from_millis(10));
+    // The node's own pulls still wait for the guest.
+    world.told.retain(|message| !matches!(message, PeerMessage::WantScanStatus { .. }));
     core::mem::take(&mut world.told)
 }
 

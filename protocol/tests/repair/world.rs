@@ -22,6 +22,7 @@ use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBi
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::stats::Stats;
 use rondo_protocol::ticket::{Lsn, Ticket};
+use rondo_protocol::trouble::Trouble;
 use rondo_protocol::view::{ClusterView, ConflictPolicy};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::DataReply;
@@ -61,6 +62,10 @@ pub(crate) struct TestNode {
     pub(crate) held_loads: Option<Vec<Event>>,
     /// Bytes that scans have read.
     pub(crate) read: u64,
+    /// It never answers a scan.
+    pub(crate) scans_hang: bool,
+    /// While this is `Some`, the node is stopped, and collects the messages for it.
+    paused: Option<Vec<Transit>>,
     disk: DiskState,
     pub(crate) appended: Lsn,
 }
@@ -75,6 +80,11 @@ struct Transit {
 pub(crate) struct World {
     pub(crate) now: Now,
     pub(crate) latency: Duration,
+    /// The bytes a second of each direction of a link, and when it has sent its queue.
+    pub(crate) link_rate: u64,
+    link_free_at: BTreeMap<(NodeId, NodeId), Instant>,
+    /// Selects the messages that are lost.
+    pub(crate) loses: Box<dyn FnMut(&PeerMessage) -> bool>,
     /// The version of all links.
     pub(crate) version: PeerVersion,
     pub(crate) nodes: Vec<TestNode>,
@@ -94,6 +104,8 @@ pub(crate) struct Shape {
     pub(crate) nodes: Vec<&'static str>,
     pub(crate) guests: Vec<&'static str>,
     pub(crate) copies: u8,
+    /// The copies of the keyspace `sib`, if they differ.
+    pub(crate) sibling_copies: Option<u8>,
     /// Guests own nothing, so they are last on the preference lists.
     pub(crate) are_guests_poor: bool,
     pub(crate) bits: u8,
@@ -113,6 +125,7 @@ impl Default for Shape {
             nodes: vec!["n1", "n2"],
             guests: Vec::new(),
             copies: 2,
+            sibling_copies: None,
             are_guests_poor: false,
             bits: 1,
             repair_rate: 32 << 20,
@@ -161,6 +174,8 @@ impl Shape {
                 hangs: false,
                 held_loads: None,
                 read: 0,
+                scans_hang: false,
+                paused: None,
                 disk: DiskState::Writable,
                 appended: Lsn(0),
             }
@@ -168,6 +183,9 @@ impl Shape {
         World {
             now: Now { instant: Instant::from_millis(1000), wall: Hlc::from_millis(START_MILLIS) },
             latency: Duration::from_micros(50),
+            link_rate: u64::MAX,
+            link_free_at: BTreeMap::new(),
+            loses: Box::new(|_| false),
             version: PeerVersion::HIGHEST,
             nodes: nodes.collect(),
             in_transit: VecDeque::new(),
@@ -182,7 +200,8 @@ impl Shape {
 
     /// The view of one node.
     pub(crate) fn view(&self, epoch: u64, me: &str) -> Arc<ClusterView> {
-        let keyspaces = support::keyspaces(self.copies);
+        let mut keyspaces = support::keyspaces(self.copies);
+        keyspaces[1].replicas = self.sibling_copies.unwrap_or(self.copies);
         if !self.is_second_coming {
             return support::view(epoch, me, self.ring(), keyspaces);
         }
@@ -232,7 +251,8 @@ impl World {
     pub(crate) fn pass(&mut self, time: Duration) {
         let end = self.now.instant + time;
         loop {
-            let wakes = (0..self.nodes.len()).filter_map(|node| Some((self.nodes[node].core.next_deadline()?, node)));
+            let running = (0..self.nodes.len()).filter(|node| self.nodes[*node].paused.is_none());
+            let wakes = running.filter_map(|node| Some((self.nodes[node].core.next_deadline()?, node)));
             let wake = wakes.min().filter(|(due, _)| *due < end);
             let transit_due = self.in_transit.front().map(|transit| transit.due).filter(|due| *due < end);
             if let Some((due, node)) = wake.filter(|(due, _)| transit_due.is_none_or(|transit| *due < transit)) {
@@ -247,6 +267,22 @@ impl World {
                 return self.wait_until(end);
             }
         }
+    }
+
+    /// Stops a node for `time`. The others suspect it after a second, and its links stay open.
+    pub(crate) fn pause(&mut self, node: usize, time: Duration) {
+        let (id, unnoticed) = (self.nodes[node].id, Duration::from_secs(1));
+        let others: Vec<usize> = (0..self.nodes.len()).filter(|other| *other != node).collect();
+        self.nodes[node].paused = Some(Vec::new());
+        self.pass(unnoticed);
+        others.iter().for_each(|other| self.deliver(*other, support::link(id, false)));
+        self.pass(time - unnoticed);
+        others.iter().for_each(|other| self.deliver(*other, support::link(id, true)));
+        self.nodes[node].paused.take().into_iter().flatten().for_each(|transit| self.arrive(transit));
+    }
+
+    pub(crate) fn troubles(&self, node: usize) -> Vec<Trouble> {
+        self.nodes[node].core.troubles(self.now).iter().collect()
     }
 
     /// Waits until all nodes have compared everything.
@@ -323,6 +359,7 @@ impl World {
                             ref message @ (PeerMessage::WantChanges { ticket, .. }
                             | PeerMessage::WantStart { ticket, .. }
                             | PeerMessage::WantPage { ticket, .. }
+                            | PeerMessage::WantScanStatus { ticket, .. }
                             | PeerMessage::WantRecords { ticket, .. }),
                         ..
                     } if self.version < message.since() => {
@@ -357,10 +394,23 @@ impl World {
         let mut bytes = Vec::new();
         encode_envelope(self.version, Stamp::new(epoch, self.now), &RemoteClock::default(), message, &mut bytes);
         self.bytes += bytes.len();
-        self.in_transit.push_back(Transit { due: self.now.instant + self.latency, from, to, bytes });
+        let free_at = self.link_free_at.entry((from, to)).or_default();
+        *free_at =
+            self.now.instant.max(*free_at) + Duration::from_nanos(bytes.len() as u64 * 1_000_000_000 / self.link_rate);
+        let due = *free_at + self.latency;
+        if !(self.loses)(message) {
+            let behind = self.in_transit.iter().rposition(|earlier| earlier.due <= due).map_or(0, |index| index + 1);
+            self.in_transit.insert(behind, Transit { due, from, to, bytes });
+        }
     }
 
-    fn arrive(&mut self, Transit { from, to, bytes, .. }: Transit) {
+    fn arrive(&mut self, transit: Transit) {
+        if let Some(waiting) =
+            self.nodes.iter_mut().find(|node| node.id == transit.to).and_then(|node| node.paused.as_mut())
+        {
+            return waiting.push(transit);
+        }
+        let Transit { from, to, bytes, .. } = transit;
         let frame = next_frame(&mut BytesMut::from(&bytes[..]), PEER_BODY_BYTES_MAX).expect("a frame").expect("whole");
         let opcode = frame.header.known_opcode().expect("one of ours");
         *self.message_counts.entry(format!("{opcode:?}")).or_default() += 1;
@@ -407,14 +457,20 @@ impl TestNode {
                     None => events.push_back(Event::Loaded { ticket, found }),
                 }
             }
+            Effect::Scan { .. } | Effect::ScanSince { .. } | Effect::ScanAmong { .. } if self.scans_hang => {}
             Effect::Scan { ticket, ranges, whole, .. } => {
                 self.meet_damage(&ranges, events);
-                let page = self.page(&ranges, whole, None);
+                let page = self.page(&ranges, whole, None, None);
                 self.read += page.bytes;
                 events.push_back(Event::Scanned { ticket, page });
             }
             Effect::ScanSince { ticket, ranges, whole, since } => {
-                events.push_back(Event::Scanned { ticket, page: self.page(&ranges, whole, Some(since)) });
+                events.push_back(Event::Scanned { ticket, page: self.page(&ranges, whole, Some(since), None) });
+            }
+            Effect::ScanAmong { ticket, ranges, whole, since, keyspaces } => {
+                let page = self.page(&ranges, whole, since, Some(&keyspaces));
+                self.read += page.bytes + page.skipped as u64;
+                events.push_back(Event::Scanned { ticket, page });
             }
             Effect::Import(_) if self.hangs => {}
             Effect::Import(step) => self.import(*step, now, events),
@@ -502,11 +558,12 @@ impl TestNode {
 
     /// Reports the damaged objects in these ranges.
     fn meet_damage(&self, ranges: &[TokenRange], events: &mut VecDeque<Event>) {
-        for ((token, _), (key, ..)) in &self.store {
-            if self.damaged.contains(token) && ranges.iter().any(|range| range.contains(*token)) {
-                let range = TokenRange { first: *token, last: *token };
-                events.push_back(Event::Damaged { ranges: vec![range], keys: vec![key.clone()] });
-            }
+        for token in self.damaged.iter().filter(|token| ranges.iter().any(|range| range.contains(**token))) {
+            let stored = self.store.range((*token, Bytes::new())..).take_while(|((other, _), _)| other == token);
+            let ranges = vec![TokenRange::single(*token)];
+            events.extend(
+                stored.map(|(_, (key, ..))| Event::Damaged { ranges: ranges.clone(), keys: vec![key.clone()] }),
+            );
         }
     }
 
@@ -524,7 +581,8 @@ impl TestNode {
         if self.room == usize::MAX || bytes() < self.room { DiskState::Writable } else { DiskState::Full }
     }
 
-    fn page(&self, ranges: &[TokenRange], whole: bool, since: Option<Lsn>) -> ScannedPage {
+    /// The store has no catalogue, so it reads the names of the keyspaces that are not `among` the wanted ones.
+    fn page(&self, ranges: &[TokenRange], whole: bool, since: Option<Lsn>, among: Option<&[Bytes]>) -> ScannedPage {
         let mut page = ScannedPage::default();
         for range in ranges {
             for ((token, _), (key, object, digest)) in self.store.range((range.first, Bytes::new())..) {
@@ -533,6 +591,10 @@ impl TestNode {
                 }
                 let lsn = self.lsns.get(token).copied().unwrap_or_default();
                 if self.damaged.contains(token) || since.is_some_and(|since| lsn <= since) {
+                    continue;
+                }
+                if among.is_some_and(|among| !among.iter().any(|name| name == key.keyspace())) {
+                    page.skipped += 1;
                     continue;
                 }
                 page.bytes += object.bytes().len() as u64;

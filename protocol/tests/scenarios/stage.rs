@@ -603,6 +603,7 @@ fn is_healing(effect: &Effect) -> bool {
             matches!(
                 message,
                 PeerMessage::WantStart { .. }
+                    | PeerMessage::WantScanStatus { .. }
                     | PeerMessage::Compare { .. }
                     | PeerMessage::Compared { .. }
                     | PeerMessage::HintsHeld { .. }

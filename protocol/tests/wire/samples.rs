@@ -621,6 +621,7 @@ pub fn peer_samples() -> Vec<Sample> {
     let latest = peer_messages_4().into_iter().map(|message| (PeerVersion::Four, message));
     let latest = latest.chain(peer_messages_5().into_iter().map(|message| (PeerVersion::Five, message)));
     let latest = latest.chain(peer_messages_6().into_iter().map(|message| (PeerVersion::Six, message)));
+    let latest = latest.chain(peer_messages_7().into_iter().map(|message| (PeerVersion::Seven, message)));
     for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));
@@ -669,7 +670,7 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
             PeerMessage::Records { ticket, source_state: SOURCE_STATE, page: Box::new(page) }
         }),
         ("want_changes", "WANT_CHANGES of virtual node 5 after record 1000, but for one object", {
-            let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777] });
+            let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777], bytes_max: None });
             PeerMessage::WantChanges { ticket, group: GROUP, ask }
         }),
         ("changes", "CHANGES: one object, and the range is not complete", {
@@ -724,7 +725,7 @@ fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
             PeerMessage::WantPage {
                 ticket,
                 group: GROUP,
-                ask: Box::new(PageAsk { tokens, dictionaries: vec![0x7777] }),
+                ask: Box::new(PageAsk { tokens, dictionaries: vec![0x7777], bytes_max: None }),
             }
         }),
         ("page", "PAGE: the whole range, with a few bytes in place of records and entries", {
@@ -739,6 +740,31 @@ fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
             let answer =
                 ChangeAnswer { first: tokens.first, next: None, is_behind: false, objects: Vec::new(), cursors };
             PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
+        }),
+    ]
+}
+
+/// The messages that only version 7 has, or encodes in another way.
+fn peer_messages_7() -> Vec<(&'static str, &'static str, PeerMessage)> {
+    use rondo_protocol::repair::messages::PageAsk;
+    let (ticket, group) = (Ticket { index: 3, generation: 9 }, GROUP);
+    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let (tokens, bytes_max) = (VNodeBits::DEFAULT.tokens(GROUP.vnode), Some(65_536));
+    vec![
+        ("want_scan_status", "WANT_SCAN_STATUS of virtual node 5", PeerMessage::WantScanStatus { ticket, group }),
+        ("scan_status", "SCAN_STATUS: at work, in about 10 million keys", {
+            PeerMessage::ScanStatus { ticket, working: Some(10_000_000) }
+        }),
+        ("want_changes_7", "WANT_CHANGES in version 7, for an answer of 64 KiB", {
+            let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777], bytes_max });
+            PeerMessage::WantChanges { ticket, group, ask }
+        }),
+        ("want_page_7", "WANT_PAGE in version 7, for a page of 64 KiB", {
+            PeerMessage::WantPage {
+                ticket,
+                group,
+                ask: Box::new(PageAsk { tokens, dictionaries: Vec::new(), bytes_max }),
+            }
         }),
     ]
 }

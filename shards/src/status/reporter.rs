@@ -6,7 +6,8 @@ use rondo_driver::Shard;
 use rondo_driver::clients::Clients;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Now;
-use rondo_protocol::trouble::Troubles;
+use rondo_protocol::repair::Stall;
+use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::SyncState;
 
 use crate::node::local_node::LocalNode;
@@ -25,6 +26,8 @@ pub(crate) struct Reporter {
     /// The shared status of every shard of the node, including `watch`.
     watches: Vec<Arc<ShardWatch>>,
     catch_up: CatchUp,
+    /// The source and the cause of the stalled repair that was last logged.
+    stall: Option<(NodeId, Trouble)>,
     losses: Losses,
 }
 
@@ -39,7 +42,7 @@ pub(crate) struct IoStatus {
 impl Reporter {
     pub(crate) fn new(shard: ShardIndex, node: Arc<LocalNode>, watches: Vec<Arc<ShardWatch>>) -> Reporter {
         let watch = Arc::clone(&watches[usize::from(shard.0)]);
-        Reporter { shard, node, watch, watches, catch_up: CatchUp::default(), losses: Losses::default() }
+        Reporter { shard, node, watch, watches, catch_up: CatchUp::default(), stall: None, losses: Losses::default() }
     }
 
     /// Publishes a new status report of the shard, for other threads to read.
@@ -48,6 +51,7 @@ impl Reporter {
         let stats = driver.core().stats();
         self.watch.set_sync(self.catch_up.look(&stats, now.instant));
         self.log_sync_change(now, driver);
+        self.log_stall(now, driver);
         let of_node = script_troubles.and(self.node.troubles(now.wall.millis()));
         self.watch.set_troubles(driver.troubles(now).and(of_node));
         let sync = self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and);
@@ -114,6 +118,25 @@ impl Reporter {
                 tracing::info!(shard, seconds = after.as_secs(), "this replica is in sync again");
             }
             None => {}
+        }
+    }
+
+    fn log_stall(&mut self, now: Now, driver: &Shard) {
+        let (shard, stall) = (self.shard.0, driver.core().stall(now.instant));
+        let known = core::mem::replace(&mut self.stall, stall.map(|stall| (stall.source, stall.trouble)));
+        match stall {
+            _ if known == self.stall => {}
+            Some(Stall { group, source, trouble }) => {
+                let replica = driver.view().ring.node(source).map_or("a former member", |node| &node.name);
+                tracing::warn!(
+                    shard,
+                    replica,
+                    vnode = group.vnode.0,
+                    cause = trouble.word(),
+                    "repair makes no progress"
+                );
+            }
+            None => tracing::info!(shard, "repair makes progress again"),
         }
     }
 }

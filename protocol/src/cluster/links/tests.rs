@@ -427,9 +427,12 @@ fn a_peer_of_version_1_hears_nothing_that_it_does_not_know() {
         let heard: Vec<PeerMessage> = desk.wanted().into_iter().filter_map(said).collect();
         let (expected, dropped) = match version {
             PeerVersion::One => (vec![message(2)], 2),
-            PeerVersion::Two | PeerVersion::Three | PeerVersion::Four | PeerVersion::Five | PeerVersion::Six => {
-                (vec![call(1), message(2), call(3)], 0)
-            }
+            PeerVersion::Two
+            | PeerVersion::Three
+            | PeerVersion::Four
+            | PeerVersion::Five
+            | PeerVersion::Six
+            | PeerVersion::Seven => (vec![call(1), message(2), call(3)], 0),
         };
         assert_eq!((heard, desk.links.dropped(), desk.links.version(link)), (expected, dropped, version));
     }

@@ -78,6 +78,8 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::KeysListed { .. }
         | PeerMessage::WantRecords { .. }
         | PeerMessage::WantStart { .. }
+        | PeerMessage::WantScanStatus { .. }
+        | PeerMessage::ScanStatus { .. }
         | PeerMessage::PullRefused { .. }
         | PeerMessage::HintsHeld { .. }
         | PeerMessage::HintsTaken { .. }

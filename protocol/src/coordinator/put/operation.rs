@@ -138,7 +138,7 @@ impl Put {
         // Copy the key, so that nothing refers to the request's receive buffer any more and the buffer can be reused.
         self.key = cx.copy_key(&self.key);
         let lsn = cx.append(self.plan.group, &self.key, &object);
-        note_hint(self.plan.group, current.as_deref(), &object, cx);
+        note_hint(self.plan.group, current.as_deref(), (&object, lsn), cx);
         if let Some(current) = current {
             *current = LoadResult::Object { object: object.clone(), lsn };
         }

@@ -248,7 +248,7 @@ fn answers_bytes(answers: &EditAnswers) -> usize {
 /// key's other replicas.
 pub(super) fn settled(pull: Option<Ticket>, key: &ObjectKey, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
     match pull {
-        Some(pull) => cx.report_merged(pull, outcome),
+        Some(pull) => cx.report_merged(pull, None, outcome),
         None if outcome.is_err() => compare_with_all(key, cx),
         None => {}
     }

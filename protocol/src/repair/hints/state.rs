@@ -3,7 +3,8 @@
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
-use crate::limits::HINT_VNODE_PART;
+use crate::encoding::fields;
+use crate::limits::{HINT_VNODE_PART, HINTS_OVERDUE_AFTER, SAVED_HINT_GROUPS_MAX};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -11,6 +12,7 @@ use crate::probe::{self, Probe};
 use crate::repair::messages::HintMark;
 use crate::repair::view_change::ViewChange;
 use crate::ring::{ReplicaGroup, VNode, VNodeBits};
+use crate::ticket::Lsn;
 use crate::view::ClusterView;
 use crate::wire::reply::Refusal;
 
@@ -22,7 +24,10 @@ pub(super) struct Held {
     pub(super) last: u64,
     /// For each replica, the sequence number of the last hint that it has fetched.
     pub(super) handed: BTreeMap<NodeId, u64>,
-    pub(super) is_going: bool,
+    /// A log record before all these hints, so that scans for them skip older runs. `None` if that is unknown.
+    pub(super) since: Option<Lsn>,
+    /// The number of the scan that removes these hints. A new hint cancels the removal.
+    pub(super) removal: Option<u64>,
     /// True if these hints are data left over from when this node was a replica. The store may then still hold all keys
     /// of the replica group.
     pub(super) is_former_copy: bool,
@@ -37,8 +42,9 @@ impl Held {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Count {
-    Owed,
-    Begun,
+    /// The hints up to this record were saved, and are known already.
+    Owed(Option<Lsn>),
+    Begun(Instant),
     Done,
 }
 
@@ -56,7 +62,29 @@ pub(crate) struct Hints {
     /// The progress of the startup scan that counts the stored hints. The number of hints is unknown until that scan
     /// ends.
     pub(super) count: Count,
+    /// The number of removals that have begun.
+    pub(super) removals: u64,
+    /// When each reachable replica was first offered hints that it has not confirmed.
+    pub(super) unconfirmed: BTreeMap<(ReplicaGroup, NodeId), Instant>,
 }
+
+/// The hints of a shard up to a log record. A start then searches only the later records for hints.
+#[derive(Debug)]
+pub(crate) struct SavedHints {
+    upto: Lsn,
+    held: Vec<SavedHeld>,
+}
+
+#[derive(Debug)]
+struct SavedHeld {
+    group: ReplicaGroup,
+    bytes: u64,
+    since: Option<Lsn>,
+    is_former_copy: bool,
+}
+
+fields!(SavedHints: upto, held);
+fields!(SavedHeld: group, bytes, since, is_former_copy);
 
 impl Hints {
     pub(crate) fn new(life: u64, bytes_max: u64) -> Hints {
@@ -68,8 +96,46 @@ impl Hints {
             bytes_max,
             offer_at: Instant(0),
             drop_at: None,
-            count: Count::Owed,
+            count: Count::Owed(None),
+            removals: 0,
+            unconfirmed: BTreeMap::new(),
         }
+    }
+
+    /// Lists the hints for the next start. `durable` is the last durable record. `None` if they are unknown or too many.
+    pub(crate) fn save(&self, durable: Lsn) -> Option<SavedHints> {
+        let saved = |(&group, held): (&ReplicaGroup, &Held)| {
+            let since = held.since.map(|since| since.min(durable));
+            SavedHeld { group, bytes: held.bytes, since, is_former_copy: held.is_former_copy }
+        };
+        let is_known = self.count == Count::Done && self.held.len() <= SAVED_HINT_GROUPS_MAX;
+        is_known.then(|| SavedHints { upto: durable, held: self.held.iter().map(saved).collect() })
+    }
+
+    /// Restores the hints that were saved in this epoch.
+    pub(crate) fn resume(&mut self, SavedHints { upto, held }: SavedHints) {
+        self.count = Count::Owed(Some(upto));
+        for SavedHeld { group, bytes, since, is_former_copy } in held {
+            self.take(group, bytes, since.map_or(Lsn(0), |since| Lsn(since.0.saturating_add(1))));
+            self.held.entry(group).or_default().is_former_copy = is_former_copy;
+        }
+    }
+
+    /// A log record before all hints of `group`, if one is known.
+    pub(crate) fn since(&self, group: ReplicaGroup) -> Option<Lsn> {
+        self.held.get(&group).filter(|_| self.count == Count::Done)?.since
+    }
+
+    /// True if a reachable replica has left its hints unfetched for too long, or if they are still unknown.
+    pub(crate) fn are_overdue(&self, is_reachable: impl Fn(NodeId, VNode) -> bool, now: Instant) -> bool {
+        let is_late = |since: Instant| since + HINTS_OVERDUE_AFTER <= now;
+        matches!(self.count, Count::Begun(since) if is_late(since))
+            || self.unconfirmed.iter().any(|((group, node), since)| is_late(*since) && is_reachable(*node, group.vnode))
+    }
+
+    /// True if the bytes of `group` are more than hints may take, so that they must be a former copy.
+    pub(super) fn exceeds_hints(&self, group: ReplicaGroup) -> bool {
+        self.held.get(&group).is_some_and(|held| self.bytes_max < held.bytes)
     }
 
     pub(crate) fn mark(&self) -> HintMark {
@@ -106,18 +172,20 @@ impl Hints {
         if is_full || self.count != Count::Done { Err(Refusal::HintsFull) } else { Ok(()) }
     }
 
-    /// Accounts for a newly stored hint. `grown` is the number of bytes by which the key's object has grown.
-    pub(crate) fn take(&mut self, group: ReplicaGroup, grown: u64) {
+    /// Accounts for a hint in the record `lsn`, which is 0 if it has none. `grown` is the number of bytes by which the key's
+    /// object has grown.
+    pub(crate) fn take(&mut self, group: ReplicaGroup, grown: u64, lsn: Lsn) {
         self.mark.taken += 1;
-        let held = self.held.entry(group).or_default();
-        (held.last, held.is_going) = (self.mark.taken, false);
+        let since = lsn.0.checked_sub(1).map(Lsn);
+        let held = self.held.entry(group).or_insert_with(|| Held { since, ..Held::default() });
+        (held.last, held.removal, held.since) = (self.mark.taken, None, held.since.min(since));
         held.bytes += grown;
         self.bytes += grown;
     }
 
     /// When to next notify replicas of the hints that this shard holds for them.
     pub(crate) fn next_offer(&self) -> Option<Instant> {
-        (!self.held.is_empty() || self.count == Count::Owed).then_some(self.offer_at)
+        (!self.held.is_empty() || matches!(self.count, Count::Owed(_))).then_some(self.offer_at)
     }
 
     pub(crate) fn next_drop(&self) -> Option<Instant> {
@@ -130,6 +198,7 @@ impl Hints {
     pub(crate) fn adopt(&mut self, change: &ViewChange<'_>, own: impl Iterator<Item = VNode>) {
         let mut former = core::mem::take(&mut self.held);
         self.bytes = 0;
+        self.unconfirmed.retain(|(group, _), _| change.keeps_replicas(*group));
         let factors: Vec<_> = change.view.copies().collect();
         let groups = own.flat_map(|vnode| factors.iter().map(move |copies| ReplicaGroup { vnode, copies: *copies }));
         for group in groups.filter(|group| !change.view.is_replica(*group)) {
@@ -140,12 +209,13 @@ impl Hints {
             }
             for was in change.origins(group) {
                 if change.before.is_replica(was) {
-                    self.take(group, 1); // The number of bytes is unknown.
+                    self.take(group, 1, Lsn(0)); // The number of bytes is unknown.
                     self.held.entry(group).or_default().is_former_copy = true;
                     self.offer_at = Instant(0);
-                } else if let Some(Held { bytes, last, is_former_copy, .. }) = former.get(&was) {
+                } else if let Some(Held { bytes, last, since, is_former_copy, .. }) = former.get(&was) {
                     let bytes = bytes.div_ceil(1 << change.split);
-                    let held = self.held.entry(group).or_default();
+                    let held = self.held.entry(group).or_insert_with(|| Held { since: *since, ..Held::default() });
+                    held.since = held.since.min(*since);
                     held.is_former_copy |= is_former_copy;
                     held.last = held.last.max(*last);
                     held.bytes += bytes;
@@ -161,6 +231,8 @@ impl Hints {
         for (_, held) in self.held.iter_mut().filter(|(group, _)| bits.shard_of(group.vnode, shards) == peer.shard) {
             held.handed.remove(&peer.node);
         }
+        self.unconfirmed
+            .retain(|(group, node), _| *node != peer.node || bits.shard_of(group.vnode, shards) != peer.shard);
         self.offer_at = Instant(0);
     }
 }

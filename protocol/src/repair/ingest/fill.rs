@@ -1,8 +1,7 @@
 //! The state of one fill, from its first page until its pull has run again.
 
-use crate::node::NodeId;
 use crate::repair::messages::RepairCursor;
-use crate::repair::scheduler::{PullPosition, PullTask};
+use crate::repair::scheduler::PullTask;
 use crate::ring::Token;
 use crate::ticket::Lsn;
 
@@ -19,7 +18,11 @@ pub(crate) struct Fill {
     pub(super) open_pieces: usize,
     /// True once its pull has ended, and adds no more pages.
     pub(super) has_all_pages: bool,
+    /// True if the store has failed to write or place a piece.
     pub(super) has_failed: bool,
+    /// True if its pull has failed.
+    pub(super) is_interrupted: bool,
+    pub(super) rest: Option<FillRest>,
 }
 
 /// The log positions of a fill of a whole replica group.
@@ -33,12 +36,12 @@ pub(crate) struct WholeFill {
     pub(super) own: Lsn,
 }
 
-/// The point from which the second pull of an exact fill continues.
-#[derive(Debug)]
-pub(crate) struct Resumption {
-    pub(crate) source: NodeId,
-    pub(crate) position: PullPosition,
-    pub(crate) hidden: Vec<Token>,
+/// The part of a group that an interrupted fill has not reached.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FillRest {
+    pub(crate) next: Token,
+    /// True if the fill takes only the parts that a comparison finds empty.
+    pub(crate) is_compared: bool,
 }
 
 impl Fill {
@@ -53,6 +56,8 @@ impl Fill {
             open_pieces: 0,
             has_all_pages: false,
             has_failed: false,
+            is_interrupted: false,
+            rest: None,
         }
     }
 

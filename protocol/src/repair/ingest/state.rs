@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::fill::{Fill, Resumption};
+use super::fill::{Fill, FillRest};
 use super::lanes::{Lanes, Piece};
 use crate::causality::Hlc;
 use crate::effect::ImportStep;
@@ -24,8 +24,8 @@ use crate::ticket::Lsn;
 pub(crate) struct Ingest {
     pub(crate) lanes: Lanes,
     fills: BTreeMap<ReplicaGroup, Fill>,
-    /// The exact fills whose second pull has not succeeded yet.
-    pub(crate) resumptions: BTreeMap<ReplicaGroup, Resumption>,
+    /// The groups whose fill was interrupted, and whose pages so far are placed.
+    pub(crate) unfinished: BTreeMap<ReplicaGroup, FillRest>,
     /// The groups whose second pull has succeeded. `None` unless a checker asks for them.
     pub(crate) ended_fills: Option<Vec<ReplicaGroup>>,
     queue: VecDeque<QueuedStep>,
@@ -83,7 +83,6 @@ impl QueuedStep {
 impl Ingest {
     /// Registers the fill of `task`, unless it has begun. `own` is set if it covers the whole group.
     pub(crate) fn begin_fill(&mut self, task: PullTask, own: Option<Lsn>) {
-        self.resumptions.remove(&task.group);
         self.fills.entry(task.group).or_insert_with(|| Fill::new(task, own));
     }
 
@@ -145,12 +144,15 @@ impl Ingest {
         }
     }
 
-    /// Records that the pull of `group` has ended. Returns false if it has begun no fill.
-    pub(crate) fn end_pages(&mut self, group: ReplicaGroup, has_failed: bool) -> bool {
-        let fill = self.fills.get_mut(&group).filter(|fill| !fill.has_all_pages);
-        let Some(fill) = fill else { return false };
-        fill.has_all_pages = true;
-        fill.has_failed |= has_failed;
+    /// Records that the pull of `group` has fetched all its pages.
+    pub(crate) fn end_pages(&mut self, group: ReplicaGroup) {
+        self.fills.entry(group).and_modify(|fill| fill.has_all_pages = true);
+    }
+
+    /// Records that the pull of `group` has failed before `rest`. Returns false if it has no fill that waits for pages.
+    pub(crate) fn interrupt(&mut self, group: ReplicaGroup, rest: Option<FillRest>) -> bool {
+        let Some(fill) = self.fills.get_mut(&group).filter(|fill| !fill.has_all_pages) else { return false };
+        (fill.has_all_pages, fill.is_interrupted, fill.rest) = (true, true, rest);
         true
     }
 
@@ -237,7 +239,7 @@ impl Ingest {
         // A first step without pages removes the lane's unfinished file.
         let removal = |lane| QueuedStep { lane, piece: 0, is_first: true, chunks: Vec::new(), ended: None };
         self.queue.extend(used.into_iter().map(removal));
-        self.resumptions.clear();
+        self.unfinished.clear();
         self.lanes.forget_order();
         core::mem::take(&mut self.fills).into_values().map(|fill| fill.task).collect()
     }
@@ -254,7 +256,7 @@ impl Ingest {
 
     /// Makes the fills of `vnode` end without a cursor, because this replica has lost data there.
     pub(crate) fn distrust(&mut self, vnode: VNode) {
-        self.resumptions.retain(|group, _| group.vnode != vnode);
+        self.unfinished.retain(|group, _| group.vnode != vnode);
         for fill in self.fills.values_mut().filter(|fill| fill.task.group.vnode == vnode) {
             fill.whole = None;
         }

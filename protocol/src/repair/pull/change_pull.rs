@@ -1,4 +1,4 @@
-//! The progress of an incremental pull through its virtual node.
+//! The progress of a pass by cursor through its virtual node.
 
 use crate::coordinator::context::Context;
 use crate::repair::change_scan::ChangeScan;
@@ -6,50 +6,60 @@ use crate::repair::messages::ChangeAsk;
 use crate::repair::scheduler::PullPosition;
 use crate::ring::{Token, TokenRange};
 
-/// The progress of an incremental repair through the token range of one virtual node.
 #[derive(Debug)]
 pub(super) struct ChangePull {
     pub(super) position: PullPosition,
-    /// The token range that is still to be fetched.
-    rest: TokenRange,
+    /// The token range that is still to be fetched; `None` at the end of the pass.
+    rest: Option<TokenRange>,
     /// The recently written local objects, which the source replica need not send, as (token, hash) pairs. The list
     /// covers the tokens from the start of `rest` through the second element.
     named: Option<(Vec<(Token, u64)>, Token)>,
+    has_advanced: bool,
 }
 
 impl ChangePull {
     pub(super) fn new(position: PullPosition, tokens: TokenRange) -> ChangePull {
-        ChangePull { position, rest: tokens, named: None }
+        ChangePull { position, rest: Some(tokens), named: None, has_advanced: false }
     }
 
-    /// Builds the next incremental repair request. The request includes the hashes of recently written local objects.
-    /// Returns `None` if a scan must collect those hashes first.
-    pub(super) fn ask(&self) -> Option<ChangeAsk> {
-        let (marks, last) = self.named.as_ref()?;
-        let known = marks.iter().filter(|(token, _)| self.rest.first <= *token).map(|(_, mark)| *mark).collect();
-        Some(ChangeAsk { cursor: self.position.cursor, tokens: TokenRange { last: *last, ..self.rest }, known })
+    pub(super) fn rest(&self) -> Option<TokenRange> {
+        self.rest
     }
 
-    /// Creates a scan that collects the hashes of recently written local objects. Incremental repair requests include
-    /// them, so that the source replica can skip those objects.
-    pub(super) fn naming(&self, cx: &Context<'_>) -> ChangeScan {
-        ChangeScan::naming(self.position.own, self.rest, cx.now.instant)
+    /// Creates a scan that collects the hashes of the next recently written local objects.
+    pub(super) fn naming(&self, cx: &Context<'_>) -> Option<ChangeScan> {
+        Some(ChangeScan::naming(self.position.own, self.rest?, cx.now.instant))
     }
 
     pub(super) fn set_names(&mut self, scan: ChangeScan) {
         self.named = Some(scan.into_names());
     }
 
+    /// Builds the next request, with the hashes of recently written local objects. Returns `None` if a scan must collect
+    /// those first.
+    pub(super) fn ask(&self, bytes_max: u32) -> Option<ChangeAsk> {
+        let ((marks, last), rest) = self.named.as_ref().zip(self.rest)?;
+        let known = marks.iter().filter(|(token, _)| rest.first <= *token).map(|(_, mark)| *mark).collect();
+        let tokens = TokenRange { last: *last, ..rest };
+        Some(ChangeAsk { cursor: self.position.cursor, tokens, known, bytes_max: Some(bytes_max) })
+    }
+
     /// Shrinks the token range still to be fetched, after an answer. `next` is the token at which the answer stopped,
-    /// or `None` if it was complete. Returns whether any tokens remain, or `None` if the answer made no progress.
-    pub(super) fn advance(&mut self, next: Option<Token>) -> Option<bool> {
-        let (_, last) = *self.named.as_ref()?;
+    /// or `None` if it was complete. Returns false if the answer has made no progress.
+    pub(super) fn advance(&mut self, next: Option<Token>) -> bool {
+        let Some((&(_, last), rest)) = self.named.as_ref().zip(self.rest.as_mut()) else { return false };
         match next {
-            Some(next) if self.rest.first < next && next <= last => self.rest.first = next,
-            Some(_) => return None,
-            None if last == self.rest.last => return Some(false),
-            None => (self.rest.first, self.named) = (Token(last.0 + 1), None),
+            Some(next) if rest.first < next && next <= last => rest.first = next,
+            Some(_) => return false,
+            None if last == rest.last => self.rest = None,
+            None => (rest.first, self.named) = (Token(last.0 + 1), None),
         }
-        Some(true)
+        self.has_advanced = true;
+        true
+    }
+
+    /// True if an answer has arrived since the last call.
+    pub(super) fn take_advance(&mut self) -> bool {
+        core::mem::take(&mut self.has_advanced)
     }
 }

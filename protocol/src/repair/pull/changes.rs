@@ -4,33 +4,36 @@
 //! Most of these objects have already arrived through ordinary replication. So each request lists the hashes of the
 //! recent local objects in its range. The list need not be complete: an omitted object is only sent needlessly.
 
-use super::operation::{Pull, PullStage};
-use super::{fail, go_on, merging, pull_from};
+use super::operation::{Phase, PullStage};
+use super::{fail, go_on, merging, waiting};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::node::PeerShard;
+use crate::object::KeyedObject;
 use crate::probe::{self, Probe};
 use crate::repair::messages::{ChangeAnswer, SourceState};
-use crate::repair::scheduler::PullPosition;
 use crate::ticket::Ticket;
 
 /// Handles the answer to an incremental repair request, which holds the objects that the other replica has written
 /// recently. If `answer` is `None`, that replica has rejected the request's cursor. The pull then continues
 /// without one.
 pub(crate) fn on_changes(
-    ticket: Ticket,
+    step: Ticket,
     (from, epoch): (PeerShard, u64),
     source_state: SourceState,
     answer: Option<ChangeAnswer>,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let Some(pull) = pull_from(from, ticket, operations) else { return };
-    // Ignore a duplicate message, whose first copy may already have advanced the pull.
-    let PullStage::FetchingChanges { first } = pull.stage else { return };
-    if answer.as_ref().is_some_and(|answer| answer.first != first) {
-        return;
+    let bytes = answer.iter().flat_map(|answer| &answer.objects).map(KeyedObject::bytes).sum();
+    let Some((ticket, pull)) = waiting::take_answer(from, step, bytes, operations, cx) else { return };
+    let (PullStage::FetchingChanges, Phase::Changes(changes)) = (&pull.stage, &pull.phase) else {
+        return fail(ticket, operations, cx);
+    };
+    let first = changes.rest().map(|rest| rest.first);
+    if answer.as_ref().is_some_and(|answer| Some(answer.first) != first) {
+        return fail(ticket, operations, cx);
     }
     if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
@@ -45,10 +48,10 @@ pub(crate) fn on_changes(
         return fail(ticket, operations, cx);
     }
     pull.drop_untrusted(&mut objects, cx);
-    if first == cx.members.view().ring.bits().tokens(pull.task.group.vnode).first {
+    if first == Some(cx.members.view().ring.bits().tokens(pull.task.group.vnode).first) {
         pull.relayed = cursors;
     }
-    let Some(changes) = &mut pull.changes else { return };
+    let Phase::Changes(changes) = &mut pull.phase else { return };
     if is_behind {
         // The source replica is behind, and is about to fetch our recent objects. They will then look new in its log.
         // The next pull must name them again, but none that the source has fetched already.
@@ -58,18 +61,8 @@ pub(crate) fn on_changes(
             for_us.and_then(|(_, cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, *cursor));
         pull.own = pull.own.min(changes.position.own.max(fetched.unwrap_or_default()));
     }
-    match changes.advance(next) {
-        Some(true) => {}
-        Some(false) => (pull.changes, pull.is_caught_up) = (None, true),
-        None => return fail(ticket, operations, cx),
+    if !changes.advance(next) {
+        return fail(ticket, operations, cx);
     }
     merging::take_in(ticket, objects, operations, cx);
-}
-
-impl Pull {
-    /// Returns the log positions from which the next incremental repair resumes, or `None` if the source replica
-    /// provides no cursor. Save them only after everything merged in this session is durable.
-    pub(super) fn reached(&self) -> Option<PullPosition> {
-        Some(PullPosition { cursor: self.source_state?.cursor?, own: self.own })
-    }
 }

@@ -1,12 +1,11 @@
 //! The Merkle tree comparison of a pull: compares local digests with the source's and descends where they differ, so
 //! that only differing ranges are listed and fetched.
 
-use super::operation::{Pull, PullStage};
-use super::requests::WantedNode;
-use super::{fail, go_on, merging, opening, pull_from};
+use super::operation::{Phase, Pull, PullStage, WantedNode};
+use super::{fail, go_on, merging, opening, waiting};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::limits::{FEW_OBJECTS, MERGED_OBJECTS_MAX, PART_LEVEL_MAX, WANTED_OBJECTS};
+use crate::limits::{FEW_OBJECTS, PART_LEVEL_MAX, WANTED_OBJECTS};
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
@@ -14,7 +13,6 @@ use crate::repair::messages::SourceState;
 use crate::repair::store_scan::operation::Task;
 use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::ticket::Ticket;
-use crate::wire::peer::PeerMessage;
 
 /// Repair imports a token range in bulk, without merging, if the source replica has at least this many times as many
 /// objects there. Requiring an empty local range would not work, because a new replica accepts writes before it
@@ -22,64 +20,73 @@ use crate::wire::peer::PeerMessage;
 const FILL_OVER: u32 = 3;
 
 /// Continues a pull with the result of its scan of the local store.
-pub(in crate::repair) fn on_scan_ended(ticket: Ticket, task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+pub(in crate::repair) fn on_scan_ended(step: Ticket, task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some((ticket, pull)) = waiting::pull_at(step, operations) else { return };
     match (&mut pull.stage, task) {
         (PullStage::Naming, Task::Changes(scan)) => {
-            let Some(changes) = &mut pull.changes else { return };
+            let Phase::Changes(changes) = &mut pull.phase else { return };
             changes.set_names(scan);
-            return go_on(ticket, operations, cx);
+            go_on(ticket, operations, cx);
         }
-        (PullStage::Surveying, Task::Survey(survey)) => return opening::on_survey(ticket, survey, operations, cx),
-        (PullStage::Comparing { own, .. }, Task::Compare(sums)) => *own = Some(sums.into_digests()),
-        (PullStage::Listing { wanted_nodes }, Task::List { parts, marks }) => {
+        (PullStage::Surveying, Task::Survey(survey)) => opening::on_survey(ticket, survey, operations, cx),
+        (PullStage::Comparing { .. }, Task::Compare(sums)) if sums.is_oversized() => {
+            divide_if_large(ticket, sums.estimate(), operations, cx);
+        }
+        (PullStage::Comparing { own, .. }, Task::Compare(sums)) => {
+            *own = Some(sums.into_digests());
+            compare(ticket, operations, cx);
+        }
+        (PullStage::Listing { wanted_nodes }, Task::List { marks, .. }) => {
             let wanted_nodes = core::mem::take(wanted_nodes);
-            let rest = wanted_nodes.iter().filter(|wanted| !wanted.names_own).map(|wanted| (wanted.part, Vec::new()));
-            let wanted = parts.into_iter().zip(marks).chain(rest).map(|(part, own)| pull.want(part, own)).collect();
-            let (source, group) = (pull.source, pull.task.group);
-            pull.stage = PullStage::Fetching { wanted_nodes };
-            let objects_max = MERGED_OBJECTS_MAX;
-            return cx.send_back(source, PeerMessage::Want { ticket, group, wanted, objects_max });
+            pull.fetch(wanted_nodes, marks, cx);
         }
         (PullStage::Doubting { objects }, Task::Doubt { .. }) => {
             let objects = core::mem::take(objects);
-            return merging::take_in(ticket, objects, operations, cx);
+            merging::take_in(ticket, objects, operations, cx);
         }
-        _ => return,
+        _ => {}
     }
-    compare(ticket, operations, cx);
+}
+
+/// Begins the current slice again with fewer tokens, if it is too large for a virtual node of `estimate` keys.
+pub(super) fn divide_if_large(ticket: Ticket, estimate: u64, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    let PullStage::Comparing { is_slice: true, .. } = pull.stage else { return };
+    let Some(walk) = pull.walk().filter(|walk| walk.estimate_max().is_some_and(|most| most < estimate)) else { return };
+    walk.repeat(estimate);
+    pull.blind_max.take_if(|most| u64::from(*most) < estimate);
+    go_on(ticket, operations, cx);
 }
 
 /// Handles the Merkle tree digests that the source replica has sent for a repair pull.
 pub(crate) fn compared(
-    ticket: Ticket,
+    step: Ticket,
     (from, epoch): (PeerShard, u64),
     source_state: SourceState,
     summaries: Vec<NodeDigest>,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let Some(pull) = pull_from(from, ticket, operations) else { return };
-    if !pull.accept_answer(epoch, source_state) {
-        return fail(ticket, operations, cx);
+    let Some((ticket, pull)) = waiting::take_answer(from, step, 0, operations, cx) else { return };
+    let is_valid = pull.accept_answer(epoch, source_state);
+    match &mut pull.stage {
+        PullStage::Comparing { parts, theirs, .. } if is_valid && summaries.len() == parts.len() => {
+            cx.state.repair.counters.repair_compared_bytes += (summaries.len() * size_of::<NodeDigest>()) as u64;
+            *theirs = Some(summaries);
+            compare(ticket, operations, cx);
+        }
+        _ => fail(ticket, operations, cx),
     }
-    let PullStage::Comparing { parts, theirs, .. } = &mut pull.stage else { return };
-    if summaries.len() != parts.len() {
-        return fail(ticket, operations, cx);
-    }
-    cx.state.repair.counters.repair_compared_bytes += (summaries.len() * size_of::<NodeDigest>()) as u64;
-    *theirs = Some(summaries);
-    compare(ticket, operations, cx);
 }
 
 /// Compares the local Merkle tree digests with those of the source replica, once both are available.
 fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
-    let PullStage::Comparing { parts, own: Some(own), theirs: Some(theirs) } = &mut pull.stage else { return };
+    let PullStage::Comparing { parts, is_slice, own: Some(own), theirs: Some(theirs) } = &mut pull.stage else {
+        return;
+    };
     let (parts, own, theirs) = (core::mem::take(parts), core::mem::take(own), core::mem::take(theirs));
-    let is_too_large = |most: &mut u32| theirs.iter().any(|digest| *most < digest.objects);
-    if pull.blind_max.take_if(is_too_large).is_some() {
-        pull.parts.extend(parts);
+    if *is_slice && !pull.size_next_slice(&own, &theirs, cx) {
         return go_on(ticket, operations, cx);
     }
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
@@ -102,6 +109,23 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
+    /// Counts the keys of a slice. Returns false if the pull has not read its own digests, and the source has so many
+    /// objects that it must repeat the slice with them.
+    fn size_next_slice(&mut self, own: &[NodeDigest], theirs: &[NodeDigest], cx: &Context<'_>) -> bool {
+        let [own, theirs] = [own, theirs].map(|digests| digests.iter().map(|one| u64::from(one.objects)).sum::<u64>());
+        let was_blind = self.blind_max.is_some();
+        self.blind_max = self.blind_max.and_then(|most| most.checked_sub(u32::try_from(theirs).ok()?));
+        let counts = was_blind == self.blind_max.is_some();
+        let Some(walk) = self.walk() else { return counts };
+        let estimate = walk.estimate_from(own.max(theirs));
+        if counts {
+            walk.on_compared(estimate, cx.now.instant)
+        } else {
+            walk.repeat(estimate)
+        }
+        counts
+    }
+
     /// True if this repair session should delete old local objects that the source replica lacks. This replica must
     /// have lost data, and the source must be an intact replica in the current ring. "Old" means unchanged since the
     /// second-to-last round of tombstone garbage collection.

@@ -3,24 +3,28 @@
 //! A data loss may have resurrected deleted objects on the source. Old objects from such a source are therefore
 //! accepted only if no more reliable source is known.
 
-use super::operation::{Pull, PullStage};
-use super::{fail, go_on, pull_from};
+use super::operation::{Phase, Pull, PullStage, WantedNode};
+use super::{fail, go_on, waiting};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
+use crate::limits::{MERGED_OBJECTS_MAX, PEER_WAIT_MAX, PULL_TIME_MAX, REFUSED_KEYS_MAX};
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::repair::messages::SourceState;
 use crate::repair::rate_limiter::RepairTraffic;
+use crate::repair::scheduler::Urgency;
 use crate::repair::state::RepairState;
 use crate::repair::store_scan;
 use crate::repair::store_scan::operation::{ScanRequester, Task};
 use crate::repair::tree_node::TreeNode;
 use crate::replica;
 use crate::replica::merge::PulledBy;
+use crate::ring::Token;
 use crate::ticket::{Lsn, Ticket};
+use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
 /// Handles a batch of objects that repair has fetched from another replica (the source).
@@ -29,19 +33,20 @@ use crate::wire::reply::Refusal;
 /// the end of the request that may be incomplete. `unknown` holds the hashes that match no object at the source. `lsns`
 /// holds the objects' log sequence numbers at the source, if it sends them.
 pub(crate) fn on_objects(
-    ticket: Ticket,
+    step: Ticket,
     (from, epoch): (PeerShard, u64),
     (source_state, left): (SourceState, u16),
     (mut objects, lsns, unknown): (Vec<KeyedObject>, Vec<Lsn>, Vec<u64>),
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let Some(pull) = pull_from(from, ticket, operations) else { return };
+    // The request names no size, so this answer says nothing about the one to request.
+    let Some((ticket, pull)) = waiting::take_answer(from, step, 0, operations, cx) else { return };
     let group = pull.task.group;
     if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    let PullStage::Fetching { wanted_nodes } = &mut pull.stage else { return };
+    let PullStage::Fetching { wanted_nodes } = &mut pull.stage else { return fail(ticket, operations, cx) };
     let wanted_nodes = core::mem::take(wanted_nodes);
     let parts: Vec<TreeNode> = wanted_nodes.iter().map(|wanted| wanted.part).collect();
     let is_news = pull.put_back(wanted_nodes, left.into(), &objects, cx.members.view().ring.bits());
@@ -67,7 +72,7 @@ pub(crate) fn on_objects(
     if pull.has_doubts(cx) && !unknown.is_empty() {
         pull.stage = PullStage::Doubting { objects };
         let task = Task::Doubt { parts, marks: unknown.into_iter().collect(), until };
-        return store_scan::begin(ScanRequester::Pull(ticket), group, task, operations, cx);
+        return store_scan::begin(ScanRequester::Pull(step), group, task, operations, cx);
     }
     take_in(ticket, objects, operations, cx);
 }
@@ -82,6 +87,7 @@ pub(super) fn take_in(ticket: Ticket, objects: Vec<KeyedObject>, operations: &mu
     let bytes: u64 = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
     cx.state.repair.counters.repair_objects += objects.len() as u64;
     cx.state.repair.counters.repair_moved_bytes += bytes;
+    (pull.bytes, pull.end) = (pull.bytes + bytes, cx.now.instant + PULL_TIME_MAX);
     pull.unmerged = objects.into_iter().zip(covered).collect();
     merge_some(ticket, operations, cx);
 }
@@ -91,29 +97,34 @@ pub(super) fn merge_some(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     let count = probe::small(cx.state.repair.rate_limiter.merged_at_once(cx.now.instant));
     let objects: Vec<_> = pull.unmerged.drain(..pull.unmerged.len().min(count)).collect();
-    pull.stage = PullStage::Merging { left: objects.len() };
-    let deadline = cx.now.instant + pull.patience();
+    let tokens = objects.iter().map(|(keyed, _)| keyed.key.token()).collect();
+    pull.stage = PullStage::Merging { tokens, left: objects.len() };
+    // Each merge ends by a timeout of its own.
+    let deadline = cx.now.instant + PEER_WAIT_MAX + pull.patience();
     operations.wake_at(ticket, deadline);
     let bytes = objects.iter().map(|(keyed, _)| keyed.bytes() as u64).sum();
     cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
-    for (KeyedObject { key, object }, is_covered) in objects {
-        replica::absorb(Some(PulledBy { ticket, is_covered }), key, object, operations, cx);
+    for (index, (KeyedObject { key, object }, is_covered)) in (0..).zip(objects) {
+        replica::absorb(Some(PulledBy { ticket, is_covered, index }), key, object, operations, cx);
     }
 }
 
 /// Delivers the queued merge results to their repair sessions. A session resumes once all its merges are done.
 pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
-    while let Some((ticket, outcome)) = cx.state.repair.merged.pop() {
+    while let Some((ticket, index, outcome)) = cx.state.repair.merged.pop() {
         let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { continue };
-        // Prefer an error that concerns the whole shard over an error that concerns only one object.
-        pull.refusal =
-            outcome.err().filter(|refusal| !concerns_one_object(*refusal)).or(pull.refusal).or(outcome.err());
-        let PullStage::Merging { left } = &mut pull.stage else { continue };
+        let PullStage::Merging { tokens, left } = &mut pull.stage else { continue };
         *left -= 1;
-        if *left > 0 {
+        let (token, is_last) = (index.and_then(|index| tokens.get(usize::from(index))).copied(), *left == 0);
+        match (outcome, token) {
+            (Ok(()), _) => {}
+            (Err(refusal), Some(token)) if concerns_one_object(refusal) => pull.note_refused(token, cx),
+            (Err(refusal), _) => pull.refusal = Some(refusal),
+        }
+        if !is_last {
             continue;
         }
-        if !pull.refusal.is_none_or(concerns_one_object) {
+        if pull.refusal.is_some() {
             fail(ticket, operations, cx);
         } else if let Some(rested) = cx.state.repair.rate_limiter.rests_until(RepairTraffic::Objects, cx.now.instant) {
             pull.stage = PullStage::Resting;
@@ -124,27 +135,48 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// True if the reason for refusing a merge applies to only one object. Repair then still merges the other fetched
-/// objects before it reports failure.
+/// True if the reason for refusing a merge applies to only one object. The pull then goes on.
 fn concerns_one_object(refusal: Refusal) -> bool {
     matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings)
 }
 
 impl Pull {
+    /// Requests the objects under `wanted_nodes`. `marks` has the hashes of the local objects, for those that name them.
+    pub(super) fn fetch(&mut self, wanted_nodes: Vec<WantedNode>, marks: Vec<Vec<u64>>, cx: &mut Context<'_>) {
+        let mut marks = marks.into_iter();
+        let mut known = |node: &WantedNode| node.names_own.then(|| marks.next()).flatten().unwrap_or_default();
+        let wanted = wanted_nodes.iter().map(|node| self.want(node.part, known(node))).collect();
+        self.stage = PullStage::Fetching { wanted_nodes };
+        let (ticket, group) = (self.step, self.task.group);
+        self.send_request(PeerMessage::Want { ticket, group, wanted, objects_max: MERGED_OBJECTS_MAX }, cx);
+    }
+
+    /// Leaves the object of `token` to later pulls.
+    fn note_refused(&mut self, token: Token, cx: &mut Context<'_>) {
+        if self.refused.len() < REFUSED_KEYS_MAX {
+            self.refused.insert(token);
+            self.progress(cx).owed.insert(token);
+        } else {
+            self.has_gaps = true;
+        }
+    }
+
     /// Returns how far incremental repair has covered the source replica's log, or `None` if that is unknown. Every
     /// object up to this position should already be stored locally.
     fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
-        // If a local write was refused, this session will fail and save no cursor. It then cannot claim to have covered
-        // any of the source's log.
-        let claims = self.is_caught_up && self.refusal.is_none() && !self.is_fetching_hidden;
+        // A pull with a refused object saves no cursor, and so claims nothing.
+        let claims = self.is_caught_up && self.refused.is_empty() && matches!(self.phase, Phase::Audit(_));
         (claims && first.is_of_history(current)).then_some(first.upto)
     }
 
     /// Removes the old objects from an answer, unless this pull accepts them.
-    pub(super) fn drop_untrusted(&self, objects: &mut Vec<KeyedObject>, cx: &Context<'_>) {
+    pub(super) fn drop_untrusted(&mut self, objects: &mut Vec<KeyedObject>, cx: &Context<'_>) {
         if !objects.is_empty() && !self.takes_old(cx) {
+            let count = objects.len();
             objects.retain(|keyed| cx.members.view().sweeps.swept.time < keyed.object.touched());
+            // The old objects of a replica are taken once it is intact again, so no cursor may pass them.
+            self.has_gaps |= objects.len() < count && self.task.urgency != Urgency::Hints;
         }
     }
 

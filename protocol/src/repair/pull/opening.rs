@@ -5,22 +5,22 @@
 //!     │  ╰─────► the source's base applies ──► pull by cursor from there          ╰──► comparing
 //!     ╰──old source, or neither──► comparing
 //! ```
+//! A fill that has failed goes on at its token, from any source.
 
-use super::change_pull::ChangePull;
-use super::operation::{Opening, Pull, PullStage};
-use super::{fail, go_on, postpone, pull_from};
+use super::operation::{Phase, Pull, PullStage};
+use super::{fail, go_on, postpone, waiting};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{HEAR_WHOLE_AFTER, HINTS_FETCHED_MAX, PULL_AGAIN_AFTER, WOUNDED_FETCHED_MAX};
 use crate::node::{NodeId, PeerShard};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::repair::messages::{RepairCursor, SourceState, StartOffer};
+use crate::repair::ingest::fill::FillRest;
+use crate::repair::messages::{CursorBase, RepairCursor, SourceState, StartOffer};
 use crate::repair::scheduler::{PullPosition, PullTask, Urgency};
 use crate::repair::store_scan::operation::Survey;
-use crate::repair::tree_node::TreeNode;
-use crate::ring::ReplicaGroup;
-use crate::ticket::Ticket;
+use crate::ring::{ReplicaGroup, TokenRange};
+use crate::ticket::{Lsn, Ticket};
 
 /// True if `task` may import records without merging them: no request relies on this replica for its group. That holds
 /// for a replica of the next ring alone, and for one that has lost the whole virtual node.
@@ -32,49 +32,56 @@ pub(super) fn may_fill(task: &PullTask, cx: &Context<'_>) -> bool {
 }
 
 pub(crate) fn on_start(
-    ticket: Ticket,
+    step: Ticket,
     (from, epoch): (PeerShard, u64),
     source_state: SourceState,
     offer: StartOffer,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let Some(pull) = pull_from(from, ticket, operations) else { return };
-    let PullStage::Starting = pull.stage else { return };
-    if !pull.accept_answer(epoch, source_state) {
+    let Some((ticket, pull)) = waiting::take_answer(from, step, 0, operations, cx) else { return };
+    if !matches!(pull.stage, PullStage::Starting) || !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
     let task = pull.task;
-    pull.opening = Opening::Done;
-    pull.has_pages = true;
-    pull.relayed = offer.cursors;
-    let is_wounded = cx.state.repair.wounds.touch(task.group.vnode);
+    (pull.has_opened, pull.has_pages, pull.relayed) = (true, true, offer.cursors);
+    if pull.resumed.zip(source_state.cursor).is_some_and(|(pass, now)| pass.reached.cursor.lineage != now.lineage) {
+        pull.give_up_cursor(cx);
+    }
+    let repair = &cx.state.repair;
+    let is_wounded = repair.wounds.touch(task.group.vnode);
+    // The hints of a holder do not depend on what this replica has.
+    let is_of_hints =
+        |base: &CursorBase| task.urgency == Urgency::Hints && base.imported.is_none() && base.older.is_none();
+    let may_use =
+        |base: &CursorBase| is_of_hints(base) || !repair.wounds.is_wide(task.group.vnode) && !task.must_compare;
     let start = offer
         .base
+        .filter(may_use)
         .zip(source_state.cursor)
-        .and_then(|(base, cursor)| Some((base, cursor.at(cx.state.repair.scheduler.start_from(task, base, cursor)?))));
+        .and_then(|(base, cursor)| Some((base, cursor.at(repair.scheduler.start_from(task, base, cursor)?))));
+    let is_coming = repair.incomplete.has(task.group) && !cx.members.view().is_present(task.group);
     if pull.lane.is_some() && source_state.cursor.is_some() {
-        pull.opening = Opening::Survey;
-    } else if let Some((base, cursor)) = start.filter(|_| !is_wounded && !task.must_compare) {
+        pull.choose_fill(cx);
+    } else if let Some((base, cursor)) = start {
         match base.imported.filter(|(origin, upto)| !has_merged(task.group, *origin, *upto, cx)) {
             None => {
                 probe::reach(Probe::BaseUsed);
-                let tokens = cx.members.view().ring.bits().tokens(task.group.vnode);
-                let position = PullPosition { cursor, own: task.since };
-                pull.changes = Some(ChangePull::new(position, tokens));
+                let own = if is_of_hints(&base) { Lsn(u64::MAX) } else { task.since };
+                pull.begin_changes(PullPosition { cursor, own }, cx);
             }
             Some((origin, _)) if cx.state.repair.scheduler.pull_first(task, origin, cx.now.instant) => {
                 return postpone(ticket, cx.now.instant + PULL_AGAIN_AFTER, operations, cx);
             }
-            Some(_) => pull.compare_all(),
+            Some(_) => pull.begin_comparison(cx),
         }
-    } else if !source_state.is_whole && !is_wounded && task.urgency == Urgency::Round {
-        // Nothing is known to be missing, and the source offers a base once it is filled.
+    } else if !source_state.is_whole && !is_wounded && (task.urgency == Urgency::Round || is_coming) {
+        // Nothing is known to be missing, or a pull from this source would not count. It offers more once it is intact.
         return postpone(ticket, cx.now.instant + HEAR_WHOLE_AFTER, operations, cx);
     } else {
         // A source that has lost its disk has only the few writes since then.
         pull.blind_max = pull.blind_max.or((!source_state.is_whole && !is_wounded).then_some(WOUNDED_FETCHED_MAX));
-        pull.compare_all();
+        pull.begin_comparison(cx);
     }
     go_on(ticket, operations, cx);
 }
@@ -95,22 +102,31 @@ pub(super) fn on_survey(ticket: Ticket, survey: Survey, operations: &mut InFligh
     let group = pull.task.group;
     let is_wounded = cx.state.repair.wounds.touch(group.vnode);
     if is_wounded && is_planted(Planted::RefillOmitsKeys) {
-        return go_on(ticket, operations, cx);
-    }
-    if survey.is_unfit {
-        pull.compare_all();
+        pull.phase = Phase::Done;
+    } else if survey.is_unfit {
+        pull.begin_comparison(cx);
     } else {
-        pull.parts.clear();
-        pull.filling = Some(cx.members.view().ring.bits().tokens(group.vnode));
-        pull.is_whole_fill = true;
+        (pull.phase, pull.filling) = (Phase::Fill, Some(cx.members.view().ring.bits().tokens(group.vnode)));
         cx.state.repair.begin_fill(pull.task, Some(survey.before.map_or(pull.own, |before| before.min(pull.own))));
     }
     go_on(ticket, operations, cx);
 }
 
 impl Pull {
-    pub(super) fn compare_all(&mut self) {
-        self.parts = vec![TreeNode::WHOLE];
+    /// Continues the fill or the comparison that an earlier pull has begun, or else surveys the group.
+    fn choose_fill(&mut self, cx: &mut Context<'_>) {
+        let Some(&FillRest { next, is_compared }) = cx.state.repair.ingest.unfinished.get(&self.task.group) else {
+            return if self.resumed.is_some() { self.begin_comparison(cx) } else { self.phase = Phase::Survey };
+        };
+        probe::reach(Probe::FillResumed);
+        if is_compared {
+            self.phase = Phase::Comparison(self.walk_from(next, cx));
+        } else {
+            let tokens = cx.members.view().ring.bits().tokens(self.task.group.vnode);
+            (self.phase, self.filling) = (Phase::Fill, Some(TokenRange { first: next, ..tokens }));
+        }
+        // This pull leaves out the first tokens, so it must not succeed. The one after a fill compares them all.
+        cx.state.repair.begin_fill(self.task, None);
     }
 }
 

@@ -1,19 +1,20 @@
-//! The state of one pull: its stage, and the parts that are left to compare, fetch and merge.
+//! The state of one pull: its phase, the step that it waits for, and the parts that are left to compare, fetch and merge.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
 use super::change_pull::ChangePull;
-use super::requests::WantedNode;
+use super::walk::Walk;
 use crate::limits::PULL_ANSWER_MIN;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::repair::messages::{RepairCursor, SourceState};
-use crate::repair::scheduler::PullTask;
+use crate::repair::scheduler::{Pass, PullPosition, PullTask};
 use crate::repair::tree_node::{NodeDigest, TreeNode};
 use crate::ring::{ReplicaGroup, Token, TokenRange};
-use crate::ticket::Lsn;
+use crate::ticket::{Lsn, Ticket};
+use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
 /// A repair pull in progress, which fetches the objects that this replica lacks from one source replica.
@@ -22,84 +23,101 @@ pub(crate) struct Pull {
     pub(super) task: PullTask,
     pub(super) source: PeerShard,
     pub(super) epoch: u64,
-    /// The deadline of this repair pull. Without it the pull might never end, because the other replica may always have
-    /// more objects to send.
+    /// The time at which the pull fails, unless it makes progress before.
     pub(super) end: Instant,
-    /// The state that the source replica reported in its first answer to this repair pull.
+    pub(super) phase: Phase,
+    pub(super) stage: PullStage,
+    /// The ticket of the current step's request and scan. Each step has another one, so that a late or repeated answer is
+    /// never taken for that of a later step. Its index is that of the pull's own ticket.
+    pub(super) step: Ticket,
+    /// The request of the current step, until its answer arrives.
+    pub(super) request: Option<SourceRequest>,
+    /// The state that the source replica reported in its first answer to this pull.
     pub(super) source_state: Option<SourceState>,
     /// The source's cursors for the other replicas, from before the objects of this pull were read.
     pub(super) relayed: Vec<(NodeId, RepairCursor)>,
-    pub(super) opening: Opening,
-    /// The progress of the pull's incremental phase, which fetches the objects that the source replica has written
-    /// since the previous pull. `None` outside that phase.
-    pub(super) changes: Option<ChangePull>,
-    /// True once this repair session has merged all of the source replica's recent changes. This replica should then
-    /// have everything that the source had at its first answer.
+    /// The pass of an earlier pull that this one completes.
+    pub(super) resumed: Option<Pass>,
+    /// True once the source has had the chance to offer a base.
+    pub(super) has_opened: bool,
+    /// True once the pull has completed a resumed pass, and fetches what was written since that began.
+    pub(super) is_catching_up: bool,
+    /// True once the pull has merged all of the source's recent changes. This replica should then have everything that
+    /// the source had at its first answer.
     pub(super) is_caught_up: bool,
+    /// True if the pull has come further than the ones before it.
+    pub(super) has_advanced: bool,
+    /// True if the pull has left out objects without remembering their tokens. It then proves nothing to later pulls.
+    pub(super) has_gaps: bool,
+    /// The local log position to save as [`PullPosition::own`]. The next pull sends the hashes of all local objects
+    /// written after this position, so that the source replica can skip them.
+    pub(super) own: Lsn,
+    /// The same position before this pull, which applies to inherited cursors.
+    pub(super) own_before: Lsn,
+    /// If set, the pull reads no local digests until the source has shown more objects than this.
+    pub(super) blind_max: Option<u32>,
+    /// The Merkle tree nodes of the current slice that are still to be compared.
+    pub(super) parts: Vec<TreeNode>,
+    /// The stack of Merkle tree nodes whose objects are still to be fetched.
+    pub(super) wanted_nodes: Vec<WantedNode>,
+    /// The Merkle tree node whose transfer is incomplete, and the hashes of its objects received so far.
+    pub(super) begun: Option<(TreeNode, BTreeSet<u64>)>,
     /// One flag for each object in the source replica's latest answer. It is true if incremental repair should already
     /// have delivered that object.
     pub(super) covered: Vec<bool>,
     /// The objects of the latest answer that have not been merged yet, each with its flag from `covered`.
     pub(super) unmerged: VecDeque<(KeyedObject, bool)>,
-    /// The local log position to save as [`PullPosition::own`](crate::repair::scheduler::PullPosition::own). The next
-    /// repair session sends the hashes of all local objects written after this position, so that the source replica can
-    /// skip them.
-    pub(super) own: Lsn,
-    /// The same position before this pull, which applies to inherited cursors.
-    pub(super) own_before: Lsn,
-    /// The Merkle tree nodes that are still to be compared.
-    pub(super) parts: Vec<TreeNode>,
-    /// If set, the pull reads no local digests unless the source has more objects than this.
-    pub(super) blind_max: Option<u32>,
-    /// The stack of Merkle tree nodes whose objects are still to be fetched.
-    pub(super) wanted_nodes: Vec<WantedNode>,
-    /// The Merkle tree nodes that contain corrupt local objects. They are fetched last. Comparing digests cannot find
-    /// them, because a digest is stored separately and stays correct when its object is corrupted.
-    pub(super) damaged: Vec<WantedNode>,
-    /// The finest Merkle tree nodes with keys whose imported records are hidden. They are fetched after the changes.
-    pub(super) hidden: Vec<WantedNode>,
-    /// True while `wanted_nodes` are those of `hidden`.
-    pub(super) is_fetching_hidden: bool,
+    /// The tokens of the objects that this replica has refused for a reason of their own.
+    pub(super) refused: BTreeSet<Token>,
+    /// Set if this replica has refused an object for a reason that concerns the whole shard. The pull then fails.
+    pub(super) refusal: Option<Refusal>,
+    /// The bytes of the objects that have arrived.
+    pub(super) bytes: u64,
+    pub(super) has_objects: bool,
     /// The lane of a pull that may fill.
     pub(super) lane: Option<usize>,
     /// The stack of Merkle tree nodes that are still to be filled.
     pub(super) fills: Vec<TreeNode>,
     /// The token range that the current fill has yet to fetch.
     pub(super) filling: Option<TokenRange>,
-    /// True if the source knows [`crate::wire::peer::PeerMessage::WantPage`].
+    /// True if the source knows [`PeerMessage::WantPage`].
     pub(super) has_pages: bool,
-    pub(super) is_whole_fill: bool,
-    /// How often in a row the source has refused a page because of its epoch.
-    pub(super) epoch_retries: u8,
-    /// The Merkle tree node whose transfer is incomplete, and the hashes of its objects received so far.
-    pub(super) begun: Option<(TreeNode, BTreeSet<u64>)>,
-    pub(super) stage: PullStage,
-    pub(super) has_objects: bool,
-    /// Set if this shard has refused to store an object. The pull then ends as failed, even if all other merges
-    /// succeed.
-    pub(super) refusal: Option<Refusal>,
+    /// When the source began to refuse the next page.
+    pub(super) refused_since: Option<Instant>,
 }
 
-/// The next step of a pull without a cursor: see [`super::opening`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Opening {
-    /// The pull has a cursor.
-    Unneeded,
+/// The part of its work that a pull is in. [`super::phases`] has their order.
+#[derive(Debug)]
+pub(super) enum Phase {
     Start,
     Survey,
+    /// A pass that fills the rest of the group without comparing it.
+    Fill,
+    /// A pass by cursor.
+    Changes(ChangePull),
+    /// A pass that compares.
+    Comparison(Walk),
+    /// Fetches single keys that no pass brings: `left` in descending order, and `batch` right now.
+    Keys {
+        left: Vec<Token>,
+        batch: Vec<Token>,
+    },
+    /// Compares the group at an operator's request, although a pass by cursor has ended.
+    Audit(Walk),
     Done,
 }
 
+/// The event that a pull waits for.
 #[derive(Debug)]
 pub(super) enum PullStage {
     Starting,
     Surveying,
     Naming,
-    FetchingChanges {
-        first: Token,
-    },
+    FetchingChanges,
     Comparing {
         parts: Vec<TreeNode>,
+        /// True if `parts` are a whole slice, and not the descent into one.
+        is_slice: bool,
         own: Option<Vec<NodeDigest>>,
         theirs: Option<Vec<NodeDigest>>,
     },
@@ -111,16 +129,39 @@ pub(super) enum PullStage {
     },
     FetchingRecords,
     AwaitingStore,
-    /// The repair session is deleting resurrected objects: a data loss brought them back locally after the other
-    /// replicas had purged them. `objects` holds the fetched objects, which are merged afterwards.
+    /// The pull deletes resurrected objects: a data loss brought them back locally after the other replicas had purged
+    /// them. `objects` holds the fetched objects, which are merged afterwards.
     Doubting {
         objects: Vec<KeyedObject>,
     },
     Merging {
+        tokens: Vec<Token>,
         left: usize,
     },
     Resting,
     Settling,
+}
+
+/// A Merkle tree node whose objects are to be fetched.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WantedNode {
+    pub(super) part: TreeNode,
+    /// The estimated number of objects under the tree node.
+    pub(super) objects: u32,
+    /// If true, the request for this tree node includes the hashes of the local objects, so that the source replica can
+    /// skip them.
+    pub(super) names_own: bool,
+}
+
+/// A request to the source that has no answer yet.
+#[derive(Debug)]
+pub(super) struct SourceRequest {
+    pub(super) message: PeerMessage,
+    pub(super) sent_at: Instant,
+    /// When the request was first sent, or the source last reported on it.
+    pub(super) heard_at: Instant,
+    pub(super) has_asked_status: bool,
+    pub(super) repeats: u8,
 }
 
 impl Pull {
@@ -137,16 +178,28 @@ impl Pull {
         self.epoch = epoch;
     }
 
-    /// How long this repair pull waits for an answer from the other replica. The timeout doubles with each consecutive
-    /// failure.
+    /// How long this pull bears silence. The time doubles with each consecutive failure.
     pub(super) fn patience(&self) -> Duration {
         PULL_ANSWER_MIN * (1 << self.task.patience)
     }
 
-    /// True if an answer from the source replica is valid for this repair pull. The answer must have the pull's
-    /// topology epoch, and the source must not have lost data since its first answer.
+    /// True if an answer from the source replica is valid for this pull. The answer must have the pull's topology epoch,
+    /// and the source must not have lost data since its first answer.
     pub(super) fn accept_answer(&mut self, epoch: u64, source_state: SourceState) -> bool {
         let first = *self.source_state.get_or_insert(source_state);
         epoch == self.epoch && source_state.incarnation == first.incarnation
+    }
+
+    /// The position up to which this replica has everything of the tokens that the pull has passed, except the refused
+    /// ones. `None` if the source has given no cursor, or if the pull has gaps.
+    pub(super) fn reached(&self) -> Option<PullPosition> {
+        Some(PullPosition { cursor: self.source_state?.cursor.filter(|_| !self.has_gaps)?, own: self.own })
+    }
+
+    pub(super) fn walk(&mut self) -> Option<&mut Walk> {
+        match &mut self.phase {
+            Phase::Comparison(walk) | Phase::Audit(walk) => Some(walk),
+            Phase::Start | Phase::Survey | Phase::Fill | Phase::Changes(_) | Phase::Keys { .. } | Phase::Done => None,
+        }
     }
 }

@@ -2,10 +2,10 @@
 //! without decoding them. The store validates them outside the executor ([`crate::repair::RecordCheck`]).
 
 use super::operation::{Pull, PullStage};
-use super::{fail, go_on, pull_from};
+use super::{fail, go_on, waiting};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
-use crate::limits::{OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN};
+use crate::limits::PULL_TIME_MAX;
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
@@ -35,18 +35,22 @@ impl Pull {
 
 /// Handles a page of a fill.
 pub(crate) fn on_page(
-    ticket: Ticket,
+    step: Ticket,
     (from, epoch): (PeerShard, u64),
     source_state: SourceState,
     FillPage { first, next, has_omitted, lsn_max, latest, mut records }: FillPage,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let Some(pull) = pull_from(from, ticket, operations) else { return };
-    // Ignore a page that is not the expected one: a message may arrive twice, and its first copy may have advanced the
-    // pull.
+    let Some((ticket, pull)) = waiting::take_answer(from, step, records.bytes(), operations, cx) else { return };
     let is_awaited = |tokens: &TokenRange| matches!(pull.stage, PullStage::FetchingRecords) && tokens.first == first;
-    let Some((asked, lane)) = pull.filling.filter(is_awaited).zip(pull.lane) else { return };
+    let Some((asked, lane)) = pull.filling.filter(is_awaited).zip(pull.lane) else {
+        return fail(ticket, operations, cx);
+    };
+    // The source lacks the memory for a page.
+    if next == Some(first) {
+        return waiting::retry_page(ticket, operations, cx);
+    }
     pull.refusal = cx.state.durability.check_append(false).err();
     let is_progress = next.is_none_or(|next| first < next && next <= asked.last);
     // The page may be from the epoch before. The second pull of the fill is the one that counts for an epoch.
@@ -59,9 +63,7 @@ pub(crate) fn on_page(
     }
     let bytes = records.records.len() as u64;
     pull.filling = next.map(|next| TokenRange { first: next, ..asked });
-    pull.epoch_retries = 0;
-    // The deadline should catch a slow source, and not interrupt the fill of a large virtual node.
-    pull.end = pull.end + PULL_ANSWER_MIN.mul_f64(bytes as f64 / OBJECTS_ANSWER_BYTES as f64);
+    (pull.refused_since, pull.has_advanced, pull.end) = (None, true, cx.now.instant + PULL_TIME_MAX);
     // Compressed objects are decompressed for their timestamps only if the source's clock is too far ahead.
     let latest = (!records.entries.is_empty() && cx.observe(latest).is_ok()).then_some(latest);
     let (now, group, repair) = (cx.now.instant, pull.task.group, &mut cx.state.repair);

@@ -73,6 +73,7 @@ impl RepairScheduler {
             self.note_cause(BehindCause::ReplicasChanged);
         }
         self.adopt_holders(change, &positions);
+        self.adopt_progress(change);
         self.outside_coordinators.retain(|peer| view.ring.node(peer.node).is_some());
         self.checks.unreachable.retain(|peer, _| view.ring.node(peer.node).is_some());
         self.log_ends.retain(|peer, _| view.ring.node(peer.node).is_some());

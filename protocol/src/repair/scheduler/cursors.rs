@@ -10,7 +10,7 @@ use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::messages::{CursorBase, RepairCursor};
-use crate::ring::ReplicaGroup;
+use crate::ring::{ReplicaGroup, VNode};
 use crate::ticket::Lsn;
 
 /// The log positions that record how far a replica group has been repaired from one source replica.
@@ -93,11 +93,13 @@ impl RepairScheduler {
         }
     }
 
-    /// Makes the next pull of the pair compare the group.
-    pub(crate) fn insist_on_comparison(&mut self, group: ReplicaGroup, source: NodeId) {
-        self.set_position(group, source, None);
-        if let Some(place) = self.place(group, source) {
-            self.pairs[place].must_compare = true;
+    /// Discards this replica's positions in the logs of the other replicas of `vnode`.
+    pub(crate) fn forget_cursors(&mut self, vnode: VNode) {
+        for place in self.places_of(vnode) {
+            self.change(place, |pair| {
+                pair.older = None;
+                pair.position.take_if(|_| !is_planted(Planted::CursorOutlivesWound));
+            });
         }
     }
 
@@ -124,8 +126,8 @@ impl RepairScheduler {
     /// Discards a cursor that has proved wrong, and queues a full comparison with its source.
     pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId, now: Instant) {
         if let Some(place) = self.place(group, source) {
-            self.change(place, |pair| (pair.position, pair.is_asked, pair.must_compare) = (None, true, true));
-            self.want(place, Urgency::Asked, now);
+            self.change(place, |pair| (pair.position, pair.must_compare) = (None, true));
+            self.ask_pair(place, now);
         }
     }
 

@@ -26,6 +26,10 @@ pub(super) struct Pair {
     pub(super) mute_until: Option<Instant>,
     /// True if an operator has requested a full comparison that is still pending.
     pub(super) is_asked: bool,
+    /// Counts those requests, so that a comparison does not count for a later one.
+    pub(super) asks: u8,
+    /// True if the last pull has yielded, and the next one has not begun.
+    pub(super) is_suspended: bool,
     /// True if the pull is postponed because the source was unreachable.
     pub(super) is_put_off: bool,
     /// True if a check ([`super::unreachable`]) was queued, and no pull has succeeded since.
@@ -37,7 +41,7 @@ pub(super) struct Pair {
     /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
     /// by one.
     pub(super) is_filled: bool,
-    /// True if a pull by cursor has run out of time, so that the next one must compare.
+    /// True if the cursor has proved wrong, so that the next one must compare.
     pub(super) must_compare: bool,
     /// True if a pull has waited once for a pull from the origin of the source's base.
     pub(super) has_deferred: bool,
@@ -97,6 +101,8 @@ impl Pair {
             is_owed: false,
             mute_until: None,
             is_asked: false,
+            asks: 0,
+            is_suspended: false,
             is_put_off: false,
             awaits_check: false,
             is_running: false,
@@ -125,8 +131,8 @@ impl Pair {
     }
 
     pub(super) fn start(&mut self, urgency: Urgency, now: Instant) -> PullTask {
-        (self.is_running, self.is_waiting, self.queued) = (true, false, None);
-        let Pair { group, source, patience, is_filled, position, is_asked, since, must_compare, .. } = *self;
+        (self.is_running, self.is_waiting, self.is_suspended, self.queued) = (true, false, false, None);
+        let Pair { group, source, patience, is_filled, position, is_asked, asks, since, must_compare, .. } = *self;
         PullTask {
             group,
             source,
@@ -136,6 +142,7 @@ impl Pair {
             may_fill: !is_filled,
             position,
             is_asked,
+            asks,
             since,
             must_compare,
         }

@@ -1,23 +1,34 @@
 //! The source's side of a fill: passes pages of stored records from the local store to a peer without decoding them.
 
+use super::go_on;
 use super::operation::{RecordExport, StoreScan, Task};
-use super::{go_on, take_room};
+use super::peers::take_room;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::{Effect, ExportAsk};
 use crate::event::ExportedRecords;
-use crate::limits::RECORDS_BYTES_MAX;
+use crate::limits::{ANSWER_BYTES_MIN, RECORDS_BYTES_MAX};
+use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::repair::messages::{FillPage, StoredRecords};
 use crate::repair::rate_limiter::RepairTraffic;
 use crate::ticket::Ticket;
 
 impl StoreScan {
+    /// The end of the pause before the page of a fill is read. A ceiling delays the read, and never a page that was read, so
+    /// a request that its sender gives up has cost nothing.
+    pub(super) fn export_waits_until(&mut self, cx: &Context<'_>) -> Option<Instant> {
+        let Task::Export(export @ RecordExport { has_waited: false, .. }) = &mut self.task else { return None };
+        export.has_waited = true;
+        cx.state.repair.rate_limiter.rests_until(RepairTraffic::Records, cx.now.instant)
+    }
+
     /// Asks the store for a page of a peer's fill. Does nothing for other kinds of scan, or if the page is already there.
     /// Returns true if the store was asked.
     pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
-        let bytes_max = cx.state.repair.rate_limiter.page_bytes(cx.now.instant);
+        let wanted = export.bytes_max.map_or(usize::MAX, |bytes| bytes.max(ANSWER_BYTES_MIN) as usize);
+        let bytes_max = cx.state.repair.rate_limiter.page_bytes(cx.now.instant).min(wanted);
         if !take_room(&mut cx.state.repair.peer_scans, self.requester, self.group, bytes_max) {
             export.page = Some(export.no_progress());
             return false;
@@ -60,8 +71,5 @@ pub(crate) fn exported(ticket: Ticket, read: ExportedRecords, operations: &mut I
         true => FillPage { first: export.tokens.first, next, has_omitted, lsn_max, latest, records },
         false => export.no_progress(),
     });
-    match repair.rate_limiter.rests_until(RepairTraffic::Records, cx.now.instant) {
-        Some(rested) => operations.wake_at(ticket, rested),
-        None => go_on(ticket, operations, cx),
-    }
+    go_on(ticket, operations, cx);
 }

@@ -1,11 +1,15 @@
 //! The state of one scan of the local store: its requester, its purpose and its results so far.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
 
 use crate::causality::Hlc;
 use crate::event::ScannedObject;
 use crate::limits::{FILL_OWN_OBJECTS_MAX, OBJECTS_ANSWER_MAX};
 use crate::node::NodeId;
+use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::probe;
 use crate::repair::change_scan::ChangeScan;
@@ -18,12 +22,15 @@ use crate::ticket::{Lsn, Ticket};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ScanRequester {
-    /// The scan was requested by one of this shard's own repair pulls, identified by its operation ID.
+    /// The scan was requested by one of this shard's own pulls, in the step with this ticket.
     Pull(Ticket),
     Peer(PeerRequest),
     /// The scan serves this shard's own housekeeping: counting or removing hints, or removing dropped keyspaces.
     Own,
 }
+
+/// The sorted keyspaces that a scan reads; `None` for all.
+pub(crate) type KeyspaceFilter = Option<Arc<[Bytes]>>;
 
 /// The purpose of a store scan. Where a variant lists Merkle tree nodes (`parts`), these belong to one replica group,
 /// and are sorted and disjoint.
@@ -56,9 +63,10 @@ pub(crate) enum Task {
     /// Finds out whether the local objects of the group are few enough for a fill.
     Survey(Survey),
     /// Removes the stored hints that all replicas have already received.
-    Forget,
-    /// Counts the stored hints at startup.
-    Count,
+    Forget { removal: u64, since: Option<Lsn> },
+    /// Counts the stored hints at startup, or those after the record `since`. It reads one of `parts` after the other, and
+    /// at present for `keyspaces`.
+    Count { since: Option<Lsn>, parts: Vec<(VecDeque<TokenRange>, KeyspaceFilter)>, keyspaces: KeyspaceFilter },
     /// Removes the keys of a dropped keyspace.
     RemoveDropped,
 }
@@ -77,11 +85,13 @@ pub(crate) struct StoreScan {
     pub(super) epoch: u64,
     /// The token ranges still to be read, in ascending order.
     pub(super) rest: VecDeque<TokenRange>,
+    /// Since when the scan waits for its store; `None` while it pauses.
+    pub(super) waits_since: Option<Instant>,
 }
 
 impl Task {
-    pub(crate) fn compare(group: ReplicaGroup, parts: Vec<TreeNode>) -> Task {
-        Task::Compare(DigestSums::new(group, parts))
+    pub(crate) fn compare(group: ReplicaGroup, parts: Vec<TreeNode>, estimate_max: Option<u64>) -> Task {
+        Task::Compare(DigestSums::new(group, parts, estimate_max))
     }
 
     pub(crate) fn survey(doubted_until: Option<Hlc>) -> Task {
@@ -97,14 +107,32 @@ impl Task {
         match self {
             Task::Changes(scan) => scan.reads_objects(),
             Task::Survey(survey) => survey.doubted_until.is_some(),
-            Task::Give { .. } | Task::Doubt { .. } | Task::Count => true,
+            Task::Give { .. } | Task::Doubt { .. } => true,
             Task::Compare(_)
             | Task::List { .. }
             | Task::Export(_)
             | Task::RefuseCursor
             | Task::Start
-            | Task::Forget
+            | Task::Forget { .. }
+            | Task::Count { .. }
             | Task::RemoveDropped => false,
+        }
+    }
+
+    /// The record after which the objects of the scan were written, if it needs no older ones.
+    pub(super) fn since(&self) -> Option<Lsn> {
+        match self {
+            Task::Changes(scan) => Some(scan.since),
+            Task::Forget { since, .. } | Task::Count { since, .. } => *since,
+            Task::Compare(_)
+            | Task::List { .. }
+            | Task::Give { .. }
+            | Task::Doubt { .. }
+            | Task::Export(_)
+            | Task::RefuseCursor
+            | Task::Start
+            | Task::Survey(_)
+            | Task::RemoveDropped => None,
         }
     }
 
@@ -145,14 +173,22 @@ pub(crate) struct RecordExport {
     pub(super) tokens: TokenRange,
     /// The hashes of the dictionaries that the peer has. `None` if it takes only plain records.
     pub(super) known_dictionaries: Option<Vec<u64>>,
+    /// The size at which the peer wants the page to end.
+    pub(super) bytes_max: Option<u32>,
+    /// True once the rate limiter has had its say.
+    pub(super) has_waited: bool,
     /// The memory reserved for the requested page of records, in bytes.
     pub(super) reserved: usize,
     pub(super) page: Option<FillPage>,
 }
 
 impl RecordExport {
-    pub(super) fn new(tokens: TokenRange, known_dictionaries: Option<Vec<u64>>) -> RecordExport {
-        RecordExport { tokens, known_dictionaries, reserved: 0, page: None }
+    pub(super) fn new(
+        tokens: TokenRange,
+        known_dictionaries: Option<Vec<u64>>,
+        bytes_max: Option<u32>,
+    ) -> RecordExport {
+        RecordExport { tokens, known_dictionaries, bytes_max, has_waited: false, reserved: 0, page: None }
     }
 
     /// Returns an empty page, which makes the peer request the same range again later. Sent when no memory is available

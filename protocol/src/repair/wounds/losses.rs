@@ -31,7 +31,7 @@ pub(crate) fn on_damage(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations:
 pub(crate) fn on_loss(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.clock.renew_actor(cx.now);
     let state = &mut *cx.state;
-    state.repair.wound(cx.members.view(), ranges, cx.now.instant);
+    state.repair.wound(cx.members.view(), ranges, Some(cx.now.instant));
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         let wounds = &cx.state.repair.wounds;

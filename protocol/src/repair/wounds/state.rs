@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::limits::DAMAGED_KEYS_MAX;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
@@ -10,6 +11,9 @@ use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 #[derive(Debug, Default)]
 pub(crate) struct Wounds {
     pub(super) ranges: BTreeMap<VNode, Vec<TokenRange>>,
+    /// The wounded vnodes that have lost more than single records. A damaged record still hides the older ones of its key,
+    /// and its repair writes a new one. So cursors stay valid in the other vnodes, here and at the other replicas.
+    pub(super) wide: BTreeSet<VNode>,
     /// For each wounded vnode, the results of the repair pulls since the loss.
     pub(super) heard: BTreeMap<VNode, Heard>,
     /// The ranges that were repaired from a replica that had lost data too. They may still lack writes: a write that
@@ -76,11 +80,40 @@ impl Wounds {
         }
     }
 
+    /// True if the vnode has lost more than single records.
+    pub(crate) fn is_wide(&self, vnode: VNode) -> bool {
+        self.wide.contains(&vnode)
+    }
+
+    /// True if one more damaged record of `vnode` can be repaired on its own.
+    pub(crate) fn takes_record(&self, vnode: VNode) -> bool {
+        self.damaged.len() < DAMAGED_KEYS_MAX && self.ranges.get(&vnode).is_none_or(|all| all.len() < DAMAGED_KEYS_MAX)
+    }
+
     /// Marks the range `part` of `vnode` as wounded. The vnode must have other replicas.
-    pub(crate) fn add(&mut self, vnode: VNode, part: TokenRange) {
-        self.ranges.entry(vnode).or_default().push(part);
+    pub(crate) fn add(&mut self, vnode: VNode, part: TokenRange, is_record: bool) {
+        let ranges = self.ranges.entry(vnode).or_default();
+        if !ranges.contains(&part) {
+            ranges.push(part);
+        }
+        self.wide.extend((!is_record).then_some(vnode));
         // Discard the results of earlier pulls, because the new data loss requires a new pull from every replica.
-        self.heard.remove(&vnode);
+        self.heard.insert(vnode, Heard { has_objects: is_record, ..Heard::default() });
+    }
+
+    /// Adds the `tokens` that `vnode` still lacks to its wounds. If it lacks no others, the rest is repaired, except the
+    /// damaged objects that have no replacement yet.
+    pub(super) fn narrow(&mut self, vnode: VNode, (tokens, is_all): (Vec<Token>, bool), bits: VNodeBits) {
+        let Some(ranges) = self.ranges.get_mut(&vnode) else { return };
+        let mut tokens: BTreeSet<Token> = tokens.into_iter().collect();
+        if is_all {
+            ranges.clear();
+            tokens.extend(self.damaged.iter().map(ObjectKey::token).filter(|token| bits.vnode(*token) == vnode));
+        }
+        for known in ranges.iter().filter(|range| range.first == range.last) {
+            tokens.remove(&known.first);
+        }
+        ranges.extend(tokens.into_iter().map(TokenRange::single));
     }
 
     /// True if all of `range` is already marked as having lost data. The range must lie within one vnode.
@@ -119,14 +152,17 @@ impl Wounds {
         self.uncertain = core::mem::take(&mut self.uncertain).into_iter().flat_map(divide).collect();
         let heard = core::mem::take(&mut self.heard).into_iter();
         self.heard = heard.flat_map(|(whole, heard)| whole.parts(split).map(move |part| (part, heard))).collect();
+        let wide = core::mem::take(&mut self.wide).into_iter().flat_map(|whole| whole.parts(split));
+        self.wide = wide.filter(|part| self.ranges.contains_key(part)).collect();
         if split != 0 && is_planted(Planted::SplitForgetsHalf) {
             self.ranges.retain(|vnode, _| vnode.0 % 2 == 0);
         }
     }
 
     /// Keeps a vnode's lost ranges only if `owe` returns true for it. `owe` must tell whether the vnode has other
-    /// replicas; without them, the loss cannot be repaired.
-    pub(crate) fn keep(&mut self, mut owe: impl FnMut(VNode) -> bool) {
-        self.ranges.retain(|vnode, _| owe(*vnode));
+    /// replicas; without them, the loss cannot be repaired. It also gets the result of [`Wounds::is_wide`].
+    pub(crate) fn keep(&mut self, mut owe: impl FnMut(VNode, bool) -> bool) {
+        self.ranges.retain(|vnode, _| owe(*vnode, self.wide.contains(vnode)));
+        self.wide.retain(|vnode| self.ranges.contains_key(vnode));
     }
 }

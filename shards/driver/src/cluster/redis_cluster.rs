@@ -132,6 +132,10 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::MergeBacklog
         | Trouble::RewritePaused
         | Trouble::MovePaused
+        | Trouble::RepairUnanswered
+        | Trouble::RepairNotStored
+        | Trouble::ObjectsRefused
+        | Trouble::HintsOverdue
         | Trouble::KeyspaceFull
         | Trouble::RequestsFail
         | Trouble::Throttled

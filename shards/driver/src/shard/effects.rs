@@ -82,6 +82,7 @@ impl Shard {
                 message:
                     ref message @ (PeerMessage::ListKeys { ticket, .. }
                     | PeerMessage::WantChanges { ticket, .. }
+                    | PeerMessage::WantScanStatus { ticket, .. }
                     | PeerMessage::WantStart { ticket, .. }),
                 ..
             } if self.peers.links().version_of(to).is_some_and(|version| version < message.since()) => {

@@ -1,0 +1,200 @@
+//! Sends a pull's requests, and waits for their answers. Only silence is a failure.
+//!
+//! ```text
+//! request ──► answer
+//!    ╰─ each 500 ms: WANT_SCAN_STATUS ──► the source works: wait on, or divide a slice that is too large
+//!                          │       ╰────► the source has no such request: send it again
+//!                          ╰─ silence ──► the pull fails, and keeps its progress
+//! ```
+//! A status does not pass an answer on its link. So a request is sent again only if it, or its answer, was lost. On a slow
+//! link the status is late too; [`crate::repair::sources`] learns that, and allows a longer silence.
+
+use super::operation::{Pull, PullStage, SourceRequest};
+use super::{comparison, fail, go_on};
+use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::{InFlight, Operation};
+use crate::limits::{
+    FILL_RETRY_PAUSE, FILL_SOURCE_AWAITED_FOR, REQUEST_REPEAT_AFTER, REQUEST_REPEATS_MAX, SCAN_STATUS_INTERVAL,
+    SILENT_SOURCE_PAUSE_MAX, SLOW_LINK_SILENCE_MAX,
+};
+use crate::node::PeerShard;
+use crate::probe::{self, Probe};
+use crate::ticket::Ticket;
+use crate::wire::peer::PeerMessage;
+use crate::wire::reply::Refusal;
+
+/// The pull whose current step has the ticket `step`, and the ticket of that pull.
+pub(super) fn pull_at(step: Ticket, operations: &mut InFlight) -> Option<(Ticket, &mut Pull)> {
+    let index = Some(step.index as usize).filter(|index| *index < operations.places())?;
+    let ticket = operations.ticket_at(index)?;
+    match operations.get_mut(ticket) {
+        Some(Operation::Pull(pull)) if pull.step == step => Some((ticket, pull)),
+        Some(_) | None => None,
+    }
+}
+
+/// Like [`pull_at`], if the pull waits for `from`. Checking the peer keeps unsolicited answers from affecting a pull.
+fn pull_awaiting(from: PeerShard, step: Ticket, operations: &mut InFlight) -> Option<(Ticket, &mut Pull)> {
+    pull_at(step, operations).filter(|(_, pull)| pull.source == from && pull.request.is_some())
+}
+
+impl Pull {
+    /// Sends the request of the current step.
+    pub(super) fn send_request(&mut self, message: PeerMessage, cx: &mut Context<'_>) {
+        let now = cx.now.instant;
+        self.send(message.clone(), cx);
+        self.request =
+            Some(SourceRequest { message, sent_at: now, heard_at: now, has_asked_status: false, repeats: 0 });
+    }
+
+    /// A fill outlasts its link, and the source may return with another number of shards.
+    fn is_link_up(&self, cx: &Context<'_>) -> bool {
+        cx.members.reach().owner(self.task.source, self.task.group.vnode) == Some(self.source)
+    }
+
+    fn send(&self, message: PeerMessage, cx: &mut Context<'_>) {
+        if self.is_link_up(cx) {
+            cx.send_back(self.source, message);
+        }
+    }
+
+    fn repeat_request(&mut self, cx: &mut Context<'_>) {
+        let Some(request) = &mut self.request else { return };
+        probe::reach(Probe::RequestRepeated);
+        (request.sent_at, request.repeats) = (cx.now.instant, request.repeats.saturating_add(1));
+        let message = request.message.clone();
+        self.send(message, cx);
+    }
+
+    /// True if the pull has begun a fill.
+    pub(super) fn has_filled(&self, cx: &Context<'_>) -> bool {
+        self.lane.and(cx.state.repair.ingest.source_of(self.task.group)) == Some(self.task.source)
+    }
+}
+
+/// Returns the pull that waits for this answer, which has `bytes` bytes of objects. A second copy finds none.
+pub(super) fn take_answer<'a>(
+    from: PeerShard,
+    step: Ticket,
+    bytes: usize,
+    operations: &'a mut InFlight,
+    cx: &mut Context<'_>,
+) -> Option<(Ticket, &'a mut Pull)> {
+    let (sources, now) = (&mut cx.state.repair.sources, cx.now.instant);
+    let Some((ticket, pull)) = pull_awaiting(from, step, operations) else {
+        sources.on_unawaited(from, step, now);
+        return None;
+    };
+    let request = pull.request.take()?;
+    sources.on_silence_ended(from, now - request.heard_at, now);
+    sources.on_answer(from, bytes, now - request.sent_at);
+    Some((ticket, pull))
+}
+
+/// Handles the timer of a pull that waits for a request or for a scan of its own.
+pub(super) fn on_timer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    let now = cx.now.instant;
+    if pull.end < now {
+        return fail(ticket, operations, cx);
+    }
+    let least = match pull.has_filled(cx) {
+        _ if pull.is_link_up(cx) && cx.state.repair.sources.is_link_busy(pull.source, now) => SLOW_LINK_SILENCE_MAX,
+        true => FILL_SOURCE_AWAITED_FOR,
+        false => pull.patience(),
+    };
+    let (repair, pause) = (&mut cx.state.repair, pull.patience().min(SILENT_SOURCE_PAUSE_MAX));
+    if let Some(request) = &mut pull.request {
+        if request.heard_at + least.max(repair.sources.silence_allowed(pull.source, now)) <= now {
+            repair.sources.on_given_up(pull.source, pull.step, request.heard_at);
+            // Other replicas are tried first.
+            repair.scheduler.spare(pull.task.source, now + pause);
+            return fail(ticket, operations, cx);
+        }
+        request.has_asked_status = true;
+        pull.send(PeerMessage::WantScanStatus { ticket: pull.step, group: pull.task.group }, cx);
+    }
+    operations.wake_at(ticket, now + SCAN_STATUS_INTERVAL);
+}
+
+/// Handles the source's report on a request. See [`PeerMessage::ScanStatus`].
+pub(crate) fn on_status(
+    step: Ticket,
+    from: PeerShard,
+    working: Option<u64>,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let Some((ticket, pull)) = pull_awaiting(from, step, operations) else { return };
+    let Some(request) = &mut pull.request else { return };
+    request.heard_at = cx.now.instant;
+    match working {
+        Some(estimate) => comparison::divide_if_large(ticket, estimate, operations, cx),
+        None if request.repeats < REQUEST_REPEATS_MAX => pull.repeat_request(cx),
+        None => fail(ticket, operations, cx),
+    }
+}
+
+/// Fails a pull because its source has refused a request. A fill waits for a source that is busy or in another epoch.
+pub(crate) fn refused(
+    step: Ticket,
+    from: PeerShard,
+    refusal: Refusal,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let Some((ticket, pull)) = pull_awaiting(from, step, operations) else { return };
+    pull.request = None;
+    match (&pull.stage, refusal) {
+        (PullStage::FetchingRecords, Refusal::EpochTooOld | Refusal::Busy) => retry_page(ticket, operations, cx),
+        _ => fail(ticket, operations, cx),
+    }
+}
+
+/// Asks for a page again after a pause, unless the source has refused it for too long.
+pub(super) fn retry_page(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    if *pull.refused_since.get_or_insert(cx.now.instant) + FILL_SOURCE_AWAITED_FOR <= cx.now.instant {
+        return fail(ticket, operations, cx);
+    }
+    pull.stage = PullStage::Resting;
+    operations.wake_at(ticket, cx.now.instant + FILL_RETRY_PAUSE);
+}
+
+/// Fails a pull whose source has become unreachable. A fill waits, because the source may only pause.
+pub(crate) fn link_down(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    if !matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.has_filled(cx)) {
+        fail(ticket, operations, cx);
+    }
+}
+
+/// Handles a request that the source's version does not know.
+pub(crate) fn peer_too_old(step: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some((ticket, pull)) = pull_awaiting(from, step, operations) else { return };
+    let Some(SourceRequest { has_asked_status, sent_at, .. }) = pull.request else { return };
+    if has_asked_status {
+        return without_status(pull, cx.now.instant - sent_at, cx);
+    }
+    pull.request = None;
+    if matches!(pull.stage, PullStage::Starting) {
+        pull.has_opened = true;
+        pull.begin_comparison(cx);
+        return go_on(ticket, operations, cx);
+    }
+    probe::reach(Probe::CursorAtOldPeer);
+    pull.give_up_cursor(cx);
+    fail(ticket, operations, cx);
+}
+
+/// Guesses why a source before version 7 has not answered for the time `waited`: a page may have been lost, and a slice may
+/// be too large. The estimate counts only if the pull fails.
+fn without_status(pull: &mut Pull, waited: core::time::Duration, cx: &mut Context<'_>) {
+    let allowed = cx.state.repair.sources.silence_allowed(pull.source, cx.now.instant);
+    if matches!(pull.stage, PullStage::FetchingRecords) && REQUEST_REPEAT_AFTER.max(allowed) <= waited {
+        pull.repeat_request(cx);
+    } else if matches!(pull.stage, PullStage::Comparing { is_slice: true, .. })
+        && let Some(estimate) = pull.walk().and_then(|walk| walk.estimate_max())
+    {
+        pull.progress(cx).pace.estimate = estimate.saturating_mul(4);
+    }
+}

@@ -1,0 +1,84 @@
+//! Schedules the pulls from nodes that hold hints or a former copy of a group, without being its replicas.
+
+use super::pair::Pair;
+use super::{Duty, PullTask, RepairScheduler, Urgency};
+use crate::limits::{HINT_OFFERS_MAX, PULL_AGAIN_AFTER};
+use crate::node::NodeId;
+use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
+use crate::ring::{ReplicaGroup, VNode};
+
+impl RepairScheduler {
+    /// Queues a pull of the hints that `holder` keeps for this node in `group`.
+    pub(crate) fn offered(&mut self, group: ReplicaGroup, holder: NodeId) {
+        // Use a constant due time, so that a repeated offer of the same hints does not add a second queue entry.
+        self.offer_at(group, holder, Instant(0));
+    }
+
+    pub(super) fn offer_at(&mut self, group: ReplicaGroup, holder: NodeId, at: Instant) {
+        if self.queue.len() < self.pairs.len() + HINT_OFFERS_MAX {
+            self.queue.insert((Urgency::Hints, at, Duty::Hints(group, holder)));
+        }
+    }
+
+    /// True if hints are being pulled. One such pull has a place of its own, because a hint may be the only copy of a write.
+    pub(crate) fn is_pulling_hints(&self) -> bool {
+        !self.running_hints.is_empty()
+    }
+
+    /// When the next pull of hints is due.
+    pub(crate) fn next_hints_at(&self) -> Option<Instant> {
+        self.first_of(Urgency::Hints).map(|(_, at, _)| at)
+    }
+
+    /// Starts the next pull of hints that is due, regardless of more urgent pulls.
+    pub(crate) fn next_hints(&mut self, now: Instant) -> Option<PullTask> {
+        loop {
+            let entry @ (_, _, duty) = self.first_of(Urgency::Hints).filter(|(_, at, _)| *at <= now)?;
+            self.queue.remove(&entry);
+            if let Duty::Hints(group, holder) = duty
+                && let Some(task) = self.start_hints(group, holder, now)
+            {
+                return Some(task);
+            }
+        }
+    }
+
+    /// Returns `None` if that pull runs already. A second one would cancel the holder's scan for the first.
+    pub(super) fn start_hints(&mut self, group: ReplicaGroup, holder: NodeId, now: Instant) -> Option<PullTask> {
+        if !self.running_hints.insert((group, holder)) {
+            return None;
+        }
+        if HINT_OFFERS_MAX <= self.hint_holders.len() {
+            self.hint_holders.pop_first();
+        }
+        self.hint_holders.insert((group, holder));
+        let since = self.pairs_of(group).map(|pair| pair.since).max().unwrap_or_default();
+        let position = self.position(group, holder);
+        Some(PullTask { may_fill: false, position, ..Pair::new(group, holder, since).start(Urgency::Hints, now) })
+    }
+
+    /// Records the end of an attempt to fetch hints. Schedules a retry if it failed and the hints are needed to recover
+    /// from a data loss.
+    pub(crate) fn hints_ended(&mut self, PullTask { group, source, .. }: PullTask, is_pulled: bool, now: Instant) {
+        self.running_hints.remove(&(group, source));
+        if is_pulled {
+            self.hints_owed.remove(&(group, source));
+        } else if self.hints_owed.contains(&(group, source)) {
+            self.queue.insert((Urgency::Hints, now + PULL_AGAIN_AFTER, Duty::Hints(group, source)));
+        }
+    }
+
+    /// Queues pulls of all hints that this replica has fetched for `vnode`, where it has lost data.
+    pub(super) fn owe_hints(&mut self, vnode: VNode) {
+        self.holder_positions.retain(|(group, _), _| group.vnode != vnode || is_planted(Planted::CursorOutlivesWound));
+        let holders: Vec<_> = self.hint_holders.extract_if(.., |(group, _)| group.vnode == vnode).collect();
+        self.forget_progress(|group, source| holders.contains(&(group, source)), vnode);
+        for (group, holder) in holders {
+            if self.hints_owed.len() < HINT_OFFERS_MAX {
+                self.hints_owed.insert((group, holder));
+            }
+            self.offered(group, holder);
+        }
+    }
+}
