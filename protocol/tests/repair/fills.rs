@@ -84,6 +84,24 @@ fn writes_since_the_loss_of_a_disk_cause_no_comparison() {
 }
 
 #[test]
+fn a_fill_right_after_a_load_moves_each_object_once() {
+    // The stores of this world take no time, so a ceiling gives the fill its duration.
+    let shape = Shape { nodes: vec!["n1", "n2", "n3"], copies: 3, bits: 5, fill_rate: 1 << 20, ..Shape::default() };
+    let mut world = shape.build();
+    world.open_links(&[]);
+    world.repair();
+    for number in 0..OBJECTS {
+        (0..3).for_each(|node| world.write(node, key("lww", number), version(1, -1000, 100)));
+    }
+    world.nodes[2].store.clear();
+    world.deliver(2, Event::Wounded { ranges: vec![TokenRange::ALL] });
+    world.repair();
+    assert!(world.nodes[0].store == world.nodes[2].store, "the replicas differ");
+    let moved = world.stats(2).repair_objects;
+    assert!(moved < (OBJECTS + OBJECTS / 10) as u64, "{moved} objects: {:?}", world.message_counts);
+}
+
+#[test]
 fn a_restart_of_a_filled_replica_causes_no_comparison() {
     let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
     let of_source = world.saved_cursors(0);

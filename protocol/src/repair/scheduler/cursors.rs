@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::{Pair, PullTask, RepairScheduler, Urgency};
+use super::{FRONT_OF_QUEUE, Pair, PullTask, RepairScheduler, Urgency};
 use crate::limits::{CURSOR_INTERVAL, HEAR_WHOLE_AFTER, SAVED_PAIRS_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -136,6 +136,18 @@ impl RepairScheduler {
         for place in self.places_of(group.vnode) {
             if self.pairs[place].group == group && self.pairs[place].position.is_some() {
                 self.want(place, Urgency::Round, now);
+            }
+        }
+    }
+
+    /// Advances the cursors of `group` at once, because `receiver` is filled from this replica and will inherit them. It
+    /// would otherwise fetch all that is later one by one, although the fill has brought it.
+    pub(crate) fn pull_for_heir(&mut self, group: ReplicaGroup, receiver: NodeId, now: Instant) {
+        for place in self.places_of(group.vnode) {
+            let pair = &self.pairs[place];
+            let is_ready = !pair.is_running && !pair.is_put_off && pair.queued.is_none_or(|(_, at)| at <= now);
+            if pair.group == group && pair.source != receiver && pair.position.is_some() && is_ready {
+                self.want(place, Urgency::Returned, FRONT_OF_QUEUE);
             }
         }
     }

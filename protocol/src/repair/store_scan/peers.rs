@@ -32,6 +32,9 @@ pub(crate) fn asked(
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
         PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens, None, None)),
         PeerAsk::Page(PageAsk { tokens, dictionaries, bytes_max }) => {
+            if tokens.first == cx.members.view().ring.bits().tokens(group.vnode).first {
+                cx.state.repair.scheduler.pull_for_heir(group, question.peer.node, cx.now.instant);
+            }
             Task::Export(RecordExport::new(tokens, Some(dictionaries), bytes_max))
         }
         PeerAsk::Start => Task::Start,
