@@ -422,6 +422,8 @@ pub const FILL_RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long a fill waits for a source that is silent, unreachable or refuses. Another source can continue the fill, but
 /// the group must then be compared.
 pub const FILL_SOURCE_AWAITED_FOR: Duration = Duration::from_secs(10);
+/// How long a requested comparison waits for a source that has become unreachable, before it counts as missed.
+pub const AUDIT_SOURCE_AWAITED_FOR: Duration = Duration::from_secs(10);
 /// How long the removal of a dropped keyspace pauses while the store is overloaded.
 pub const REMOVAL_PAUSE: Duration = Duration::from_millis(20);
 /// The time after which a pull that waits for a lane checks whether it still needs one.

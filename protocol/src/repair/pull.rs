@@ -89,7 +89,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     }
     let Some(source) = cx.members.reach().owner(task.source, task.group.vnode) else {
         cx.state.repair.stalls.forget(task.group, task.source);
-        let was_asked = cx.state.repair.scheduler.put_off(task);
+        let was_asked = cx.state.repair.scheduler.put_off(task, now);
         cx.state.repair.counters.comparisons_missed += u64::from(was_asked);
         return;
     };

@@ -121,6 +121,8 @@ pub(crate) struct RepairScheduler {
     cursor_round_at: Instant,
     cursor_round_place: usize,
     log_ends: BTreeMap<PeerShard, LogEnd>,
+    /// The time until which requested comparisons wait for a source that has become unreachable meanwhile.
+    awaited_until: BTreeMap<NodeId, Instant>,
 }
 
 impl RepairScheduler {
@@ -331,9 +333,13 @@ impl RepairScheduler {
         }
     }
 
-    /// Postpones a repair pull until the replica to pull from is reachable. Returns true if an operator had requested
-    /// the pull.
-    pub(super) fn put_off(&mut self, task: PullTask) -> bool {
+    /// Postpones a repair pull until the replica to pull from is reachable. Returns true if a requested comparison is
+    /// given up.
+    pub(super) fn put_off(&mut self, task: PullTask, now: Instant) -> bool {
+        if self.is_still_asked(task) && self.awaited_until.get(&task.source).is_some_and(|until| now < *until) {
+            self.postpone(task, now + PULL_AGAIN_AFTER);
+            return false;
+        }
         self.running_hints.remove(&(task.group, task.source));
         let Some(place) = self.place_of_task(task) else { return false };
         self.change(place, |pair| {

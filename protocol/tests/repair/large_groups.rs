@@ -155,6 +155,18 @@ fn a_comparison_without_a_cursor_goes_on_where_it_failed_and_then_catches_up() {
 }
 
 #[test]
+fn a_requested_comparison_outlasts_a_pause_of_its_source_but_not_its_end() {
+    for (pause, is_missed) in [(3, false), (15, true)] {
+        let mut world = compared_world();
+        compare(&mut world);
+        world.pass(Duration::from_secs(5));
+        world.pause(0, Duration::from_secs(pause));
+        write_until(&mut world, |world, _| world.stats(1).pairs_asked == 0);
+        assert_eq!(0 < world.stats(1).comparisons_missed, is_missed, "a pause of {pause} s: {:?}", world.stats(1));
+    }
+}
+
+#[test]
 fn a_long_pull_by_cursor_goes_on_where_it_failed() {
     let mut world = compared_world();
     let object = version(2, millis(&world), 20);

@@ -5,7 +5,7 @@ use core::num::NonZeroU16;
 
 use super::unreachable::Coordinator;
 use super::{BehindCause, RepairScheduler};
-use crate::limits::COMPARE_AFTER_LOSS;
+use crate::limits::{AUDIT_SOURCE_AWAITED_FOR, COMPARE_AFTER_LOSS};
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::ring::ReplicaGroup;
@@ -53,6 +53,8 @@ impl RepairScheduler {
     /// first.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         self.note_cause(BehindCause::Unreachable(peer.node));
+        self.awaited_until.retain(|_, until| now < *until);
+        self.awaited_until.extend((0 < self.tally.asked).then_some((peer.node, now + AUDIT_SOURCE_AWAITED_FOR)));
         let coordinator = Coordinator { peer, shards, is_outside: self.outside_coordinators.remove(&peer) };
         let groups = coordinator.groups(&self.pairs, self.bits);
         self.checks.unreachable.insert(peer, coordinator);

@@ -39,7 +39,7 @@ fn pull_all(rounds: &mut RepairScheduler, is_in_reach: impl Fn(NodeId) -> bool) 
         if is_in_reach(task.source) {
             rounds.ended(task, true, NOW);
         } else {
-            rounds.put_off(task);
+            rounds.put_off(task, NOW);
         }
     }
 }
@@ -233,7 +233,7 @@ fn hints_that_are_no_longer_offered_are_pulled_until_that_succeeds() {
     }
     let (later, holder) = (NOW + PULL_AGAIN_AFTER, PeerShard { node: node("n9"), shard: ShardIndex(0) });
     let retry = rounds.next(later).expect("the failed pull is retried");
-    rounds.put_off(retry);
+    rounds.put_off(retry, later);
     rounds.returned(holder, NonZeroU16::MIN, later);
     let retry = rounds.next(later).expect("the holder is reachable again");
     rounds.ended(retry, true, later);
