@@ -47,7 +47,7 @@ pub struct RemoteClock {
 
 /// The assumed maximum drift between two nodes' clocks, as a divisor: 1/1000, or 0.1 %. That is twice the largest rate
 /// correction that the system's time service applies.
-const RATE_ERROR_PART: u64 = 1000;
+pub(crate) const RATE_ERROR_PART: u64 = 1000;
 
 impl RemoteClock {
     /// Records a reading of the remote clock: a message sent at remote time `theirs` arrived at local time `now`.

@@ -655,6 +655,9 @@ pub const CLOCK_HEARD_WITHIN: Duration = Duration::from_secs(10);
 /// The time window for estimating a peer's clock offset. The estimate uses the least delayed message in the window. The
 /// window is long enough to include a message that had no queueing delay.
 pub const CLOCK_WINDOW: Duration = Duration::from_millis(500);
+/// The least change of the difference between a peer's wall clock and its monotonic clock that counts as a step. A
+/// shard reads one after the other, and may be preempted in between.
+pub const CLOCK_STEP_MIN: Duration = Duration::from_millis(50);
 /// How far a time may be ahead of other nodes' clocks and still be stored. Two wall clocks may differ by
 /// [`CLOCK_SKEW_MAX`], and a timestamp may lead its wall clock by as much.
 pub const CLOCK_LEAD_MAX: Duration = CLOCK_SKEW_MAX.saturating_mul(2);

@@ -155,6 +155,8 @@ pub enum Planted {
     SweepTrustsOneClock,
     /// Planted bug: a shard logs clock bounds by a wall clock that is far ahead of all its peers.
     ClockStepIsBelieved,
+    /// Planted bug: the time that a peer's messages wait in a queue counts as an offset of its clock.
+    QueueTakenForOffset,
     /// Planted bug: a shard's clock stays at the time of a sweep that has been retracted.
     RetractedSweepBinds,
     /// Planted bug: a shard whose clock was rewound overwrites keys without loading them.

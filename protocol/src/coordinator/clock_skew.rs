@@ -1,8 +1,15 @@
 //! Detects that this node's wall clock is wrong, by comparing it with the clocks in its peers' messages.
 //!
-//! Network delay makes a peer's clock always appear slightly behind, so the least delayed message of a short window
-//! gives the best estimate. If most peers differ from this node by too much, this node's clock is the wrong one. The
-//! node then creates no versions, because their wrong timestamps would decide conflicts incorrectly.
+//! If most peers differ from this node by too much, this node's clock is the wrong one. The node then creates no
+//! versions, because their wrong timestamps would decide conflicts incorrectly.
+//!
+//! Delay makes a peer's clock appear behind, and on a slow link every message may wait for seconds behind the pages of
+//! repair. So a peer's clock is known as an interval, and its offset is the value in the interval that is closest to 0:
+//!
+//! - The *lower end* comes from the least delayed message of a short window.
+//! - The *upper end* comes from the least delayed message since the peer's last step or restart. Each message has both
+//!   clocks of its sender. A step changes their difference, and a queue does not. This end sinks at the rate at which
+//!   two clocks may drift apart, so that a drift is still detected.
 //!
 //! A peer's clock is recorded relative to this node's *monotonic* clock. A step of this node's wall clock is therefore
 //! detected with its first reading, and so is its correction.
@@ -13,12 +20,14 @@
 use core::time::Duration;
 
 use crate::causality::Hlc;
+use crate::deadline::RATE_ERROR_PART;
 use crate::limits::{
-    CLOCK_HEARD_WITHIN, CLOCK_LEAD_MAX, CLOCK_PEERS_MAX, CLOCK_REWIND_MIN, CLOCK_SKEW_MAX, CLOCK_WINDOW,
+    CLOCK_HEARD_WITHIN, CLOCK_LEAD_MAX, CLOCK_PEERS_MAX, CLOCK_REWIND_MIN, CLOCK_SKEW_MAX, CLOCK_STEP_MIN, CLOCK_WINDOW,
 };
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
+use crate::wire::peer::Stamp;
 
 /// The estimate of one peer's clock.
 #[derive(Debug)]
@@ -29,6 +38,10 @@ struct PeerClock {
     origin_micros: i64,
     origin_micros_before: i64,
     window_start: Instant,
+    /// The upper end of the interval, as an [`origin_micros`].
+    origin_micros_max: i64,
+    /// The peer's wall time at the origin of its own monotonic clock.
+    start_micros: i64,
     heard: Instant,
     /// The peer's wall time in the message that arrived at `heard`.
     wall: Hlc,
@@ -51,28 +64,46 @@ fn origin_micros(wall: Hlc, instant: Instant) -> i64 {
 }
 
 impl PeerClock {
-    fn new(node: NodeId, wall: Hlc, now: Instant) -> PeerClock {
-        let origin_micros = origin_micros(wall, now);
-        PeerClock { node, origin_micros, origin_micros_before: origin_micros, window_start: now, heard: now, wall }
-    }
-
-    fn on_clock(&mut self, wall: Hlc, now: Instant) {
-        if self.window_start + CLOCK_WINDOW * 2 < now {
-            *self = PeerClock::new(self.node, wall, now);
-        } else if self.window_start + CLOCK_WINDOW < now {
-            self.origin_micros_before = self.origin_micros;
-            self.origin_micros = origin_micros(wall, now);
-            self.window_start = now;
-        } else {
-            self.origin_micros = self.origin_micros.max(origin_micros(wall, now));
+    fn new(node: NodeId, stamp: Stamp, now: Instant) -> PeerClock {
+        let origin = origin_micros(stamp.wall, now);
+        PeerClock {
+            node,
+            origin_micros: origin,
+            origin_micros_before: origin,
+            window_start: now,
+            origin_micros_max: origin,
+            start_micros: origin_micros(stamp.wall, stamp.clock),
+            heard: now,
+            wall: stamp.wall,
         }
-        self.heard = now;
-        self.wall = wall;
     }
 
-    /// The offset of the peer's clock. It is positive if the peer is ahead of this node.
+    fn on_clock(&mut self, stamp: Stamp, now: Instant) {
+        let (origin, start) = (origin_micros(stamp.wall, now), origin_micros(stamp.wall, stamp.clock));
+        if self.window_start + CLOCK_WINDOW < now {
+            let is_adjacent = now <= self.window_start + CLOCK_WINDOW * 2;
+            self.origin_micros_before = if is_adjacent { self.origin_micros } else { origin };
+            self.origin_micros = origin;
+            self.origin_micros_max -= ((now.0 - self.window_start.0) / 1000 / RATE_ERROR_PART).cast_signed();
+            self.window_start = now;
+        }
+        if CLOCK_STEP_MIN.as_micros() < u128::from(start.abs_diff(self.start_micros)) {
+            (self.start_micros, self.origin_micros_max) = (start, origin);
+        }
+        self.origin_micros = self.origin_micros.max(origin);
+        self.origin_micros_max = self.origin_micros_max.max(origin);
+        self.heard = now;
+        self.wall = stamp.wall;
+    }
+
+    /// The part of the peer's offset that no delay explains. It is positive if the peer is ahead of this node.
     fn offset_micros(&self, now: Now) -> i64 {
-        self.origin_micros.max(self.origin_micros_before) - origin_micros(now.wall, now.instant)
+        let own = origin_micros(now.wall, now.instant);
+        let lower = self.origin_micros.max(self.origin_micros_before) - own;
+        if is_planted(Planted::QueueTakenForOffset) {
+            return lower;
+        }
+        lower.max((self.origin_micros_max - own).min(0))
     }
 
     fn is_far(&self, now: Now) -> bool {
@@ -81,13 +112,13 @@ impl PeerClock {
 }
 
 impl ClockSkew {
-    /// Records the `wall` time in one of `node`'s messages.
-    pub(crate) fn on_clock(&mut self, node: NodeId, wall: Hlc, now: Now) {
-        self.credible_until = wall.plus(CLOCK_LEAD_MAX);
+    /// Records the clocks in one of `node`'s messages.
+    pub(crate) fn on_clock(&mut self, node: NodeId, stamp: Stamp, now: Now) {
+        self.credible_until = stamp.wall.plus(CLOCK_LEAD_MAX);
         match self.peers.binary_search_by_key(&node, |peer| peer.node) {
-            Ok(place) => self.peers[place].on_clock(wall, now.instant),
+            Ok(place) => self.peers[place].on_clock(stamp, now.instant),
             Err(place) if self.peers.len() < CLOCK_PEERS_MAX => {
-                self.peers.insert(place, PeerClock::new(node, wall, now.instant));
+                self.peers.insert(place, PeerClock::new(node, stamp, now.instant));
             }
             Err(_) => {} // The clocks of the other peers are enough.
         }
@@ -187,7 +218,12 @@ mod tests {
     }
 
     fn heard(skew: &mut ClockSkew, node: u32, now: Now, offset_millis: i64) {
-        skew.on_clock(NodeId(node), Hlc::from_millis(now.wall.millis().wrapping_add_signed(offset_millis)), now);
+        skew.on_clock(NodeId(node), stamp(now, offset_millis), now);
+    }
+
+    /// The stamp of a message that a peer with this offset sends at `sent`.
+    fn stamp(sent: Now, offset_millis: i64) -> Stamp {
+        Stamp::new(1, Now { wall: Hlc::from_millis(sent.wall.millis().wrapping_add_signed(offset_millis)), ..sent })
     }
 
     #[test]
@@ -271,8 +307,47 @@ mod tests {
     fn a_message_that_waited_in_a_queue_does_not_look_like_a_slow_clock() {
         let mut skew = ClockSkew::default();
         heard(&mut skew, 1, at(0), -1);
-        heard(&mut skew, 1, at(400), -700);
-        assert!(!skew.is_ours_off(at(400)));
+        skew.on_clock(NodeId(1), stamp(at(100), -1), at(800));
+        assert!(!skew.is_ours_off(at(800)));
+    }
+
+    #[test]
+    fn a_queue_that_lasts_for_minutes_is_not_an_offset() {
+        let mut skew = ClockSkew::default();
+        heard(&mut skew, 1, at(0), 0);
+        for millis in (8000..400_000).step_by(2000) {
+            let now = at(millis);
+            skew.on_clock(NodeId(1), stamp(at(millis - 7000), 0), now);
+            assert!(!skew.is_ours_off(now) && skew.far_peers(now).is_empty(), "after {millis} ms");
+            assert_eq!(skew.credible(now), now);
+        }
+    }
+
+    #[test]
+    fn a_step_of_either_clock_is_detected_behind_a_queue() {
+        let mut skew = ClockSkew::default();
+        heard(&mut skew, 1, at(0), 0);
+        skew.on_clock(NodeId(1), stamp(at(1000), 0), at(4000));
+        assert!(skew.is_ours_off(Now { wall: at(4600).wall, ..at(4000) }), "the own clock");
+        skew.on_clock(NodeId(1), stamp(at(3000), -600), at(6000));
+        assert_eq!(skew.far_peers(at(6000)), [NodeId(1)]);
+    }
+
+    #[test]
+    fn a_peer_that_restarts_with_a_wrong_clock_has_no_excuse() {
+        let mut skew = ClockSkew::default();
+        heard(&mut skew, 1, at(60_000), 0);
+        skew.on_clock(NodeId(1), Stamp { clock: Instant(0), ..stamp(at(65_000), -900) }, at(65_000));
+        assert_eq!(skew.ahead_millis(at(65_000)), 900);
+    }
+
+    #[test]
+    fn a_drift_of_both_clocks_of_a_peer_is_detected() {
+        let mut skew = ClockSkew::default();
+        for seconds in 0..=1200 {
+            skew.on_clock(NodeId(1), stamp(at(seconds * 1000 - seconds / 2), 0), at(seconds * 1000));
+        }
+        assert_eq!(skew.far_peers(at(1_200_000)), [NodeId(1)]);
     }
 
     #[test]

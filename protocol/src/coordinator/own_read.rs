@@ -146,7 +146,7 @@ impl ShardCore {
     /// Records a peer's wall clock for skew detection. Call it for a message that bypasses [`ShardCore::handle`].
     #[inline]
     pub fn on_clock(&mut self, now: Now, from: PeerShard, stamp: Stamp) {
-        self.state_mut().clock_skew.on_clock(from.node, stamp.wall, now);
+        self.state_mut().clock_skew.on_clock(from.node, stamp, now);
     }
 
     /// Updates the statistics for a get that was answered on the fast path.
