@@ -319,6 +319,24 @@ impl PeerMessage {
         }
     }
 
+    /// True for the answers that carry the objects of repair in bulk.
+    #[inline]
+    pub fn is_page(&self) -> bool {
+        matches!(
+            self,
+            PeerMessage::Objects { .. }
+                | PeerMessage::Changes { .. }
+                | PeerMessage::Records { .. }
+                | PeerMessage::Page { .. }
+        )
+    }
+
+    /// True if this message must not pass the pages that wait on its link. All others may.
+    #[inline]
+    pub fn stays_behind_pages(&self) -> bool {
+        self.is_page() || matches!(self, PeerMessage::ScanStatus { .. })
+    }
+
     /// Returns the virtual node that this request concerns. Returns `None` for answers and for messages that concern no
     /// virtual node, such as gossip.
     pub fn vnode(&self, ring: &Ring) -> Option<VNode> {

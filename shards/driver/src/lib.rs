@@ -33,7 +33,7 @@ mod phase;
 mod shard;
 mod store;
 
-pub use buffers::outgoing::Outgoing;
+pub use buffers::link_queue::LinkQueue;
 pub use buffers::receive_buffer::ReceiveBuffer;
 pub use cluster::admission::{JoinRefusal, ProbedVersion};
 pub use cluster::introduction::{ExpectedKey, Introduction};

@@ -192,7 +192,7 @@ impl Reactor {
         let links = self.driver.links();
         let (version, stamp, clock) = (links.version(link), Stamp::new(epoch, self.now), links.clock(peer.node));
         let mut bytes = 0;
-        let is_first = socket.push(|out| {
+        let is_first = socket.push_message(message.stays_behind_pages(), |out| {
             let before = out.len();
             encode_envelope(version, stamp, &clock, message, out);
             bytes = out.len() - before;

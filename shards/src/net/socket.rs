@@ -10,7 +10,7 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
 use bytes::BytesMut;
-use rondo_driver::Outgoing;
+use rondo_driver::LinkQueue;
 use rondo_protocol::access::NodeKey;
 
 use super::channel::{Channel, TlsBuffers};
@@ -35,7 +35,7 @@ pub(crate) struct Socket {
     channel: RefCell<Channel>,
     traffic: Rc<Traffic>,
     /// The send buffer of a peer link. Send buffers of clients are in [`rondo_driver::clients::Clients`].
-    outgoing: RefCell<Outgoing>,
+    outgoing: RefCell<LinkQueue>,
     /// Bytes of send buffer memory that this socket currently contributes to the total in `traffic`.
     waiting: Cell<usize>,
     is_listed: Cell<bool>,
@@ -127,7 +127,12 @@ impl Socket {
     /// Calls `append` to add bytes to the send buffer. Returns true if no flush is scheduled yet, in which case the
     /// caller must schedule a call of [`Socket::flush`].
     pub(crate) fn push(&self, append: impl FnOnce(&mut Vec<u8>)) -> bool {
-        append(self.outgoing.borrow_mut().end());
+        self.push_message(false, append)
+    }
+
+    /// Like [`Socket::push`]. If `is_page`, later messages may pass this one.
+    pub(crate) fn push_message(&self, is_page: bool, append: impl FnOnce(&mut Vec<u8>)) -> bool {
+        self.outgoing.borrow_mut().push(is_page, append);
         self.count();
         !self.is_listed.replace(true)
     }
@@ -141,9 +146,15 @@ impl Socket {
     pub(crate) fn flush(&self) {
         self.is_listed.set(false);
         let mut outgoing = self.outgoing.borrow_mut();
-        match self.try_send(outgoing.rest()) {
-            Ok(sent) => outgoing.take(sent),
-            Err(_) => self.stream.shutdown(),
+        loop {
+            let Ok(sent) = self.try_send(outgoing.rest()) else {
+                self.stream.shutdown();
+                break;
+            };
+            outgoing.take(sent);
+            if outgoing.is_empty() || self.is_congested.get() {
+                break;
+            }
         }
         drop(outgoing);
         self.count();
@@ -165,7 +176,7 @@ impl Socket {
                 Poll::Ready(Ok(sent)) => outgoing.take(sent),
                 Poll::Ready(Err(_)) => {
                     self.stream.shutdown(); // The next read returns the end.
-                    *outgoing = Outgoing::default();
+                    *outgoing = LinkQueue::default();
                 }
                 Poll::Pending => break,
             }
