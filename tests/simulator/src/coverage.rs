@@ -3,6 +3,8 @@
 //! Counts requests and outcomes, and how often each kind of fault had an *effect* (a partition that blocks no message
 //! tests nothing). The counters of many runs are summed before they are checked.
 
+mod size;
+
 use core::fmt;
 use std::collections::BTreeMap;
 
@@ -11,6 +13,8 @@ use rondo_protocol::probe::Probe;
 use crate::checkers::Violation;
 use crate::fault::FaultKind;
 use crate::history::{History, Outcome};
+
+pub use size::{SizeCoverage, WorkShares};
 
 /// The minimum average number of acknowledged writes, and of answered reads, per run.
 const ANSWERS_MIN: u64 = 20;
@@ -75,6 +79,7 @@ pub struct Coverage {
     pub sweeps: u64,
     /// Losses of stored data that the cluster had to survive without any excuse.
     pub survivable_losses: u64,
+    pub size: SizeCoverage,
     /// The number of runs that reached each rare branch.
     pub probes: BTreeMap<Probe, u64>,
     /// Effects of faults, by kind.
@@ -143,6 +148,7 @@ impl Coverage {
         self.registers_undecided += other.registers_undecided;
         self.sweeps += other.sweeps;
         self.survivable_losses += other.survivable_losses;
+        self.size.add(&other.size);
         for (kind, times) in &other.effects {
             *self.effects.entry(*kind).or_default() += times;
         }
@@ -251,6 +257,7 @@ impl fmt::Display for Coverage {
         writeln!(f, "{} fills ended by cursor", self.checked_fills)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         writeln!(f, "{} losses of stored data that excused nothing", self.survivable_losses)?;
+        write!(f, "{}", self.size)?;
         write!(f, "runs that reached rare branches:")?;
         self.probes.iter().try_for_each(|(probe, runs)| write!(f, " {probe:?} {runs}"))?;
         let unreached: Vec<&Probe> = Probe::ALL.iter().filter(|probe| !self.probes.contains_key(probe)).collect();

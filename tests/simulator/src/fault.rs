@@ -4,7 +4,10 @@
 //! turned into a scenario.
 
 use core::fmt;
+use core::num::NonZeroU64;
 use core::time::Duration;
+
+use crate::store_cost::StoreCost;
 
 /// A node's index in the cluster, counted from 0. Written `n1`, `n2`, ….
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -86,6 +89,12 @@ pub enum Fault {
     Compress { keyspace: String, is_on: bool },
     /// The node pulls the changes of the workload's keys ahead of time, which advances its repair cursors.
     Pull { node: Seat },
+    /// An operator makes the node compare all its keys with the other replicas.
+    Compare { node: Seat },
+    /// Sets the time that all stores take to read.
+    StoreCost(StoreCost),
+    /// Limits each direction of each link to this many kbit/s.
+    Bandwidth { kbits: NonZeroU64 },
     /// Drops a test keyspace with all its keys, or creates it again.
     RenewKeyspace,
     /// Adds or removes a user, while an unauthorized node tries to join.
@@ -274,6 +283,11 @@ impl fmt::Display for Fault {
                 write!(f, "compress {keyspace} {}", if *is_on { "on" } else { "off" })
             }
             Fault::Pull { node } => write!(f, "pull {node}"),
+            Fault::Compare { node } => write!(f, "compare {node}"),
+            Fault::StoreCost(StoreCost { name, kib }) => {
+                write!(f, "store-cost {}ms/name {}ms/KiB", name.as_millis(), kib.as_millis())
+            }
+            Fault::Bandwidth { kbits } => write!(f, "bandwidth {kbits}kbit/s"),
             Fault::RenewKeyspace => write!(f, "renew-keyspace"),
             Fault::ChangeUsers => write!(f, "change-users"),
             Fault::Abort => write!(f, "abort"),
@@ -335,6 +349,11 @@ impl Fault {
                 Ok(Fault::Compress { keyspace: (*keyspace).to_owned(), is_on: *word == "on" })
             }
             ("pull", [node]) => Ok(Fault::Pull { node: seat(node)? }),
+            ("compare", [node]) => Ok(Fault::Compare { node: seat(node)? }),
+            ("store-cost", [name, kib]) => {
+                Ok(Fault::StoreCost(StoreCost { name: time(unit(name, "/name")?)?, kib: time(unit(kib, "/KiB")?)? }))
+            }
+            ("bandwidth", [rate]) => Ok(Fault::Bandwidth { kbits: number(unit(rate, "kbit/s")?)? }),
             ("renew-keyspace", []) => Ok(Fault::RenewKeyspace),
             ("change-users", []) => Ok(Fault::ChangeUsers),
             ("abort", []) => Ok(Fault::Abort),
@@ -365,6 +384,11 @@ pub fn time(word: &str) -> Result<Duration, String> {
         (None, Some(seconds)) => number(seconds).map(Duration::from_secs),
         (None, None) => Err(format!("not a time: {word} (write 250ms or 2s)")),
     }
+}
+
+/// Removes the `unit` from the end of a word.
+pub fn unit<'a>(word: &'a str, unit: &str) -> Result<&'a str, String> {
+    word.strip_suffix(unit).ok_or_else(|| format!("{word} does not end in {unit}"))
 }
 
 pub fn number<N: core::str::FromStr>(word: &str) -> Result<N, String> {
@@ -426,6 +450,9 @@ mod tests {
             "compress lww on",
             "compress lww off",
             "pull n1",
+            "compare n1",
+            "store-cost 400ms/name 20ms/KiB",
+            "bandwidth 256kbit/s",
             "renew-keyspace",
             "change-users",
             "abort",

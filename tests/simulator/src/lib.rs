@@ -13,6 +13,7 @@
 //! - [`availability`] counts the requests that the fault of one node fails.
 //! - [`gossip`] simulates only the gossip of up to a thousand members.
 //! - [`sites`] runs a primary and its standby, with switches and promotions.
+//! - [`size`] runs repair on stores that take minutes to read, and over slow links.
 //! - [`scenario`] runs scenarios from text files; [`planted`] proves that the checkers detect bugs.
 //!
 //! The node's I/O layer is not simulated: an event queue replaces its sockets and I/O rings.
@@ -52,7 +53,9 @@ mod shard_event;
 mod shard_life;
 pub mod simulation;
 pub mod sites;
+pub mod size;
 pub mod store;
+pub mod store_cost;
 pub mod trace;
 pub mod workload;
 pub mod world;

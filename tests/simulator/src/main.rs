@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 use clap::{Parser, Subcommand, ValueEnum};
 use mimalloc::MiMalloc;
 use rondo_simulator::availability::{self, NodeFault};
-use rondo_simulator::coverage::Coverage;
+use rondo_simulator::coverage::{Coverage, SizeCoverage};
 use rondo_simulator::fault::FaultKind;
 use rondo_simulator::gossip::GossipReport;
 use rondo_simulator::objective::{self, Event, Figures, Scale};
 use rondo_simulator::planted::{Bug, Hunt, SEEDS_MAX};
 use rondo_simulator::scenario::Scenario;
 use rondo_simulator::simulation::{self, Report};
+use rondo_simulator::{sites, size};
 
 /// A faster allocator, because allocation takes a tenth of the run time.
 #[global_allocator]
@@ -112,6 +113,18 @@ enum Command {
         #[arg(long)]
         trace: bool,
     },
+    /// Run repair on large stores and over slow links, and check its progress. Prints each violation.
+    Size {
+        /// The number of seeds.
+        #[arg(long, default_value_t = 10)]
+        seeds: u64,
+        /// The first seed.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+        /// On a violation, show the scenario and the trace.
+        #[arg(long)]
+        trace: bool,
+    },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
         /// The cluster sizes to measure, one after the other. The traffic of a member is highest at 333.
@@ -157,7 +170,8 @@ fn main() -> ExitCode {
             from..from + seeds,
             trace,
         ),
-        Command::Sites { seeds, from, trace } => two_sites(from..from + seeds, trace),
+        Command::Sites { seeds, from, trace } => each_seed(sites::run, from..from + seeds, trace),
+        Command::Size { seeds, from, trace } => each_seed(size::run, from..from + seeds, trace),
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, plant, trace, tail } => {
             plant.into_iter().for_each(Bug::plant);
@@ -292,16 +306,19 @@ fn describe(hunt: &Hunt, in_full: bool) -> String {
     }
 }
 
-fn two_sites(seeds: core::ops::Range<u64>, trace: bool) -> ExitCode {
-    let mut failed = 0;
+/// Plays all seeds, also after a violation.
+fn each_seed(play: fn(u64, bool) -> Report, seeds: core::ops::Range<u64>, trace: bool) -> ExitCode {
+    let (mut failed, mut total) = (0, SizeCoverage::default());
     for seed in seeds.clone() {
-        let report = rondo_simulator::sites::run(seed, trace);
+        let report = play(seed, trace);
+        total.add(&report.coverage.size);
         if report.violation.is_some() {
             print!("seed {seed}: ");
             print_failure(&report, trace.then_some(usize::MAX));
             failed += 1;
         }
     }
+    print!("{total}");
     println!("{} seeds, {failed} failed", seeds.end - seeds.start);
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -388,6 +405,7 @@ fn scenarios(files: &[PathBuf], tail: Option<usize>) -> ExitCode {
                     code = ExitCode::FAILURE;
                 } else {
                     println!("{}: as told", file.display());
+                    print!("{}", report.coverage.size);
                 }
             }
         }

@@ -3,7 +3,11 @@
 //! A connection opens when one side dials. Its messages may be delayed, lost or, if the profile allows it, reordered.
 //! In a partition connections go silent, and each side must detect that: the production link code decides when a peer
 //! has failed.
+//!
+//! With a bandwidth, each direction of a connection has a queue without a limit. No message passes another there, as
+//! in the buffers of kernels and routers.
 
+use core::num::NonZeroU64;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -22,6 +26,8 @@ const PACKET_LOSS: Permille = Permille(100);
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
 /// The losses of one packet. More would break the link, which partitions cover.
 const RETRANSMITS_MAX: u32 = 2;
+/// The interval at which a receiver reads the parts of a message that takes long to arrive.
+const PART_INTERVAL: Duration = Duration::from_millis(250);
 
 /// All connections, and the network faults that affect them.
 #[derive(Debug)]
@@ -34,6 +40,7 @@ pub struct Network {
     ends: BTreeMap<(ShardLife, u64), End>,
     /// The blocked directions: a matrix indexed by sender and receiver.
     closed: Vec<bool>,
+    bytes_a_second: Option<NonZeroU64>,
     /// The node whose links lose packets. The connections deliver them late, and in order.
     pub lossy: Option<Seat>,
     /// When the last message arrives that a partition has held back.
@@ -64,6 +71,8 @@ struct Side {
     link: Option<Ticket>,
     /// The arrival time of the last message in flight to this side.
     last: Instant,
+    /// When the queue towards this side is empty.
+    sent_until: Instant,
 }
 
 impl End {
@@ -84,7 +93,7 @@ impl Network {
     /// Creates a network without connections or partitions.
     pub fn new(nodes: usize, mix: NetworkMix, random: Random) -> Network {
         let (lines, ends, closed) = (Slab::default(), BTreeMap::new(), vec![false; nodes * nodes]);
-        Network { nodes, mix, random, lines, ends, closed, lossy: None, held_until: Instant(0) }
+        Network { nodes, mix, random, lines, ends, closed, bytes_a_second: None, lossy: None, held_until: Instant(0) }
     }
 
     /// Blocks or unblocks the direction from `from` to `to`.
@@ -107,6 +116,16 @@ impl Network {
     pub fn calm_down(&mut self) {
         self.mend();
         self.stop_random_faults();
+        self.bytes_a_second = None;
+    }
+
+    pub fn set_bandwidth(&mut self, kbits: NonZeroU64) {
+        self.bytes_a_second = NonZeroU64::new(kbits.get().saturating_mul(125));
+    }
+
+    /// The bandwidth of each direction of a connection, if it has a limit.
+    pub fn bytes_a_second(&self) -> Option<NonZeroU64> {
+        self.bytes_a_second
     }
 
     /// Stops the random loss, duplication and delay of messages. Partitions remain.
@@ -116,7 +135,7 @@ impl Network {
 
     /// Creates a connection from `caller` to `called` and returns the caller's end.
     pub fn dial(&mut self, caller: ShardLife, called: ShardLife) -> End {
-        let side = |of| Side { of, link: None, last: Instant(0) };
+        let side = |of| Side { of, link: None, last: Instant(0), sent_until: Instant(0) };
         let line = self.lines.insert(Line { caller: side(caller), called: side(called) });
         End { line, is_caller: true }
     }
@@ -169,6 +188,18 @@ impl Network {
         side.last = side.last.max(now + time);
         let arrival = side.last;
         (!self.closed[self.place(from, seat)]).then_some(arrival)
+    }
+
+    /// Queues a message of `bytes` bytes for this end. Returns when its last byte is sent, and when earlier parts arrive.
+    pub fn enqueue(&mut self, now: Instant, to: End, bytes: usize) -> (Instant, Vec<Instant>) {
+        let Some(rate) = self.bytes_a_second else { return (now, Vec::new()) };
+        let is_open = self.way(to).is_some_and(|(from, seat)| !self.is_closed(from, seat));
+        let Some(line) = self.lines.get_mut(to.line).filter(|_| is_open) else { return (now, Vec::new()) };
+        let side = line.side(to);
+        let begun = side.sent_until.max(now);
+        side.sent_until = begun + Duration::from_nanos(bytes as u64 * 1_000_000_000 / rate);
+        let parts = (1..).map(|part| begun + PART_INTERVAL * part).take_while(|time| *time < side.sent_until).collect();
+        (side.sent_until, parts)
     }
 
     /// Returns the arrival times of a message to this end: none, one or two.
@@ -272,6 +303,16 @@ mod tests {
         assert_eq!(network.end_of(life(0), LINK), Some(caller), "it has not heard of it");
         network.hang_up(caller);
         assert_eq!((network.holder(caller), network.end_of(life(0), LINK)), (None, None));
+    }
+
+    #[test]
+    fn a_message_waits_for_those_before_it_in_its_direction() {
+        let (mut network, at) = (calm(), Instant::from_millis);
+        let called = network.dial(life(0), life(1)).other();
+        network.set_bandwidth(NonZeroU64::new(8).expect("it is not 0"));
+        assert_eq!(network.enqueue(at(0), called, 600), (at(600), vec![at(250), at(500)]));
+        assert_eq!(network.enqueue(at(100), called, 10), (at(610), vec![]));
+        assert_eq!(network.enqueue(at(100), called.other(), 10), (at(110), vec![]));
     }
 
     #[test]

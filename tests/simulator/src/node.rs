@@ -223,7 +223,7 @@ impl Node {
 
     /// Replaces the data directory with an empty one. The node must be down.
     pub fn lose_disk(&mut self, disks: Vec<SimDisk>) {
-        self.sorted = self.sorted.iter().map(|_| SharedStore::default()).collect();
+        self.sorted = self.sorted.iter().map(SharedStore::emptied).collect();
         self.catalogues.fill_with(MemoryHome::default);
         // Keep the incarnation: a replacement takes over a second, so the one derived from the clock would be newer
         // anyway.

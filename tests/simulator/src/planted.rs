@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 150] = [
+    pub const ALL: [Bug; 151] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -96,6 +96,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::HintsHoldUpNoSweep),
         Bug::Protocol(ProtocolBug::SweepTrustsOneClock),
         Bug::Protocol(ProtocolBug::ClockStepIsBelieved),
+        Bug::Protocol(ProtocolBug::QueueTakenForOffset),
         Bug::Protocol(ProtocolBug::RetractedSweepBinds),
         Bug::Protocol(ProtocolBug::RewoundClockWritesBlindly),
         Bug::Protocol(ProtocolBug::DoubtIgnored),

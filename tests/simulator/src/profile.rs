@@ -6,12 +6,14 @@
 mod faults;
 mod workloads;
 
+use core::num::NonZeroU64;
 use core::time::Duration;
 
-use rondo_protocol::limits::SWEEP_INTERVAL;
+use rondo_protocol::limits::{NODE_FILL_BYTES_A_SECOND, SWEEP_INTERVAL};
 
 use crate::fault::FaultKind;
 use crate::random::{Permille, Random};
+use crate::store_cost::PageSize;
 
 pub use faults::{DiskMix, NetworkMix, StepWeights};
 pub use workloads::{RegisterMix, WorkloadMix};
@@ -70,6 +72,10 @@ pub struct Profile {
     /// Whether each start of a node draws the highest version of the peer protocol that it speaks.
     pub has_old_peers: bool,
     pub small_limits: Option<SmallLimits>,
+    /// The size of a page, if the stores are large: see [`crate::store_cost`].
+    pub page: Option<PageSize>,
+    /// The ceiling of each shard for fills.
+    pub fill_bytes_a_second: NonZeroU64,
     /// Whether the compression of keyspaces is turned on and off.
     pub compresses: bool,
     /// The maximum time between two early pulls of some node. Without them, few cursors cover a write of the run.
@@ -124,6 +130,8 @@ impl Profile {
             has_costs: false,
             has_old_peers: false,
             small_limits: None,
+            page: None,
+            fill_bytes_a_second: NODE_FILL_BYTES_A_SECOND,
             compresses: false,
             pull_gap: None,
             has_early_steps: false,
@@ -260,6 +268,8 @@ impl Profile {
             has_costs: false,
             has_old_peers: false,
             small_limits: None,
+            page: None,
+            fill_bytes_a_second: NODE_FILL_BYTES_A_SECOND,
             compresses: false,
             pull_gap: None,
             has_early_steps: false,

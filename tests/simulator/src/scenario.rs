@@ -16,6 +16,9 @@
 //! The step `status` checks the verdict of `rondo status`; leave it a few seconds before the next step.
 //! `paused n4` checks that the node reports a paused move and has fetched nothing; `moved`, that no move is under way.
 //!
+//! `load lww 600 50 via n1` puts the first 600 keys with values of 50 bytes. It and [`ProgressStep`] take as long as
+//! they need, and delay the later steps.
+//!
 //! The expectation after the arrow is checked at the end: `done`, `refused`, `unknown`, `nothing` (not found), or the
 //! names of the values found. Then all faults are healed and all checkers run, as after any run.
 
@@ -25,6 +28,7 @@ use std::collections::BTreeMap;
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::request::{Action, Condition, Level};
 
+use crate::checkers::progress::{ProgressStep, WRITER};
 use crate::checkers::{Violation, status};
 use crate::client::Wish;
 use crate::fault::{self, Fault, Seat};
@@ -33,11 +37,14 @@ use crate::profile::Profile;
 use crate::random::Permille;
 use crate::registers;
 use crate::simulation::{self, Report};
+use crate::store_cost::PageSize;
 use crate::world::{WatchStep, World};
 
 const CLIENTS_MAX: usize = 9;
 /// The time to run after the last step before the replies are checked.
 const PATIENCE: Duration = Duration::from_secs(25);
+/// The puts of a load that are sent together.
+const LOAD_BATCH: usize = 6;
 
 #[derive(Clone, Debug)]
 pub struct Scenario {
@@ -51,9 +58,23 @@ enum Step {
     Ask(Ask),
     Register(RegisterAsk),
     Watch(WatchStep),
+    Load(LoadKeys),
+    Progress(ProgressStep),
     CheckStatus,
     CheckPaused { line: usize, node: Seat },
     CheckMoved { line: usize },
+}
+
+/// A scenario step that puts the first keys of a keyspace.
+#[derive(Clone, Debug)]
+struct LoadKeys {
+    line: usize,
+    lww: bool,
+    keys: usize,
+    value_bytes: usize,
+    via: Seat,
+    level: Level,
+    is_sloppy: bool,
 }
 
 /// A scenario step that reads a register or adds to it.
@@ -117,6 +138,8 @@ impl Scenario {
             match step {
                 Step::Fault(fault) => world.plan_fault(*at, fault.clone()),
                 Step::Watch(step) => world.perform_watch_step(step),
+                Step::Load(load) => load.perform(world)?,
+                Step::Progress(step) => step.check(world)?,
                 Step::CheckStatus => status::check_now(world)?,
                 Step::CheckPaused { line, node } => check_paused(world, *line, *node)?,
                 Step::CheckMoved { line } if world.cluster.latest_view().next.is_some() => {
@@ -172,6 +195,13 @@ impl Scenario {
             ["kept", permille] => self.profile.disk.kept = Permille(fault::number(permille)?),
             ["garbled", permille] => self.profile.disk.garbled = Permille(fault::number(permille)?),
             ["sweeps", time] => self.profile.sweep_interval = fault::time(time)?,
+            ["vnode-bits", bits] => self.profile.vnode_bits = fault::number(bits)?,
+            ["pages", names, "names", bytes, "bytes"] => {
+                self.profile.page = Some(PageSize { names: fault::number(names)?, bytes: fault::number(bytes)? });
+                // The step `pull` covers the virtual nodes of this many keys.
+                self.profile.workload.keys = 32;
+            }
+            ["fill-ceiling", rate] => self.profile.fill_bytes_a_second = fault::number(fault::unit(rate, "B/s")?)?,
             ["rewind-clock"] => self.profile.rewinds_clocks = true,
             ["clock-jump", time] => self.profile.clock_jump = fault::time(time)?,
             ["disk", quickest, slowest] => self.profile.disk.latency = (fault::time(quickest)?, fault::time(slowest)?),
@@ -189,6 +219,8 @@ impl Scenario {
             }
             Some(client) => Step::Ask(Ask::parse(line, client, &words[1..])?),
             None if matches!(words.first(), Some(&("watchers" | "feeds"))) => Step::Watch(WatchStep::parse(words)?),
+            None if words.first() == Some(&"load") => Step::Load(LoadKeys::parse(line, &words[1..])?),
+            None if words.first() == Some(&"progress") => Step::Progress(ProgressStep::parse(&words[1..])?),
             None if words == ["status"] => Step::CheckStatus,
             None if words == ["moved"] => Step::CheckMoved { line },
             None if matches!(words, ["paused", _]) => Step::CheckPaused { line, node: fault::seat(words[1])? },
@@ -205,6 +237,35 @@ fn check_paused(world: &World, line: usize, node: Seat) -> Result<(), Violation>
         return Err(broken(line, "the node has fetched objects"));
     }
     if cores().any(|core| !core.is_move_paused()) { Err(broken(line, "the move is not paused")) } else { Ok(()) }
+}
+
+impl LoadKeys {
+    fn parse(line: usize, words: &[&str]) -> Result<LoadKeys, String> {
+        let [keyspace @ ("lww" | "siblings"), keys, bytes, "via", via, rest @ ..] = words else {
+            return Err("load wants: KEYSPACE KEYS BYTES via NODE".into());
+        };
+        let (level, is_sloppy) = match rest {
+            [] => (Level::Default, false),
+            ["sloppy"] => (Level::Default, true),
+            ["w=one"] => (Level::One, false),
+            _ => return Err(format!("not understood: {}", rest.join(" "))),
+        };
+        let (keys, value_bytes) = (fault::number(keys)?, fault::number(bytes)?);
+        Ok(LoadKeys { line, lww: *keyspace == "lww", keys, value_bytes, via: fault::seat(via)?, level, is_sloppy })
+    }
+
+    fn perform(&self, world: &mut World) -> Result<(), Violation> {
+        let LoadKeys { lww, value_bytes, level, is_sloppy, .. } = *self;
+        let puts: Vec<_> = (0..self.keys).map(|number| (Key { lww, number }, Kind::Put { value_bytes })).collect();
+        let (timeout, target) = (Duration::from_secs(5), (self.via, 0));
+        let before = world.history.iter().count();
+        for items in puts.chunks(LOAD_BATCH).map(<[_]>::to_vec) {
+            world.ask(WRITER, Wish { items, level, is_sloppy, timeout, ttl: None, informed: false, target });
+            world.run(timeout * 2, |world| world.clients[WRITER].is_idle())?;
+        }
+        let done = world.history.iter().skip(before).filter(|(_, put)| put.client == WRITER && put.is_done()).count();
+        if done == self.keys { Ok(()) } else { Err(broken(self.line, &format!("only {done} puts have succeeded"))) }
+    }
 }
 
 impl RegisterAsk {

@@ -35,6 +35,7 @@ use crate::disk::{SimDisk, Work, poll};
 use crate::history::Key;
 use crate::outbox::PeerOutbox;
 use crate::store::SharedStore;
+use crate::store_cost::{SlowReads, StoreCost};
 
 pub use output::{LinkCommand, Output};
 
@@ -57,6 +58,7 @@ pub struct SimShard {
     /// Each shard has a disk of its own here.
     device: DeviceLimiter,
     pub worker: StoreWorker,
+    pub reads: SlowReads,
     /// The pending flush task, which a real node runs on another thread.
     task: Option<FlushTask>,
     pub is_compaction_planned: bool,
@@ -116,6 +118,7 @@ impl SimShard {
             housekeeper: LogHalf::new(housekeeper),
             device: DeviceLimiter::default(),
             worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
+            reads: SlowReads::default(),
             task: None,
             is_compaction_planned: false,
             was_overloaded: false,
@@ -210,13 +213,15 @@ impl SimShard {
 
     /// The time until the store worker's next step. `None` if it waits for a request or for the end of its task.
     pub fn next_store_step(&mut self, now: Now) -> Option<Duration> {
-        self.worker.next_step(since_start(now))
+        self.reads.wait(now.instant).or_else(|| self.worker.next_step(since_start(now)))
     }
 
-    /// Runs one step of the store worker.
-    pub fn store_step(&mut self, now: Now, output: &mut Output) {
-        self.worker.step(since_start(now));
-        self.on_worker_answers(now, output);
+    /// Runs one step of the store worker, unless it is still reading a page.
+    pub fn store_step(&mut self, cost: StoreCost, now: Now, output: &mut Output) {
+        if self.reads.wait(now.instant).is_none() {
+            self.worker.step(since_start(now));
+        }
+        self.on_worker_answers(cost, now, output);
     }
 
     /// Takes the worker's next flush task, if any. Returns true if there was a new one.
@@ -237,7 +242,7 @@ impl SimShard {
         let Some(task) = self.task.take() else { return };
         self.worker.task_done(task(), since_start(now));
         self.check_catalogue(output);
-        self.on_worker_answers(now, output);
+        self.on_worker_answers(StoreCost::default(), now, output);
     }
 
     fn check_catalogue(&self, output: &mut Output) {
@@ -245,8 +250,11 @@ impl SimShard {
         output.broken = output.broken.take().or(unlisted);
     }
 
-    fn on_worker_answers(&mut self, now: Now, output: &mut Output) {
+    fn on_worker_answers(&mut self, cost: StoreCost, now: Now, output: &mut Output) {
         while let Some(answer) = self.worker.take_answer() {
+            output.read_time += self.reads.push(answer, cost, now.instant);
+        }
+        while let Some(answer) = self.reads.take_due(now.instant) {
             self.turn(now, output, |driver, now, out| driver.store_answered(now, answer, out));
         }
     }
@@ -323,10 +331,16 @@ impl SimShard {
             Driver::Link(action) => self.perform_link(now, action),
             Driver::Log(task) => self.begin_log(task),
             Driver::Read { id, pages } => output.reads.push((id, pages)),
-            Driver::Store(request) if self.worker.waiting() < STORE_QUEUE_MAX => self.worker.ask(request),
+            Driver::Store(mut request) if self.worker.waiting() < STORE_QUEUE_MAX => {
+                self.reads.limit(&mut request);
+                self.worker.ask(request);
+            }
             Driver::Store(request) => self.driver.take_back(request),
             Driver::Measure => {
-                self.check_catalogue(output);
+                // The check reads the whole store, so a large one has it only after each change.
+                if !self.reads.is_large() {
+                    self.check_catalogue(output);
+                }
                 let mut store = self.sorted.sizes();
                 // Merges take no time here, so the store never asks for a delay by itself.
                 store.write_delay_per_mib = WRITE_DELAY_PER_RUN * store.runs_per_key.saturating_sub(RUNS_FREE) as u32;

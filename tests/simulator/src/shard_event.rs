@@ -69,6 +69,7 @@ pub(crate) enum Heard {
         to: PeerShard,
         failure: DialFailure,
     },
+    /// A whole message, or no bytes if only a part of one has arrived.
     Message(Bytes),
     /// The other side has closed the connection gracefully.
     Farewell,

@@ -3,14 +3,12 @@
 use core::cell::Cell;
 use core::time::Duration;
 
-use rondo_protocol::Event;
 use rondo_protocol::causality::Ballot;
 use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::probe::{Probe, is_reached};
 use rondo_protocol::register::RegisterRecord;
-use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::Level;
@@ -296,10 +294,7 @@ fn scrub_all(world: &mut World) {
 
 /// All replicas compare what they hold, as an operator can ask them to, and hand over what they keep for others.
 fn compare_all(world: &mut World) -> Result<(), Violation> {
-    for of in world.cluster.seats().flat_map(|seat| world.lives(seat)).collect::<Vec<_>>() {
-        let order = RepairCommand::Compare { copies: None, source: None };
-        world.drive(of, "compare", |driver, now, out| driver.handle(now, Event::Ordered { order }, out));
-    }
+    world.cluster.seats().for_each(|seat| world.compare(seat));
     let is_healed = |shard: &SimShard| {
         let stats = shard.core().stats();
         stats.vnodes_wounded + stats.pairs_behind + stats.pairs_asked + stats.hint_bytes == 0
@@ -402,7 +397,7 @@ fn register_copies(world: &mut World, key: usize) -> Vec<RegisterCopy> {
 }
 
 /// What a node has of a key, and whether it says that it is in sync.
-fn held(world: &mut World, node: Seat, key: &ObjectKey) -> (bool, Option<EncodedObject>) {
+pub(crate) fn held(world: &mut World, node: Seat, key: &ObjectKey) -> (bool, Option<EncodedObject>) {
     let place = usize::from(world.cluster.owning_shard(node, key).0);
     let shard = world.nodes[node.0].shards_mut().get_mut(place);
     shard.map_or((false, None), |shard| (shard.is_in_sync(), shard.copy_of(key)))

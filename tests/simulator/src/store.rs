@@ -23,6 +23,8 @@ use crate::random::Random;
 
 const LIMITS: RunLimits =
     RunLimits { piece_bytes: 700, runs_merged: 3, stretch_bytes: 150, dictionaries: DICTIONARY_LIMITS };
+/// For stores with hundreds of keys. Each piece is followed by checks that read the whole store.
+const LARGE_LIMITS: RunLimits = RunLimits { piece_bytes: 1 << 20, stretch_bytes: 600, ..LIMITS };
 const DICTIONARY_LIMITS: DictionaryLimits =
     DictionaryLimits { dictionary_bytes: 200, sample_bytes: 300, training_interval_bytes: 20_000 };
 /// Memory for filters and fences in one life after the other: all that they need, a part of it, or none.
@@ -37,6 +39,7 @@ pub struct SharedStore(Arc<Mutex<State>>);
 struct State {
     directory: RunDirectory,
     runs: RunStore<RunDirectory>,
+    limits: RunLimits,
     lives: usize,
     horizon: u64,
     backups: BackupChain<RunDirectory>,
@@ -47,13 +50,14 @@ struct State {
 }
 
 impl State {
-    fn open(directory: RunDirectory, lives: usize) -> State {
-        let runs = RunStore::with_limits(directory.clone(), LIMITS, INDEX_BYTES[lives % INDEX_BYTES.len()]);
+    fn open(directory: RunDirectory, limits: RunLimits, lives: usize) -> State {
+        let runs = RunStore::with_limits(directory.clone(), limits, INDEX_BYTES[lives % INDEX_BYTES.len()]);
         let runs = runs.expect("a disk that works opens, whatever a power cut has left");
         let backups = BackupChain::default();
         State {
             directory,
             runs,
+            limits,
             lives,
             horizon: 0,
             backups,
@@ -73,11 +77,24 @@ impl State {
 
 impl Default for SharedStore {
     fn default() -> SharedStore {
-        SharedStore(Arc::new(Mutex::new(State::open(RunDirectory::default(), 0))))
+        SharedStore::empty(LIMITS)
     }
 }
 
 impl SharedStore {
+    pub fn large() -> SharedStore {
+        SharedStore::empty(LARGE_LIMITS)
+    }
+
+    /// Another one with the same limits, and nothing in it.
+    pub fn emptied(&self) -> SharedStore {
+        SharedStore::empty(self.state().limits)
+    }
+
+    fn empty(limits: RunLimits) -> SharedStore {
+        SharedStore(Arc::new(Mutex::new(State::open(RunDirectory::default(), limits, 0))))
+    }
+
     pub fn directory(&self) -> RunDirectory {
         self.state().directory.clone()
     }
@@ -88,20 +105,20 @@ impl SharedStore {
         // It ends with an error if the power fails first.
         let _ = state.runs.compact_step();
         let damage = state.directory.crash(mix, random);
-        *state = State::open(state.directory.clone(), state.lives + 1);
+        *state = State::open(state.directory.clone(), state.limits, state.lives + 1);
         damage
     }
 
     /// Opens the store again, after its files were changed from outside.
     pub fn reopen(&self) {
         let mut state = self.state();
-        *state = State::open(state.directory.clone(), state.lives);
+        *state = State::open(state.directory.clone(), state.limits, state.lives);
     }
 
     /// Another one with the same in it.
     pub fn copy(&self) -> SharedStore {
         let state = self.state();
-        SharedStore(Arc::new(Mutex::new(State::open(state.directory.copy(), state.lives))))
+        SharedStore(Arc::new(Mutex::new(State::open(state.directory.copy(), state.limits, state.lives))))
     }
 
     /// Whether the newest record of a key is an object, intact or not.

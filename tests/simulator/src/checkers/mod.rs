@@ -17,6 +17,7 @@ pub mod liveness;
 pub mod losses;
 pub mod lww;
 pub mod new_ring;
+pub mod progress;
 pub mod runs;
 pub mod shortcuts;
 pub mod shown;

@@ -74,6 +74,7 @@ impl Bug {
             Bug::Protocol(ProtocolBug::GoneAtFirstSweep) => story!("one_sweep_forgets_no_delete"),
             Bug::Protocol(ProtocolBug::SweepTrustsOneClock) => story!("a_step_of_one_clock_stops_no_other_node"),
             Bug::Protocol(ProtocolBug::ClockStepIsBelieved) => story!("a_step_of_one_clock_leaves_no_trace"),
+            Bug::Protocol(ProtocolBug::QueueTakenForOffset) => story!("a_queue_of_pages_is_not_a_wrong_clock"),
             Bug::Protocol(ProtocolBug::RetractedSweepBinds) => story!("a_sweep_in_the_future_is_retracted"),
             Bug::Protocol(ProtocolBug::RewoundClockWritesBlindly) => story!("a_rewound_clock_overwrites_nothing_later"),
             Bug::Protocol(ProtocolBug::HintsHoldUpNoSweep) => {

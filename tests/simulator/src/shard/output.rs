@@ -1,5 +1,6 @@
 //! The external effects of a simulated shard, which the world routes and delays.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -45,6 +46,8 @@ pub struct Output {
     pub deletes_on_full: u64,
     /// Turns that ended with replication messages held back.
     pub sends_delayed: u64,
+    /// The time that the store spends on the pages that it has begun to read.
+    pub read_time: Duration,
     /// An error that no injected fault can explain.
     pub broken: Option<String>,
 }

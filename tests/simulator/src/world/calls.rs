@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use bytes::Bytes;
 use rondo_driver::ExpectedKey;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::node::ShardIndex;
@@ -33,7 +34,10 @@ impl World {
                     self.note_fill(of, to, &message);
                 }
                 let now = self.now();
-                let arrivals = self.network.send(now, end, may_come_twice, &mut self.coverage);
+                let (sent, parts) = self.network.enqueue(now, end, bytes.len());
+                parts.into_iter().for_each(|part| self.deliver_at(part, end, Heard::Message(Bytes::new())));
+                self.coverage.size.count_message(&message, bytes.len(), sent - now);
+                let arrivals = self.network.send(sent, end, may_come_twice, &mut self.coverage);
                 self.coverage.forwards += u64::from(!may_come_twice);
                 let numbers = [of.seat.0 as u64, u64::from(of.shard.0), bytes.len() as u64, arrivals.len() as u64];
                 self.trace.note(now, "send", &numbers, || {
@@ -120,7 +124,7 @@ impl World {
                 self.network.hang_up(end);
             }
             (Heard::Message(bytes), Some(link)) => {
-                self.coverage.messages += 1;
+                self.coverage.messages += u64::from(!bytes.is_empty());
                 let from = self.network.holder(end.other()).map(|(from, _)| self.place(from));
                 let Some(from) = from else { return };
                 self.act(of, "message", |shard, now, output| shard.on_message(now, link, from, &bytes, output));

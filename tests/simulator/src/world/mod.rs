@@ -55,6 +55,8 @@ use crate::registers::Registers;
 use crate::schedule::Schedule;
 use crate::shard::SimShard;
 use crate::shard_event::ShardEvent;
+use crate::store::SharedStore;
+use crate::store_cost::StoreCost;
 use crate::trace::Trace;
 use crate::workload::Workload;
 
@@ -80,6 +82,7 @@ pub struct World {
     pub(crate) nodes: Vec<Node>,
     /// The hardware of each node. Empty unless the profile has costs.
     pub(crate) hardware: Vec<Hardware>,
+    pub(crate) store_cost: StoreCost,
     pub(crate) clients: Vec<SimClient>,
     programs: Vec<Program>,
     pub(crate) workload: Workload,
@@ -195,6 +198,9 @@ impl World {
             let shards = cluster.shards(seat);
             let disks = (0..shards.get()).map(|_| SimDisk::new(profile.disk, random.fork())).collect();
             let mut node = Node::new(seat, shards, disks);
+            if profile.page.is_some() {
+                node.sorted.fill_with(SharedStore::large);
+            }
             let skew = profile.clock_skew.as_millis() as u64;
             node.clock_off_millis = random.between(0, 2 * skew) as i64 - skew as i64;
             nodes.push(node);
@@ -204,6 +210,7 @@ impl World {
             workload: Workload::new(profile.workload, random.fork()),
             clients: (0..=profile.workload.clients).map(|_| SimClient::default()).collect(),
             hardware: vec![Hardware::default(); if profile.has_costs { nodes.len() } else { 0 }],
+            store_cost: StoreCost::default(),
             programs: Vec::new(),
             cluster,
             schedule: Schedule::default(),

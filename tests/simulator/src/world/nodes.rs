@@ -4,8 +4,9 @@ use core::time::Duration;
 use std::path::PathBuf;
 
 use rondo_driver::{Introduction, Shard as Driver, ShardJob, ShardParts};
+use rondo_protocol::Event;
 use rondo_protocol::cluster::KnownAddresses;
-use rondo_protocol::repair::RepairLimits;
+use rondo_protocol::repair::{RepairCommand, RepairLimits};
 use rondo_protocol::topology::TopologyChange;
 use rondo_protocol::view::Keyspace;
 use rondo_protocol::wire::PeerVersion;
@@ -17,8 +18,10 @@ use crate::cluster;
 use crate::disk::poll;
 use crate::fault::{Fault, FaultKind, Mood, Seat};
 use crate::node::{NodeState, Recovery};
+use crate::profile::Profile;
 use crate::random::{Permille, Random};
 use crate::shard::SimShard;
+use crate::store_cost::{SlowReads, StoreCost};
 
 /// Small, so that a short run sees checkpoints, full memtables and new segments.
 const STORE_LIMITS: StoreLimits = StoreLimits {
@@ -29,13 +32,15 @@ const STORE_LIMITS: StoreLimits = StoreLimits {
 };
 /// A checkpoint after every few writes, and a cache for a few small objects.
 const COLD_STORE_LIMITS: StoreLimits = StoreLimits { cache_bytes_max: 4 * 1024, log_bytes_max: 1500, ..STORE_LIMITS };
-/// For runs with costs: no checkpoint unless one is ordered, and a cache that holds next to nothing.
+/// For runs with costs or large stores: no checkpoint unless one is ordered, and a cache that holds next to nothing.
 const COSTS_STORE_LIMITS: StoreLimits = StoreLimits {
     memtable_bytes_max: 1 << 28,
     cache_bytes_max: 1024,
     log_bytes_max: 1 << 30,
     pending_bytes_max: 1 << 24,
 };
+/// The most keys in a slice of a large store, whose virtual nodes have some hundred.
+const LARGE_SLICE_OBJECTS: u32 = 16;
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
 /// Half of the starts have the current version, so that most clusters are mixed, and nodes are upgraded and downgraded.
 const PEER_VERSIONS: [PeerVersion; 10] = {
@@ -63,6 +68,7 @@ impl World {
     pub fn heal(&mut self) {
         self.faults_on = false;
         self.network.calm_down();
+        self.store_cost = StoreCost::default();
         for seat in self.cluster.seats() {
             let node = &mut self.nodes[seat.0];
             node.clock_off_millis = node.clock_off_millis.clamp(-100, 100);
@@ -152,6 +158,9 @@ impl World {
                 self.request(TopologyChange::SetCompression { name: keyspace.clone(), is_on: *is_on });
             }
             Fault::Pull { node } => self.pull_early(*node),
+            Fault::Compare { node } => self.compare(*node),
+            Fault::StoreCost(cost) => self.store_cost = *cost,
+            Fault::Bandwidth { kbits } => self.network.set_bandwidth(*kbits),
             Fault::RenewKeyspace => self.renew_keyspace(),
             Fault::ChangeUsers => self.change_users(),
             Fault::Abort => self.request(TopologyChange::Abort),
@@ -159,6 +168,14 @@ impl World {
                 let broken = self.break_connections(*node);
                 self.coverage.met_times(FaultKind::Disconnect, broken);
             }
+        }
+    }
+
+    /// Makes a node compare all its keys with the other replicas, as `rondo repair` does.
+    pub(crate) fn compare(&mut self, seat: Seat) {
+        for of in self.lives(seat) {
+            let order = RepairCommand::Compare { copies: None, source: None };
+            self.drive(of, "compare", |driver, now, out| driver.handle(now, Event::Ordered { order }, out));
         }
     }
 
@@ -242,7 +259,7 @@ impl World {
 
     fn store_limits(&self) -> StoreLimits {
         let limits = match &self.profile {
-            profile if profile.has_costs => COSTS_STORE_LIMITS,
+            profile if profile.has_costs || profile.page.is_some() => COSTS_STORE_LIMITS,
             // Only a key that is not in memory gets a covered answer.
             profile if profile.is_cold && profile.pull_gap.is_some() => {
                 StoreLimits { cache_bytes_max: 600, ..COLD_STORE_LIMITS }
@@ -260,7 +277,11 @@ impl World {
     }
 
     fn repair_limits(&self) -> RepairLimits {
-        let limits = RepairLimits { sweep_interval: self.profile.sweep_interval, ..RepairLimits::default() };
+        let Profile { sweep_interval, fill_bytes_a_second, .. } = self.profile;
+        let mut limits = RepairLimits { sweep_interval, fill_bytes_a_second, ..RepairLimits::default() };
+        if self.profile.page.is_some() {
+            limits.slice_objects = LARGE_SLICE_OBJECTS;
+        }
         let small = self.profile.small_limits;
         small.map_or(limits, |small| RepairLimits { hint_bytes_max: small.hint_bytes_max, ..limits })
     }
@@ -310,6 +331,7 @@ impl World {
         };
         let (disk, sorted) = (node.disks[index].clone(), node.sorted[index].clone());
         let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], wal);
+        shard.reads = SlowReads::new(self.profile.page);
         if self.profile.rewinds_clocks {
             shard.driver.rewind_clock(node.now(now));
         }

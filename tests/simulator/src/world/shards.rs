@@ -107,8 +107,14 @@ impl World {
             ShardEvent::SiteRequest(number, request) => self.serve_site(of, number, *request),
             ShardEvent::SiteTask(number, task) => self.run_site_task(of, number, task),
             ShardEvent::StoreStep => {
-                self.nodes[of.seat.0].store_steps[usize::from(of.shard.0)] = None;
-                self.act(of, "store", SimShard::store_step);
+                let planned = &mut self.nodes[of.seat.0].store_steps[usize::from(of.shard.0)];
+                // A large store is seldom idle, so a superseded step would schedule further steps without end.
+                if self.profile.page.is_some() && planned.is_none_or(|planned| self.schedule.now() < planned) {
+                    return;
+                }
+                *planned = None;
+                let cost = self.store_cost;
+                self.act(of, "store", |shard, now, output| shard.store_step(cost, now, output));
                 self.plan_compaction(of);
             }
             ShardEvent::StoreTask => {
@@ -150,6 +156,7 @@ impl World {
         });
         self.coverage.deletes_on_full += output.deletes_on_full;
         self.coverage.sends_delayed += output.sends_delayed;
+        self.coverage.size.read_time += output.read_time;
         self.carry_out(of, before, output);
         self.plan_disk(of);
         self.plan_tick(of);
