@@ -539,6 +539,9 @@ fn on_message(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
+    if let PeerMessage::Alive { echo: Some(echo) } = message {
+        cx.state.clock_skew.on_round_trip(from.node, (echo, stamp.wall), cx.now.instant);
+    }
     if stamp.epoch != cx.members.epoch() && refuse_by_epoch((from, stamp.epoch), &message, cx) {
         return;
     }

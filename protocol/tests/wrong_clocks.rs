@@ -12,6 +12,7 @@ use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::register::vote::Vote;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::{Lsn, Ticket};
+use rondo_protocol::trouble::Trouble;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
@@ -59,6 +60,19 @@ fn a_ballot_gets_no_promise_if_it_is_in_the_future_of_most_clocks() {
             None
         });
         assert_eq!(refusals.contains(&Refusal::ClockSkew), is_refused, "{refusals:?}");
+    }
+}
+
+#[test]
+fn a_peer_seems_behind_until_its_heartbeat_shows_that_its_messages_have_waited() {
+    let (waited, now) = (Duration::from_secs(3), Now { instant: Instant::from_millis(60_000), ..NOW });
+    for (echo, is_apart) in [(None, true), (Some(now.instant), true), (Some(Instant::from_millis(57_000)), false)] {
+        let SmallShard { mut core, .. } = SmallShard::new(
+            support::boot(support::small_view(1, &["n1", "n2"], Keyspace::new("default", 2, ConflictPolicy::Lww))),
+            now,
+        );
+        core.handle(now, message("n2", now.wall.minus(waited), PeerMessage::Alive { echo }), &mut Vec::new());
+        assert_eq!(core.troubles(now).contains(Trouble::ClockApart), is_apart, "{echo:?}");
     }
 }
 

@@ -98,7 +98,7 @@ pub struct Words {
 
 impl Words {
     pub fn add(&mut self, stamp: Stamp, message: &PeerMessage) {
-        let is_alive = matches!(message, PeerMessage::Alive);
+        let is_alive = matches!(message, PeerMessage::Alive { .. });
         self.clock = Some(stamp.clock);
         self.has_alive |= is_alive;
         self.has_message |= !is_alive;
@@ -189,8 +189,10 @@ impl Links {
         self.attention.look(now);
         let epoch = self.view.epoch;
         for (link, state) in self.open.iter_mut() {
-            let alive = LinkAction::Say { link, epoch, message: PeerMessage::Alive };
-            actions.extend(state.says_alive(now).then_some(alive));
+            if state.says_alive(now) {
+                let echo = self.nodes.get(&state.peer.node).and_then(|node| node.clock.when(now));
+                actions.push(LinkAction::Say { link, epoch, message: PeerMessage::Alive { echo } });
+            }
         }
         let listened = self.attention.at_last_look();
         self.break_off_where(|link| link.is_silent(listened), now, actions);

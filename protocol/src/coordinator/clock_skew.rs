@@ -7,9 +7,10 @@
 //! repair. So a peer's clock is known as an interval, and its offset is the value in the interval that is closest to 0:
 //!
 //! - The *lower end* comes from the least delayed message of a short window.
-//! - The *upper end* comes from the least delayed message since the peer's last step or restart. Each message has both
-//!   clocks of its sender. A step changes their difference, and a queue does not. This end sinks at the rate at which
-//!   two clocks may drift apart, so that a drift is still detected.
+//! - The *upper end* comes from a round trip: a heartbeat names a time that this node had reached before it was sent.
+//! - Before peer version 7 the upper end comes from the least delayed message since the peer's last step or restart.
+//!   Each message has both clocks of its sender. A step changes their difference, and a queue does not. This end sinks
+//!   at the rate at which two clocks may drift apart, so a queue that never empties is an offset after eight minutes.
 //!
 //! A peer's clock is recorded relative to this node's *monotonic* clock. A step of this node's wall clock is therefore
 //! detected with its first reading, and so is its correction.
@@ -121,6 +122,15 @@ impl ClockSkew {
                 self.peers.insert(place, PeerClock::new(node, stamp, now.instant));
             }
             Err(_) => {} // The clocks of the other peers are enough.
+        }
+    }
+
+    /// Records that `node`'s clock showed `wall` no earlier than `sent`. Follows [`ClockSkew::on_clock`] for that message.
+    pub(crate) fn on_round_trip(&mut self, node: NodeId, (sent, wall): (Instant, Hlc), now: Instant) {
+        if let Ok(index) = self.peers.binary_search_by_key(&node, |peer| peer.node)
+            && sent <= now
+        {
+            self.peers[index].origin_micros_max = origin_micros(wall, sent);
         }
     }
 
@@ -321,6 +331,32 @@ mod tests {
             assert!(!skew.is_ours_off(now) && skew.far_peers(now).is_empty(), "after {millis} ms");
             assert_eq!(skew.credible(now), now);
         }
+    }
+
+    /// A heartbeat that was sent at `sent`, and arrives at `now`. The way to the peer takes `there_millis`.
+    fn heartbeat(skew: &mut ClockSkew, stamp: Stamp, (sent, now): (u64, u64), there_millis: u64) {
+        skew.on_clock(NodeId(1), stamp, at(now));
+        skew.on_round_trip(NodeId(1), (at(sent - there_millis).instant, stamp.wall), at(now).instant);
+    }
+
+    #[test]
+    fn an_offset_counts_as_far_as_its_round_trip_allows() {
+        let cases = [(0, 0, 0), (0, 5000, 0), (-900, 0, 900), (-900, 600, 300), (9000, 5000, -2000)];
+        for (offset_millis, there_millis, ahead_millis) in cases {
+            let mut skew = ClockSkew::default();
+            for sent in (10_000..3_600_000).step_by(2000) {
+                heartbeat(&mut skew, stamp(at(sent), offset_millis), (sent, sent + 7000), there_millis);
+                assert_eq!(skew.ahead_millis(at(sent + 7000)), ahead_millis, "{offset_millis} ms, at {sent} ms");
+            }
+        }
+    }
+
+    #[test]
+    fn a_round_trip_tells_a_peer_whose_clocks_have_stood_still_from_a_queue() {
+        let mut skew = ClockSkew::default();
+        heard(&mut skew, 1, at(0), 0);
+        heartbeat(&mut skew, stamp(at(500), 0), (5500, 5500), 0);
+        assert_eq!(skew.ahead_millis(at(5500)), 5000);
     }
 
     #[test]

@@ -252,7 +252,11 @@ pub enum PeerMessage {
     /// The answer to `Stopping`.
     StoppingNoted,
     /// A heartbeat. Each side of a link sends one twice a second.
-    Alive,
+    Alive {
+        /// A time that the receiver's monotonic clock had reached when this message was sent. With the stamp it is a
+        /// round trip, which bounds the sender's clock. Links before version 7 omit it.
+        echo: Option<Instant>,
+    },
     /// Gossip about the members' states, exchanged between the first shards of two nodes.
     Gossip {
         gossip: GossipMessage,
@@ -374,7 +378,7 @@ impl PeerMessage {
             | PeerMessage::Missed
             | PeerMessage::Stopping
             | PeerMessage::StoppingNoted
-            | PeerMessage::Alive
+            | PeerMessage::Alive { .. }
             | PeerMessage::Gossip { .. }
             | PeerMessage::Agree { .. }
             | PeerMessage::Call { .. }
@@ -409,7 +413,7 @@ pub struct CoverAsk {
 }
 
 fields!(CoverAsk: cursor, is_checked);
-optional!(CoverAsk);
+optional!(CoverAsk, Instant);
 
 impl Stamp {
     /// Creates the stamp (epoch and clock readings) for a message that was prepared in `epoch` and is sent `now`.

@@ -109,6 +109,7 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
     match message {
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => cover.append(out),
+        PeerMessage::Alive { echo } if PeerVersion::Seven <= version => echo.append(out),
         PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
         PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
         _ if version < PeerVersion::Four => {}
@@ -134,6 +135,7 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
     match message {
         PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => *cover = reader.read("cursor")?,
+        PeerMessage::Alive { echo } if PeerVersion::Seven <= version => *echo = reader.read("echo")?,
         PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
         PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
         _ if version < PeerVersion::Four => {}
@@ -187,7 +189,7 @@ macro_rules! messages {
 }
 
 messages! {
-    Alive {}
+    Alive { ; echo }
     Gossip { gossip }
     Agree { word }
     Missed {}

@@ -85,7 +85,7 @@ fn objects_that_take_longer_than_any_first_timeout_arrive_over_a_slow_link() {
     (0..BYTES / 1_000_000).for_each(|number| world.write(0, key("lww", number), object.clone()));
     world.link_rate = 100_000;
     // The heartbeats after this one wait behind the objects.
-    world.say("n1", 1, PeerMessage::Alive);
+    world.say("n1", 1, PeerMessage::Alive { echo: None });
     world.say("n1", 1, PeerMessage::Missed);
     assert_arrives(&mut world, 101, |_| {});
     assert_eq!(world.stats(1).pulls_failed, 0);

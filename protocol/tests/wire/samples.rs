@@ -751,6 +751,9 @@ fn peer_messages_7() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let (tokens, bytes_max) = (VNodeBits::DEFAULT.tokens(GROUP.vnode), Some(65_536));
     vec![
+        ("alive_7", "ALIVE in version 7: the receiver's clock has reached 90 s", {
+            PeerMessage::Alive { echo: Some(rondo_protocol::now::Instant::from_millis(90_000)) }
+        }),
         ("want_scan_status", "WANT_SCAN_STATUS of virtual node 5", PeerMessage::WantScanStatus { ticket, group }),
         ("scan_status", "SCAN_STATUS: at work, in about 10 million keys", {
             PeerMessage::ScanStatus { ticket, working: Some(10_000_000) }
@@ -967,7 +970,7 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
             "HINTS_TAKEN: all up to the 12th",
             PeerMessage::HintsTaken { group: GROUP, mark: SOURCE_STATE.hints },
         ),
-        ("alive", "ALIVE", PeerMessage::Alive),
+        ("alive", "ALIVE", PeerMessage::Alive { echo: None }),
         ("gossip", "GOSSIP: two versions, news of one member, the second one is wanted", {
             PeerMessage::Gossip { gossip: gossip() }
         }),

@@ -229,7 +229,8 @@ impl GossipReport {
             rounds: took.iter().map(|time| time.as_secs_f64() / round.as_secs_f64()).collect(),
             bytes,
             // Both ends of a link send heartbeats.
-            alive_bytes: linked * 2.0 * bytes_of(&PeerMessage::Alive) as f64 / LINK_ALIVE_INTERVAL.as_secs_f64(),
+            alive_bytes: linked * 2.0 * bytes_of(&PeerMessage::Alive { echo: Some(Instant(0)) }) as f64
+                / LINK_ALIVE_INTERVAL.as_secs_f64(),
             suspected_after: [median(0), median(1)],
             known_at_once: accidents.iter().map(|(_, part)| part).sum::<f64>() / accidents.len() as f64,
         }

@@ -91,7 +91,7 @@ impl Desk {
         let actions = core::mem::take(&mut self.actions);
         actions
             .into_iter()
-            .filter(|action| !matches!(action, LinkAction::Say { message: PeerMessage::Alive, .. }))
+            .filter(|action| !matches!(action, LinkAction::Say { message: PeerMessage::Alive { .. }, .. }))
             .collect()
     }
 

@@ -86,6 +86,6 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::Missed
         | PeerMessage::Stopping
         | PeerMessage::StoppingNoted
-        | PeerMessage::Alive => 0,
+        | PeerMessage::Alive { .. } => 0,
     }
 }

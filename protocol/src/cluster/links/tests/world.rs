@@ -165,7 +165,7 @@ impl World {
                 self.messages[number as usize].0 = Some(end.0);
                 self.say(end, Packet::Message(number as usize));
             }
-            LinkAction::Say { link, message: PeerMessage::Alive, .. } => self.say(end_of(link), Packet::Alive),
+            LinkAction::Say { link, message: PeerMessage::Alive { .. }, .. } => self.say(end_of(link), Packet::Alive),
             // The notice concerns no link.
             LinkAction::Say { message: PeerMessage::Missed, .. } => {}
             LinkAction::Say { message, .. } => panic!("nobody said {message:?}"),
