@@ -100,6 +100,16 @@ pub enum Planted {
     FillCursorSavedFirst,
     /// Planted bug: sweeps pass while a replica is being filled, and it continues by the cursor of its fill.
     FillSpansSweeps,
+    /// Planted bug: a pull that fails forgets how far its comparison has come.
+    ComparisonStartsOver,
+    /// Planted bug: a holder of hints reads the values of all keyspaces in their virtual node.
+    HintsReadNeighbours,
+    /// Planted bug: a fill ends as soon as its source is unreachable for a moment.
+    LatePageEndsFill,
+    /// Planted bug: a pull repeats a request whose answer is late, instead of asking for its status.
+    LatePageSentAgain,
+    /// Planted bug: one object that a replica refuses fails its pull.
+    RefusedObjectStopsPull,
     /// Planted bug: a register's coordinator uses the same cached state twice to skip the Paxos prepare phase. The
     /// second time, its ballot is outdated.
     BallotTwice,

@@ -132,6 +132,12 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             Task::Count { keyspaces, .. } => keyspaces.clone(),
             _ => cx.state.repair.keyspaces_among(cx.members.view(), store_scan.group.copies),
         };
+        if is_planted(Planted::HintsReadNeighbours)
+            && matches!(store_scan.requester, ScanRequester::Peer(_))
+            && !cx.members.view().is_replica(store_scan.group)
+        {
+            return cx.scan(ticket, ranges, true);
+        }
         let whole = store_scan.task.reads_objects();
         return cx.effects.push(match (keyspaces, store_scan.task.since()) {
             (Some(keyspaces), since) => Effect::ScanAmong { ticket, ranges, whole, since, keyspaces },

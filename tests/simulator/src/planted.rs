@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 151] = [
+    pub const ALL: [Bug; 156] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -176,6 +176,11 @@ impl Bug {
         Bug::Protocol(ProtocolBug::OldEpochServedAfterSplit),
         Bug::Protocol(ProtocolBug::FillCursorSavedFirst),
         Bug::Protocol(ProtocolBug::FillSpansSweeps),
+        Bug::Protocol(ProtocolBug::ComparisonStartsOver),
+        Bug::Protocol(ProtocolBug::HintsReadNeighbours),
+        Bug::Protocol(ProtocolBug::LatePageEndsFill),
+        Bug::Protocol(ProtocolBug::LatePageSentAgain),
+        Bug::Protocol(ProtocolBug::RefusedObjectStopsPull),
         Bug::Storage(StorageBug::OmissionUnreported),
         Bug::Storage(StorageBug::HiddenKeysUnreported),
         Bug::Protocol(ProtocolBug::MarksIgnored),
@@ -302,6 +307,14 @@ impl Bug {
             | Bug::Storage(StorageBug::YoungRunsSkipped | StorageBug::MergedRunLooksOld) => {
                 violation.checker == "shortcuts"
             }
+            Bug::Protocol(
+                ProtocolBug::ComparisonStartsOver
+                | ProtocolBug::HintsReadNeighbours
+                | ProtocolBug::LatePageEndsFill
+                | ProtocolBug::LatePageSentAgain
+                | ProtocolBug::RefusedObjectStopsPull
+                | ProtocolBug::QueueTakenForOffset,
+            ) => violation.checker == "progress",
             Bug::Protocol(_) | Bug::Storage(_) => true,
         }
     }

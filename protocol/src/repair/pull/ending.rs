@@ -147,6 +147,10 @@ pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
         let (known, learned) = (&mut repair.scheduler.progress_mut(task).pace, walk.pace());
         *known = WalkPace { estimate: known.estimate.max(learned.estimate), ..learned };
     }
+    if is_planted(Planted::ComparisonStartsOver) {
+        let progress = repair.scheduler.progress_mut(task);
+        (progress.pass, progress.audit) = Default::default();
+    }
     let is_own_fault = pull.refusal.is_some() || repair.ingest.has_failed(task.group) || pull.waits_for_store();
     let trouble = if is_own_fault { Trouble::RepairNotStored } else { Trouble::RepairUnanswered };
     repair.stalls.on_failure(Stall { group: task.group, source: task.source, trouble }, cx.now.instant);

@@ -137,7 +137,7 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// True if the reason for refusing a merge applies to only one object. The pull then goes on.
 fn concerns_one_object(refusal: Refusal) -> bool {
-    matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings)
+    matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings) && !is_planted(Planted::RefusedObjectStopsPull)
 }
 
 impl Pull {

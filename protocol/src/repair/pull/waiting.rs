@@ -18,6 +18,7 @@ use crate::limits::{
     SILENT_SOURCE_PAUSE_MAX, SLOW_LINK_SILENCE_MAX,
 };
 use crate::node::PeerShard;
+use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
@@ -112,6 +113,9 @@ pub(super) fn on_timer(ticket: Ticket, operations: &mut InFlight, cx: &mut Conte
             return fail(ticket, operations, cx);
         }
         request.has_asked_status = true;
+        if is_planted(Planted::LatePageSentAgain) {
+            pull.repeat_request(cx);
+        }
         pull.send(PeerMessage::WantScanStatus { ticket: pull.step, group: pull.task.group }, cx);
     }
     operations.wake_at(ticket, now + SCAN_STATUS_INTERVAL);
@@ -163,7 +167,9 @@ pub(super) fn retry_page(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
 
 /// Fails a pull whose source has become unreachable. A fill waits, because the source may only pause.
 pub(crate) fn link_down(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if !matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.has_filled(cx)) {
+    if !matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.has_filled(cx))
+        || is_planted(Planted::LatePageEndsFill)
+    {
         fail(ticket, operations, cx);
     }
 }

@@ -39,6 +39,13 @@ impl Bug {
             }
             Bug::Protocol(ProtocolBug::FillCursorSavedFirst) => story!("a_crash_during_a_fill_leaves_no_cursor"),
             Bug::Protocol(ProtocolBug::FillSpansSweeps) => story!("an_unfinished_fill_holds_up_the_sweeps"),
+            Bug::Protocol(ProtocolBug::ComparisonStartsOver) => story!("a_comparison_ends_beside_writes"),
+            Bug::Protocol(ProtocolBug::HintsReadNeighbours) => story!("hints_do_not_pay_for_a_large_keyspace"),
+            Bug::Protocol(ProtocolBug::LatePageEndsFill) => story!("a_join_ends_although_its_source_pauses"),
+            Bug::Protocol(ProtocolBug::LatePageSentAgain) => story!("a_queue_of_pages_is_not_a_wrong_clock"),
+            Bug::Protocol(ProtocolBug::RefusedObjectStopsPull) => {
+                story!("a_version_from_the_future_holds_up_only_itself")
+            }
             Bug::Protocol(ProtocolBug::SplitForgetsHalf) => story!("a_split_keeps_the_wounds_of_both_halves"),
             Bug::Protocol(ProtocolBug::CursorOutlivesRollback) => {
                 story!("a_rollback_voids_the_cursors_of_other_replicas")
