@@ -459,6 +459,8 @@ pub(crate) const BATCH_LINE_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub(crate) const FOLLOWER_STEP_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a node looks whether it has become part of a standby, and publishes the progress of its links.
 pub(crate) const SITE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The bytes of a request to another cluster that must be sent within one timeout: a TLS record.
+pub(crate) const LINK_WRITE_BYTES: usize = 16 * 1024;
 /// Timeout for a connection to another cluster, including both handshakes.
 pub(crate) const LINK_CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// The time after which an unused connection to another cluster is closed.
@@ -471,6 +473,8 @@ pub(crate) const MEMBER_LINK_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) const STANDBY_ORDER_WITHIN: Duration = Duration::from_secs(180);
 /// The parts of the ring that a comparison of two clusters reads at a time. Each holds a page of every shard.
 pub(crate) const COMPARED_PARTS: u16 = 8;
+/// How long a comparison that has begun waits for a member. It outlasts a restart, because it may hold hours of work.
+pub(crate) const COMPARISON_STALL_MAX: Duration = Duration::from_secs(300);
 /// The bytes of pages that one part of a comparison asks a cluster for.
 pub(crate) const COMPARED_BYTES: usize = 8 * 1024 * 1024;
 /// The differing keys that `rondo standby verify` names.

@@ -1,4 +1,6 @@
 //! Connections to the client ports of another cluster. Each carries one `STANDBY` request at a time, and is reused.
+//!
+//! Only silence fails a request. A page may take any time on a slow link, as long as its bytes keep arriving.
 
 use std::collections::HashMap;
 use std::io;
@@ -23,7 +25,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::http_server::pem_of_all;
-use crate::limits::{LINK_CONNECT_WITHIN, LINK_IDLE_MAX};
+use crate::limits::{LINK_CONNECT_WITHIN, LINK_IDLE_MAX, LINK_WRITE_BYTES};
 
 const CLIENT_NAME: &str = concat!("rondo-standby/", env!("CARGO_PKG_VERSION"));
 
@@ -99,7 +101,7 @@ impl SiteConnections {
             self.with_idle(|idle| idle.entry(place.clone()).or_default().push(connection));
             decode_standby_reply(&body).map_err(io::Error::other)
         };
-        within(PULL_WITHIN, exchange).await.map_err(|error| {
+        exchange.await.map_err(|error| {
             // The node has probably restarted, which has broken the other connections too.
             self.with_idle(|idle| idle.retain(|(known, _), _| known != address));
             format!("{address}: {}", explain(&error).unwrap_or_else(|| error.to_string()))
@@ -148,8 +150,10 @@ impl SiteConnections {
 impl SiteConnection {
     /// Sends `frame`, and returns the body of the reply.
     async fn exchange(&mut self, frame: &[u8], expected: Opcode) -> io::Result<bytes::Bytes> {
-        self.stream.write_all(frame).await?;
-        self.stream.flush().await?;
+        for piece in frame.chunks(LINK_WRITE_BYTES) {
+            within(PULL_WITHIN, self.stream.write_all(piece)).await?;
+        }
+        within(PULL_WITHIN, self.stream.flush()).await?;
         let foreign = |_| io::Error::other("it is not the client port of a rondo node (7600 by default)");
         let mut incoming = BytesMut::with_capacity(1024);
         let reply = loop {
@@ -157,7 +161,7 @@ impl SiteConnection {
                 break reply;
             }
             incoming.reserve(missing_bytes(&incoming).min(FRAME_BODY_BYTES_MAX));
-            if self.stream.read_buf(&mut incoming).await? == 0 {
+            if within(PULL_WITHIN, self.stream.read_buf(&mut incoming)).await? == 0 {
                 return Err(io::Error::other("the connection was closed"));
             }
         };

@@ -4,6 +4,7 @@ mod drill;
 mod mistakes;
 mod rejoin;
 mod serving;
+mod slow_link;
 
 use crate::support::TestCluster;
 use crate::support::shell::Shell;

@@ -21,7 +21,7 @@ pub const PULL_SCAN_TIME_MAX: Duration = Duration::from_millis(500);
 pub const JOINED_VNODES_MAX: u128 = 4;
 /// The pulls that a shard serves at a time. Each holds a page.
 pub const PULLS_SERVED_MAX: usize = 32;
-/// The time after which a request to the other site has failed.
+/// The time without a byte sent or received after which a request to the other site has failed.
 pub const PULL_WITHIN: Duration = Duration::from_secs(10);
 
 /// The objects that a shard of a standby is merging at a time, and their bytes.

@@ -5,6 +5,7 @@
 mod comparison;
 mod reader;
 mod rejoin;
+mod stall;
 mod unsent;
 mod verify;
 

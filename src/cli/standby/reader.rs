@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
@@ -21,7 +22,8 @@ use rondo_protocol::standby::{
 use rondo_protocol::topology::{Member, Topology};
 use tokio::task::JoinSet;
 
-use crate::limits::{COMPARED_BYTES, SITE_CHANGE_WITHIN};
+use super::stall::StallTimer;
+use crate::limits::{COMPARED_BYTES, COMPARISON_STALL_MAX, SITE_CHANGE_WITHIN};
 use crate::standby::link::SiteConnections;
 
 pub(super) struct SiteReader {
@@ -34,6 +36,8 @@ pub(super) struct SiteReader {
     /// The nodes behind `addresses`, which are not asked at the addresses that they advertise.
     given: BTreeMap<NodeId, Arc<str>>,
     layout: Mutex<Arc<SiteLayout>>,
+    /// True once all members have answered a read.
+    has_read: AtomicBool,
 }
 
 pub(super) struct SiteLayout {
@@ -63,7 +67,15 @@ impl SiteReader {
             }
         }
         let layout = Mutex::new(Arc::new(SiteLayout::of(first, &given)?));
-        Ok(SiteReader { connections, addresses: answering, keyspaces: Vec::new(), reads_twice: false, given, layout })
+        Ok(SiteReader {
+            connections,
+            addresses: answering,
+            keyspaces: Vec::new(),
+            reads_twice: false,
+            given,
+            layout,
+            has_read: AtomicBool::new(false),
+        })
     }
 
     pub(super) fn layout(&self) -> Arc<SiteLayout> {
@@ -113,26 +125,32 @@ impl SiteReader {
         tokens: TokenRange,
         selection: &PullSelection,
     ) -> Result<(Vec<PullPage>, Token), String> {
-        let began = Instant::now();
+        // A member that fails from the start is reported soon.
+        let limit = if self.has_read.load(Ordering::Relaxed) { COMPARISON_STALL_MAX } else { SITE_CHANGE_WITHIN };
+        let mut failures = StallTimer::new(limit);
         loop {
-            match self.read_once(tokens, selection).await {
+            let why = match self.read_once(tokens, selection).await {
                 Ok(pages) => {
                     let next = pages.iter().filter_map(|page| page.next).min();
-                    match next.map_or(Some(tokens.last), |next| (tokens.first < next).then(|| Token(next.0 - 1))) {
-                        Some(upto) => return Ok((pages, upto)),
-                        None if SITE_CHANGE_WITHIN <= began.elapsed() => return Err("a shard reads nothing".to_owned()),
-                        None => {}
+                    let upto = next.map_or(Some(tokens.last), |next| (tokens.first < next).then(|| Token(next.0 - 1)));
+                    if let Some(upto) = upto {
+                        self.has_read.store(true, Ordering::Relaxed);
+                        return Ok((pages, upto));
                     }
+                    "a shard reads nothing".to_owned()
                 }
-                Err(why) if SITE_CHANGE_WITHIN <= began.elapsed() => {
-                    return Err(format!(
-                        "{why}\n  this needs all members of both clusters: `rondo status` there says how to repair that one"
-                    ));
-                }
-                Err(_) => tokio::time::sleep(PASS_INTERVAL).await,
+                Err(why) => format!(
+                    "{why}\n  this needs all members of both clusters: `rondo status` there says how to repair that one"
+                ),
+            };
+            if failures.is_stalled((), Instant::now()) {
+                return Err(why);
             }
-            let (described, _) = self.connections.describe(&self.addresses, DescribeQuery::default()).await?;
-            if described.cluster_id == self.layout().topology.cluster_id {
+            tokio::time::sleep(PASS_INTERVAL).await;
+            // If no node answers, the next read fails too, and gives the reason.
+            if let Ok((described, _)) = self.connections.describe(&self.addresses, DescribeQuery::default()).await
+                && described.cluster_id == self.layout().topology.cluster_id
+            {
                 *self.layout.lock().unwrap_or_else(PoisonError::into_inner) =
                     Arc::new(SiteLayout::of(described, &self.given)?);
             }

@@ -11,17 +11,18 @@ use indicatif::HumanCount;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::lacks;
-use rondo_protocol::standby::limits::{BEHIND_AFTER, REPORT_INTERVAL};
+use rondo_protocol::standby::limits::REPORT_INTERVAL;
 use rondo_protocol::topology::site::SiteError;
 use serde_json::{Value, json};
 
 use super::comparison::{KeyJudge, block_on, compare};
 use super::reader::{HeldObjects, SiteReader};
+use super::stall::StallTimer;
 use crate::admin_api::standby::SITE;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client;
 use crate::cli::{Exit, Outcome, show};
-use crate::limits::DIFFERENCES_SHOWN_MAX;
+use crate::limits::{COMPARISON_STALL_MAX, DIFFERENCES_SHOWN_MAX};
 use crate::text::{key_text, set_bytes};
 
 pub(super) const HELP: &str = "Example, at the standby:
@@ -127,14 +128,20 @@ impl Verification {
             .collect()
     }
 
+    /// Waits until the standby has come as far as `time`, for as long as it advances.
     async fn await_copy_of(&self, time: Hlc) -> Result<(), String> {
-        let began = Instant::now();
-        while self.standby.as_of().await? < time {
-            if BEHIND_AFTER <= began.elapsed() {
+        let mut progress = StallTimer::new(COMPARISON_STALL_MAX);
+        loop {
+            let as_of = self.standby.as_of().await;
+            let reached = as_of.as_ref().map_or(Hlc(0), |as_of| *as_of);
+            if time <= reached {
+                return Ok(());
+            }
+            if progress.is_stalled(reached, Instant::now()) {
+                as_of?;
                 return Err("the standby is too far behind to be compared; `rondo standby status` says why".to_owned());
             }
             tokio::time::sleep(REPORT_INTERVAL).await;
         }
-        Ok(())
     }
 }

@@ -1,0 +1,81 @@
+//! A slow or interrupted link makes the work between two clusters slower, and does not make it begin again.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rondo_protocol::standby::limits::PULL_WITHIN;
+
+use super::{await_copy, shell_of};
+use crate::support::TestCluster;
+
+/// Writes a value of 60,000 random bytes, which no compression shrinks.
+const PUT_LARGE: &str = "rondo put large \"x$(head -c 60000 /dev/urandom | base64 -w0)\"";
+/// Longer than each timeout of ten seconds.
+const LONG: Duration = PULL_WITHIN.saturating_add(Duration::from_secs(2));
+
+/// Relays connections to `target`. `passes` gets the bytes that the target has sent on a connection, before each piece
+/// of them is relayed. If it returns false, the connection is closed.
+fn relay(target: SocketAddr, passes: impl Fn(usize) -> bool + Send + Sync + 'static) -> SocketAddr {
+    let (listener, passes) = (TcpListener::bind((target.ip(), 0)).expect("a free port"), Arc::new(passes));
+    let address = listener.local_addr().expect("it is bound");
+    let serve = move |mut near: TcpStream| -> io::Result<()> {
+        let mut far = TcpStream::connect(target)?;
+        let (mut requests, mut onward, passes) = (near.try_clone()?, far.try_clone()?, Arc::clone(&passes));
+        thread::spawn(move || io::copy(&mut requests, &mut onward).and(onward.shutdown(Shutdown::Both)));
+        thread::spawn(move || {
+            let (mut piece, mut sent) = ([0; 1000], 0);
+            while let Ok(bytes @ 1..) = far.read(&mut piece) {
+                sent += bytes;
+                if !passes(sent) || near.write_all(&piece[..bytes]).is_err() {
+                    break;
+                }
+            }
+            near.shutdown(Shutdown::Both)
+        });
+        Ok(())
+    };
+    thread::spawn(move || listener.incoming().for_each(|near| drop(near.and_then(&serve))));
+    address
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_page_that_travels_longer_than_the_timeout_arrives() {
+    let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let mut shell = shell_of(&primary, &standby);
+    // Only a large reply is delayed, in 50 steps.
+    let slow = relay(primary.nodes()[0].client, |sent| {
+        thread::sleep(if (10_000..60_000).contains(&sent) { LONG / 50 } else { Duration::ZERO });
+        true
+    });
+    shell.define("@SLOW", slow);
+    shell.run(&format!("{PUT_LARGE} && rondo standby follow @SLOW --addr @B"));
+    await_copy(&shell);
+    assert_eq!(shell.run("rondo get large --addr @B"), shell.run("rondo get large"));
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_comparison_that_has_begun_outlasts_an_outage() {
+    let (former, promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let mut shell = shell_of(&former, &promoted);
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    shell.run(&format!("rondo standby promote --even-if-alive --addr @B && {PUT_LARGE} --addr @B"));
+    shell.wait_for("rondo put unsent value", 0, "");
+    // The outage begins when the comparison reads the large value.
+    let outage = Arc::new(OnceLock::new());
+    let began = Arc::clone(&outage);
+    let interrupted = relay(promoted.nodes()[0].client, move |sent| {
+        if 50_000 < sent {
+            began.get_or_init(Instant::now);
+        }
+        began.get().is_none_or(|began| LONG < began.elapsed())
+    });
+    shell.define("@INTERRUPTED", interrupted);
+    shell.expect("rondo standby rejoin @INTERRUPTED --save unsent", 0, "unsent/missing/default.jsonl: 1 key");
+    assert!(outage.get().is_some());
+}
