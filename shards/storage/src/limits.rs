@@ -34,7 +34,7 @@ pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
 /// preallocate for the first memtable.
 pub const TABLE_BYTES_EACH: usize = 1024;
 /// The target size of one segment of the object cache, in bytes. At this size, growing its hash table takes a few
-/// milliseconds, and freeing it about ten.
+/// milliseconds.
 pub const CACHE_SEGMENT_BYTES: usize = 128 << 20;
 /// The maximum number of segments into which an object cache is split. In a very large cache, each segment is therefore
 /// larger than [`CACHE_SEGMENT_BYTES`].
@@ -47,6 +47,8 @@ pub const TABLE_KEYS_AHEAD_MAX: usize = 1 << 17;
 /// The number of entries moved from the last checkpointed memtable into the object cache on each write. Moving a few at
 /// a time avoids one long pause of the shard's event loop.
 pub const SETTLE_ENTRIES: usize = 8;
+/// The number of entries of an outdated memtable that are freed in one step, which takes less than a millisecond.
+pub const RETIRED_ENTRIES: usize = 2048;
 /// An object that has a purge time is treated as a tombstone if it is at most this many bytes long. The size is enough
 /// for a tombstone with a version vector of a few dozen writers.
 pub const TOMBSTONE_BYTES_MAX: usize = 1024;

@@ -84,13 +84,14 @@ impl ShardStore {
         hlc_bound: u64,
         sorted_is_empty: bool,
     ) -> ShardStore {
+        let seeds = RandomState::new();
         ShardStore {
             limits,
-            seeds: RandomState::new(),
             active: Memtable::with_room_for((limits.memtable_bytes_max / TABLE_BYTES_EACH).min(TABLE_KEYS_AHEAD_MAX)),
             frozen: Frozen::None,
             room: None,
-            cache: ObjectCache::new(limits.cache_bytes_max),
+            cache: ObjectCache::new(limits.cache_bytes_max, &seeds),
+            seeds,
             filter: KeyFilter::unknown(),
             vnode_bits,
             pending: VecDeque::new(),
@@ -188,17 +189,17 @@ impl ShardStore {
     }
 
     /// Resizes the object cache by one bounded step towards `bytes_max`, capped at the limit that the store was created
-    /// with. Returns true if further steps are needed.
+    /// with. A step frees a part of a retired memtable instead, if there is one. Returns true if further steps are needed.
     pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
         self.cache.set_limit(bytes_max.min(self.limits.cache_bytes_max));
-        self.cache.trim()
+        self.free_retired_entries() || self.cache.trim()
     }
 
     pub fn wounds(&self) -> &Wounds {
         &self.wounds
     }
 
-    /// Adds newly found wounds, and clears the cache because its objects may be outdated. Also drops the frozen
+    /// Adds newly found wounds, and clears the cache because its objects may be outdated. Also retires the frozen
     /// memtable if it is already checkpointed. Otherwise that memtable would keep serving objects that the sorted store
     /// has lost, which would hide the loss.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
@@ -206,9 +207,7 @@ impl ShardStore {
         self.wounds.extend(wounds);
         if self.wounds != before {
             self.cache.clear();
-            if let Frozen::Settling(_) = self.frozen {
-                self.frozen = Frozen::None;
-            }
+            self.retire_settling_table();
         }
     }
 
@@ -285,10 +284,9 @@ impl ShardStore {
     }
 
     pub fn stats(&self) -> StoreStats {
-        let frozen = self.frozen.table();
         StoreStats {
             memtable_active_bytes: self.active.bytes() as u64,
-            memtable_frozen_bytes: frozen.map_or(0, Memtable::bytes) as u64,
+            memtable_frozen_bytes: self.frozen.bytes(),
             cache_bytes: self.cache.bytes() as u64,
             pending_bytes: self.pending_bytes as u64,
             log_bytes: self.log_bytes,

@@ -2,8 +2,8 @@
 //! object in any interleaving.
 
 use bytes::Bytes;
-use rondo_protocol::ring::Token;
-use rondo_storage::limits::WOUNDS_MAX;
+use rondo_protocol::ring::{Token, TokenRange};
+use rondo_storage::limits::{RETIRED_ENTRIES, WOUNDS_MAX};
 use rondo_storage::{
     LogRecord, Lsn, MemorySortedStore, ReadResult, ShardStore, SortedStore, SortedStoreError, StoreAnswer, StoreLimits,
     StoreRequest, StoreWorker, Stored, Wound, WoundCause,
@@ -43,6 +43,27 @@ fn absent_is_said_only_when_it_is_known() {
     assert_eq!(store.loaded(Token(1), b"k", Ok(None)), ReadResult::Absent { is_doubtful: false });
     assert_eq!(store.lookup(Token(1), b"k"), Some(ReadResult::Absent { is_doubtful: false }));
     assert_eq!(store.lookup(Token(1), b"other"), None, "another key of the same token");
+}
+
+#[test]
+fn a_checkpointed_memtable_answers_nothing_after_a_drop_and_is_freed_in_steps() {
+    let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, false);
+    for key in 0..5 * RETIRED_ENTRIES as u128 / 2 {
+        let record = LogRecord::Object { token: Token(key), routed: b"k", object: Bytes::from_static(b"object") };
+        store.append(store.last_lsn().next(), record);
+    }
+    commit(&mut store);
+    let lsn = store.freeze().expect("it is durable").last_lsn();
+    store.checkpointed(lsn);
+    let mut bytes = vec![store.stats().memtable_frozen_bytes];
+    assert!(store.lookup(Token(1), b"k").is_some());
+    store.dropped(&[TokenRange::ALL]);
+    assert_eq!((store.lookup(Token(1), b"k"), store.stats().memtable_frozen_bytes), (None, bytes[0]));
+    while store.resize_cache(usize::MAX) {
+        bytes.push(store.stats().memtable_frozen_bytes);
+    }
+    assert!(bytes.len() == 4 && bytes.is_sorted_by(|one, next| next < one) && bytes[3] == 0, "{bytes:?}");
+    assert_eq!(store.lookup(Token(1), b"k"), None);
 }
 
 #[test]

@@ -4,14 +4,16 @@
 //! versions: its owner removes a key whenever the key is written.
 //!
 //! A large cache is split into segments, so that no single operation (growing a hash table, evicting or clearing)
-//! blocks the executor for long.
+//! blocks the executor for long. Forgetting token ranges visits no entry: lookups ignore the stale ones, which keep their
+//! memory until they are replaced or evicted.
 
 use crate::limits::{CACHE_SEGMENT_BYTES, CACHE_SEGMENTS_MAX, CACHE_TRIM_BYTES, TABLE_BYTES_EACH};
-use crate::memory::hashed_key::HashedKey;
+use crate::memory::hashed_key::{HashedKey, TokenHash, TokenHashing};
+use crate::memory::invalidations::{Invalidated, Invalidations};
 use ahash::RandomState;
 use bytes::Bytes;
 use core::hash::{Hash, Hasher};
-use core::sync::atomic::{AtomicU32, AtomicU64};
+use core::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, OptionsBuilder, Weighter};
 use rondo_protocol::ring::{Token, TokenRange};
@@ -20,14 +22,6 @@ use std::sync::Arc;
 /// The memory overhead of one cache entry, in bytes. It covers the entry's slab slot, list links and hash index slot,
 /// plus two allocation headers. The slots count twice, because the slab may be half empty.
 const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
-
-/// The number of equal slices (*stripes*) into which the cache divides the token space. For each stripe, a flag tells
-/// whether the cache might hold negative entries, which record that a key does not exist.
-const STRIPES: usize = 4096;
-
-fn stripe_of(token: Token) -> usize {
-    (token.0 >> (u128::BITS - STRIPES.ilog2())) as usize
-}
 
 #[derive(PartialEq, Eq, Debug)]
 struct Key {
@@ -44,7 +38,7 @@ impl Hash for Key {
 
 impl Hash for HashedKey<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.token.hash(state);
+        state.write_u32(self.hash.0);
     }
 }
 
@@ -55,11 +49,11 @@ impl Equivalent<Key> for HashedKey<'_> {
 }
 
 /// A lookup key that matches any cached key with the given token.
-struct AnyKeyOf(Token);
+struct AnyKeyOf(Token, TokenHash);
 
 impl Hash for AnyKeyOf {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.0.hash(state);
+        state.write_u32(self.1.0);
     }
 }
 
@@ -84,6 +78,8 @@ pub(crate) struct Known {
     /// [`crate::CachedChecksums`].
     pub(crate) sum: AtomicU32,
     pub(crate) digest: AtomicU64,
+    /// The last generation of [`Invalidations`] in which the entry was known to be valid.
+    generation: AtomicU32,
 }
 
 /// Returns the memory that a cache entry uses, in bytes.
@@ -105,7 +101,7 @@ impl Weighter<Key, Known> for Charge {
     }
 }
 
-type Segment = Cache<Key, Known, Charge, RandomState>;
+type Segment = Cache<Key, Known, Charge, TokenHashing>;
 
 /// Sets the size of a cache segment's probation queue to `1 / PROBATION_PARTS` of the segment. New entries stay in that
 /// queue until they are first read.
@@ -121,56 +117,70 @@ pub(crate) struct ObjectCache {
     segments: Box<[Segment]>,
     /// The target capacity of each cache segment, in bytes. [`ObjectCache::trim`] shrinks any segment that is larger.
     segment_bytes_max: u64,
-    /// Old segments left over from clearing the cache. `trim` frees them one at a time, to avoid a long pause.
+    /// Old segments left over from clearing the cache. `trim` frees them in steps, to avoid a long pause.
     discarded: Vec<Segment>,
     /// The number of entries inserted, minus those explicitly removed. Subtracting the current number of entries gives
     /// the number of evictions.
     admitted: u64,
-    /// One flag per slice of the token space, set if the cache might hold negative entries in that slice. A negative
-    /// entry records that a key does not exist.
-    absences: Box<[bool; STRIPES]>,
+    invalidations: Invalidations,
+    hashing: TokenHashing,
 }
 
 impl ObjectCache {
-    pub(crate) fn new(bytes_max: usize) -> ObjectCache {
+    /// `seeds` must be those with which the keys of all calls are hashed.
+    pub(crate) fn new(bytes_max: usize, seeds: &RandomState) -> ObjectCache {
         let count = bytes_max.div_ceil(CACHE_SEGMENT_BYTES).next_power_of_two().min(CACHE_SEGMENTS_MAX);
-        let segment_bytes_max = whole_parts((bytes_max / count) as u64);
-        let segments = (0..count).map(|_| new_segment(segment_bytes_max)).collect();
-        ObjectCache {
-            segments,
-            segment_bytes_max,
-            discarded: Vec::new(),
-            admitted: 0,
-            absences: Box::new([false; STRIPES]),
-        }
+        let (segment_bytes_max, hashing) = (whole_parts((bytes_max / count) as u64), TokenHashing(seeds.clone()));
+        let segments = (0..count).map(|_| new_segment(segment_bytes_max, &hashing)).collect();
+        let (discarded, invalidations) = Default::default();
+        ObjectCache { segments, segment_bytes_max, discarded, admitted: 0, invalidations, hashing }
     }
 
+    #[inline]
     pub(crate) fn get(&self, key: &HashedKey<'_>) -> Option<&Known> {
-        self.segments[self.index_of(key.token)].get(key)
+        let known = self.segments[self.index_of(key.token)].get(key)?;
+        let is_current = known.generation.load(Ordering::Relaxed) == self.invalidations.generation();
+        (is_current || self.revalidate(key.token, known)).then_some(known)
+    }
+
+    /// True if no invalidation concerns the entry. It then gets the current generation, and is not checked again.
+    #[cold]
+    fn revalidate(&self, token: Token, known: &Known) -> bool {
+        let is_valid = !self.is_stale(token, known);
+        if is_valid {
+            known.generation.store(self.invalidations.generation(), Ordering::Relaxed);
+        }
+        is_valid
+    }
+
+    fn is_stale(&self, token: Token, known: &Known) -> bool {
+        self.invalidations.is_stale(token, known.object.is_none(), known.generation.load(Ordering::Relaxed))
     }
 
     /// Like [`ObjectCache::get`], but does not mark the entry as recently used.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn peek(&self, key: &HashedKey<'_>) -> Option<&Known> {
-        self.segments[self.index_of(key.token)].peek(key)
+        self.segments[self.index_of(key.token)].peek(key).filter(|known| !self.is_stale(key.token, known))
     }
 
-    /// Returns the cached object of any key with this token, for prefetching. Does not mark the entry as recently used.
+    /// Returns the cached object of any key with this token, for prefetching; it may be stale. Does not mark the entry as
+    /// recently used.
     #[inline]
-    pub(crate) fn guess(&self, token: Token) -> Option<&Bytes> {
-        self.segments[self.index_of(token)].peek(&AnyKeyOf(token))?.object.as_ref()
+    pub(crate) fn guess(&self, token: Token, hash: TokenHash) -> Option<&Bytes> {
+        self.segments[self.index_of(token)].peek(&AnyKeyOf(token, hash))?.object.as_ref()
     }
 
     /// Caches a key's object, or the fact that the key is absent, replacing any previous entry. An object larger than
     /// an eighth of a cache segment is not cached.
     pub(crate) fn insert(&mut self, key: &HashedKey<'_>, routed: Arc<[u8]>, object: Option<Bytes>) {
+        debug_assert_eq!(key.hash, TokenHash::of(&self.hashing.0, key.token), "the key has the seeds of the cache");
         self.remove(key);
         if charge(&routed, object.as_ref()) as u64 <= self.segment_bytes_max / 8 {
             self.admitted += 1;
-            self.absences[stripe_of(key.token)] |= object.is_none();
+            let generation = AtomicU32::new(self.invalidations.generation());
             self.segments[self.index_of(key.token)].insert(
                 Key { token: key.token, routed },
-                Known { object, sum: AtomicU32::new(0), digest: AtomicU64::new(0) },
+                Known { object, sum: AtomicU32::new(0), digest: AtomicU64::new(0), generation },
             );
         }
     }
@@ -180,15 +190,15 @@ impl ObjectCache {
         self.admitted -= u64::from(self.segments[self.index_of(key.token)].remove(key).is_some());
     }
 
-    /// Removes all keys. The memory of one segment is freed immediately, and that of the others by later calls to
-    /// [`ObjectCache::trim`].
+    /// Removes all keys. One step of [`ObjectCache::trim`] frees some memory immediately, and later ones the rest.
     pub(crate) fn clear(&mut self) {
         self.admitted = self.evictions();
         for segment in &mut self.segments {
-            let cleared = core::mem::replace(segment, new_segment(self.segment_bytes_max));
+            let cleared = core::mem::replace(segment, new_segment(self.segment_bytes_max, &self.hashing));
             self.discarded.extend(Some(cleared).filter(|cleared| !cleared.is_empty()));
         }
-        self.discarded.pop();
+        self.invalidations = Invalidations::default();
+        self.trim();
     }
 
     /// Sets the size limit of the cache. The limit takes effect in [`ObjectCache::trim`].
@@ -196,11 +206,14 @@ impl ObjectCache {
         self.segment_bytes_max = whole_parts((bytes_max / self.segments.len()) as u64);
     }
 
-    /// Frees a bounded amount of memory, and returns true if more remains to be freed. It drops one segment left over
-    /// from `clear`, if there is one. Otherwise it evicts about [`CACHE_TRIM_BYTES`] if the cache exceeds its size
-    /// limit.
+    /// Frees about [`CACHE_TRIM_BYTES`], and returns true if more remains to be freed. It frees the segments left over
+    /// from `clear` first. Then it evicts entries if the cache exceeds its size limit.
     pub(crate) fn trim(&mut self) -> bool {
-        if self.discarded.pop().is_some() {
+        if let Some(segment) = self.discarded.last_mut() {
+            match segment.weight().saturating_sub(CACHE_TRIM_BYTES as u64) {
+                0 => drop(self.discarded.pop()),
+                left => segment.set_capacity(left),
+            }
             return true;
         }
         let (wanted, step) = (self.segment_bytes_max, (CACHE_TRIM_BYTES / self.segments.len()) as u64);
@@ -212,29 +225,18 @@ impl ObjectCache {
         is_above
     }
 
-    /// Removes the negative entries (those that record that a key does not exist) in the token `ranges`, which must be
-    /// sorted. This scans the whole cache, unless the ranges are known to have no negative entries.
+    /// Invalidates the negative entries (those that record that a key does not exist) in the disjoint token `ranges`.
     pub(crate) fn forget_absences(&mut self, ranges: &[TokenRange]) {
-        let stripes = |range: &TokenRange| stripe_of(range.first)..=stripe_of(range.last);
-        if ranges.iter().any(|range| self.absences[stripes(range)].contains(&true)) {
-            ranges.iter().for_each(|range| self.absences[stripes(range)].fill(false));
-            let absences = self.absences.clone();
-            self.retain(|token, known| known.object.is_some() || absences[stripe_of(token)]);
-        }
+        self.invalidate(ranges, Invalidated::Absences);
     }
 
-    /// Removes all keys in these ranges, which are ascending and disjoint.
+    /// Invalidates all entries in the disjoint token `ranges`.
     pub(crate) fn forget_ranges(&mut self, ranges: &[TokenRange]) {
-        let next_range = |token| ranges.get(ranges.partition_point(|range| range.last < token));
-        self.retain(|token, _| next_range(token).is_none_or(|range| token < range.first));
+        self.invalidate(ranges, Invalidated::All);
     }
 
-    fn retain(&mut self, stays: impl Fn(Token, &Known) -> bool) {
-        for segment in &mut self.segments {
-            let before = segment.len();
-            segment.retain(|key, known| stays(key.token, known));
-            self.admitted -= (before - segment.len()) as u64;
-        }
+    fn invalidate(&mut self, ranges: &[TokenRange], kind: Invalidated) {
+        if self.invalidations.is_exhausted() { self.clear() } else { self.invalidations.add(ranges, kind) }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -256,7 +258,7 @@ fn whole_parts(bytes: u64) -> u64 {
     bytes - bytes % PROBATION_PARTS
 }
 
-fn new_segment(bytes_max: u64) -> Segment {
+fn new_segment(bytes_max: u64, hashing: &TokenHashing) -> Segment {
     let options = OptionsBuilder::new()
         .estimated_items_capacity(bytes_max as usize / TABLE_BYTES_EACH)
         .weight_capacity(bytes_max)
@@ -265,15 +267,17 @@ fn new_segment(bytes_max: u64) -> Segment {
         .ghost_allocation(0.0)
         .build()
         .expect("all required options are set");
-    Cache::with_options(options, Charge, RandomState::new(), Default::default())
+    Cache::with_options(options, Charge, hashing.clone(), Default::default())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const SEEDS: RandomState = RandomState::with_seeds(1, 2, 3, 4);
+
     fn key(token: &u128) -> HashedKey<'static> {
-        HashedKey { hash: crate::memory::hashed_key::TokenHash(*token as u32), token: Token(*token), routed: b"k" }
+        HashedKey::new(&SEEDS, Token(*token), b"k")
     }
 
     fn insert(cache: &mut ObjectCache, token: u128, bytes: usize) {
@@ -282,15 +286,17 @@ mod tests {
 
     #[test]
     fn an_object_is_found_by_its_token_alone() {
-        let mut cache = ObjectCache::new(1 << 20);
+        let mut cache = ObjectCache::new(1 << 20, &SEEDS);
         (1..=100).for_each(|token| insert(&mut cache, token, token as usize));
-        assert!((1..=100).all(|token| cache.guess(Token(token)).map(Bytes::len) == Some(token as usize)));
-        assert_eq!(cache.guess(Token(101)), None);
+        assert!(
+            (1..=100).all(|token| cache.guess(Token(token), key(&token).hash).map(Bytes::len) == Some(token as usize))
+        );
+        assert_eq!(cache.guess(Token(101), key(&101).hash), None);
     }
 
     #[test]
     fn never_holds_more_than_its_bytes() {
-        let mut cache = ObjectCache::new(100_000);
+        let mut cache = ObjectCache::new(100_000, &SEEDS);
         for token in 0..5_000u128 {
             insert(&mut cache, token % 700, (token as usize * 37) % 4_000);
             assert!(cache.bytes() <= 100_000, "{} bytes", cache.bytes());
@@ -304,7 +310,7 @@ mod tests {
 
     /// Four segments with 1,000 objects of 16 KiB.
     fn large_cache() -> ObjectCache {
-        let mut cache = ObjectCache::new(4 * CACHE_SEGMENT_BYTES);
+        let mut cache = ObjectCache::new(4 * CACHE_SEGMENT_BYTES, &SEEDS);
         (0..1000).for_each(|token| insert(&mut cache, token, 16 << 10));
         assert!(cache.segments.iter().map(Segment::len).eq([250; 4]));
         cache
@@ -333,9 +339,69 @@ mod tests {
         let full = cache.bytes();
         cache.clear();
         assert!((0..1000).all(|token| cache.get(&key(&token)).is_none()));
-        assert_eq!((cache.bytes(), cache.evictions()), (full / 4 * 3, 0));
-        assert_eq!([(); 4].map(|()| cache.trim()), [true, true, true, false]);
-        assert_eq!(cache.bytes(), 0);
+        let mut before = full;
+        while before != 0 {
+            assert!((1..CACHE_TRIM_BYTES + (80 << 10)).contains(&(before - cache.bytes())));
+            before = cache.bytes();
+            assert_eq!(cache.trim(), before != 0);
+        }
+        assert_eq!(cache.evictions(), 0);
+    }
+
+    /// The smallest virtual node with this number.
+    fn vnode(number: u128) -> TokenRange {
+        TokenRange::new(number << 112, number << 112 | u128::MAX >> 16)
+    }
+
+    #[test]
+    fn forgetting_a_range_frees_no_entry_and_hides_only_those_in_it() {
+        let mut cache = ObjectCache::new(1 << 20, &SEEDS);
+        let tokens = [vnode(4).last.0, vnode(5).first.0, vnode(5).last.0, vnode(6).first.0];
+        tokens.iter().for_each(|token| insert(&mut cache, *token, 10));
+        let bytes = cache.bytes();
+        cache.forget_ranges(&[vnode(5)]);
+        assert_eq!(tokens.map(|token| cache.get(&key(&token)).is_some()), [true, false, false, true]);
+        assert_eq!(cache.bytes(), bytes);
+    }
+
+    #[test]
+    fn no_stale_entry_is_served_and_no_valid_one_is_lost_however_often_ranges_are_forgotten() {
+        let (mut cache, mut model) = (ObjectCache::new(1 << 20, &SEEDS), std::collections::BTreeMap::new());
+        for step in 0..20_000usize {
+            let random = u128::from(xxhash_rust::xxh3::xxh3_64(&step.to_le_bytes()));
+            let range = vnode(random % 4);
+            let token = range.first.0 + (random >> 8) % 8;
+            match (random >> 16) % 16 {
+                0 => {
+                    cache.forget_ranges(&[range]);
+                    model.retain(|token, _| !range.contains(Token(*token)));
+                }
+                1 => {
+                    cache.forget_absences(&[range]);
+                    model
+                        .retain(|token, object: &mut Option<Bytes>| object.is_some() || !range.contains(Token(*token)));
+                }
+                kind @ 2..8 => {
+                    let object = (kind < 5).then(|| Bytes::from(step.to_string()));
+                    cache.insert(&key(&token), Arc::from(&b"k"[..]), object.clone());
+                    model.insert(token, object);
+                }
+                _ => assert_eq!(cache.get(&key(&token)).map(|known| &known.object), model.get(&token), "step {step}"),
+            }
+        }
+    }
+
+    #[test]
+    fn no_stale_entry_returns_when_the_generations_are_used_up() {
+        let mut cache = ObjectCache::new(1 << 20, &SEEDS);
+        insert(&mut cache, 1, 10);
+        cache.invalidations.skip_to(u32::MAX - 1);
+        for number in 0..3 {
+            cache.forget_ranges(&[vnode(number)]);
+            assert!(cache.get(&key(&1)).is_none());
+        }
+        insert(&mut cache, 1, 10);
+        assert!(cache.get(&key(&1)).is_some());
     }
 
     #[test]
@@ -345,7 +411,7 @@ mod tests {
 
     #[test]
     fn a_crowd_of_strangers_does_not_push_out_a_regular() {
-        let mut cache = ObjectCache::new(64 * 1024);
+        let mut cache = ObjectCache::new(64 * 1024, &SEEDS);
         insert(&mut cache, 1, 1000);
         for stranger in 2..10_000u128 {
             assert!(cache.get(&key(&1)).is_some(), "pushed out by {stranger}");
@@ -355,7 +421,7 @@ mod tests {
 
     #[test]
     fn an_object_larger_than_an_eighth_stays_outside_and_its_older_version_leaves() {
-        let mut cache = ObjectCache::new(64 * 1024);
+        let mut cache = ObjectCache::new(64 * 1024, &SEEDS);
         insert(&mut cache, 1, 100);
         insert(&mut cache, 1, 60 * 1024);
         assert!(cache.get(&key(&1)).is_none());

@@ -1,10 +1,11 @@
 //! Keys with their hashes, for the lookups in the memtables and the cache.
 
 use ahash::RandomState;
+use core::hash::{BuildHasher, Hasher};
 use rondo_protocol::ring::Token;
 
-/// The hash of a token, used to index a memtable. 32 bits suffice for the number of keys in a memtable, and keep its
-/// entries small.
+/// The hash of a token, used to index the memtables and the cache. 32 bits suffice for the number of keys in one table,
+/// and keep the entries of a memtable small.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TokenHash(pub(crate) u32);
 
@@ -20,6 +21,47 @@ impl TokenHash {
     /// it uses both the highest and the lowest bits.
     pub(super) fn for_index(self) -> u64 {
         u64::from(self.0) << 32 | u64::from(self.0)
+    }
+}
+
+/// The hasher of a table whose stored keys have no [`TokenHash`], while its lookups have one. A key writes either its token
+/// or, as a `u32`, the hash of that token. Both give the same result.
+#[derive(Clone, Debug)]
+pub(super) struct TokenHashing(pub(super) RandomState);
+
+#[derive(Debug)]
+pub(super) struct TokenHasher {
+    seeds: RandomState,
+    hash: TokenHash,
+}
+
+impl BuildHasher for TokenHashing {
+    type Hasher = TokenHasher;
+
+    #[inline]
+    fn build_hasher(&self) -> TokenHasher {
+        TokenHasher { seeds: self.0.clone(), hash: TokenHash(0) }
+    }
+}
+
+impl Hasher for TokenHasher {
+    #[inline]
+    fn write_u128(&mut self, token: u128) {
+        self.hash = TokenHash::of(&self.seeds, Token(token));
+    }
+
+    #[inline]
+    fn write_u32(&mut self, hash: u32) {
+        self.hash = TokenHash(hash);
+    }
+
+    fn write(&mut self, _: &[u8]) {
+        unreachable!("a key writes its token or the hash of its token");
+    }
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.hash.for_index()
     }
 }
 

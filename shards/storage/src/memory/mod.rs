@@ -4,4 +4,5 @@ pub(crate) mod cache;
 pub(crate) mod checksums;
 pub(crate) mod frozen;
 pub(crate) mod hashed_key;
+mod invalidations;
 pub(crate) mod memtable;

@@ -2,7 +2,6 @@
 //! store ([`crate::bulk`]).
 
 use super::ShardStore;
-use super::checkpoint::Frozen;
 use crate::limits::EXPORT_MEMTABLE_ENTRIES_MAX;
 use crate::memory::memtable::{Memtable, stripes_of};
 use crate::record::Lsn;
@@ -60,24 +59,16 @@ impl ShardStore {
         (self.sorted_is_empty, self.importing) = (false, ranges);
     }
 
-    /// Ends a bulk import. Evicts the cache entries that mark keys in the imported ranges as absent, because those keys
+    /// Ends a bulk import. Invalidates the cache entries that mark keys in the imported ranges as absent, because those keys
     /// may now exist.
     pub fn imported(&mut self) {
         self.cache.forget_absences(&core::mem::take(&mut self.importing));
-        self.drop_settling_table();
+        self.retire_settling_table();
     }
 
-    /// Evicts from memory the token ranges that the sorted store has dropped. `ranges` must be sorted and disjoint.
+    /// Invalidates in memory the token ranges that the sorted store has dropped. `ranges` must be sorted and disjoint.
     pub fn dropped(&mut self, ranges: &[TokenRange]) {
         self.cache.forget_ranges(ranges);
-        self.drop_settling_table();
-    }
-
-    /// Drops the frozen memtable if it is already checkpointed. Otherwise it would keep answering reads and filling the
-    /// cache with stale entries.
-    fn drop_settling_table(&mut self) {
-        if let Frozen::Settling(_) = self.frozen {
-            self.frozen = Frozen::None;
-        }
+        self.retire_settling_table();
     }
 }

@@ -2,7 +2,7 @@
 //! into the cache afterwards. Writes are refused when checkpoints cannot keep up, so that memory stays bounded.
 
 use super::ShardStore;
-use crate::limits::SETTLE_ENTRIES;
+use crate::limits::{RETIRED_ENTRIES, SETTLE_ENTRIES};
 use crate::memory::frozen::FrozenMemtable;
 use crate::memory::memtable::Memtable;
 use crate::record::Lsn;
@@ -12,6 +12,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) enum Frozen {
     None,
+    /// The memtable is durable in the sorted store, but may be outdated. It answers nothing, and is freed in steps.
+    Retired(Arc<FrozenMemtable>),
     /// The memtable waits until all its records are durable in the log.
     Waiting(Arc<FrozenMemtable>),
     /// The store thread is writing the memtable to the sorted store.
@@ -23,8 +25,18 @@ pub(super) enum Frozen {
 impl Frozen {
     pub(super) fn table(&self) -> Option<&Memtable> {
         match self {
-            Frozen::None => None,
+            Frozen::None | Frozen::Retired(_) => None,
             Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Settling(frozen) => Some(&frozen.table),
+        }
+    }
+
+    /// The memory of the memtable, in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            Frozen::None => 0,
+            Frozen::Retired(frozen) | Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Settling(frozen) => {
+                frozen.bytes()
+            }
         }
     }
 
@@ -32,7 +44,7 @@ impl Frozen {
     pub(super) fn is_owed(&self) -> bool {
         match self {
             Frozen::Waiting(_) | Frozen::Writing(_) => true,
-            Frozen::None | Frozen::Settling(_) => false,
+            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => false,
         }
     }
 }
@@ -43,7 +55,7 @@ impl ShardStore {
         match &self.frozen {
             Frozen::Waiting(frozen) => frozen.last_lsn <= self.committed,
             Frozen::Writing(_) => false,
-            Frozen::None | Frozen::Settling(_) => self.active_is_full(),
+            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => self.active_is_full(),
         }
     }
 
@@ -77,7 +89,7 @@ impl ShardStore {
         // Discard the previous frozen memtable, even if some of its entries have not moved into the cache yet. The
         // sorted store already has them.
         let leftover = match core::mem::replace(&mut self.frozen, Frozen::None) {
-            Frozen::Settling(leftover) => Some(leftover),
+            Frozen::Retired(leftover) | Frozen::Settling(leftover) => Some(leftover),
             Frozen::None => None,
             Frozen::Waiting(_) | Frozen::Writing(_) => {
                 panic!("internal error: a memtable was frozen before the previous one was flushed")
@@ -93,7 +105,7 @@ impl ShardStore {
     pub fn hurry_checkpoint(&self) {
         match &self.frozen {
             Frozen::Waiting(frozen) | Frozen::Writing(frozen) => frozen.set_awaited(),
-            Frozen::None | Frozen::Settling(_) => {}
+            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => {}
         }
     }
 
@@ -131,6 +143,26 @@ impl ShardStore {
                 self.cache.insert(&key, entry.routed.clone(), entry.object.clone());
             }
         }
+    }
+
+    /// Stops using the frozen memtable if it is already checkpointed. Otherwise it would keep answering reads and filling
+    /// the cache with stale entries.
+    pub(super) fn retire_settling_table(&mut self) {
+        if let Frozen::Settling(frozen) = &self.frozen {
+            self.frozen = Frozen::Retired(Arc::clone(frozen));
+        }
+    }
+
+    /// Frees some entries of a retired memtable. Returns false if there is none.
+    pub(super) fn free_retired_entries(&mut self) -> bool {
+        let Frozen::Retired(frozen) = &mut self.frozen else { return false };
+        // If the store thread still holds a reference to the memtable, try again in the next step.
+        let Some(frozen) = Arc::get_mut(frozen) else { return true };
+        if (0..RETIRED_ENTRIES).map_while(|_| frozen.table.pop()).count() < RETIRED_ENTRIES {
+            self.room = Some(core::mem::take(&mut frozen.table).into_room());
+            self.frozen = Frozen::None;
+        }
+        true
     }
 
     /// True if writes must be refused with `Busy`: a checkpoint or the log cannot keep up.

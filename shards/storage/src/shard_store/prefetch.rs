@@ -38,7 +38,7 @@ impl ShardStore {
                     rondo_prefetch::for_read(&entry.routed[..]);
                     entry.object.as_ref()
                 }
-                None => self.cache.guess(*token),
+                None => self.cache.guess(*token, TokenHash::of(&self.seeds, *token)),
             };
         }
         let objects = || objects.iter().take(tokens.len()).flatten();
