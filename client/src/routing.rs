@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::ring::{Ring, RingError, VNode};
 use rondo_protocol::trouble::Troubles;
-use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::view::{ConflictPolicy, Keyspace, Keyspaces};
 use rondo_protocol::wire::{HelloExtras, SyncState, TopologyNode, TopologyReply};
 
 /// An immutable snapshot of the cluster's topology. A newer one replaces it as a whole.
@@ -23,7 +23,7 @@ pub struct Routing {
     extras: Option<HelloExtras>,
     ring: Ring,
     nodes: Vec<TopologyNode>,
-    keyspaces: Vec<Keyspace>,
+    keyspaces: Keyspaces,
 }
 
 /// The destination of a request: a node and optionally a shard.
@@ -43,6 +43,7 @@ impl Routing {
     pub fn new(cluster_id: u64, topology: TopologyReply) -> Result<Routing, RingError> {
         let ring = topology.ring()?;
         let TopologyReply { epoch, sync, nodes, keyspaces, .. } = topology;
+        let keyspaces = Keyspaces::from(keyspaces);
         Ok(Routing { cluster_id, epoch, sync, troubles: Troubles::default(), extras: None, ring, nodes, keyspaces })
     }
 
@@ -118,7 +119,7 @@ impl Routing {
 
     /// Returns the keyspace with this name.
     pub fn keyspace(&self, name: impl AsRef<[u8]>) -> Option<&Keyspace> {
-        self.keyspaces.iter().find(|keyspace| keyspace.name.as_bytes() == name.as_ref())
+        self.keyspaces.named(name.as_ref())
     }
 
     fn target(&self, id: NodeId, vnode: VNode) -> Option<Target> {

@@ -1,6 +1,7 @@
 //! The cluster as a shard's protocol state machine sees it. A view is immutable and is replaced as a whole.
 
-use core::time::Duration;
+mod keyspace;
+mod keyspaces;
 
 use crate::access::Access;
 use crate::causality::Hlc;
@@ -10,54 +11,10 @@ pub use crate::object::ConflictPolicy;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
 use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps};
-use crate::wire::reply::Refusal;
-use crate::wire::request::{Level, QuorumKind};
+pub use keyspace::Keyspace;
+pub use keyspaces::Keyspaces;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// A named set of keys with its own settings.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Keyspace {
-    /// The keyspace's name: 1 to [`crate::limits::KEYSPACE_NAME_BYTES_MAX`] bytes of `[a-z0-9_-]`.
-    pub name: String,
-    /// The number of replicas of each key (N), from 1 to 16. A cluster with fewer than N nodes keeps fewer copies.
-    pub replicas: u8,
-    /// The default consistency level for reads: how many replicas must answer.
-    pub read: Level,
-    /// The default consistency level for writes: how many copies must be durable.
-    pub write: Level,
-    /// The default kind of quorum: strict or sloppy.
-    pub quorum: QuorumKind,
-    pub policy: ConflictPolicy,
-    /// The default time to live of a value; if `None`, `ttl_max` applies.
-    pub ttl: Option<Duration>,
-    /// The maximum time to live of a value; `None` means unlimited.
-    pub ttl_max: Option<Duration>,
-}
-
-impl Keyspace {
-    /// A keyspace with strict quorums, whose values do not expire.
-    pub fn new(name: &str, replicas: u8, policy: ConflictPolicy) -> Keyspace {
-        Keyspace {
-            name: name.to_owned(),
-            replicas,
-            read: Level::Quorum,
-            write: Level::Quorum,
-            quorum: QuorumKind::Strict,
-            policy,
-            ttl: None,
-            ttl_max: None,
-        }
-    }
-
-    /// The effective time to live of a value that is written with `ttl`; `None` if it never expires. Fails if `ttl`
-    /// exceeds the maximum.
-    #[inline]
-    pub fn lifetime(&self, ttl: Option<Duration>) -> Result<Option<Duration>, Refusal> {
-        let is_too_long = ttl.zip(self.ttl_max).is_some_and(|(ttl, most)| most < ttl);
-        if is_too_long { Err(Refusal::BadTtl) } else { Ok(ttl.or(self.ttl).or(self.ttl_max)) }
-    }
-}
 
 /// A node's immutable view of the cluster in one epoch. Nodes in the same epoch have the same ring and settings.
 #[derive(Clone, Debug)]
@@ -71,7 +28,7 @@ pub struct ClusterView {
     /// The ring that will replace the current one. `None` unless data is moving between nodes.
     pub next: Option<NextRing>,
     /// The keyspaces, sorted by name.
-    pub keyspaces: Vec<Keyspace>,
+    pub keyspaces: Keyspaces,
     /// The members that quorums ignore, because an operator has declared them permanently lost.
     pub written_off: Vec<NodeId>,
     /// Dropped keyspaces of which some member may still store keys.
@@ -123,7 +80,7 @@ impl ClusterView {
             me,
             ring,
             next: None,
-            keyspaces,
+            keyspaces: keyspaces.into(),
             written_off,
             dropped,
             sweeps,
@@ -155,7 +112,7 @@ impl ClusterView {
     /// Looks up a keyspace by name. Also returns its replication factor, both for the current ring and for the one
     /// after a ring change.
     pub fn place(&self, name: &[u8]) -> Option<(&Keyspace, Copies)> {
-        let place = self.keyspaces.iter().position(|keyspace| keyspace.name.as_bytes() == name)?;
+        let place = self.keyspaces.index_of(name)?;
         Some((&self.keyspaces[place], self.copies_at(place)))
     }
 
@@ -165,9 +122,9 @@ impl ClusterView {
     }
 
     /// The distinct replication factors (N) of the keyspaces, in ascending order.
-    pub fn copies(&self) -> impl Iterator<Item = Copies> + use<> {
-        let copies: BTreeSet<Copies> = (0..self.keyspaces.len()).map(|place| self.copies_at(place)).collect();
-        copies.into_iter()
+    pub fn copies(&self) -> impl Iterator<Item = Copies> + Clone {
+        let current = self.keyspaces.iter().map(|keyspace| keyspace.replicas);
+        self.next.as_ref().map_or(self.keyspaces.factors(), |next| next.factors(current)).iter().copied()
     }
 
     /// Returns the old and new replication factor of each keyspace that exists both in the view `before` and in this
@@ -224,19 +181,21 @@ impl ClusterView {
     }
 
     /// Returns the virtual nodes for which at least one keyspace has no quorum. `answers` tells whether a replica is
-    /// responding. During a ring change, a quorum needs a majority in both the current and the next ring.
+    /// responding.
     pub fn vnodes_without_quorum(&self, answers: impl Fn(VNode, NodeId) -> bool) -> impl Iterator<Item = VNode> {
-        let all_copies: Vec<Copies> = self.copies().collect();
-        let lacks_quorum = move |vnode: &VNode| {
-            all_copies.iter().any(|copies| {
-                let Placement { nodes, ring, next } = self.placement(ReplicaGroup { vnode: *vnode, copies: *copies });
-                [ring, next].into_iter().any(|side| {
-                    let answering = side.places().filter(|place| answers(*vnode, nodes[*place])).count();
-                    answering <= usize::from(side.count()) / 2
-                })
-            })
-        };
-        (0..self.ring.bits().count()).map(|vnode| VNode(vnode as u16)).filter(lacks_quorum)
+        self.ring.bits().vnodes().filter(move |vnode| self.lacks_quorum(*vnode, |node| answers(*vnode, node)))
+    }
+
+    /// True if some keyspace has no quorum in `vnode`. During a ring change, a quorum needs a majority in both the current
+    /// and the next ring.
+    pub(crate) fn lacks_quorum(&self, vnode: VNode, answers: impl Fn(NodeId) -> bool) -> bool {
+        self.copies().any(|copies| {
+            let Placement { nodes, ring, next } = self.placement(ReplicaGroup { vnode, copies });
+            let lacks_majority = |side: ReplicaSet| {
+                side.places().filter(|place| answers(nodes[*place])).count() <= usize::from(side.count()) / 2
+            };
+            lacks_majority(ring) || next != ring && lacks_majority(next)
+        })
     }
 
     /// Removes the members that were written off (declared permanently lost) from `replicas`. If that leaves none,
@@ -308,8 +267,8 @@ impl ClusterView {
     /// True if a step of a move is in progress. Between two steps the next ring equals the current one.
     pub fn is_moving(&self) -> bool {
         let is_same = |next: &NextRing| {
-            let factors = self.keyspaces.iter().map(|keyspace| &keyspace.replicas);
-            next.ring().fingerprint() == self.ring.fingerprint() && factors.eq(next.replicas())
+            next.ring().fingerprint() == self.ring.fingerprint()
+                && self.copies().all(|copies| copies.ring == copies.next)
         };
         !self.next.as_ref().is_none_or(is_same)
     }
@@ -336,6 +295,6 @@ impl ClusterView {
     }
 
     pub fn keyspace(&self, name: &[u8]) -> Option<&Keyspace> {
-        self.keyspaces.iter().find(|keyspace| keyspace.name.as_bytes() == name)
+        self.keyspaces.named(name)
     }
 }

@@ -75,7 +75,7 @@ impl Exchange {
         }
         let found = self.client.keyspace(&self.options).await.and_then(|_| {
             let routing = self.client.routing();
-            let keyspace = routing.keyspaces().iter().find(|known| known.name.as_bytes() == self.options.keyspace);
+            let keyspace = routing.keyspace(&self.options.keyspace);
             Ok((keyspace.ok_or(UNKNOWN_KEYSPACE)?.replicas, routing))
         });
         let (copies, routing) = found.inspect_err(|error| self.end_if_unknown(error))?;

@@ -374,7 +374,7 @@ impl CoreState {
             true => !self.repair.is_wounded(vnode),
             false => members.is_reachable(node, vnode) && !far.contains(&node),
         };
-        view.vnodes_without_quorum(answers).any(|vnode| members.owns_vnode(vnode))
+        members.own_vnodes().any(|vnode| view.lacks_quorum(vnode, |node| answers(vnode, node)))
     }
 
     /// Returns the health problems that currently make this shard refuse or delay requests.

@@ -4,8 +4,11 @@
 //! 2014, chapter 4). So requests use one combined preference list for each vnode: the nodes from the current ring,
 //! followed by the nodes that appear only in the next ring.
 
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
 use crate::node::NodeId;
-use crate::ring::{Ring, VNode};
+use crate::ring::{Copies, Ring, VNode};
 
 /// The next ring, and the combined preference list of each vnode.
 #[derive(Clone, Debug)]
@@ -15,6 +18,8 @@ pub struct NextRing {
     /// For each vnode, the index in `nodes` at which its preference list ends.
     ends: Vec<u32>,
     replicas: Vec<u8>,
+    /// See [`NextRing::factors`].
+    factors: OnceLock<Vec<Copies>>,
 }
 
 impl NextRing {
@@ -28,7 +33,7 @@ impl NextRing {
             nodes.extend(next.preference_list(vnode).iter().filter(|node| !present.contains(node)));
             ends.push(nodes.len() as u32);
         }
-        NextRing { ring: next, nodes, ends, replicas }
+        NextRing { ring: next, nodes, ends, replicas, factors: OnceLock::new() }
     }
 
     pub fn ring(&self) -> &Ring {
@@ -38,6 +43,15 @@ impl NextRing {
     /// The replication factor (N) of each keyspace in the next ring, in the order of the keyspaces.
     pub fn replicas(&self) -> &[u8] {
         &self.replicas
+    }
+
+    /// The distinct pairs of a keyspace's current and next N, in ascending order. `current` yields the N of each keyspace,
+    /// and is read only by the first call.
+    pub(crate) fn factors(&self, current: impl Iterator<Item = u8>) -> &[Copies] {
+        self.factors.get_or_init(|| {
+            let pairs = current.zip(&self.replicas).map(|(ring, next)| Copies { ring, next: *next });
+            pairs.collect::<BTreeSet<Copies>>().into_iter().collect()
+        })
     }
 
     /// Returns the combined preference list of `vnode`: its nodes in the current ring, followed by those that it has

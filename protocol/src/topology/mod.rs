@@ -286,8 +286,10 @@ impl Topology {
 
     /// The keyspace `name`, with the N that it will have when the current ring change is complete.
     pub fn keyspace(&self, name: &str) -> Option<Keyspace> {
-        let place = self.keyspaces.iter().position(|known| known.name == name)?;
-        Some(Keyspace { replicas: self.goal().replicas[place], ..self.keyspaces[place].clone() })
+        let place = self.keyspaces.binary_search_by(|known| known.name.as_str().cmp(name)).ok()?;
+        let known = &self.keyspaces[place];
+        let replicas = self.next.as_ref().map_or(known.replicas, |goal| goal.replicas[place]);
+        Some(Keyspace { replicas, ..known.clone() })
     }
 
     /// Returns the cluster as seen by its member `me`.
@@ -297,7 +299,7 @@ impl Topology {
     pub fn view(&self, me: NodeId) -> Result<ClusterView, RingError> {
         let ring = Ring::from_owners(self.vnode_bits, ring_nodes(&self.members), &self.owners)?;
         let next = self.next.as_ref().map(|goal| self.next_ring(&ring, goal)).transpose()?;
-        let (epoch, cluster_id, keyspaces) = (self.epoch, self.cluster_id, self.keyspaces.clone());
+        let (epoch, cluster_id, keyspaces) = (self.epoch, self.cluster_id, self.keyspaces.clone().into());
         let written_off =
             self.members.iter().filter(|member| self.lost(member).is_some_and(|lost| lost.is_written_off));
         let written_off = written_off.map(Member::id).collect();

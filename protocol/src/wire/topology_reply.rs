@@ -95,7 +95,7 @@ impl TopologyReply {
             vnode_bits: view.ring.bits(),
             nodes: view.ring.nodes().iter().map(describe).collect(),
             owners: view.ring.owners().to_vec(),
-            keyspaces: view.keyspaces.clone(),
+            keyspaces: view.keyspaces.to_vec(),
         }
     }
 

@@ -486,7 +486,9 @@ fn a_replica_that_reconnects_must_pull_its_hints_again() {
 fn after_their_replicas_have_changed_hints_are_handed_over_anew() {
     let (mut world, shape, key, mark) = world_with_a_hint();
     let mut view = shape.view(2, "n1");
-    Arc::make_mut(&mut view).keyspaces.iter_mut().for_each(|keyspace| keyspace.replicas = 3);
+    let mut keyspaces = view.keyspaces.to_vec();
+    keyspaces.iter_mut().for_each(|keyspace| keyspace.replicas = 3);
+    Arc::make_mut(&mut view).keyspaces = keyspaces.into();
     let group = ReplicaGroup { vnode: view.ring.vnode(key.token()), copies: Copies::steady(2) };
     world.say("g1", 0, PeerMessage::HintsTaken { group, mark });
     world.pass(Duration::from_millis(10));

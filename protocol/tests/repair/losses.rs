@@ -110,7 +110,7 @@ fn an_empty_replica_of_the_next_ring_makes_no_old_object_look_deleted() {
 fn drop_all_keyspaces(world: &mut World) {
     let view = Shape::default().view(2, "n2");
     let dropped = view.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect();
-    let view = ClusterView { keyspaces: Vec::new(), dropped, ..(*view).clone() };
+    let view = ClusterView { keyspaces: Vec::new().into(), dropped, ..(*view).clone() };
     world.deliver(1, Event::ViewChanged { view: Arc::new(view) });
     world.pass(Duration::from_secs(5));
 }

@@ -170,5 +170,5 @@ pub(super) fn last_ring(topology: &Topology, goal: &Goal) -> Result<(Ring, Vec<K
     then.members.iter_mut().zip(&goal.racks).for_each(|(member, rack)| member.rack.clone_from(rack));
     then.keyspaces.iter_mut().zip(&goal.replicas).for_each(|(keyspace, copies)| keyspace.replicas = *copies);
     let view = then.view(then.members[0].id()).map_err(conflict)?;
-    Ok((view.ring, view.keyspaces))
+    Ok((view.ring, then.keyspaces))
 }

@@ -63,9 +63,7 @@ impl When {
 }
 
 pub(in crate::api) fn policy_of(client: &Client, keyspace: &[u8]) -> Option<ConflictPolicy> {
-    let routing = client.routing();
-    let known = routing.keyspaces().iter().find(|known| known.name.as_bytes() == keyspace);
-    known.map(|known| known.policy)
+    client.routing().keyspace(keyspace).map(|known| known.policy)
 }
 
 pub(super) async fn change(

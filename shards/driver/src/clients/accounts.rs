@@ -31,6 +31,7 @@ pub(super) struct Accounts {
     /// In the order in which the users first connected or got a quota.
     all: Vec<Account>,
     access: Arc<Access>,
+    /// Sorted by name.
     full_keyspaces: Vec<String>,
     has_quotas: bool,
 }
@@ -141,7 +142,8 @@ impl Accounts {
         if self.get(index).is_suspended {
             return Err(QuotaRefusal::Suspended);
         }
-        let is_full = self.full_keyspaces.iter().any(|name| name.as_bytes() == request.key().keyspace());
+        let is_full =
+            self.full_keyspaces.binary_search_by(|name| name.as_bytes().cmp(request.key().keyspace())).is_ok();
         if is_full && request.may_add() { Err(QuotaRefusal::KeyspaceFull) } else { Ok(()) }
     }
 
@@ -162,6 +164,7 @@ impl Accounts {
             limiter.set_share(shares.users.get(&quota_id(name)).copied().unwrap_or_default(), now);
         }
         self.full_keyspaces = shares.full_keyspaces;
+        self.full_keyspaces.sort_unstable();
     }
 
     /// The totals for the metrics: the first [`USERS_COUNTED_MAX`] accounts, and all others as `(other)`, which is not a

@@ -8,7 +8,7 @@ use rondo_protocol::access::LoginError;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::view::{ClusterView, Keyspace};
+use rondo_protocol::view::{ClusterView, Keyspace, Keyspaces};
 use rondo_protocol::wire::quota::QuotaDemand;
 use rondo_protocol::wire::{ErrorCode, ErrorReply};
 use rondo_redis::{NodeFacts, database_of};
@@ -34,8 +34,8 @@ impl Clients {
 
     /// Makes Redis commands wait for newly created keyspaces, which other shards may not know yet. A keyspace is new if
     /// it is in `keyspaces` but not in the previous list, `former`.
-    pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &[Keyspace]) {
-        let is_new = |keyspace: &&Keyspace| former.iter().all(|known| known.name != keyspace.name);
+    pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &Keyspaces) {
+        let is_new = |keyspace: &&Keyspace| former.named(keyspace.name.as_bytes()).is_none();
         self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
     }
 

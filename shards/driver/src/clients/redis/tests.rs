@@ -107,6 +107,12 @@ impl World {
         }
     }
 
+    fn change_keyspaces(&mut self, change: impl FnOnce(&mut Vec<Keyspace>)) {
+        let mut keyspaces = self.copies.view.keyspaces.to_vec();
+        change(&mut keyspaces);
+        self.copies.view.keyspaces = keyspaces.into();
+    }
+
     /// Another client connects. The next lines are its own.
     fn connect(&mut self) -> Ticket {
         let greeting = RedisGreeting::new(HERE, HERE, &self.copies.view.access, false);
@@ -333,7 +339,7 @@ fn one_copy_of_a_register_is_enough_for_clients_that_ask_for_it() {
         assert_eq!(world.begun.len(), 1, "a majority is asked");
         assert_eq!(world.finish(), "$-1");
         match is_of_keyspace {
-            true => world.copies.view.keyspaces[0].read = Level::One,
+            true => world.change_keyspaces(|keyspaces| keyspaces[0].read = Level::One),
             false => assert_eq!(world.ask("READONLY"), "+OK"),
         }
         world.turn(get.as_bytes());
@@ -388,7 +394,7 @@ fn a_database_is_created_by_its_first_command() {
     let keyspace = world.created.remove(0);
     assert_eq!((keyspace.name.as_str(), keyspace.policy), ("db2", ConflictPolicy::Register));
     let former = world.copies.view.keyspaces.clone();
-    world.copies.view.keyspaces.push(keyspace);
+    world.change_keyspaces(|keyspaces| keyspaces.push(keyspace));
     world.clients.await_keyspaces(&world.copies.view.keyspaces, &former);
     world.clients.take_stalled(world.now.instant);
     world.turn(&[]);

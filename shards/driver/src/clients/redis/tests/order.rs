@@ -47,7 +47,7 @@ fn reads_of_one_key_share_a_request_or_follow_each_other() {
 #[test]
 fn a_command_works_on_the_database_that_was_selected_before_it() {
     let mut world = World::new();
-    world.copies.view.keyspaces.push(Keyspace::new("db2", 1, ConflictPolicy::Lww));
+    world.change_keyspaces(|keyspaces| keyspaces.push(Keyspace::new("db2", 1, ConflictPolicy::Lww)));
     assert_eq!(world.ask("SELECT 1\nSET a 1\nSELECT 2\nSET a 2"), "+OK +OK +OK +OK");
     assert_eq!(world.ask("SELECT 1\nDEL a\nSELECT 2\nGET a\nSELECT 1\nGET a"), "+OK :1 +OK $1 2 +OK $-1");
 }
