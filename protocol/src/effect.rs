@@ -67,6 +67,9 @@ pub enum Effect {
         /// If set, the scan needs only the key names of this keyspace, without digests. For a small keyspace, the store
         /// can serve them from its key name index without reading other keyspaces.
         keyspace: Option<Bytes>,
+        /// The page ends after this many entries of the sorted store or of the memtables, if that is below the store's
+        /// own limit.
+        entries_max: usize,
     },
     /// Read one page of the objects in these token ranges that were written after log position `since`. Objects that
     /// repair has copied in bulk bypass the log, and are never included.

@@ -201,8 +201,14 @@ pub const REGISTER_PAUSE: Duration = Duration::from_millis(4);
 
 /// Maximum number of keys in one page of a key listing. Documented for users.
 pub const KEY_PAGE_KEYS_MAX: usize = 10_000;
-/// A shard stops adding keys to a page of a key listing when its keys total this many bytes. With this limit, the keys
-/// from 64 shards fit into a client's frame.
+/// A page of a key listing ends when its keys total this many bytes, which is well below the size of a client's frame.
+pub const KEY_PAGE_BYTES_MAX: usize = 1024 * 1024;
+/// Maximum number of rounds of requests for one page of a key listing. A usual page takes fewer than ten.
+pub const KEY_PAGE_ROUNDS_MAX: u32 = 32;
+/// A round of a key listing covers at most this many times the part of the ring that its page has covered so far.
+pub const KEY_PAGE_GROWTH_MAX: u32 = 16;
+/// A replica stops adding keys to its answer for a key listing when they total this many bytes. With this limit, the
+/// answers for 64 shards fit into a client's frame.
 pub const KEY_LIST_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of store entries, of any keyspace, that a replica reads for one answer of a key listing. This takes
 /// some milliseconds.
@@ -212,8 +218,11 @@ pub const KEY_LIST_VNODES_MAX: usize = 512;
 /// Maximum number of gets that a key listing starts in one round of requests. Each get checks one key on which the
 /// replicas disagree.
 pub const KEY_LIST_DOUBTS_MAX: usize = 64;
-/// The time after which a shard returns the keys that it has found for a page of a key listing, however few they are.
+/// The time of reading after which a page of a key listing begins no further round, however few keys it has.
 pub const KEY_LIST_WITHIN: Duration = Duration::from_millis(50);
+/// The time after which a shard stops asking replicas for the rest of one round of a key listing. It suffices for
+/// [`KEY_PAGE_GROWTH_MAX`] answers of [`KEY_LIST_ENTRIES_MAX`] entries.
+pub const KEY_LIST_CONTINUED_WITHIN: Duration = Duration::from_millis(200);
 /// The time after which a key listing asks another replica in place of a silent one.
 pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
 

@@ -25,6 +25,8 @@ pub struct Stats {
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
     pub read_mismatches: u64,
+    /// Key names, of any keyspace, that this replica has read for key listings.
+    pub list_scanned_keys: u64,
     /// Reads that sent a repair cursor.
     pub reads_with_cursor: u64,
     /// Reads that counted a replica's answer that it has nothing after the cursor, which saved a device read.
@@ -184,7 +186,7 @@ counters! {
 counters! {
     /// Counters of the reads that this shard coordinates.
     ReadCounters: read_hedges, read_hedges_saved, reads_shed, reads_shared, read_mismatches, reads_with_cursor,
-        reads_covered, covers_checked, cover_misses, watch_gets, watch_write_backs
+        reads_covered, covers_checked, cover_misses, list_scanned_keys, watch_gets, watch_write_backs
 }
 
 counters! {

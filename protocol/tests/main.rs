@@ -5,6 +5,7 @@ extern crate rondo_time_limit;
 
 mod answered_once;
 mod golden_versions;
+mod key_listing;
 mod known_objects;
 mod laws;
 mod missed_changes;

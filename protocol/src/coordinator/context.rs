@@ -186,12 +186,17 @@ impl Context<'_> {
 
     /// Requests a scan of `ranges` in the local store. The result goes to the operation identified by `ticket`.
     pub(crate) fn scan(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, whole: bool) {
-        self.effects.push(Effect::Scan { ticket, ranges, whole, keyspace: None });
+        self.effects.push(Effect::Scan { ticket, ranges, whole, keyspace: None, entries_max: usize::MAX });
     }
 
     /// Requests a scan of `ranges` that lists only the key names of `keyspace`.
     pub(crate) fn scan_keyspace(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, keyspace: Bytes) {
-        self.effects.push(Effect::Scan { ticket, ranges, whole: false, keyspace: Some(keyspace) });
+        self.scan_names(ticket, ranges, keyspace, usize::MAX);
+    }
+
+    /// Like [`Context::scan_keyspace`], for a page of about `entries_max` entries at most.
+    pub(crate) fn scan_names(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, keyspace: Bytes, entries_max: usize) {
+        self.effects.push(Effect::Scan { ticket, ranges, whole: false, keyspace: Some(keyspace), entries_max });
     }
 
     /// Advances the hybrid clock past `seen`, a time from a client or a peer. Fails if that is too far in the future.

@@ -1,14 +1,14 @@
-//! Lists the keys of this shard's virtual nodes, starting at a given position on the token ring.
+//! Lists the keys of this shard's virtual nodes between two positions on the token ring.
 //!
 //! ```text
-//!  ╭───────────────more virtual nodes, if there were few keys───────────────╮
-//!  ▼                                                                        │
+//!  ╭─╮ a replica has stopped at its limit of entries: it is asked for the rest
+//!  │ ▼
 //! asking ──each asked replica has answered──► reading keys on which they differ ──► replied
 //!  │ ▲
 //!  ╰─╯ a replica refuses or does not answer: another one is asked
 //! ```
-//! The listing works in rounds, each of which covers a batch of virtual nodes. If a round finds too few keys, the next
-//! one continues with further virtual nodes.
+//! The reply ends where the first replica has stopped, and the keys of the others beyond that are read again for the
+//! next page. Asking that replica for the rest saves their work.
 //!
 //! For each virtual node, the listing asks as many replicas as a get would. A key exists if all of them hold it. Any
 //! other key may be in the middle of a write or delete, so a get decides whether it exists.
@@ -24,7 +24,7 @@ use super::requester::Requester;
 use crate::key_list::messages::{KeyAnswer, KeyAsk};
 use crate::key_list::scan::KeyAsker;
 use crate::key_list::{KeyCursor, replica};
-use crate::limits::{KEY_LIST_BYTES_MAX, KEY_LIST_SILENT_AFTER, KEY_LIST_VNODES_MAX, KEY_LIST_WITHIN};
+use crate::limits::KEY_LIST_SILENT_AFTER;
 use crate::node::PeerShard;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
@@ -36,7 +36,7 @@ use operation::{Asked, KeyList, Round};
 /// Starts coordinating a key listing whose quorum and deadline are already determined.
 pub(super) fn start(
     requester: Requester,
-    (from, prefix, keys_max): (&ObjectKey, Bytes, u16),
+    (from, upto, prefix, keys_max): (&ObjectKey, KeyCursor, Bytes, u16),
     plan: &Plan,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
@@ -50,8 +50,7 @@ pub(super) fn start(
         prefix,
         keys_max,
         position: KeyCursor::at(from.token()),
-        keys: Vec::new(),
-        span: 1,
+        upto: upto.token(),
         round: Round::default(),
         silent: Vec::new(),
         refusing: Vec::new(),
@@ -61,8 +60,7 @@ pub(super) fn start(
     ask(Box::new(list), operations, cx);
 }
 
-/// Starts a round of key listing requests to replicas. Each round has a new ticket, so late answers to earlier rounds
-/// are ignored.
+/// Selects the replicas, and asks them from the start of the listing.
 fn ask(mut list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let planned = list.plan(cx).or_else(|_| {
         list.silent.clear();
@@ -71,8 +69,13 @@ fn ask(mut list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) 
     if let Err(refusal) = planned {
         return list.refuse(refusal, cx);
     }
-    let asks: Vec<(PeerShard, KeyAsk)> =
-        list.round.asked.iter().map(|asked| (asked.peer, list.question(asked))).collect();
+    send_questions(list, operations, cx);
+}
+
+/// Sends a request to each awaited replica. The requests have a new ticket, so late answers to earlier ones are ignored.
+fn send_questions(list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let awaited = list.round.asked.iter().filter(|asked| asked.is_awaited);
+    let asks: Vec<(PeerShard, KeyAsk)> = awaited.map(|asked| (asked.peer, list.question(asked))).collect();
     let wake = list.deadline.min(cx.now.instant + KEY_LIST_SILENT_AFTER);
     let ticket = operations.insert(Operation::KeyList(list), Some(wake));
     for (peer, ask) in asks {
@@ -104,21 +107,37 @@ pub(crate) fn on_answer(
         cx.state.request_counters.late_answers += 1;
         return;
     };
-    let is_asked = |asked: &&mut Asked| asked.peer == from && asked.answer.is_none();
+    let is_asked = |asked: &&mut Asked| asked.peer == from && asked.is_awaited;
     let Some(asked) = list.round.asked.iter_mut().find(is_asked) else { return };
     let answer = if epoch == list.round.epoch { answer } else { KeyAnswer::Refused(Refusal::EpochTooOld) };
     match answer {
-        KeyAnswer::Held(held) => asked.answer = Some(held),
+        KeyAnswer::Held(held) => asked.add(held, cx.members.view().ring.bits()),
         KeyAnswer::Refused(refusal) => {
             let refused = asked.vnodes.first().map(|vnode| (from.node, *vnode));
             list.refusing.extend(refused);
             list.refusal = refusal;
-            return ask_again(ticket, operations, cx);
+            return on_failed_replica(ticket, operations, cx);
         }
     }
-    if list.round.asked.iter().all(|asked| asked.answer.is_some()) {
-        compare(ticket, operations, cx);
+    if list.round.asked.iter().any(|asked| asked.is_awaited) {
+        return;
     }
+    if !list.plan_rest(cx) {
+        return compare(ticket, operations, cx);
+    }
+    if let Some(list) = take(ticket, operations) {
+        send_questions(list, operations, cx);
+    }
+}
+
+/// Handles an awaited replica that will not answer. If each replica has answered before, the listing keeps that progress
+/// and ends there. Otherwise it selects the replicas again.
+fn on_failed_replica(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
+    if !list.round.is_continued {
+        return ask_again(ticket, operations, cx);
+    }
+    compare(ticket, operations, cx);
 }
 
 fn ask_again(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
@@ -130,6 +149,8 @@ fn ask_again(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 /// Compares the replicas' key lists, and starts a get for each key on which they differ.
 fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
+    list.round.is_continued = false;
+    list.round.asked.iter_mut().for_each(|asked| asked.is_awaited = false);
     list.round.compare(list.position, cx);
     let doubts = list.round.found.iter().enumerate().filter(|(_, found)| !found.exists);
     let doubts: Vec<(usize, ObjectKey)> = doubts.map(|(place, found)| (place, found.key.clone())).collect();
@@ -167,22 +188,12 @@ fn decide(ticket: Ticket, place: u32, reply: &DataReply, operations: &mut InFlig
     }
 }
 
-/// Finishes a round of the key listing: either replies to the client, or starts a round for the next virtual nodes.
+/// Replies with the keys that exist.
 fn conclude(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut list) = take(ticket, operations) else { return };
-    let Round { end, is_cut, found, receipt, .. } = core::mem::take(&mut list.round);
-    list.keys.extend(found.into_iter().filter(|found| found.exists).map(|found| found.key));
-    list.position = end;
-    let bytes: usize = list.keys.iter().map(|key| key.routed().len()).sum();
-    let is_full = usize::from(list.keys_max) <= list.keys.len() || KEY_LIST_BYTES_MAX <= bytes;
-    let is_late = KEY_LIST_WITHIN <= cx.now.instant - list.begun;
-    if !end.is_end() && !is_cut && !is_full && !is_late {
-        let growth = if list.keys.len() < usize::from(list.keys_max) / 8 { 8 } else { 2 };
-        list.span = (growth * list.span).min(KEY_LIST_VNODES_MAX);
-        return ask(list, operations, cx);
-    }
-    let reply = DataReply::Keys { receipt, keys: core::mem::take(&mut list.keys), next: end };
-    cx.answer_after(list.begun, None, list.requester, reply);
+    let Round { end, found, receipt, .. } = core::mem::take(&mut list.round);
+    let keys = found.into_iter().filter(|found| found.exists).map(|found| found.key).collect();
+    cx.answer_after(list.begun, None, list.requester, DataReply::Keys { receipt, keys, next: end });
 }
 
 /// Handles a timeout of a key listing. Repeats the current requests without the replicas that have not answered. If no
@@ -194,8 +205,11 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         list.refuse(list.refusal, cx);
         return drop(operations.remove(ticket));
     }
+    if list.round.is_continued {
+        return on_failed_replica(ticket, operations, cx);
+    }
     let round = core::mem::take(&mut list.round);
-    list.silent.extend(round.asked.iter().filter(|asked| asked.answer.is_none()).map(|asked| asked.peer.node));
+    list.silent.extend(round.asked.iter().filter(|asked| asked.is_awaited).map(|asked| asked.peer.node));
     if list.plan(cx).is_ok() {
         return ask_again(ticket, operations, cx);
     }
@@ -207,8 +221,8 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
 /// another replica instead.
 pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
-    if list.round.asked.iter().any(|asked| asked.peer == peer && asked.answer.is_none()) {
-        ask_again(ticket, operations, cx);
+    if list.round.asked.iter().any(|asked| asked.peer == peer && asked.is_awaited) {
+        on_failed_replica(ticket, operations, cx);
     }
 }
 

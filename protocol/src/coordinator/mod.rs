@@ -221,8 +221,8 @@ fn dispatch(requester: Requester, request: DataRequest, plan: Plan, operations: 
     if requester.is_watcher() && plan.me.is_none() {
         return cx.refuse(requester, if plan.is_recovering { Refusal::Unreadable } else { Refusal::EpochTooOld });
     }
-    if let DataRequest::ListKeys { from, prefix, keys_max, .. } = request {
-        return key_list::start(requester, (&from, prefix, keys_max), &plan, operations, cx);
+    if let DataRequest::ListKeys { from, upto, prefix, keys_max, .. } = request {
+        return key_list::start(requester, (&from, upto, prefix, keys_max), &plan, operations, cx);
     }
     match request {
         DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => {

@@ -26,8 +26,10 @@ pub(crate) enum KeyAsker {
 pub(crate) struct KeyScan {
     pub(super) asker: KeyAsker,
     pub(super) ask: KeyAsk,
-    /// The token range that the scan has not read yet.
-    pub(super) rest: TokenRange,
+    /// The token ranges that the scan has not read yet.
+    pub(super) rest: Vec<TokenRange>,
+    /// The end of the last range.
+    pub(super) last: Token,
     pub(super) held: HeldKeys,
     /// Total size of the keys collected so far, in bytes.
     pub(super) bytes: usize,
@@ -47,6 +49,14 @@ impl KeyAsker {
 }
 
 impl KeyScan {
+    /// Requests the next page of the store. It has as many entries as probably complete the answer, by the share of
+    /// the entries so far that were listed.
+    pub(super) fn read_page(&self, ticket: Ticket, cx: &mut Context<'_>) {
+        let (found, keyspace) = (self.held.keys.len(), self.ask.keyspace.clone());
+        let missing = usize::from(self.ask.keys_max).saturating_sub(found).max(1);
+        cx.scan_names(ticket, self.rest.clone(), keyspace, (missing * (self.entries + 1) / (found + 1)).max(1));
+    }
+
     /// Collects the matching keys from one page of the store scan. Returns true if the answer is complete.
     pub(super) fn take(&mut self, page: ScannedPage, cx: &Context<'_>) -> bool {
         let bits = cx.members.view().ring.bits();
@@ -71,11 +81,11 @@ impl KeyScan {
             self.bytes += key.routed().len();
             self.held.keys.push(HeldKey { key, is_sure });
         }
-        let Some(upto) = page.upto else {
+        let Some(upto) = page.upto.filter(|upto| *upto < self.last) else {
             // The scan is finished, but its range may have left out requested virtual nodes that are unreadable. If so,
             // return a cursor that points to them.
-            let is_all = self.ask.vnodes.last().is_some_and(|last| bits.tokens(*last).last <= self.rest.last);
-            self.held.next = if is_all { KeyCursor::START } else { KeyCursor::behind(self.rest.last) };
+            let is_all = self.ask.vnodes.last().is_some_and(|last| bits.tokens(*last).last <= self.last);
+            self.held.next = if is_all { KeyCursor::START } else { KeyCursor::behind(self.last) };
             return true;
         };
         if self.ends_before(upto) {
@@ -88,7 +98,7 @@ impl KeyScan {
             self.held.next = next;
             return true;
         }
-        self.rest.first = Token(upto.0 + 1);
+        skip_to(&mut self.rest, Token(upto.0 + 1));
         false
     }
 
@@ -111,5 +121,13 @@ impl KeyScan {
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         self.asker.reply(KeyAnswer::Refused(refusal), cx);
         Progress::Settled
+    }
+}
+
+/// Removes the tokens before `first` from the sorted `ranges`.
+pub(super) fn skip_to(ranges: &mut Vec<TokenRange>, first: Token) {
+    ranges.retain(|range| first <= range.last);
+    if let Some(range) = ranges.first_mut() {
+        range.first = range.first.max(first);
     }
 }

@@ -142,7 +142,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         return cx.effects.push(match (keyspaces, store_scan.task.since()) {
             (Some(keyspaces), since) => Effect::ScanAmong { ticket, ranges, whole, since, keyspaces },
             (None, Some(since)) => Effect::ScanSince { ticket, ranges, whole, since },
-            (None, None) => Effect::Scan { ticket, ranges, whole, keyspace: None },
+            (None, None) => Effect::Scan { ticket, ranges, whole, keyspace: None, entries_max: usize::MAX },
         });
     }
     // The pages of a fill come from runs, which are durable.

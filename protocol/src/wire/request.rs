@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::deadline::Deadline;
 use crate::encoding::numbered;
+use crate::key_list::KeyCursor;
 use crate::register::Edit;
 use crate::ring::ObjectKey;
 
@@ -128,6 +129,9 @@ pub enum DataRequest {
     ListKeys {
         /// The start of the listing, in the form of a dummy key. Only its keyspace and its token are used.
         from: ObjectKey,
+        /// The listing ends with the virtual node at this position. The reply has the end-of-listing cursor if it has all
+        /// of the shard's keys up to there.
+        upto: KeyCursor,
         options: RequestOptions,
         prefix: Bytes,
         keys_max: u16,

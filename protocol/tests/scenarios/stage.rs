@@ -36,6 +36,7 @@ use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
 use rondo_protocol::deadline::Deadline;
 use rondo_protocol::effect::{Effect, Effects, Record};
 use rondo_protocol::event::{DiskState, Event, LoadResult, ScannedPage};
+use rondo_protocol::key_list::KeyCursor;
 use rondo_protocol::key_list::replica::{HeldKeys, KeyAnswer};
 use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
@@ -508,7 +509,13 @@ impl Stage {
             "get" => Ok(DataRequest::Get { key, options }),
             "put" => Ok(DataRequest::Put { key, options, context, value }),
             "delete" => Ok(DataRequest::Delete { key, options, context }),
-            "list" => Ok(DataRequest::ListKeys { from: key, options, prefix: Bytes::new(), keys_max: 10 }),
+            "list" => Ok(DataRequest::ListKeys {
+                upto: KeyCursor::at(key.token()),
+                from: key,
+                options,
+                prefix: Bytes::new(),
+                keys_max: 10,
+            }),
             _ => Err(format!("no request {verb}")),
         }
     }

@@ -239,6 +239,25 @@ fn a_page_never_ends_between_two_keys_of_one_token() {
 }
 
 #[test]
+fn a_small_page_passes_many_empty_ranges() {
+    let mut worker = StoreWorker::new(Box::new(MemorySortedStore::new()));
+    let ranges = (0..10).map(|token| TokenRange::single(Token(2 * token))).collect();
+    let scan = Scan {
+        tag: 1,
+        since: None,
+        keyspace: None,
+        among: None,
+        ranges,
+        whole: false,
+        bytes_max: 1 << 20,
+        entries_max: 5,
+    };
+    worker.ask(StoreRequest::Scan(scan));
+    (0..2).for_each(|_| worker.step(Duration::ZERO));
+    assert!(matches!(worker.take_answer(), Some(StoreAnswer::Scanned(Scanned { upto: None, .. }))));
+}
+
+#[test]
 fn a_damaged_object_is_a_wound_until_its_key_is_written_again() {
     let mut sorted = written(9);
     assert!(sorted.damage(token(4), &[4]) && sorted.damage(token(5), &[5]));

@@ -97,6 +97,11 @@ pub(super) const REQUESTS: &[Family] = &[
     ),
     counter("rondo_read_mismatches_total", "Reads whose replicas disagreed", Shard(|s| s.stats.read_mismatches)),
     counter(
+        "rondo_list_scanned_keys_total",
+        "Key names that this replica has read for listings, including those that it has left out",
+        Shard(|s| s.stats.list_scanned_keys),
+    ),
+    counter(
         "rondo_writes_contended_total",
         "Writes that waited for another write to the same key",
         Shard(|s| s.stats.writers_queued),

@@ -18,7 +18,7 @@ use std::time::{Instant, UNIX_EPOCH};
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::access::{LoginError, Principal};
 use rondo_protocol::causality::{ActorId, Ballot, Dot, Hlc, decode_context};
-use rondo_protocol::key_list::{KeyCursor, KeyQuery};
+use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyQuery};
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now;
@@ -348,10 +348,7 @@ impl Node {
             }
             ClientMessage::Keys(query) => {
                 return self.misbehave(id, 1, out).unwrap_or_else(|| {
-                    match query.merge([&self.keys(&query)]) {
-                        Ok(page) => encode_keys_reply(id, &page, out),
-                        Err(refused) => encode_data_reply(id, &refused, out),
-                    }
+                    encode_keys_reply(id, &self.keys(&query), out);
                     true
                 });
             }
@@ -398,8 +395,8 @@ impl Node {
         }
     }
 
-    /// Lists all keys that match the query, as a shard that owns all virtual nodes would.
-    fn keys(&self, query: &KeyQuery) -> DataReply {
+    /// The page of keys that answers the query.
+    fn keys(&self, query: &KeyQuery) -> KeyPage {
         let objects = lock(&self.cluster.objects);
         let live = objects.iter().filter(|(_, object)| !object.is_deleted());
         let keys = live.filter_map(|(routed, _)| ObjectKey::from_routed(routed.clone())).filter(|key| {
@@ -407,7 +404,12 @@ impl Node {
                 && key.key().starts_with(&query.prefix)
                 && query.cursor.token() <= key.token()
         });
-        DataReply::Keys { receipt: self.receipt(), keys: keys.collect(), next: KeyCursor::START }
+        let mut keys: Vec<ObjectKey> = keys.collect();
+        keys.sort_unstable_by_key(ObjectKey::token);
+        let is_cut = usize::from(query.keys_max) < keys.len();
+        keys.truncate(query.keys_max.into());
+        let next = keys.last().filter(|_| is_cut).map_or(KeyCursor::START, |last| KeyCursor::behind(last.token()));
+        KeyPage { receipt: self.receipt(), next, keys }
     }
 
     fn reply(&self, request: DataRequest) -> DataReply {

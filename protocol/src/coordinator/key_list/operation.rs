@@ -1,4 +1,4 @@
-//! The state of one key listing: selects the virtual nodes and replicas of each round, and compares their answers.
+//! The state of one key listing: selects the replicas of its virtual nodes, and compares their answers.
 
 use bytes::Bytes;
 
@@ -8,11 +8,11 @@ use crate::coordinator::replica_set::ReplicaSet;
 use crate::coordinator::requester::Requester;
 use crate::key_list::KeyCursor;
 use crate::key_list::messages::{HeldKeys, KeyAsk};
-use crate::limits::KEY_LIST_DOUBTS_MAX;
+use crate::limits::{KEY_LIST_BYTES_MAX, KEY_LIST_CONTINUED_WITHIN, KEY_LIST_DOUBTS_MAX, KEY_LIST_VNODES_MAX};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ObjectKey, VNode};
+use crate::ring::{ObjectKey, Token, VNode, VNodeBits};
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 use crate::wire::request::RequestOptions;
 
@@ -25,12 +25,10 @@ pub(crate) struct KeyList {
     pub(super) keyspace: Bytes,
     pub(super) prefix: Bytes,
     pub(super) keys_max: u16,
-    /// The listing's progress on the token ring: all keys before this cursor have been collected in `keys`.
+    /// The start of the listing.
     pub(super) position: KeyCursor,
-    pub(super) keys: Vec<ObjectKey>,
-    /// The number of virtual nodes to list in the next round of requests. It grows with each round, and faster if few
-    /// keys are found, because most virtual nodes may be empty.
-    pub(super) span: usize,
+    /// A token of its last virtual node, which may belong to another shard.
+    pub(super) upto: Token,
     pub(super) round: Round,
     /// Nodes that have not answered in time. They are asked only if the others make no quorum.
     pub(super) silent: Vec<NodeId>,
@@ -42,7 +40,7 @@ pub(crate) struct KeyList {
     pub(super) too_old: Vec<NodeId>,
 }
 
-/// One round of a key listing: the requests to the replicas of a batch of virtual nodes, and their results.
+/// One attempt of a key listing: the requests to the selected replicas, and their results.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     pub(super) epoch: u64,
@@ -51,11 +49,10 @@ pub(super) struct Round {
     /// its replicas that are asked.
     vnodes: Vec<(VNode, u8)>,
     pub(super) asked: Vec<Asked>,
-    /// The position on the token ring at which this round of the key listing ends. `found` holds the keys that the
-    /// round has collected before this position.
+    /// True if each replica has answered, and some are awaited again for their rest.
+    pub(super) is_continued: bool,
+    /// The position before which `found` has all keys; the end-of-listing cursor if it has all that were requested.
     pub(super) end: KeyCursor,
-    /// True if this round of the key listing stopped before the end of its virtual nodes, so they may hold more keys.
-    pub(super) is_cut: bool,
     pub(super) found: Vec<Found>,
     /// The number of outstanding gets in this round of the key listing. Each get checks whether a key exists, because
     /// the replicas disagree about it.
@@ -66,7 +63,9 @@ pub(super) struct Round {
 pub(super) struct Asked {
     pub(super) peer: PeerShard,
     pub(super) vnodes: Vec<VNode>,
-    pub(super) answer: Option<HeldKeys>,
+    pub(super) is_awaited: bool,
+    /// Its answers so far. `held.next` is the position from which it is asked.
+    held: HeldKeys,
 }
 
 #[derive(Debug)]
@@ -76,15 +75,13 @@ pub(super) struct Found {
 }
 
 impl KeyList {
-    /// Selects the next batch of virtual nodes to list, and the replicas to ask for each of them.
+    /// Selects the replicas to ask for each virtual node. The round ends before a virtual node without a quorum.
     pub(super) fn plan(&mut self, cx: &Context<'_>) -> Result<(), Refusal> {
         let view = cx.members.view();
         let bits = view.ring.bits();
-        let begun = u32::from(bits.vnode(self.position.token()).0);
-        let own = (begun..bits.count() as u32).map(|vnode| VNode(vnode as u16));
-        let mut own = own.filter(|vnode| cx.members.owns_vnode(*vnode));
+        let vnodes = (bits.vnode(self.position.token()).0..=bits.vnode(self.upto).0).map(VNode);
         self.round = Round { epoch: view.epoch, ..Round::default() };
-        for vnode in own.clone().take(self.span) {
+        for vnode in vnodes.filter(|vnode| cx.members.owns_vnode(*vnode)) {
             let place = ObjectKey::place(&self.keyspace, bits.tokens(vnode).first).ok_or(Refusal::UnknownKeyspace)?;
             let mut plan = Plan::new(
                 place.borrowed(),
@@ -96,10 +93,11 @@ impl KeyList {
                 cx.now,
             )?;
             let asked = self.replicas(vnode, &plan, cx);
-            if !plan.quorum.anew().suffice(asked) {
+            if !plan.quorum.anew().suffice(asked) || self.round.vnodes.len() == KEY_LIST_VNODES_MAX {
                 if self.round.vnodes.is_empty() {
                     return Err(self.refusal);
                 }
+                self.round.end = KeyCursor::at(place.token());
                 break;
             }
             self.round.vnodes.push((vnode, asked.count()));
@@ -114,18 +112,37 @@ impl KeyList {
                 };
                 match self.round.asked.iter_mut().find(|asked| asked.peer == peer) {
                     Some(asked) => asked.vnodes.push(vnode),
-                    None => self.round.asked.push(Asked { peer, vnodes: vec![vnode], answer: None }),
+                    None => {
+                        let held = HeldKeys { keys: Vec::new(), next: self.position };
+                        self.round.asked.push(Asked { peer, vnodes: vec![vnode], is_awaited: true, held });
+                    }
                 }
             }
         }
-        let last = self.round.vnodes.last().map(|(vnode, _)| *vnode);
-        let has_more = own.next_back() != last;
-        let behind = last.filter(|_| has_more).map(|last| KeyCursor::behind(bits.tokens(last).last));
-        self.round.end = behind.unwrap_or(KeyCursor::START);
         Ok(())
     }
 
-    /// Selects the fewest available replicas of `vnode` that form a read quorum, this node first.
+    /// Marks the replicas that have stopped early as awaited again, unless the reply must end at one of them anyway.
+    /// Returns false if none is to be asked. A stop in the last virtual node wastes no work of other replicas or shards.
+    pub(super) fn plan_rest(&mut self, cx: &Context<'_>) -> bool {
+        let bits = cx.members.view().ring.bits();
+        let is_full = |asked: &Asked| {
+            let bytes: usize = asked.held.keys.iter().map(|held| held.key.routed().len()).sum();
+            usize::from(self.keys_max) <= asked.held.keys.len() || KEY_LIST_BYTES_MAX <= bytes
+        };
+        let is_late = KEY_LIST_CONTINUED_WITHIN.min((self.deadline - self.begun) / 2) <= cx.now.instant - self.begun;
+        if is_late || self.round.asked.iter().any(is_full) {
+            return false;
+        }
+        for asked in &mut self.round.asked {
+            asked.is_awaited = !asked.held.next.is_end() && bits.vnode(asked.held.next.token()) < bits.vnode(self.upto);
+        }
+        self.round.is_continued = self.round.asked.iter().any(|asked| asked.is_awaited);
+        self.round.is_continued
+    }
+
+    /// Selects the fewest available replicas of `vnode` that form a read quorum. This node comes first, and then those
+    /// that are asked for earlier virtual nodes: they read longer ranges, for fewer messages.
     fn replicas(&self, vnode: VNode, plan: &Plan, cx: &Context<'_>) -> ReplicaSet {
         let (view, quorum, own) = (cx.members.view(), plan.quorum.anew(), plan.me.map(usize::from));
         let nodes = plan.nodes(view);
@@ -136,7 +153,9 @@ impl KeyList {
             is_there && !is_passed_over && !self.refusing.contains(&(node, vnode))
         };
         let mut asked = ReplicaSet::NONE;
-        for place in own.into_iter().chain(quorum.replicas().places()).filter(can_answer) {
+        let is_asked = |place: &usize| self.round.asked.iter().any(|asked| asked.peer.node == nodes[*place]);
+        let preferred = own.into_iter().chain(quorum.replicas().places().filter(is_asked));
+        for place in preferred.chain(quorum.replicas().places()).filter(can_answer) {
             if quorum.wanted(asked).has(place) {
                 asked.set(place);
             }
@@ -146,7 +165,8 @@ impl KeyList {
 
     pub(super) fn question(&self, asked: &Asked) -> KeyAsk {
         let (keyspace, prefix) = (self.keyspace.clone(), self.prefix.clone());
-        KeyAsk { keyspace, vnodes: asked.vnodes.clone(), from: self.position, prefix, keys_max: self.keys_max }
+        let keys_max = usize::from(self.keys_max).saturating_sub(asked.held.keys.len()) as u16;
+        KeyAsk { keyspace, vnodes: asked.vnodes.clone(), from: asked.held.next, prefix, keys_max }
     }
 
     pub(super) fn refuse(&self, refusal: Refusal, cx: &mut Context<'_>) {
@@ -162,19 +182,31 @@ impl KeyList {
     }
 }
 
+impl Asked {
+    /// Adds an answer of the replica, and removes the virtual nodes that it has listed completely.
+    pub(super) fn add(&mut self, HeldKeys { keys, next }: HeldKeys, bits: VNodeBits) {
+        self.vnodes.retain(|vnode| !next.is_end() && bits.vnode(next.token()) <= *vnode);
+        self.held.keys.extend(keys);
+        self.held.next = if self.vnodes.is_empty() { KeyCursor::START } else { next };
+        self.is_awaited = false;
+    }
+}
+
 impl Round {
     /// Merges the key lists that the replicas have returned. A key exists if every asked replica reports a live value
     /// for it. Any other listed key must be checked with a get.
     pub(super) fn compare(&mut self, position: KeyCursor, cx: &Context<'_>) {
         let bits = cx.members.view().ring.bits();
-        let answers = || self.asked.iter().filter_map(|asked| asked.answer.as_ref());
+        let answers = || self.asked.iter().map(|asked| &asked.held);
         let cut = answers().map(|answer| answer.next).filter(|next| !next.is_end()).min();
         let cut = cut.filter(|_| !is_planted(Planted::ListSkipsKeys));
-        (self.end, self.is_cut) = (cut.unwrap_or(self.end), cut.is_some());
+        self.end = cut.unwrap_or(self.end);
         let mut held: Vec<_> = answers().flat_map(|answer| &answer.keys).collect();
         held.retain(|held| self.end.is_end() || held.key.token() < self.end.token());
         held.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-        let copies = |vnode| self.vnodes.iter().find(|(known, _)| *known == vnode).map_or(0, |(_, copies)| *copies);
+        let copies = |vnode| {
+            self.vnodes.binary_search_by_key(&vnode, |(known, _)| *known).map_or(0, |index| self.vnodes[index].1)
+        };
         let same = held.chunk_by(|one, other| one.key == other.key);
         let found = same.map(|same| {
             let is_everywhere = same.len() == usize::from(copies(bits.vnode(same[0].key.token())));
@@ -185,7 +217,7 @@ impl Round {
         let cut = too_many.map(|found| KeyCursor::at(found.key.token())).filter(|cut| position < *cut);
         if let Some(cut) = cut {
             found.retain(|found| found.key.token() < cut.token());
-            (self.end, self.is_cut) = (cut, true);
+            self.end = cut;
         }
         self.found = found;
     }

@@ -65,6 +65,7 @@ impl Connections {
                 // This request is among the connection's gets already.
                 let gets = if call.asked == RequestKind::Get { connection.gets - 1 } else { 0 };
                 match &mut call.batch {
+                    Some(batch) if batch.is_continued => {}
                     Some(batch) => {
                         let items = batch.len();
                         (*batch.admission.get_or_insert_with(|| limiter.admit_batch(items, gets, now)))?;

@@ -158,7 +158,8 @@ impl Connections {
     /// Sends a shutdown notice to the idle clients for which `is_meant` returns true.
     pub(super) fn end_all(&mut self, now: Instant, is_meant: impl Fn(&Connection) -> bool) {
         let is_idle = |connection: &Connection| {
-            connection.in_flight == 0 && connection.stage == ConnectionStage::Serving && !connection.has_work()
+            let is_busy = connection.in_flight != 0 || connection.rest.is_some() || connection.has_work();
+            connection.stage == ConnectionStage::Serving && !is_busy
         };
         let idle = self.all.iter_mut().filter(|(_, connection)| is_idle(connection) && is_meant(connection));
         let idle: Vec<Ticket> = idle.map(|(client, _)| client).collect();

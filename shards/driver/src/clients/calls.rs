@@ -3,7 +3,7 @@
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
-use rondo_protocol::key_list::KeyQuery;
+use rondo_protocol::key_list::KeyPageBuilder;
 use rondo_protocol::limits::{BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX};
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
@@ -87,8 +87,8 @@ pub(super) struct Call {
     /// The number of bytes that this client frame keeps in memory until it is answered.
     pub(super) bytes: usize,
     pub(super) batch: Option<Box<Batch>>,
-    /// If this batch fetches one page of a key listing, the query of that listing.
-    pub(super) query: Option<Box<KeyQuery>>,
+    /// If this batch is a round of a key listing, the page so far.
+    pub(super) page: Option<Box<KeyPageBuilder>>,
     /// Copies of this frame's requests, by their index in the batch. This shard uses a copy to [retry](super::retry)
     /// the request if the shard that owns the key is busy. Requests that it would not retry are not copied.
     pub(super) retry_copies: Vec<ClientRequest>,
@@ -124,7 +124,7 @@ impl Call {
         arrived: Instant,
     ) -> Call {
         let (timings, retry_copies) = (RequestTimings::at_once(arrived), Vec::new());
-        let (kind, batch, query, key, moved_bytes) = (asked, None, None, None, 0);
+        let (kind, batch, page, key, moved_bytes) = (asked, None, None, None, 0);
         Call {
             client,
             request_id,
@@ -139,7 +139,7 @@ impl Call {
             timings,
             bytes,
             batch,
-            query,
+            page,
             retry_copies,
         }
     }
@@ -173,6 +173,8 @@ pub(super) struct Batch {
     keys: Vec<Option<ObjectKey>>,
     /// The decision of the user's rate limit, which holds for all items.
     pub(super) admission: Option<Result<(), QuotaRefusal>>,
+    /// True for a later round of a key listing. It is charged, but the rate limit has admitted the page as a whole.
+    pub(super) is_continued: bool,
     missing: usize,
     found_bytes: usize,
 }

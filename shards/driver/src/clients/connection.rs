@@ -107,6 +107,8 @@ pub(super) struct RestOfBatch {
     /// The index, within the client's batch request, of the next item to start.
     pub(super) item: u16,
     pub(super) requests: IntoIter<Result<DataRequest, Refusal>>,
+    /// The batch to start after this one: the next round of a key listing.
+    pub(super) next: Option<Box<RestOfBatch>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -174,7 +176,7 @@ impl Connection {
     }
 
     pub(super) fn next(&self, admission: Admission) -> Next {
-        let is_done = || self.in_flight == 0 && self.outgoing.is_empty() && !self.has_work();
+        let is_done = || self.in_flight == 0 && self.rest.is_none() && self.outgoing.is_empty() && !self.has_work();
         let reads_ahead = || !self.outgoing.is_empty() && self.codec.demand().is_some_and(|demand| demand.reads_ahead);
         match (self.stage, self.next_work(admission)) {
             (ConnectionStage::Gone, _) => Next::Nothing,

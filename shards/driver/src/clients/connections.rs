@@ -266,8 +266,11 @@ impl Connections {
         }
         // If a batch was only partly started, its remaining items will never run. Remove its entry in `calls`, which
         // could never complete.
-        let unfinished = connection.rest.and_then(|rest| self.calls.remove(rest.call));
-        self.request_bytes -= unfinished.map_or(0, |call| call.bytes);
+        let mut unfinished = connection.rest;
+        while let Some(rest) = unfinished {
+            self.request_bytes -= self.calls.remove(rest.call).map_or(0, |call| call.bytes);
+            unfinished = rest.next;
+        }
     }
 
     /// Records the latencies of the replies produced since this function was last called.

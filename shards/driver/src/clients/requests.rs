@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
-use rondo_protocol::key_list::KeyQuery;
+use rondo_protocol::key_list::{KeyPageBuilder, KeyQuery};
 use rondo_protocol::limits::BUSY_RETRY_AFTER;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::{Origin, Ticket};
@@ -72,17 +72,18 @@ impl Connections {
         self.dispatch(client, call, 0, request, now)
     }
 
-    /// Starts a key listing as a batch with one request per shard.
+    /// Starts a page of a key listing. Each of its rounds is a batch with at most one request per shard.
     fn begin_list(&mut self, client: Ticket, (request_id, bytes): (u32, usize), query: KeyQuery, now: Instant) {
         let Some(connection) = self.all.get(client) else { return };
         if matches!(connection.codec, Codec::Binary { version } if version < KEYS_SINCE_VERSION) {
             return self.refuse_opcode(client, request_id, Opcode::Keys, now);
         }
         let (bits, shards) = self.layout;
-        let requests: Vec<_> = query.requests(bits, shards).into_iter().map(Ok).collect();
         let place = (self.answers.place_of(&query.keyspace), query.cursor.token());
+        let mut page = Box::new(KeyPageBuilder::new(query, now));
+        let requests: Vec<_> = page.requests(bits, shards).into_iter().map(Ok).collect();
         let call = Call::new((client, request_id), RequestKind::Get, place, bytes, now);
-        self.begin_batch(Call { query: Some(Box::new(query)), ..call }, requests);
+        self.begin_batch(Call { page: Some(page), ..call }, requests);
     }
 
     /// Refuses a request whose opcode does not exist in the connection's protocol version.
@@ -97,14 +98,15 @@ impl Connections {
         if let Some(call) = self.register(Call { kind: RequestKind::Batch, batch, ..call })
             && let Some(connection) = self.all.get_mut(client)
         {
-            connection.rest = Some(Box::new(RestOfBatch { call, item: 0, requests: items.into_iter() }));
+            connection.rest = Some(Box::new(RestOfBatch { call, item: 0, requests: items.into_iter(), next: None }));
         }
     }
 
-    /// Merges the answers of all shards to a key listing, and replies to the client.
-    fn finish_list(&mut self, call: Ticket, query: &KeyQuery, batch: &Batch, now: Instant) {
-        match query.merge(batch.replies()) {
-            Ok(page) => self.finish(call, &Reply::Keys(&page), now),
+    /// Handles the answers to a round of a key listing: replies to the client, or queues the next round.
+    fn on_list_round(&mut self, call: Ticket, mut page: Box<KeyPageBuilder>, batch: &Batch, now: Instant) {
+        match page.on_answers(batch.replies(), now) {
+            Ok(Some(page)) => self.finish(call, &Reply::Keys(&page), now),
+            Ok(None) => self.queue_list_round(call, page, now),
             Err(DataReply::PeerTooOld { name }) => {
                 let message = format!("node {name} runs a version of rondo that cannot list keys yet: upgrade it");
                 let error = ErrorReply { code: ErrorCode::PeerTooOld, ends_connection: false, message };
@@ -112,6 +114,28 @@ impl Connections {
             }
             Err(reply) => self.finish(call, &Reply::Data(&reply), now),
         }
+    }
+
+    /// Queues the next round of a key listing for the connection's next turn, behind a batch that is partly started.
+    fn queue_list_round(&mut self, ticket: Ticket, mut page: Box<KeyPageBuilder>, now: Instant) {
+        let Some(call) = self.calls.get_mut(ticket) else { return };
+        let client = call.client;
+        let Some(connection) = self.all.get_mut(client).filter(|connection| !connection.is_detached()) else {
+            self.end_call(ticket, now);
+            return;
+        };
+        let (bits, shards) = self.layout;
+        let requests: Vec<_> = page.requests(bits, shards).into_iter().map(Ok).collect();
+        let mut batch = Box::new(Batch::new(requests.len()));
+        batch.is_continued = true;
+        (call.batch, call.page) = (Some(batch), Some(page));
+        let mut last = &mut connection.rest;
+        while let Some(rest) = last {
+            last = &mut rest.next;
+        }
+        *last = Some(Box::new(RestOfBatch { call: ticket, item: 0, requests: requests.into_iter(), next: None }));
+        connection.is_behind = true;
+        self.list(client);
     }
 
     /// Starts the next request of a client's batch, and returns it for the caller to execute. If the request is
@@ -122,7 +146,7 @@ impl Connections {
         let (call, item, request) = (rest.call, rest.item, rest.requests.next()?);
         rest.item += 1;
         if rest.requests.len() == 0 {
-            connection.rest = None;
+            connection.rest = rest.next.take();
         }
         match request {
             Ok(request) if connection.codec.is_redis() => self.dispatch_with_retry(client, (call, item), request, now),
@@ -257,9 +281,9 @@ impl Connections {
             is_behind = connection.is_behind || connection.rest.is_some();
         }
         if batch.is_complete() {
-            let (batch, query) = (core::mem::take(batch), call.query.take());
-            match query {
-                Some(query) => self.finish_list(ticket, &query, &batch, now),
+            let (batch, page) = (core::mem::take(batch), call.page.take());
+            match page {
+                Some(page) => self.on_list_round(ticket, page, &batch, now),
                 None if is_redis => return self.hand_over(ticket, CallAnswers::Batch(*batch), now),
                 None => self.finish(ticket, &Reply::Batch(&batch), now),
             }

@@ -209,7 +209,7 @@ fn keys_are_asked_of_each_shard_and_only_since_version_2() {
     let query = KeyQuery { keyspace, options, cursor: KeyCursor::START, prefix, keys_max: 5 };
     let mut frame = Vec::new();
     encode_keys(5, &options, &query, &mut frame);
-    assert_eq!(harness.turn(client, &frame), 3);
+    assert!(3 < harness.turn(client, &frame), "an empty keyspace takes several rounds");
     let ClientReply::Keys(page) = harness.reply_of(client) else { panic!("no page") };
     assert!(page.keys.is_empty() && page.next.is_end());
     harness.assert_idle();
@@ -217,6 +217,45 @@ fn keys_are_asked_of_each_shard_and_only_since_version_2() {
     assert_eq!(harness.turn(client, &frame), 0);
     let ClientReply::Error(error) = harness.reply_of(client) else { panic!("no error") };
     assert_eq!((error.code, error.ends_connection), (ErrorCode::UnknownOpcode, false));
+    harness.assert_idle();
+}
+
+/// Sends two requests for pages of keys on one connection, and answers their first rounds after the turn.
+fn begin_two_listings(harness: &mut Harness) -> Ticket {
+    let client = harness.connect();
+    let (keyspace, options, prefix) = (Bytes::from_static(b"default"), RequestOptions::default(), Bytes::new());
+    let (query, mut frames) =
+        (KeyQuery { keyspace, options, cursor: KeyCursor::START, prefix, keys_max: 5 }, Vec::new());
+    [1, 2].into_iter().for_each(|request_id| encode_keys(request_id, &options, &query, &mut frames));
+    harness.answers_late = true;
+    assert_eq!(harness.turn(client, &frames), 2);
+    harness.answers_late = false;
+    for origin in core::mem::take(&mut harness.begun) {
+        let reply = DataReply::Keys { receipt: Receipt::default(), keys: Vec::new(), next: KeyCursor::START };
+        harness.clients.answer(origin, reply, RequestTimings::at_once(harness.now), harness.now);
+    }
+    client
+}
+
+#[test]
+fn listings_between_two_rounds_get_a_turn_even_after_a_half_close() {
+    let mut harness = Harness::new(1);
+    let client = begin_two_listings(&mut harness);
+    harness.clients.end_idle(harness.now);
+    harness.clients.end_of_stream(client, harness.now);
+    assert_eq!((harness.clients.next_listed(harness.now), harness.clients.next(client)), (Some(client), Next::Turn));
+    harness.turn(client, &[]);
+    let mut replies = BytesMut::from(&harness.read(client, usize::MAX)[..]);
+    let frames = core::iter::from_fn(|| next_frame(&mut replies, FRAME_BODY_BYTES_MAX).expect("well-formed"));
+    assert_eq!(frames.map(|frame| frame.header.request_id).collect::<Vec<_>>(), [1, 2]);
+    harness.assert_idle();
+}
+
+#[test]
+fn listings_between_two_rounds_end_with_their_connection() {
+    let mut harness = Harness::new(1);
+    let client = begin_two_listings(&mut harness);
+    harness.clients.close(client, harness.now);
     harness.assert_idle();
 }
 

@@ -90,8 +90,10 @@ impl Shard {
             }
             Effect::Send { to, epoch, message } => self.peers.send_at_once(to, epoch, message, now.instant, out),
             Effect::Load { ticket, key } => self.load(ticket, &key),
-            Effect::Scan { ticket, ranges, whole, keyspace } => {
-                self.scan(scan_of(ticket, &ranges, whole, None, keyspace))
+            Effect::Scan { ticket, ranges, whole, keyspace, entries_max } => {
+                let mut scan = scan_of(ticket, &ranges, whole, None, keyspace);
+                scan.entries_max = scan.entries_max.min(entries_max);
+                self.scan(scan);
             }
             Effect::ScanSince { ticket, ranges, whole, since } => {
                 self.scan(scan_of(ticket, &ranges, whole, Some(since), None));

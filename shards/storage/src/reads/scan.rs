@@ -56,8 +56,8 @@ pub struct Scanned {
     pub unreadable: Vec<(Token, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
-    /// The number of keys that the scan read but filtered out. These are keys of other keyspaces, and keys last written
-    /// before [`Scan::since`]. The count of the latter is an estimate.
+    /// The number of keys that the scan read but filtered out. With [`Scan::keyspace`] these are removed keys and
+    /// those of other keyspaces. With [`Scan::since`] they are the keys last written before it, and an estimate.
     pub skipped: usize,
     /// Wounds for everything that the scan could not read. Their discovery time is left unset, because this code has no
     /// clock.
@@ -216,7 +216,8 @@ fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<Token> {
 /// The whole store has failed.
 pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> Result<Scanned, SortedStoreError> {
     let mut page = Scanned { durable, ..Scanned::of_nothing(scan.clone()) };
-    let mut left = scan.limits();
+    // The cost of the ranges does not count towards a lower limit of the caller, which is about the entries that it needs.
+    let (mut left, mut cost_left) = (scan.limits(), SCAN_ENTRIES_MAX);
     for &range in &scan.ranges {
         if left.entries_max == 0 || left.bytes_max == 0 {
             return Ok(page);
@@ -230,14 +231,18 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         let bytes = found.entries.iter().map(ScanEntry::bytes).sum::<usize>();
         page.bytes += bytes as u64;
         left.bytes_max = left.bytes_max.saturating_sub(bytes);
-        let entries = found.entries.len() + found.unreadable.len() + SCAN_RANGE_ENTRIES;
-        left.entries_max = left.entries_max.saturating_sub(entries);
+        let entries = found.entries.len() + found.unreadable.len();
+        cost_left = cost_left.saturating_sub(entries + SCAN_RANGE_ENTRIES);
+        left.entries_max = left.entries_max.saturating_sub(entries).min(cost_left);
         if scan.since.is_some() && scan.among.is_none() && found.next.is_some() && 0 < left.bytes_max {
             // The page ended early because the store skipped many entries older than `since`. Estimate their number
             // from the unused part of the page's entry limit.
             page.skipped += left.entries_max * SCAN_OLD_ENTRIES_COST;
         }
-        page.skipped += found.entries.extract_if(.., |entry| !scan.wants_key(&entry.routed)).count();
+        // A listing of names counts removed keys too, or a long stretch of them would escape its limit of entries.
+        let is_skipped =
+            |entry: &mut ScanEntry| !scan.wants_key(&entry.routed) || scan.keyspace.is_some() && entry.digest.is_none();
+        page.skipped += found.entries.extract_if(.., is_skipped).count();
         let unreadable = found.unreadable.iter().filter_map(|key| split_stored_key(key));
         let unreadable = unreadable.filter(|(_, routed)| scan.wants_key(routed));
         page.unreadable.extend(unreadable.map(|(token, routed)| (token, Bytes::copy_from_slice(routed))));

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::access::Principal;
-use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyQuery};
+use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyPageBuilder, KeyQuery};
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::ObjectKey;
@@ -37,6 +37,8 @@ pub(super) struct Lists {
     question: u64,
     started: Instant,
     query: KeyQuery,
+    /// The page that is being listed. Its rounds go to any members, and a round without an answer is repeated.
+    page: Option<KeyPageBuilder>,
     /// How often each lasting key has appeared in the current listing.
     met: [u32; LASTING_KEYS],
     answers: Vec<DataReply>,
@@ -59,6 +61,7 @@ impl Lists {
             question: 0,
             started: Instant(0),
             query: KeyQuery { keyspace, options, cursor, prefix, keys_max: 1 },
+            page: None,
             met: [0; LASTING_KEYS],
             answers: Vec::new(),
             awaited: 0,
@@ -97,12 +100,13 @@ impl World {
             let (key, options) = (lasting_key(lists.stored), lists.query.options);
             vec![DataRequest::Put { key, options, context: Bytes::new(), value: Bytes::from_static(b"lasts") }]
         } else {
-            if lists.query.cursor == KeyCursor::START {
+            if lists.query.cursor == KeyCursor::START && lists.page.is_none() {
                 (lists.started, lists.met) = (now, [0; LASTING_KEYS]);
             }
             lists.query.keys_max = lists.random.between(1, 12) as u16;
             let bits = self.cluster.founded().vnode_bits;
-            lists.query.requests(bits, self.cluster.shards(seat))
+            let page = lists.page.get_or_insert_with(|| KeyPageBuilder::new(lists.query.clone(), now));
+            page.requests(bits, self.cluster.shards(seat))
         };
         lists.awaited = requests.len();
         let (life, arrived) = (self.nodes[seat.0].life, self.nodes[seat.0].now(now).instant);
@@ -130,13 +134,18 @@ impl World {
 
     fn on_list_reply(&mut self) {
         let answers = core::mem::take(&mut self.lists.answers);
+        let now = self.now();
         let lists = &mut self.lists;
-        match answers.as_slice() {
-            [DataReply::Stored { .. }] => lists.stored += 1,
-            [DataReply::Keys { .. }, ..] => match lists.query.merge(&answers) {
-                Ok(page) => self.take_page(&page),
+        match (answers.as_slice(), &mut lists.page) {
+            ([DataReply::Stored { .. }], _) => lists.stored += 1,
+            (_, Some(page)) => match page.on_answers(&answers, now) {
+                Ok(Some(page)) => self.take_page(&page),
+                Ok(None) => {}
                 // The client retries the same page after its timeout.
-                Err(_) => return,
+                Err(_) => {
+                    lists.page = None;
+                    return;
+                }
             },
             _ => return,
         }
@@ -151,7 +160,7 @@ impl World {
             let key = lasting_key(number);
             *met += page.keys.iter().filter(|listed| **listed == key).count() as u32;
         }
-        lists.query.cursor = page.next;
+        (lists.query.cursor, lists.page) = (page.next, None);
         let (met, started) = (lists.met, lists.started);
         // Keys may be missing after a change of N, or after two nodes have lost their data at the same time.
         let may_lack = self.has_lost_majority || self.cluster.has_new_copies();

@@ -13,7 +13,7 @@ use core::num::NonZeroU16;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyQuery};
+use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyPageBuilder, KeyQuery};
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{ObjectKey, VNodeBits};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
@@ -38,6 +38,8 @@ pub(super) struct Flush {
     cursor: KeyCursor,
     /// The key listing cursor at which the next page of keys to flush starts.
     next: KeyCursor,
+    /// The page that is being listed; `None` while its keys are being deleted.
+    page: Option<KeyPageBuilder>,
     /// The number of keys being deleted; 0 while a page is being listed.
     deleting: u64,
     deleted: u64,
@@ -55,18 +57,19 @@ impl RedisClient<'_> {
         let named = |keyspace: &Keyspace| (Bytes::copy_from_slice(keyspace.name.as_bytes()), keyspace.policy);
         let (keyspaces, until) =
             (view.keyspaces.iter().filter(is_flushed).map(named).collect(), self.now + REDIS_FLUSH_WITHIN);
-        let flush = Flush {
+        let mut flush = Flush {
             flushed,
             keyspaces,
             cursor: KeyCursor::START,
             next: KeyCursor::START,
+            page: None,
             deleting: 0,
             deleted: 0,
             until,
         };
         let Some(query) = flush.query() else { return self.reply(|reply| reply.ok()) };
-        let (bits, shards) = self.connections.layout;
-        self.begin_task(TaskKind::Flush(Box::new(flush)), Some(FollowUp::Requests(query.requests(bits, shards))));
+        let requests = flush.begin_page(query, self.connections.layout, self.now);
+        self.begin_task(TaskKind::Flush(Box::new(flush)), Some(FollowUp::Requests(requests)));
     }
 }
 
@@ -79,10 +82,10 @@ impl Flush {
         layout: (VNodeBits, NonZeroU16),
         now: Instant,
     ) -> TaskProgress {
-        let refused = if self.deleting == 0 {
-            let Some(query) = self.query() else { return done() };
-            match query.merge(answers.iter().copied()) {
-                Ok(KeyPage { next, keys, .. }) => {
+        let refused = if let Some(mut page) = self.page.take() {
+            match page.on_answers(answers.iter().copied(), now) {
+                Ok(None) => return TaskProgress::More(self.page.insert(page).requests(layout.0, layout.1)),
+                Ok(Some(KeyPage { next, keys, .. })) => {
                     self.next = next;
                     if !keys.is_empty() {
                         self.deleting = keys.len() as u64;
@@ -104,7 +107,7 @@ impl Flush {
             None => self.cursor = self.next,
             // Retry by listing the same page again, which returns the keys that are not deleted yet.
             Some((_, true)) if now < self.until => {
-                return self.query().map_or_else(done, |query| self.ask(&query, layout));
+                return self.query().map_or_else(done, |query| TaskProgress::More(self.begin_page(query, layout, now)));
             }
             Some((error, _)) => {
                 return TaskProgress::Failed(
@@ -122,11 +125,16 @@ impl Flush {
                 "ERR timed out after deleting {deleted} keys, and more may remain: send {command} again"
             ));
         }
-        self.ask(&query, layout)
+        TaskProgress::More(self.begin_page(query, layout, now))
     }
 
-    fn ask(&self, query: &KeyQuery, (bits, shards): (VNodeBits, NonZeroU16)) -> TaskProgress {
-        TaskProgress::More(query.requests(bits, shards))
+    fn begin_page(
+        &mut self,
+        query: KeyQuery,
+        (bits, shards): (VNodeBits, NonZeroU16),
+        now: Instant,
+    ) -> Vec<DataRequest> {
+        self.page.insert(KeyPageBuilder::new(query, now)).requests(bits, shards)
     }
 
     /// Returns the key listing query for the current page, or `None` if all keyspaces have been emptied.

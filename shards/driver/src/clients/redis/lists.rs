@@ -15,7 +15,7 @@
 use core::num::NonZeroU16;
 
 use bytes::Bytes;
-use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyQuery};
+use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyPageBuilder, KeyQuery};
 use rondo_protocol::limits::{FRAME_BODY_BYTES_MAX, KEY_PAGE_KEYS_MAX};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::{ObjectKey, VNodeBits};
@@ -40,6 +40,8 @@ const CURSOR_STEP: u64 = 640_000;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Listing {
     query: KeyQuery,
+    /// The page that is being listed; `None` between two pages.
+    page: Option<KeyPageBuilder>,
     list: KeyList,
     found: Vec<Bytes>,
     found_bytes: usize,
@@ -75,9 +77,10 @@ impl RedisClient<'_> {
             // page.
             keys_max: (list.keys_max + u16::from(list.reply == ListReply::Page)).min(KEY_PAGE_KEYS_MAX as u16),
         };
-        let listing = Listing {
+        let mut listing = Listing {
             has_turned: cursor == KeyCursor::START,
             query,
+            page: None,
             list,
             found: Vec::new(),
             found_bytes: 0,
@@ -86,7 +89,7 @@ impl RedisClient<'_> {
             seen: 0,
             until: now.instant + REDIS_LIST_WITHIN,
         };
-        let requests = listing.requests(self.connections.layout);
+        let requests = listing.requests(self.connections.layout, now.instant);
         self.begin_task(TaskKind::Listing(Box::new(listing)), Some(FollowUp::Requests(requests)));
     }
 }
@@ -103,13 +106,13 @@ impl Listing {
     ) -> TaskProgress {
         let mut out = Vec::new();
         let mut reply = Reply::new(&mut out, protocol);
-        let taken = match self.unchecked.is_empty() {
-            true => self.query.merge(answers.iter().copied()).map(|page| self.take_page(page, &mut reply, now)),
-            false => self.take_types(answers, &mut reply),
+        let taken = match self.page.as_mut().map(|page| page.on_answers(answers.iter().copied(), now)) {
+            Some(listed) => listed.map(|page| page.into_iter().for_each(|page| self.take_page(page, &mut reply, now))),
+            None => self.take_types(answers, &mut reply),
         };
         match taken {
             Err(refused) => TaskProgress::Failed(error_of(&refused, true).unwrap_or_default()),
-            Ok(()) if out.is_empty() => TaskProgress::More(self.requests(layout)),
+            Ok(()) if out.is_empty() => TaskProgress::More(self.requests(layout, now)),
             Ok(()) => TaskProgress::Reply(out),
         }
     }
@@ -117,6 +120,7 @@ impl Listing {
     /// Adds one page of listed keys to the result of the command. If no further requests are needed, appends the
     /// command's reply to `reply`.
     fn take_page(&mut self, KeyPage { mut next, mut keys, .. }: KeyPage, reply: &mut Reply<'_>, now: Instant) {
+        self.page = None;
         if self.list.reply == ListReply::Page && !next.is_end() {
             // Round the cursor down to a value that survives a client's conversion to floating point. Keys beyond the
             // rounded cursor are left for the next page.
@@ -196,10 +200,11 @@ impl Listing {
         Ok(())
     }
 
-    /// Returns the requests that list the next page or, if keys still need a type check, read their values.
-    fn requests(&self, (bits, shards): (VNodeBits, NonZeroU16)) -> Vec<DataRequest> {
+    /// Returns the requests that continue the listing or, if keys still need a type check, read their values.
+    fn requests(&mut self, (bits, shards): (VNodeBits, NonZeroU16), now: Instant) -> Vec<DataRequest> {
         if self.unchecked.is_empty() {
-            return self.query.requests(bits, shards);
+            let page = self.page.get_or_insert_with(|| KeyPageBuilder::new(self.query.clone(), now));
+            return page.requests(bits, shards);
         }
         let key = |key: &Bytes| ObjectKey::new(&self.query.keyspace, key).expect("it was listed");
         let options = self.query.options;

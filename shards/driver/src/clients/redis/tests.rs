@@ -157,6 +157,13 @@ impl World {
         self.tell(origin, reply);
     }
 
+    /// Answers the rounds of a key listing, until another request is first.
+    fn answer_listing(&mut self) {
+        while matches!(self.begun.first(), Some(ClientRequest { request: DataRequest::ListKeys { .. }, .. })) {
+            self.answer(0);
+        }
+    }
+
     fn tell(&mut self, origin: Origin, reply: DataReply) {
         self.clients.answer(origin, reply, RequestTimings::at_once(self.now.instant), self.now.instant);
         self.go_on();
@@ -446,7 +453,7 @@ fn a_flush_repeats_what_busy_nodes_have_not_done() {
         world.now.instant = world.now.instant + core::time::Duration::from_secs(1);
         world.begun = world.clients.take_repeated(world.now.instant);
     }
-    world.answer(0);
+    world.answer_listing();
     assert_eq!(world.begun.len(), 2, "both are deleted");
     let request = world.begun.remove(0);
     world.tell(request.origin, unknown);
@@ -466,6 +473,7 @@ fn a_flush_that_takes_too_long_says_so() {
     let keys: String = (0..3000).map(|number| format!(" key{number} 1")).collect();
     assert_eq!(world.ask(&format!("MSET{keys}")), "+OK");
     world.send("FLUSHALL\nPING\n");
+    world.answer_listing();
     world.now.instant = world.now.instant + REDIS_FLUSH_WITHIN;
     assert_eq!(
         world.finish(),

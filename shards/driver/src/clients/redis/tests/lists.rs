@@ -24,7 +24,7 @@ fn a_scan_can_ask_for_keys_with_values_of_one_type() {
         assert_eq!(scan(&mut world, options), keys, "{options}");
     }
     world.send("SCAN 0 TYPE string\n");
-    world.answer(0);
+    world.answer_listing();
     let unread = world.begun.remove(0);
     world.tell(unread.origin, DataReply::Refused { refusal: Refusal::NotEnoughReplicas, retry_after: None });
     assert_eq!(world.finish(), "-NOREPLICAS Not enough good replicas to read.");
@@ -39,7 +39,7 @@ fn a_scan_for_a_type_reads_large_values_a_few_at_a_time() {
         world.keys.entry(key).or_default().value = Some(value.clone());
     }
     world.send("SCAN 0 COUNT 100 TYPE string\n");
-    world.answer(0);
+    world.answer_listing();
     let mut gets = 0;
     while !world.begun.is_empty() {
         gets += 1;
