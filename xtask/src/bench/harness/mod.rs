@@ -9,8 +9,10 @@ pub mod load_generator;
 pub mod process;
 pub mod programs;
 pub mod resources;
+pub mod slow_link;
 pub mod statistics;
 pub mod table;
+pub mod waiting;
 
 use std::path::PathBuf;
 

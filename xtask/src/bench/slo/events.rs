@@ -13,10 +13,11 @@ use serde_json::Value;
 use super::picture::Band;
 use super::row::{PhaseRow, Tails};
 use super::scenario::{NODES, READS};
-use super::{Phase, Run, VICTIM, pause, wait_for};
+use super::{Phase, Run, VICTIM};
 use crate::bench::harness::interrupt::check_interrupt;
 use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::grouped;
+use crate::bench::harness::waiting::{pause, wait_for};
 use crate::bench::report::Report;
 use crate::proc::output;
 

@@ -20,7 +20,6 @@ mod scenario;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum, value_parser};
@@ -31,6 +30,7 @@ use super::harness::load_generator::{LoadGenerator, VALUE_BYTES};
 use super::harness::process::settle;
 use super::harness::resources::{OBJECT_OVERHEAD_BYTES, ResourceOptions, Resources};
 use super::harness::table::grouped;
+use super::harness::waiting::{LOOK_INTERVAL, pause};
 use super::harness::{Harness, say};
 use super::report::Report;
 use crate::proc::target;
@@ -47,8 +47,6 @@ const DATA_TO_MEMORY: u64 = 4;
 /// The disk space needed, in copies of the data: three nodes with half as much again for merges, and one copy for the
 /// backup, the lost disk or the fourth node.
 const COPIES_ON_DISK: u64 = 6;
-/// The time between two questions to the nodes. It is long, because the questions compete with the load for the cores.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The nodes count as in sync once they have said so for this long. Their reports are up to a second old.
 const IN_SYNC_FOR: Duration = Duration::from_millis(1500);
 /// The nodes count as settled after being idle for this long.
@@ -308,28 +306,6 @@ fn start_cluster(
     cluster.wait_until_in_sync()?;
     let generator = harness.load_generator(&cluster, keys);
     Ok((cluster, generator))
-}
-
-/// Sleeps, but fails soon after an interrupt.
-fn pause(time: Duration) -> Result<(), String> {
-    let until = Instant::now() + time;
-    while let Some(left) = until.checked_duration_since(Instant::now()) {
-        check_interrupt()?;
-        thread::sleep(left.min(LOOK_INTERVAL));
-    }
-    Ok(())
-}
-
-/// Polls `is_there`. Returns false if it did not hold within `limit`.
-fn wait_for(limit: Duration, mut is_there: impl FnMut() -> bool) -> Result<bool, String> {
-    let began = Instant::now();
-    while !is_there() {
-        if limit < began.elapsed() {
-            return Ok(false);
-        }
-        pause(LOOK_INTERVAL)?;
-    }
-    Ok(true)
 }
 
 /// Writes a file of results. A failure does not end the run, whose table is also printed.

@@ -1,7 +1,5 @@
 //! Measures a standby of three nodes that follows three others through a link with a round trip of 80 ms.
 
-mod proxy;
-
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,13 +10,13 @@ use serde_json::Value;
 
 use super::harness::load_generator::{VALUE_BYTES, number};
 use super::harness::process::{Usage, settle};
+use super::harness::slow_link::SlowLink;
 use super::harness::statistics::percentile;
 use super::harness::table::{Goal, Row};
 use super::harness::{Harness, say};
 use super::report::Report;
 use crate::proc::output;
 use crate::servers::{Cluster, http_get, wait_within};
-use proxy::SlowLink;
 
 const KEYS_A_SECOND: u64 = 30_000;
 /// The size of the load generator's keys.
