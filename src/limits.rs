@@ -18,6 +18,8 @@ pub(crate) const REST_PORT: u16 = 7603;
 pub(crate) const REDIS_PORT: u16 = 6379;
 /// Longest settings file, in bytes: enough for over a thousand keyspaces.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
+/// The most shards that `share-cores` allows on fewer cores. Each has about ten threads.
+pub(crate) const SHARDS_ON_SHARED_CORES_MAX: usize = 64;
 /// Maximum number of nodes that a joining node contacts, all concurrently.
 pub(crate) const JOIN_MAX: usize = 64;
 /// Timeout for creating a new cluster. It includes contacting every node in the `join` setting one more time.

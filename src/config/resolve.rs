@@ -29,7 +29,7 @@ use super::keyspaces::{resolve_compressed, resolve_keyspaces};
 use super::names::{ADDRESS_FORM, ListenAt, check_address, check_name, is_host_name, look_up_listener};
 use super::problem::Problems;
 use crate::jobs::ScrubSchedule;
-use crate::limits::{JOIN_MAX, REDIS_PORT};
+use crate::limits::{JOIN_MAX, REDIS_PORT, SHARDS_ON_SHARED_CORES_MAX};
 use crate::logging;
 
 /// The resources of the machine that the process may use.
@@ -272,7 +272,7 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     let mut cores = Vec::new();
     for &core in keys.cores.iter().flatten() {
         match usize::try_from(core).ok().filter(|core| usable.contains(core)) {
-            Some(core) if !cores.contains(&core) => cores.push(core),
+            Some(core) if keys.share_cores || !cores.contains(&core) => cores.push(core),
             Some(core) => problems.add("cores", format!("core {core} is listed twice"), "list each core once"),
             None => {
                 let what = format!("this process may not use core {core}");
@@ -287,14 +287,14 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
         // process and stall requests.
         default = machine.quota.unwrap_or(usize::MAX).min(cores.len());
     }
-    let most = cores.len();
+    let most = if keys.share_cores { cores.len().max(SHARDS_ON_SHARED_CORES_MAX) } else { cores.len() };
     let wanted = keys.shards.unwrap_or(default as i64);
     if !(1..=most as i64).contains(&wanted) {
-        let what = format!("cannot run {wanted} shards: this process may use {most} cores");
+        let what = format!("cannot run {wanted} shards: this process may use {} cores", cores.len());
         problems.add("shards", what, format!("choose 1 to {most}, or give the process more cores"));
     }
     let count = wanted.clamp(1, most.min(usize::from(u16::MAX)) as i64) as u16;
-    cores.truncate(count.into());
+    let cores = cores.into_iter().cycle().take(count.into()).collect();
     (NonZeroU16::new(count).expect("clamped to at least 1"), cores)
 }
 
@@ -420,6 +420,20 @@ mod tests {
         assert_eq!(shards(""), (2, vec![0, 1]));
         assert_eq!(shards("shards = 3\n"), (3, vec![0, 1, 2]));
         assert_eq!(shards("cores = [1, 2, 3]\n"), (3, vec![1, 2, 3]));
+    }
+
+    #[test]
+    fn shards_share_cores_only_if_that_is_allowed() {
+        let machine = Machine { cores: vec![2, 3], quota: None, memory: None };
+        let cores = |text: &str| {
+            let text = format!("data = \"d\"\n{text}");
+            resolve(&ServeFlags::default(), "rondo.toml".into(), text, &machine).ok().map(|all| all.node.cores)
+        };
+        for (text, shared) in [("shards = 5\n", vec![2, 3, 2, 3, 2]), ("cores = [3, 3, 2]\n", vec![3, 3, 2])] {
+            assert_eq!((cores(text), cores(&format!("{text}share-cores = true\n"))), (None, Some(shared)));
+        }
+        assert_eq!(cores("share-cores = true\n"), Some(vec![2, 3]));
+        assert_eq!(cores("share-cores = true\nshards = 65\n"), None);
     }
 
     /// Cache, filters and bound in MiB of a node of `shards` shards, on a machine with `machine_mib`.

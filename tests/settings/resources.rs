@@ -27,6 +27,15 @@ fn shards_are_as_many_as_set_and_run_on_their_cores() {
     assert_eq!(cores_of(node), [last, first]);
 }
 
+/// Settings: `share-cores`
+#[test]
+fn several_shards_run_on_one_core_if_they_may_share_it() {
+    let allowed = sched_getaffinity(None).expect("Linux knows it");
+    let core = (0..CpuSet::MAX_CPU).find(|core| allowed.is_set(*core)).expect("this test runs") as u64;
+    let cluster = started(1, &format!("shards = 3\ncores = [{core}]\nshare-cores = true\n"));
+    assert_eq!(cores_of(&cluster.nodes()[0]), [core; 3]);
+}
+
 /// Settings: `memtable-mib`
 #[test]
 fn a_full_memtable_starts_a_checkpoint() {
