@@ -11,6 +11,7 @@ use rondo_command_line::host_and_port;
 use rondo_protocol::limits::{CONNECTION_IN_FLIGHT_MAX, REQUEST_TIMEOUT_MAX};
 
 use crate::results::slo::{Slo, parse_duration};
+use crate::workload::keys::RING_SHARE_MIN;
 use crate::workload::pacing::Arrivals;
 use crate::workload::{KeyChoice, Mix, ValueKind, ValueSizes, WorkloadFile};
 
@@ -161,6 +162,11 @@ pub(crate) struct CommonArguments {
     /// Key prefix; each key is this prefix followed by a 12-digit number
     #[arg(long, value_name = "TEXT", default_value = "key-")]
     pub(crate) prefix: String,
+
+    /// Put all keys into this first share of the ring, from 0.01 to 1, by three letters behind each number. A few
+    /// virtual nodes then get all the data
+    #[arg(long, value_name = "SHARE", value_parser = |text: &str| parse_number(text, RING_SHARE_MIN, 1.0))]
+    pub(crate) ring_share: Option<f64>,
 }
 
 /// Arguments of the commands that write: value size, TTL and record file.

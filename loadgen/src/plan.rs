@@ -109,7 +109,7 @@ impl Plan {
         workload: WorkloadFile,
         values: Option<ValueArguments>,
     ) -> io::Result<Plan> {
-        let keys = Keys::new(&common.keyspace, &common.prefix).map_err(io::Error::other)?;
+        let keys = Keys::new(&common.keyspace, &common.prefix, common.ring_share).map_err(io::Error::other)?;
         let login = match &common.target {
             Some(_redis) => None,
             None => {

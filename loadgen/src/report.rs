@@ -13,7 +13,6 @@ use crate::results::timeline::{Second, Timeline};
 use crate::run::measure::Measured;
 use crate::run::watch::Result;
 use crate::workload::ValueKind;
-use crate::workload::keys;
 use crate::workload::value::Wrong;
 pub(crate) use json::{add_circumstances, as_json};
 
@@ -66,7 +65,7 @@ pub(crate) fn as_text(Measured { plan, result, verdicts }: &Measured) -> String 
             tally.wrong_keys.len()
         ));
         for (key, what) in tally.wrong_keys.iter().take(BAD_KEYS_SHOWN) {
-            line(format!("wrong: {} {what}", keys::name(&plan.common.prefix, *key)));
+            line(format!("wrong: {} {what}", plan.keys.name(*key)));
         }
         let overwritten = tally.wrong_keys.iter().filter(|(_, what)| *what == Wrong::Overwritten.name()).count();
         if overwritten != 0 {

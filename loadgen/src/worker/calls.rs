@@ -9,7 +9,6 @@ use rondo_client::session::{Answer, Completed};
 use rondo_client::{Context, Error, Options, Outcome};
 
 use super::{Operation, Worker};
-use crate::workload::keys;
 use crate::workload::value::value_of;
 
 /// One call of the client library.
@@ -39,7 +38,7 @@ impl Worker {
             .ttl(wanted.ttl)
             .context(self.seen.get(&sequence).cloned().map_or_else(Context::default, Context::from_bytes))
             .timeout(Duration::from_nanos(left.min(self.plan.nanos.timeout)));
-        let key = keys::name(&self.plan.common.prefix, operation.stamp.key_index);
+        let key = self.plan.keys.name(operation.stamp.key_index);
         let value = is_writing
             .then(|| value_of(operation.stamp, &self.plan.workload.value_size, self.plan.workload.values).into());
         self.calls.push(Call { sequence, key, value, options });

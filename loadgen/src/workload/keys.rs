@@ -1,12 +1,13 @@
-//! The names of the keys: a prefix and a number of twelve digits.
-
-use core::fmt::Write as _;
+//! The names of the keys: a prefix, a number of twelve digits, and with `--ring-share` three letters.
 
 use bytes::Bytes;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, Token};
 
 /// Minimum number of digits in a key's number.
 const DIGITS: usize = 12;
+/// The smallest `--ring-share`. The chance that none of the suffixes of a key leads into it is below 10^-76.
+pub(crate) const RING_SHARE_MIN: f64 = 0.01;
+const SUFFIX_LETTERS: u32 = 3;
 
 /// Generates the keys of a run from their indices.
 #[derive(Debug)]
@@ -14,17 +15,21 @@ pub(crate) struct Keys {
     /// The bytes that every encoded key starts with: the length of the keyspace name, the name itself, and the key
     /// prefix.
     start: Vec<u8>,
+    /// With `--ring-share`, the last token that a key may have.
+    last_token: Option<Token>,
 }
 
 impl Keys {
-    /// Creates a generator for keys in `keyspace` that begin with `prefix`.
-    pub(crate) fn new(keyspace: &str, prefix: &str) -> Result<Keys, &'static str> {
-        let longest = name(prefix, u64::MAX);
+    /// Creates a generator for keys in `keyspace` that begin with `prefix`, and lie in the first `ring_share` of the ring.
+    pub(crate) fn new(keyspace: &str, prefix: &str, ring_share: Option<f64>) -> Result<Keys, &'static str> {
+        let suffix = "z".repeat(ring_share.map_or(0, |_| SUFFIX_LETTERS as usize));
+        let longest = format!("{prefix}{}{suffix}", u64::MAX);
         if ObjectKey::new(keyspace.as_bytes(), longest.as_bytes()).is_none() {
             return Err("a keyspace name must have 1 to 64 bytes, and a key (prefix plus number) at most 4096 bytes");
         }
         let length = (keyspace.len() as u16).to_le_bytes();
-        Ok(Keys { start: [&length, keyspace.as_bytes(), prefix.as_bytes()].concat() })
+        let last_token = ring_share.map(|share| Token((share * u128::MAX as f64) as u128 - 1));
+        Ok(Keys { start: [&length, keyspace.as_bytes(), prefix.as_bytes()].concat(), last_token })
     }
 
     /// Overwrites `routed` with key number `index`, prefixed with its keyspace as in `ObjectKey`.
@@ -44,6 +49,28 @@ impl Keys {
         } else {
             routed.extend_from_slice(index.to_string().as_bytes());
         }
+        if let Some(last_token) = self.last_token {
+            append_suffix(routed, last_token);
+        }
+    }
+
+    /// Returns the name of key number `index`.
+    pub(crate) fn name(&self, index: u64) -> String {
+        let mut routed = Vec::new();
+        self.write(index, &mut routed);
+        String::from_utf8_lossy(without_keyspace(&routed)).into_owned()
+    }
+}
+
+/// Appends the first suffix with which the token of the key is at most `last_token`.
+fn append_suffix(routed: &mut Vec<u8>, last_token: Token) {
+    let length = routed.len();
+    for suffix in 0..26_u32.pow(SUFFIX_LETTERS) {
+        routed.truncate(length);
+        routed.extend((0..SUFFIX_LETTERS).map(|place| b'a' + (suffix / 26_u32.pow(place) % 26) as u8));
+        if Token::of_routed(routed) <= last_token {
+            return;
+        }
     }
 }
 
@@ -58,31 +85,36 @@ pub(crate) fn without_keyspace(routed: &[u8]) -> &[u8] {
     &names[usize::from(u16::from_le_bytes(*length))..]
 }
 
-/// Returns the name of key number `index`.
-pub(crate) fn name(prefix: &str, index: u64) -> String {
-    let mut name = prefix.to_owned();
-    write!(name, "{index:0DIGITS$}").expect("writing to memory cannot fail");
-    name
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_key_is_its_name_in_its_keyspace() {
-        let keys = Keys::new("users", "key-").expect("short enough");
+        let keys = Keys::new("users", "key-", None).expect("short enough");
         let mut routed = Vec::new();
         for index in [0, 7, 100, 999_999_999_999, 1_000_000_000_000, u64::MAX, 10] {
             keys.write(index, &mut routed);
-            assert_eq!(Some(to_object_key(&routed)), ObjectKey::new(b"users", name("key-", index).as_bytes()));
+            assert_eq!(Some(to_object_key(&routed)), ObjectKey::new(b"users", format!("key-{index:012}").as_bytes()));
         }
-        assert_eq!(name("key-", 7), "key-000000000007");
+        assert_eq!(keys.name(7), "key-000000000007");
+    }
+
+    #[test]
+    fn keys_with_a_ring_share_fill_that_part_of_the_ring_evenly() {
+        let keys = Keys::new("users", "key-", Some(0.25)).expect("short enough");
+        let mut sixteenths = [0; 16];
+        for index in 0..4000 {
+            let name = keys.name(index);
+            assert!(name.len() == 19 && name.starts_with(&format!("key-{index:012}")), "{name}");
+            sixteenths[(ObjectKey::new(b"users", name.as_bytes()).expect("a key").token().0 >> 124) as usize] += 1;
+        }
+        assert!(sixteenths[..4].iter().all(|count| 900 < *count) && sixteenths[4..] == [0; 12], "{sixteenths:?}");
     }
 
     #[test]
     fn names_that_no_key_may_have_are_refused_before_the_start() {
-        assert!(Keys::new("", "key-").is_err());
-        assert!(Keys::new("default", &"k".repeat(4090)).is_err());
+        assert!(Keys::new("", "key-", None).is_err());
+        assert!(Keys::new("default", &"k".repeat(4090), None).is_err());
     }
 }
