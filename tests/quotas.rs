@@ -7,6 +7,7 @@ use rondo_protocol::wire::quota::QuotaRefusal;
 use serde_json::json;
 use tonic::Code;
 
+use crate::admin_api::spec::RELEASES;
 use crate::released::{released, unpack_program};
 use crate::support::account::patient;
 use crate::support::grpc::messages::GetRequest;
@@ -202,7 +203,7 @@ fn a_backup_of_the_cluster_brings_the_quotas_back() {
 fn released_clients_wait_for_a_quota_and_report_a_suspension() {
     let cluster = TestCluster::start(1, 1);
     let (node, address) = (&cluster.nodes()[0], cluster.addresses().remove(0));
-    for commit in ["6621e0e", "3fa44d23", "a295e246", "0b0f17cd"] {
+    for commit in RELEASES {
         let Some(folder) = released(commit) else { return };
         let program = unpack_program(&folder, cluster.directory.path());
         let put = || {

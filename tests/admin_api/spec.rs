@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 /// The released commits, oldest first.
-pub const RELEASES: [&str; 4] = ["6621e0e", "3fa44d23", "a295e246", "0b0f17cd"];
+pub const RELEASES: [&str; 5] = ["6621e0e", "3fa44d23", "a295e246", "0b0f17cd", "ed1d7901"];
 
 pub static SPEC: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(include_str!("../../docs/spec/admin-openapi.json")).expect("it is JSON"));

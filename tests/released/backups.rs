@@ -1,20 +1,21 @@
 //! The backups and exports of the releases restore into a new cluster of this version.
 
-use super::stored::{Archive, CLOSED, COMPRESSED, RUNS, StoredCluster};
-use super::{FOURTH, SECOND, THIRD};
+use super::stored::{Archive, CLOSED, COMPRESSED, RUNS, SITES, StoredCluster};
+use super::{FIFTH, FOURTH, SECOND, THIRD};
 use crate::support::TestCluster;
 use crate::support::backup::options;
 use crate::support::redis::replies;
 
-const KEYSPACES: &str =
-    "[[keyspace]]\nname = \"db0\"\npolicy = \"register\"\n[[keyspace]]\nname = \"config\"\npolicy = \"lww\"\n";
+const KEYSPACES: &str = "[[keyspace]]\nname = \"db0\"\npolicy = \"register\"\n\
+    [[keyspace]]\nname = \"config\"\npolicy = \"lww\"\n\
+    [[keyspace]]\nname = \"counters\"\npolicy = \"register\"\n";
 
 /// Restores a backup in the archive, and checks the keyspace `default`.
 fn restore(commit: &str, archive: Archive, backup: &str) -> Option<(StoredCluster, TestCluster)> {
     let stored = StoredCluster::unpack(commit, archive)?;
     let cluster = TestCluster::start_with(1, 1, KEYSPACES);
     let backups = stored.home.join("backup");
-    let key = stored.home.join("cluster.key");
+    let key = stored.home.join(archive.key_file);
     let mut words = vec!["backup", "restore", backups.to_str().expect("text"), backup];
     if key.exists() {
         words.extend(["--cluster-key-file", key.to_str().expect("text")]);
@@ -51,4 +52,11 @@ fn an_incremental_backup_and_an_export_of_the_third_release_are_read() {
 fn an_incremental_backup_of_compressed_keys_of_the_fourth_release_is_restored() {
     let Some((_, cluster)) = restore(FOURTH, COMPRESSED, "latest") else { return };
     assert_eq!(cluster.rondo(&["get", "b", "--keyspace", "config"]).stdout, b"2");
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn the_backup_of_a_split_ring_of_the_fifth_release_is_restored() {
+    let Some((_, cluster)) = restore(FIFTH, SITES, "latest") else { return };
+    assert_eq!(cluster.rondo(&["get", "visits", "--keyspace", "counters"]).stdout, b"42");
 }

@@ -1,4 +1,4 @@
-//! A cluster of the last release grows: old and new nodes fill each other, and old programs outlast a split.
+//! A cluster of the last release without splits grows: old and new nodes fill each other, and old programs outlast a split.
 
 use std::path::PathBuf;
 

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use super::{released, unpack_program};
+use crate::admin_api::spec::RELEASES;
+use crate::growing::settled;
 use crate::support::shell::Shell;
 use crate::support::{TestCluster, eventually};
 
-/// The released commits, oldest first.
-const RELEASES: [&str; 4] = ["6621e0e", "3fa44d23", "a295e246", "0b0f17cd"];
 const QUOTA: &str = "sudo rondo quota set --user anonymous --requests 1000";
 
 /// Lays out four nodes, which join through the first `count`, and founds a cluster of these.
@@ -92,6 +92,23 @@ fn only_releases_with_compression_join_a_cluster_with_it() {
 #[ignore = "second tier: needs the released programs"]
 fn only_releases_with_backup_schedules_join_a_cluster_with_one() {
     only_later_releases_join("sudo rondo backup schedule --to backups --every 1h --keep 1d", "a backup schedule", 2);
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn the_last_release_joins_a_cluster_with_all_these_features_and_takes_its_keys() {
+    let (mut cluster, shell) = cluster_of(1);
+    shell.run(QUOTA);
+    shell.run("sudo rondo keyspace alter carts --compression zstd && rondo put key value --keyspace carts");
+    shell.run("sudo rondo backup schedule --to backups --every 1h --keep 1d");
+    if !use_release(&mut cluster, 1, RELEASES[RELEASES.len() - 1]) {
+        return;
+    }
+    cluster.node(1).restart();
+    shell.wait_for("sudo rondo cluster add --yes", 0, "");
+    assert_eq!(settled(&cluster), ["n0", "n1"]);
+    cluster.node(0).kill();
+    shell.wait_for(&format!("rondo get key --keyspace carts --r one --addr {}", cluster.nodes()[1].client), 0, "value");
 }
 
 #[test]

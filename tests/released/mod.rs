@@ -11,6 +11,7 @@ mod growth;
 mod joining;
 mod lock;
 mod opens;
+mod repair;
 mod store;
 mod stored;
 mod watch;
@@ -31,9 +32,11 @@ const FIRST: &str = "6621e0e";
 const SECOND: &str = "3fa44d23";
 const THIRD: &str = "a295e246";
 const FOURTH: &str = "0b0f17cd";
+const FIFTH: &str = "ed1d7901";
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;
+const STANDBY_PORT: u16 = 9500;
 
 /// Reserves these ports for the caller. The nodes of a killed `rondo dev` exit after it, so the previous test's nodes
 /// may still listen when that test has ended.
@@ -41,7 +44,8 @@ fn take_ports() -> MutexGuard<'static, ()> {
     static PORTS: Mutex<()> = Mutex::new(());
     let reserved = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    assert!(eventually(|| (BASE_PORT..BASE_PORT + 30).all(is_free)), "a port from {BASE_PORT} on stays in use");
+    let ports = || (BASE_PORT..BASE_PORT + 40).chain(STANDBY_PORT..STANDBY_PORT + 10);
+    assert!(eventually(|| ports().all(is_free)), "a port from {BASE_PORT} on stays in use");
     reserved
 }
 
@@ -102,6 +106,12 @@ fn nodes_of_the_third_release_are_upgraded_one_by_one_without_a_failed_request()
 #[ignore = "second tier: needs the released programs"]
 fn more_nodes_than_replicas_of_the_fourth_release_are_upgraded_one_by_one_without_a_failed_request() {
     upgrade_under_load(FOURTH, 4);
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn more_nodes_than_replicas_of_the_fifth_release_are_upgraded_one_by_one_without_a_failed_request() {
+    upgrade_under_load(FIFTH, 4);
 }
 
 fn upgrade_under_load(commit: &str, nodes: usize) {

@@ -4,11 +4,15 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use rondo_client::Login;
+use rondo_client::blocking::Client;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::stored::{CLOSED, COMPRESSED, RUNS, StoredCluster};
-use super::{BASE_PORT, FIRST, FOURTH, SECOND, THIRD, released, run, sh, take_ports, unpack_program};
+use super::stored::{CLOSED, COMPRESSED, RUNS, SITES, StoredCluster};
+use super::{
+    BASE_PORT, FIFTH, FIRST, FOURTH, SECOND, STANDBY_PORT, THIRD, released, run, sh, take_ports, unpack_program,
+};
 use crate::support::backup::options;
 use crate::support::dev::Dev;
 use crate::support::eventually;
@@ -80,6 +84,31 @@ fn the_compressed_cluster_of_the_fourth_release_keeps_its_quotas_and_serves_both
         let commands = cluster.said(program, "audit --admin n1/admin.sock");
         assert!(commands.contains("compression=zstd") && commands.contains("name=idle"), "{commands}");
     }
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn the_split_ring_of_the_fifth_release_serves_both_clients_and_its_standby_catches_up() {
+    let Some(mut cluster) = StoredCluster::unpack(FIFTH, SITES) else { return };
+    SITES.check_keys(&cluster.start(), true);
+    for program in [&cluster.old_program, Path::new(NEW)] {
+        assert_eq!(cluster.said(program, "get visits --keyspace counters"), "42");
+    }
+    let report = |line: &str| {
+        let output = cluster.command(Path::new(NEW), "shop", line).output().expect("it starts");
+        (output.status.success(), serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default())
+    };
+    assert_eq!(report("cluster status --json --admin n1/admin.sock").1["vnodes"], 32);
+    let standby = || report("standby status --json --admin b1/admin.sock");
+    assert!(eventually(|| standby().0), "{}", standby().1);
+    use_old_client(&cluster);
+    cluster.said(&cluster.old_program, "put k1 second-1");
+    cluster.said(Path::new(NEW), "standby switch --admin b1/admin.sock");
+
+    cluster.kill_all_but_last();
+    let login = Login::new("shop", cluster.password("shop").expect("it is in the archive"));
+    let client = Client::connect_as(login, &[format!("127.0.0.1:{STANDBY_PORT}")]).expect("the new primary answers");
+    SITES.check_keys(&client, true);
 }
 
 fn open_closed_cluster(commit: &str) {

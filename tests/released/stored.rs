@@ -1,4 +1,4 @@
-//! The clusters of three that the releases have left behind, and their content according to `released/README.md`.
+//! The clusters that the releases have left behind, and their content according to `released/README.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::support::account::patient;
 use crate::support::eventually;
 use crate::support::redis::Program;
 
-const NODES: [&str; 3] = ["n1", "n2", "n3"];
+const THREE_NODES: &[&str] = &["n1", "n2", "n3"];
 
 /// An archive with the directories, settings and backups of a cluster that was killed.
 #[derive(Clone, Copy)]
@@ -22,6 +22,9 @@ pub struct Archive {
     file: &'static str,
     /// The folder inside the archive.
     home: &'static str,
+    nodes: &'static [&'static str],
+    /// The file with the cluster key, if the cluster is closed.
+    pub key_file: &'static str,
     /// `k1` to this key were stored before the backup, and every tenth of them was deleted.
     early_keys: u32,
     /// These further keys are in the log alone.
@@ -30,16 +33,39 @@ pub struct Archive {
     padding: Option<(&'static str, usize)>,
 }
 
-pub const CLOSED: Archive =
-    Archive { file: "closed-killed.tar.xz", home: "cluster", early_keys: 400, late_keys: 200, padding: None };
-pub const RUNS: Archive =
-    Archive { file: "runs-killed.tar.xz", home: "runs", early_keys: 8000, late_keys: 100, padding: Some(("x", 2000)) };
+pub const CLOSED: Archive = Archive {
+    file: "closed-killed.tar.xz",
+    home: "cluster",
+    nodes: THREE_NODES,
+    key_file: "cluster.key",
+    early_keys: 400,
+    late_keys: 200,
+    padding: None,
+};
+pub const RUNS: Archive = Archive {
+    file: "runs-killed.tar.xz",
+    home: "runs",
+    early_keys: 8000,
+    late_keys: 100,
+    padding: Some(("x", 2000)),
+    ..CLOSED
+};
 pub const COMPRESSED: Archive = Archive {
     file: "compressed-killed.tar.xz",
-    home: "cluster",
     early_keys: 1000,
     late_keys: 100,
     padding: Some(("a ring of nodes, ", 60)),
+    ..CLOSED
+};
+/// Four nodes whose ring has split, and their standby `b1`, which lacks the late keys.
+pub const SITES: Archive = Archive {
+    file: "split-and-standby-killed.tar.xz",
+    home: "sites",
+    nodes: &["n1", "n2", "n3", "n4", "b1"],
+    key_file: "a.key",
+    early_keys: 1000,
+    late_keys: 100,
+    padding: None,
 };
 
 impl Archive {
@@ -74,6 +100,7 @@ pub struct StoredCluster {
     /// Dropped first, because they use the directory and the ports.
     nodes: Vec<Program>,
     ports: Option<MutexGuard<'static, ()>>,
+    archive: Archive,
     pub home: PathBuf,
     pub old_program: PathBuf,
     _directory: TempDir,
@@ -86,15 +113,15 @@ impl StoredCluster {
         let directory = TempDir::new().expect("a temporary directory");
         sh("tar -xJf \"$1\" -C \"$2\"", &[&folder.join(archive.file), directory.path()]);
         let home = directory.path().join(archive.home);
-        sh("[ ! -e \"$1\" ] || chmod 600 \"$1\"", &[&home.join("cluster.key")]);
+        sh("for key in \"$1\"/*.key; do [ ! -e \"$key\" ] || chmod 600 \"$key\"; done", &[&home]);
         let old_program = unpack_program(&folder, directory.path());
-        Some(StoredCluster { nodes: Vec::new(), ports: None, home, old_program, _directory: directory })
+        Some(StoredCluster { nodes: Vec::new(), ports: None, archive, home, old_program, _directory: directory })
     }
 
-    /// Starts the nodes with this version's program, and connects to them once the first has links to both others.
+    /// Starts the nodes with this version's program, and connects to them once the first has links to all others.
     pub fn start(&mut self) -> Client {
         self.ports = Some(take_ports());
-        for node in NODES {
+        for node in self.archive.nodes {
             let mut command = Command::new(env!("CARGO_BIN_EXE_rondo"));
             command.args(["serve", "--config", &format!("{node}.toml")]).current_dir(&self.home);
             let log = fs::File::create(self.log_of(node)).expect("the folder is writable");
@@ -113,13 +140,19 @@ impl StoredCluster {
         connect().expect("the cluster is up")
     }
 
+    /// Kills all nodes but the last one of the archive.
+    pub fn kill_all_but_last(&mut self) {
+        self.nodes.drain(..self.nodes.len() - 1);
+    }
+
     fn log_of(&self, node: &str) -> PathBuf {
         self.home.join(format!("{node}.log"))
     }
 
     /// The logs of the nodes, for the message of a failed test.
     fn logs(&self) -> String {
-        NODES.map(|node| format!("\n{node}:\n{}", fs::read_to_string(self.log_of(node)).unwrap_or_default())).concat()
+        let log = |node: &&str| format!("\n{node}:\n{}", fs::read_to_string(self.log_of(node)).unwrap_or_default());
+        self.archive.nodes.iter().map(log).collect()
     }
 
     /// `None` in an open cluster.
