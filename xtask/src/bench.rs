@@ -23,6 +23,7 @@ mod report;
 mod rest;
 mod rondo;
 mod shards;
+mod size;
 mod slo;
 mod standby;
 pub mod storage;
@@ -45,7 +46,7 @@ pub struct BenchOptions {
     /// Run each case for a tenth of the time: enough for a smoke test, too short to quote.
     #[arg(long)]
     quick: bool,
-    /// The duration of a usual case, in seconds. Sizes follow it. `big` and `slo` have options of their own.
+    /// The duration of a usual case, in seconds. Sizes follow it. `big`, `slo` and `size` have options of their own.
     #[arg(long, default_value_t = CASE_SECONDS, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "quick")]
     seconds: u64,
     #[command(flatten)]
@@ -70,6 +71,8 @@ pub struct BenchOptions {
     big: big::BigOptions,
     #[command(flatten)]
     slo: slo::SloOptions,
+    #[command(flatten)]
+    size: size::SizeOptions,
 }
 
 /// The parts that can be measured separately.
@@ -110,6 +113,9 @@ enum Part {
     /// Needs root, 32 GB of disk and half an hour. Not part of the default run.
     #[value(aliases = ["healing", "growth"])]
     Slo,
+    /// Whether repair, hints, moves and jobs end on virtual nodes of 10 million keys, and what they read and send. Needs
+    /// 17 GB of disk and 20 minutes. Not part of the default run.
+    Size,
 }
 
 /// Builds the optimised binaries, runs every case, prints the report.
@@ -141,6 +147,7 @@ fn measure(options: &BenchOptions, harness: &Harness, report: &mut Report) -> Re
         Some(Part::Kills) => kills::measure(harness, report),
         Some(Part::Big) => big::measure(harness, &options.resources, &options.big, report),
         Some(Part::Slo) => slo::measure(harness, &options.resources, &options.slo, report),
+        Some(Part::Size) => size::measure(harness, &options.resources, &options.size, report),
         None => {
             if let Some(other) = &harness.beside {
                 return beside::measure(other, harness, report);

@@ -152,13 +152,23 @@ impl Etcd {
     }
 }
 
+/// Takes the peer address of a node, and returns the one at which the others are to reach it.
+pub type PeerRoute = Box<dyn Fn(SocketAddr) -> std::io::Result<SocketAddr> + Sync>;
+
+/// The surroundings of the nodes of a [`Cluster`].
+pub struct ClusterOptions {
+    /// Runs each node in a control group of its own, which needs root.
+    pub memory_mib: Option<u64>,
+    pub peer_route: Option<PeerRoute>,
+}
+
 /// A rondo cluster on loopback.
 pub struct Cluster {
     /// The nodes, in order. Declared first, so that they stop before their data is deleted.
     pub nodes: Vec<Server>,
     /// The control group of each node, if their memory is limited.
     groups: Vec<MemoryGroup>,
-    memory_mib: Option<u64>,
+    options: ClusterOptions,
     program: PathBuf,
     /// The command that starts each node.
     commands: Vec<Command>,
@@ -185,12 +195,22 @@ impl Cluster {
         flags: &[&str],
         memory_mib: Option<u64>,
     ) -> Result<Cluster, String> {
+        Cluster::start_with(program, count, flags, ClusterOptions { memory_mib, peer_route: None })
+    }
+
+    /// Like [`Cluster::start`], with these `options`.
+    pub fn start_with(
+        program: &Path,
+        count: usize,
+        flags: &[&str],
+        options: ClusterOptions,
+    ) -> Result<Cluster, String> {
         let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
         let http = free_address()?;
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let (nodes, groups, commands, admins) = Default::default();
         let program = program.to_owned();
-        let mut cluster = Cluster { nodes, groups, memory_mib, program, commands, flags, admins, http, directory };
+        let mut cluster = Cluster { nodes, groups, options, program, commands, flags, admins, http, directory };
         let peers = (0..count).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
         // A single node has an empty join list and forms its own cluster.
         let join: Vec<String> = peers.iter().filter(|_| 1 < count).map(SocketAddr::to_string).collect();
@@ -218,10 +238,12 @@ impl Cluster {
         // Assign cores explicitly; by default every node would use the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let log = self.log_of(index).open()?;
-        let group = self.memory_mib.map(MemoryGroup::create).transpose()?;
+        let group = self.options.memory_mib.map(MemoryGroup::create).transpose()?;
         let mut command =
             group.as_ref().map_or_else(|| Command::new(&self.program), |group| group.command(&self.program));
         self.groups.extend(group);
+        let advertised = self.options.peer_route.as_ref().map(|route| route(peer)).transpose();
+        let advertised = advertised.map_err(|error| format!("no route to {peer}: {error}"))?;
         command
             .args(["serve", &format!("--name=n{index}"), &format!("--rack=r{index}")])
             .args((!join.is_empty()).then(|| format!("--join={}", join.join(","))))
@@ -232,6 +254,7 @@ impl Cluster {
                 format!("--admin-listen={admin}"),
                 format!("--http-listen={}", if index == 0 { self.http } else { free_address()? }),
             ])
+            .args(advertised.map(|address| format!("--peer-advertise={address}")))
             .args(match self.flags.iter().any(|flag| flag.starts_with("--shards=")) {
                 true => Vec::new(),
                 false => vec!["--shards=1".to_owned(), format!("--cores={core}")],

@@ -2,6 +2,7 @@
 //! starts the `rondo` binary for a test is in `tests/support`.
 
 mod ask;
+mod background_reads;
 pub mod eavesdrop;
 pub mod launcher;
 pub mod prometheus;
@@ -10,4 +11,5 @@ pub mod raw;
 mod skip;
 
 pub use ask::{SOON, eventually, http, http_get, http_within};
+pub use background_reads::background_read_bytes;
 pub use skip::{repeat_on_failure, repeated, skip};

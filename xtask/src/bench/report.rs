@@ -93,7 +93,7 @@ impl Report {
         self.comparisons.push(comparison);
     }
 
-    /// Adds a row of `--only big` or `--only slo`, and shows it at once, because the whole run is long.
+    /// Adds a row of `--only big`, `slo` or `size`, and shows it at once, because the whole run is long.
     pub fn add_row(&mut self, row: Row) {
         eprintln!("{}", row.line(row.has_kvrocks()));
         self.rows.push(row);

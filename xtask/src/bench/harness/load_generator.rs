@@ -39,6 +39,8 @@ pub struct LoadGenerator {
     keys: u64,
     value_bytes: usize,
     is_json: bool,
+    /// The first share of the ring, which gets all keys.
+    ring_share: Option<f64>,
     /// The processes whose CPU [`LoadGenerator::window`] measures too.
     server_pids: Vec<u32>,
 }
@@ -46,11 +48,16 @@ pub struct LoadGenerator {
 impl LoadGenerator {
     pub fn new(program: &Path, target: Target, keys: u64) -> LoadGenerator {
         let program = program.to_owned();
-        LoadGenerator { program, target, keys, value_bytes: VALUE_BYTES, is_json: false, server_pids: Vec::new() }
+        let (value_bytes, server_pids) = (VALUE_BYTES, Vec::new());
+        LoadGenerator { program, target, keys, value_bytes, is_json: false, ring_share: None, server_pids }
     }
 
     pub fn with_value_bytes(self, value_bytes: usize) -> LoadGenerator {
         LoadGenerator { value_bytes, ..self }
+    }
+
+    pub fn with_ring_share(self, share: f64) -> LoadGenerator {
+        LoadGenerator { ring_share: Some(share), ..self }
     }
 
     /// Adds the CPU of these processes to the results of [`LoadGenerator::measure`].
@@ -148,6 +155,7 @@ impl LoadGenerator {
             Target::Redis(address) => ["--target".to_owned(), format!("redis://{address}")],
         };
         command.arg(verb).args(target).args(["--quiet", "--json=-", &format!("--keys={}", self.keys)]);
+        command.args(self.ring_share.map(|share| format!("--ring-share={share}")));
         command.env_remove("RONDO_ADDR");
         command
     }

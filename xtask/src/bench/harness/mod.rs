@@ -1,6 +1,6 @@
 //! The harness of all benchmarks: the programs under test, their clusters and the load generator.
 //!
-//! The modules below it know no benchmark. [`resources`] is only for those with data beyond memory.
+//! The modules below it know no benchmark. [`resources`] is only for those with much data.
 
 pub mod dialogue;
 pub mod go;

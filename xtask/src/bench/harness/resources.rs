@@ -1,4 +1,4 @@
-//! The memory, disk and time of the benchmarks with data beyond memory (`--only big`, `--only slo`).
+//! The memory, disk and time of the benchmarks with much data (`--only big`, `--only slo`, `--only size`).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,17 +13,20 @@ use crate::proc::target;
 pub const OBJECT_OVERHEAD_BYTES: u64 = 200;
 
 #[derive(Args)]
-#[command(next_help_heading = "With --only big or --only slo")]
+#[command(next_help_heading = "With --only big, slo or size")]
 pub struct ResourceOptions {
-    /// The number of 1 KB keys [default: four times the memory; for one node 8000000]
+    /// The number of keys [default: values of four times the memory; for one node 8000000; for `size` 10000000]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..1 << 40), requires = "only")]
     pub keys: Option<u64>,
-    /// The memory limit of each server, including the page cache.
+    /// The memory limit of each server, including the page cache. `size` sets none.
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = value_parser!(u64).range(1..1 << 30), requires = "only")]
     pub memory_mib: u64,
-    /// The longest wait for merges to settle, and for replicas to be in sync.
+    /// The longest wait for merges to settle, for replicas to be in sync, and for a step of `size`.
     #[arg(long, value_name = "SECONDS", default_value_t = 1800, value_parser = value_parser!(u64).range(..1 << 20), requires = "only")]
     wait_seconds: u64,
+    /// Skip the phases of `slo` and the steps of `size` that would begin later than this after the start, except `verify`.
+    #[arg(long, value_name = "SECONDS", requires = "only")]
+    pub skip_after: Option<u64>,
     /// A directory on the disk to measure [default: cargo's target directory]
     #[arg(long, value_name = "DIR", requires = "only")]
     dir: Option<PathBuf>,

@@ -1,24 +1,39 @@
-//! A TCP proxy on loopback that delays all bytes, counts them, and can be cut.
+//! A TCP proxy on loopback that delays all bytes or limits their rate, counts them, and can be cut.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Half of the round trip between the sites.
-const ONE_WAY: Duration = Duration::from_millis(40);
+/// The most bytes that are read at once.
+const PIECE_BYTES: usize = 256 * 1024;
+/// With a rate, a piece occupies the link for at most this share of a second, so that connections take turns.
+const PIECES_A_SECOND: u64 = 200;
 
-/// The state that all connections between two sites share.
+/// The state that all connections over the link share.
 #[derive(Default)]
 pub struct SlowLink {
     /// In both directions.
     pub bytes: AtomicU64,
     pub is_cut: AtomicBool,
+    /// Half of the round trip.
+    one_way: Duration,
+    /// The bytes a second of both directions together, and the time at which the link has sent all that it has read.
+    rate: Option<(u64, Mutex<Instant>)>,
 }
 
 impl SlowLink {
+    pub fn with_round_trip(round_trip: Duration) -> SlowLink {
+        SlowLink { one_way: round_trip / 2, ..SlowLink::default() }
+    }
+
+    /// The bytes that wait for the link stay in the buffers of the sockets.
+    pub fn with_rate(bytes_a_second: u64) -> SlowLink {
+        SlowLink { rate: Some((bytes_a_second, Mutex::new(Instant::now()))), ..SlowLink::default() }
+    }
+
     /// Listens for connections to `target` until the process ends, and returns the address.
     pub fn lead_to(self: &Arc<Self>, target: SocketAddr) -> io::Result<SocketAddr> {
         let (listener, link) = (TcpListener::bind("127.0.0.1:0")?, Arc::clone(self));
@@ -36,13 +51,15 @@ impl SlowLink {
 
     fn carry(self: &Arc<Self>, mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
         to.set_nodelay(true)?;
-        // The peers have one request on a connection at a time, which bounds the queue.
+        // The rate bounds the queue. Without one, the peers have one request on a connection at a time.
         let ((sender, delayed), link) = (mpsc::channel::<(Instant, Vec<u8>)>(), Arc::clone(self));
         thread::spawn(move || {
-            let mut piece = vec![0; 256 * 1024];
+            let bytes = link.rate.as_ref().map_or(PIECE_BYTES, |(rate, _)| rate.div_ceil(PIECES_A_SECOND) as usize);
+            let mut piece = vec![0; bytes];
             while let Ok(read @ 1..) = from.read(&mut piece) {
+                link.wait_for_turn(read);
                 if link.is_cut.load(Ordering::Relaxed)
-                    || sender.send((Instant::now() + ONE_WAY, piece[..read].to_vec())).is_err()
+                    || sender.send((Instant::now() + link.one_way, piece[..read].to_vec())).is_err()
                 {
                     break;
                 }
@@ -57,5 +74,18 @@ impl SlowLink {
             sent.and(to.shutdown(Shutdown::Both))
         });
         Ok(())
+    }
+
+    /// Sleeps until the link has carried `bytes` more.
+    fn wait_for_turn(&self, bytes: usize) {
+        let Some((rate, free_at)) = &self.rate else { return };
+        let due = {
+            let mut free_at = free_at.lock().expect("no thread panics with the lock");
+            // A thread that has woken late does not cost the link its time.
+            let earliest = Instant::now() - Duration::from_secs(1) / PIECES_A_SECOND as u32;
+            *free_at = earliest.max(*free_at) + Duration::from_secs_f64(bytes as f64 / *rate as f64);
+            *free_at
+        };
+        thread::sleep(due.saturating_duration_since(Instant::now()));
     }
 }

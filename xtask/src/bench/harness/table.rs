@@ -9,6 +9,9 @@ pub struct Row {
     rondo: f64,
     kvrocks: Option<f64>,
     goal: Option<Goal>,
+    /// True if the measured work did not end. The figure is then that of the time until it was given up.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_no_end: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -22,7 +25,7 @@ pub enum Goal {
 
 impl Row {
     pub fn new(what: impl Into<String>, rondo: f64, unit: &'static str) -> Row {
-        Row { what: what.into(), unit, rondo, kvrocks: None, goal: None }
+        Row { what: what.into(), unit, rondo, kvrocks: None, goal: None, has_no_end: false }
     }
 
     pub fn beside(self, kvrocks: Option<f64>) -> Row {
@@ -33,11 +36,21 @@ impl Row {
         Row { goal: Some(goal), ..self }
     }
 
+    /// Work that did not end misses its goal, whatever its figure is.
+    pub fn ended(self, has_ended: bool) -> Row {
+        Row { has_no_end: !has_ended, ..self }
+    }
+
     /// The row in Markdown, with or without the column for Kvrocks.
     pub fn line(&self, has_kvrocks: bool) -> String {
         let kvrocks = has_kvrocks.then(|| self.kvrocks.map(|amount| self.amount(amount)).unwrap_or_default());
         let goal = self.goal.map(|goal| self.verdict(goal)).unwrap_or_default();
-        let cells = [Some(self.what.clone()), Some(self.amount(self.rondo)), kvrocks, Some(goal)];
+        let figure = match (self.has_no_end, self.rondo.is_nan()) {
+            (false, _) => self.amount(self.rondo),
+            (true, false) => format!("**no end** ({} so far)", self.amount(self.rondo)),
+            (true, true) => "**no end**".to_owned(),
+        };
+        let cells = [Some(self.what.clone()), Some(figure), kvrocks, Some(goal)];
         line(cells.into_iter().flatten())
     }
 
@@ -53,7 +66,7 @@ impl Row {
             Goal::KvrocksTimesAtMost(most) => (format!("at most {most} x Kvrocks"), ratio, ratio <= most),
             Goal::KvrocksTimesAtLeast(least) => (format!("at least {least} x Kvrocks"), ratio, least <= ratio),
         };
-        match (judged.is_nan(), is_met) {
+        match (judged.is_nan() && !self.has_no_end, is_met && !self.has_no_end) {
             (true, _) => format!("{text}: not measured"),
             (false, true) => format!("{text}: met"),
             (false, false) => format!("{text}: **missed**"),
@@ -133,6 +146,9 @@ mod tests {
         let reads = |reads| Row::new("reads", reads, "").with_goal(Goal::AtMost(1.1)).line(true);
         assert_eq!(reads(1.5), "| reads | 1.50 |  | at most 1.10: **missed** |");
         assert_eq!(reads(f64::NAN), "| reads | unknown |  | at most 1.10: not measured |");
+        let endless = |reads| Row::new("reads", reads, "").with_goal(Goal::AtMost(2.0)).ended(false).line(false);
+        assert_eq!(endless(1.0), "| reads | **no end** (1 so far) | at most 2: **missed** |");
+        assert_eq!(endless(f64::NAN), "| reads | **no end** | at most 2: **missed** |");
         assert_eq!(markdown(&[Row::new("gets", 2.0, "/s")]), "| | rondo | goal |\n|---|--:|---|\n| gets | 2 /s |  |\n");
     }
 }

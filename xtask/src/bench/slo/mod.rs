@@ -72,9 +72,6 @@ pub struct SloOptions {
     /// The number of puts that a node misses in the phase `away` [default: a quarter of the keys]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..1 << 40), requires = "only")]
     away_puts: Option<u64>,
-    /// Skip the phases that would begin later than this after the start, except `verify`.
-    #[arg(long, value_name = "SECONDS", requires = "only")]
-    skip_after: Option<u64>,
 }
 
 /// The state of one run.
@@ -126,7 +123,7 @@ pub fn measure(
     let mut failed = Vec::new();
     for phase in phases.into_iter().take_while(|_| check_interrupt().is_ok()) {
         let (name, elapsed) = (phase.name(), began.elapsed().as_secs());
-        if phase != Phase::Verify && options.skip_after.is_some_and(|limit| limit < elapsed) {
+        if phase != Phase::Verify && limits.skip_after.is_some_and(|limit| limit < elapsed) {
             report.note(&format!("**`{name}` was skipped**, because of `--skip-after`."));
             continue;
         }

@@ -18,6 +18,7 @@ use super::report::Report;
 use crate::proc::output;
 use crate::servers::{Cluster, http_get, wait_within};
 
+const ROUND_TRIP: Duration = Duration::from_millis(80);
 const KEYS_A_SECOND: u64 = 30_000;
 /// The size of the load generator's keys.
 const KEY_BYTES: f64 = 16.0;
@@ -43,7 +44,7 @@ struct Puts {
 
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     let (primary, standby) = (harness.cluster(3, &[])?, harness.cluster(3, &[])?);
-    let mut sites = Sites { harness, primary, standby, link: Arc::default() };
+    let mut sites = Sites { harness, primary, standby, link: Arc::new(SlowLink::with_round_trip(ROUND_TRIP)) };
     let keys = KEYS_A_SECOND * harness.seconds();
     harness.load_generator(&sites.primary, keys).load()?;
     let fill = sites.measure_fill()?;

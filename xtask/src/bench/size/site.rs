@@ -1,0 +1,414 @@
+//! Operates a cluster for the steps: its commands, its counts, its steady load, and waits with a bound.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rondo_client::blocking::Client;
+use rondo_test_common::launcher::{Log, Process};
+use rustix::process::Signal;
+use serde_json::Value;
+use tempfile::NamedTempFile;
+
+use super::VALUE_BYTES;
+use super::work::Work;
+use crate::bench::harness::Harness;
+use crate::bench::harness::load_generator::{Background, LoadGenerator, Target, number};
+use crate::bench::harness::process::Usage;
+use crate::bench::harness::slow_link::SlowLink;
+use crate::bench::harness::table::{Row, grouped};
+use crate::bench::harness::waiting::{pause, wait_for};
+use crate::bench::report::Report;
+use crate::servers::{Cluster, ClusterOptions, PeerRoute, Server, http_get};
+
+/// The requests a second of a shard in `docs/capacity.md`.
+pub const STEADY: Rates = Rates { puts: 900, gets: 2000 };
+/// The time in which the steady load connects, before a step begins.
+const LOAD_LEAD: Duration = Duration::from_millis(500);
+/// The steady load ends after this many bounds of a step, unless it is interrupted earlier.
+const LOAD_LIMITS: u32 = 8;
+/// The bound of steps whose work does not grow with the data, unless `--wait-seconds` is lower.
+const SHORT_LIMIT: Duration = Duration::from_secs(60);
+/// A state counts once it has held for this long. The reports of the nodes are up to a second old.
+const HOLDS_FOR: Duration = Duration::from_millis(1500);
+/// The most bytes a second that the background work of a cluster at rest reads.
+const RESTING_READ_RATE: f64 = 1e6;
+/// The time in which an interrupted command cancels its job.
+const CANCELLED_WITHIN: Duration = Duration::from_secs(10);
+/// Four times the interval at which shards publish their metrics.
+const PUBLISHED_WITHIN: Duration = Duration::from_secs(1);
+
+/// The time that a piece of work took; `None` if it did not end within its bound.
+pub type Took = Option<Duration>;
+
+/// Requests a second.
+#[derive(Clone, Copy)]
+pub struct Rates {
+    pub puts: u64,
+    pub gets: u64,
+}
+
+/// A cluster whose keyspace `default` has the keys of the load generator.
+pub struct Site<'a> {
+    pub cluster: Cluster,
+    /// The nodes that are meant to run, in ascending order.
+    pub members: Vec<usize>,
+    pub keys: u64,
+    /// The first share of the ring, which has the keys.
+    pub ring_share: f64,
+    /// The bytes of a key's record in the log, which are about those in a run. 0 until the keys are loaded.
+    pub record_bytes: f64,
+    /// The bound of work that grows with the data.
+    pub limit: Duration,
+    /// The prefix and the count of further keys that steps have written with the load generator.
+    pub further_keys: Vec<(&'static str, u64)>,
+    /// The member that a step has killed and not yet started.
+    killed: Option<usize>,
+    harness: &'a Harness,
+    _settings: NamedTempFile,
+}
+
+impl<'a> Site<'a> {
+    /// Starts nodes with these `settings`. With a `link`, they reach each other through it.
+    pub fn start(
+        harness: &'a Harness,
+        nodes: usize,
+        settings: &str,
+        keys: u64,
+        limit: Duration,
+        link: Option<Arc<SlowLink>>,
+    ) -> Result<Site<'a>, String> {
+        let file = NamedTempFile::new().and_then(|file| fs::write(&file, settings).map(|()| file));
+        let file = file.map_err(|error| format!("cannot write the settings: {error}"))?;
+        let config = format!("--config={}", file.path().display());
+        // The cluster gives a node one shard unless a flag says otherwise.
+        let shards = settings.lines().find_map(|line| Some(format!("--shards={}", line.strip_prefix("shards = ")?)));
+        let flags: Vec<&str> =
+            [&config, "--redis-listen=", "--unready-seconds=0"].into_iter().chain(shards.as_deref()).collect();
+        let route = link.map(|link| Box::new(move |peer| link.lead_to(peer)) as PeerRoute);
+        let options = ClusterOptions { memory_mib: None, peer_route: route };
+        let cluster = Cluster::start_with(&harness.programs.rondo, nodes, &flags, options)?;
+        let site = Site {
+            cluster,
+            members: (0..nodes).collect(),
+            keys,
+            ring_share: 1.0,
+            record_bytes: 0.0,
+            limit,
+            further_keys: Vec::new(),
+            killed: None,
+            harness,
+            _settings: file,
+        };
+        ended(site.until_in_sync(site.short_limit())?).map_err(|error| site.explain(format!("founding: {error}")))?;
+        Ok(site)
+    }
+
+    /// Starts the members that are down, and gives the work of earlier steps some time to end.
+    pub fn recover(&mut self, report: &mut Report) -> Result<(), String> {
+        for node in self.members.clone() {
+            if !self.cluster.nodes[node].is_running() {
+                self.start_again(node)?;
+            }
+        }
+        if self.until_at_rest(self.short_limit())?.is_none() {
+            eprintln!("the step begins while the nodes are not at rest");
+            report.note("**A step began while the nodes were not at rest**, so it may count the work of another.");
+        }
+        Ok(())
+    }
+
+    pub fn kill(&mut self, node: usize) {
+        self.cluster.nodes[node].kill();
+        self.killed = Some(node);
+    }
+
+    pub fn start_again(&mut self, node: usize) -> Result<(), String> {
+        self.killed.take_if(|killed| *killed == node);
+        self.cluster.start_again(node)
+    }
+
+    pub fn short_limit(&self) -> Duration {
+        self.limit.min(SHORT_LIMIT)
+    }
+
+    /// The keys below this number get the steady load. The others keep their first record.
+    pub fn busy_keys(&self) -> u64 {
+        self.keys - self.keys / 16
+    }
+
+    /// The file in which the steady load records its acknowledged puts.
+    pub fn record(&self) -> PathBuf {
+        self.cluster.directory.path().join("acknowledged")
+    }
+
+    pub fn generator(&self, keys: u64) -> LoadGenerator {
+        let generator = self.harness.load_generator(Target::Rondo(self.addresses().join(",")), keys);
+        generator.with_value_bytes(VALUE_BYTES).with_ring_share(self.ring_share)
+    }
+
+    pub fn connect(&self) -> Result<Client, String> {
+        Client::connect(&self.addresses()).map_err(|error| error.to_string())
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        self.members.iter().map(|node| self.cluster.nodes[*node].address.to_string()).collect()
+    }
+
+    /// Performs `step` beside the steady load, and adds a row with the requests that failed.
+    pub fn beside_load<T>(
+        &mut self,
+        report: &mut Report,
+        step: impl FnOnce(&mut Self, &mut Report) -> Result<T, String>,
+    ) -> Result<T, String> {
+        self.beside(STEADY, report, step)
+    }
+
+    /// Like [`Site::beside_load`], with other rates.
+    pub fn beside<T>(
+        &mut self,
+        rates: Rates,
+        report: &mut Report,
+        step: impl FnOnce(&mut Self, &mut Report) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let rate = rates.gets + rates.puts;
+        let reads = rates.gets as f64 / rate as f64;
+        let mut command = self.generator(self.busy_keys()).run(reads, Duration::ZERO, LOAD_LIMITS * self.limit);
+        command.args(["--connections=6", "--depth=256", &format!("--rate={rate}"), "--record"]).arg(self.record());
+        let load = Background::start(&mut command)?;
+        let done = pause(LOAD_LEAD).and_then(|()| step(self, report));
+        let result = load.interrupt().map_err(|error| format!("the steady load: {error}"))?;
+        let [answered, failed, not_found] = ["done", "failed", "not_found"].map(|field| number(&result, field));
+        let rate = grouped((answered / number(&result, "seconds")) as i64);
+        report.add_row(Row::new(format!("requests that failed meanwhile, beside {rate} answers a second"), failed, ""));
+        let done = done?;
+        if not_found == 0.0 { Ok(done) } else { Err(format!("{not_found} gets did not find their keys")) }
+    }
+
+    /// A command of the program under test, for the admin port of `node`.
+    pub fn admin_command(&self, node: usize, words: &[&str]) -> Command {
+        let mut command = Command::new(&self.harness.programs.rondo);
+        command.args(words).arg("--json").arg(format!("--admin={}", self.cluster.admins()[node]));
+        command
+    }
+
+    /// A command of the program under test, as a client.
+    pub fn client_command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(&self.harness.programs.rondo);
+        command.args(words).arg(format!("--addr={}", self.addresses().join(",")));
+        command
+    }
+
+    /// Changes the cluster. A refusal is repeated for a while, because a new member or an earlier change may cause it.
+    pub fn order(&self, words: &[&str]) -> Result<(), String> {
+        let mut last = Ok(None);
+        wait_for(self.short_limit(), || {
+            last = self.run(&mut self.admin_command(self.members[0], words), self.short_limit());
+            last.is_ok()
+        })?;
+        ended(last?).map(drop)
+    }
+
+    /// Runs a command, and returns its output; `None` if it was interrupted after `limit`.
+    pub fn run(&self, command: &mut Command, limit: Duration) -> Result<Option<String>, String> {
+        Running::start(command)?.finish(self, limit)
+    }
+
+    /// Polls `condition`, for which an error means "not yet". Fails at once if a member has ended by itself.
+    pub fn until(&self, limit: Duration, mut condition: impl FnMut() -> Result<bool, String>) -> Result<Took, String> {
+        let (began, mut last) = (Instant::now(), Ok(false));
+        let dead =
+            || self.members.iter().find(|node| self.killed != Some(**node) && Usage::of(&[self.pid(**node)]).is_err());
+        wait_for(limit, || {
+            last = condition();
+            last == Ok(true) || dead().is_some()
+        })?;
+        match dead() {
+            Some(node) => Err(format!("n{node} has ended")),
+            None => Ok(last?.then(|| began.elapsed())),
+        }
+    }
+
+    /// Like [`Site::until`], for a condition that must last. Returns the time until it began to hold.
+    pub fn until_lasting(
+        &self,
+        limit: Duration,
+        mut condition: impl FnMut() -> Result<bool, String>,
+    ) -> Result<Took, String> {
+        let (began, mut since) = (Instant::now(), None);
+        let lasted = self.until(limit + HOLDS_FOR, || {
+            let (asked, holds) = (Instant::now(), condition());
+            since = (holds == Ok(true)).then(|| since.unwrap_or(asked));
+            holds.map(|_| since.is_some_and(|since| HOLDS_FOR <= since.elapsed()))
+        })?;
+        Ok(lasted.and(since).map(|since| since - began))
+    }
+
+    pub fn until_in_sync(&self, limit: Duration) -> Result<Took, String> {
+        self.until_lasting(limit, || Ok(self.is_in_sync()))
+    }
+
+    /// Waits until the members are in sync, and their background work reads next to nothing.
+    pub fn until_at_rest(&self, limit: Duration) -> Result<Took, String> {
+        let (mut before, mut looked) = (self.work(&self.members)?, Instant::now());
+        self.until_lasting(limit, || {
+            let work = self.work(&self.members)?;
+            let rate = (work - before).read_bytes / looked.elapsed().as_secs_f64();
+            (before, looked) = (work, Instant::now());
+            Ok(rate < RESTING_READ_RATE && self.is_in_sync())
+        })
+    }
+
+    pub fn is_in_sync(&self) -> bool {
+        self.members.iter().all(|node| self.says(*node, "/health/in-sync", "in sync\n"))
+    }
+
+    pub fn says(&self, node: usize, path: &str, answer: &str) -> bool {
+        http_get(self.cluster.admins()[node], path).is_ok_and(|said| said == answer)
+    }
+
+    /// Whether no keys move, and all members are in sync.
+    pub fn has_moved(&self) -> Result<bool, String> {
+        Ok(self.topology()?["steps_left"] == 0 && self.is_in_sync())
+    }
+
+    pub fn vnodes(&self) -> Result<u64, String> {
+        self.topology()?["vnodes"].as_u64().ok_or_else(|| "the topology has no `vnodes`".to_owned())
+    }
+
+    pub fn has_keyspace(&self, name: &str) -> Result<bool, String> {
+        Ok(self.topology()?["keyspaces"].as_array().into_iter().flatten().any(|keyspace| keyspace["name"] == name))
+    }
+
+    /// The first replica of the first virtual node, which is large, and the other members.
+    pub fn owner(&self) -> Result<(usize, Vec<usize>), String> {
+        let ring = parse(&self.get(self.members[0], "/ring")?)?;
+        let name = ring["owners"][0].as_u64().and_then(|index| ring["nodes"][index as usize]["name"].as_str());
+        let owner = name.and_then(|name| name.strip_prefix('n')?.parse().ok()).ok_or("the ring has no owners")?;
+        Ok((owner, self.members_but(owner)))
+    }
+
+    fn members_but(&self, node: usize) -> Vec<usize> {
+        self.members.iter().copied().filter(|member| *member != node).collect()
+    }
+
+    fn topology(&self) -> Result<Value, String> {
+        let text = self.get(self.members[0], "/admin/cluster")?;
+        serde_json::from_str(&text).map_err(|error| format!("/admin/cluster: {error}"))
+    }
+
+    /// The sum of a metric over `nodes`. `name` may end with one label in braces. A missing metric is an error.
+    pub fn metric(&self, nodes: &[usize], name: &str) -> Result<f64, String> {
+        let of_node = |node: &usize| {
+            sum_of_series(&self.get(*node, "/metrics")?, name).ok_or_else(|| format!("n{node} has no metric {name}"))
+        };
+        nodes.iter().map(of_node).sum()
+    }
+
+    /// Like [`Site::metric`], but waits until the shards have published all that has happened.
+    pub fn final_metric(&self, nodes: &[usize], name: &str) -> Result<f64, String> {
+        pause(PUBLISHED_WITHIN).and_then(|()| self.metric(nodes, name))
+    }
+
+    /// The bytes of the newest records of all keys. The files are larger, because they also have summaries.
+    pub fn stored_bytes(&self) -> f64 {
+        self.record_bytes * self.further_keys.iter().fold(self.keys, |sum, (_, count)| sum + count) as f64
+    }
+
+    pub fn work(&self, nodes: &[usize]) -> Result<Work, String> {
+        nodes.iter().try_fold(Work::default(), |sum, node| Ok(sum + Work::of(self.pid(*node))?))
+    }
+
+    fn pid(&self, node: usize) -> u32 {
+        self.cluster.nodes[node].pid()
+    }
+
+    fn get(&self, node: usize, path: &str) -> Result<String, String> {
+        http_get(self.cluster.admins()[node], path).map_err(|error| format!("{path} of n{node}: {error}"))
+    }
+
+    /// Adds the verdict of `rondo status` and the ends of the logs to an error.
+    pub fn explain(&self, error: String) -> String {
+        let status = self.run(&mut self.client_command(&["status"]), CANCELLED_WITHIN);
+        let status = status.map_or_else(|printed| printed, Option::unwrap_or_default);
+        self.cluster.with_logs(format!("{error}\n{}", status.trim_end()))
+    }
+
+    /// The name and the text of each node's log.
+    pub fn logs(&self) -> impl Iterator<Item = (String, String)> {
+        (0..self.cluster.nodes.len()).map(|node| (format!("n{node}.log"), self.cluster.log_of(node).text()))
+    }
+}
+
+impl Drop for Site<'_> {
+    /// A clean stop would write checkpoints that are deleted at once.
+    fn drop(&mut self) {
+        self.cluster.nodes.iter_mut().for_each(Server::kill);
+    }
+}
+
+/// A command in progress. It writes to files, because its output may be larger than a pipe.
+pub struct Running {
+    process: Process,
+    stdout: NamedTempFile,
+    stderr: NamedTempFile,
+}
+
+impl Running {
+    pub fn start(command: &mut Command) -> Result<Running, String> {
+        let file = || NamedTempFile::new().map_err(|error| format!("cannot create a file: {error}"));
+        let (stdout, stderr) = (file()?, file()?);
+        let open = |file: &NamedTempFile| Log(file.path().to_owned()).open();
+        let process = Process::start(command.stdin(Stdio::null()).stdout(open(&stdout)?).stderr(open(&stderr)?))?;
+        Ok(Running { process, stdout, stderr })
+    }
+
+    /// Waits for the end, and returns the output; `None` if the command was interrupted after `limit`.
+    pub fn finish(mut self, site: &Site<'_>, limit: Duration) -> Result<Option<String>, String> {
+        site.until(limit, || Ok(!self.process.is_running()))?;
+        let Some(status) = self.process.status() else {
+            self.process.signal(Signal::INT).map_err(|error| error.to_string())?;
+            return wait_for(CANCELLED_WITHIN, || !self.process.is_running()).map(|_| None);
+        };
+        let read = |file: &NamedTempFile| fs::read_to_string(file).map_err(|error| error.to_string());
+        if status.success() {
+            return read(&self.stdout).map(Some);
+        }
+        Err(format!("{status}: {}{:.2000}", read(&self.stderr)?, read(&self.stdout)?))
+    }
+}
+
+/// Turns the absence of an end into the error of a step.
+pub fn ended<T>(result: Option<T>) -> Result<T, String> {
+    result.ok_or_else(|| "no end".to_owned())
+}
+
+/// A row with the time of a piece of work.
+pub fn time_row(what: impl Into<String>, took: Took) -> Row {
+    Row::new(what, took.map_or(f64::NAN, |took| took.as_secs_f64()), "s").ended(took.is_some())
+}
+
+pub fn parse(output: &str) -> Result<Value, String> {
+    serde_json::from_str(output).map_err(|error| format!("{error}: {output:.200}"))
+}
+
+fn sum_of_series(scrape: &str, name: &str) -> Option<f64> {
+    let (family, label) = name.trim_end_matches('}').split_once('{').unwrap_or((name, ""));
+    let lines = scrape.lines().filter_map(|line| line.strip_prefix(family));
+    let series = lines.filter(|rest| rest.starts_with([' ', '{']) && rest.contains(label));
+    series.filter_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok()).reduce(|sum, value| sum + value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metric_is_the_sum_of_its_series_and_a_missing_one_is_not_zero() {
+        let scrape = "a{shard=\"0\",port=\"peer\"} 1\na{shard=\"1\",port=\"peer\"} 2\na{port=\"client\"} 4\nab 8\n";
+        let sums = ["a", "a{port=\"peer\"}", "ab", "b"].map(|name| sum_of_series(scrape, name));
+        assert_eq!(sums, [Some(7.0), Some(3.0), Some(8.0), None]);
+    }
+}
