@@ -58,6 +58,7 @@ mod scripts;
 mod self_signed;
 mod settings;
 mod single_faults;
+mod size;
 mod standby;
 mod support;
 mod transfer;

@@ -31,6 +31,8 @@ pub struct Account {
 /// The write counters of one key. Only one thread writes the key at a time.
 #[derive(Default)]
 struct Line {
+    /// The number in the key's name.
+    number: usize,
     acknowledged: AtomicU64,
     tried: AtomicU64,
 }
@@ -48,7 +50,18 @@ pub enum Wrong {
 impl Account {
     /// Creates a write tracker for `keys` keys, none of which has been written yet.
     pub fn open(name: &'static str, keys: usize, value_bytes: usize) -> Arc<Account> {
-        let lines = std::iter::repeat_with(Line::default).take(keys).collect();
+        Account::open_where(name, keys, value_bytes, |_| true)
+    }
+
+    /// Like [`Account::open`], with only such keys as `is_wanted` accepts.
+    pub fn open_where(
+        name: &'static str,
+        keys: usize,
+        value_bytes: usize,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Arc<Account> {
+        let numbers = (0..usize::MAX).filter(|number| is_wanted(&format!("{name}-{number}"))).take(keys);
+        let lines = numbers.map(|number| Line { number, ..Line::default() }).collect();
         Arc::new(Account { name, value_bytes, lines })
     }
 
@@ -57,8 +70,12 @@ impl Account {
         self.lines.len()
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = String> {
+        (0..self.len()).map(|index| self.key(index))
+    }
+
     fn key(&self, index: usize) -> String {
-        format!("{}-{index}", self.name)
+        format!("{}-{}", self.name, self.lines[index].number)
     }
 
     /// Writes each of these keys once and returns the errors.
