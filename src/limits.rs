@@ -373,6 +373,8 @@ pub(crate) const JOB_SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How often a node compares its encryption keys with those of the other members. It queries a member only if the
 /// cached answer may be stale.
 pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
+/// How long a request for the names of damaged keys waits for each shard's wounds.
+pub(crate) const DAMAGED_KEYS_WITHIN: Duration = Duration::from_secs(2);
 /// How often a node checks whether a scrub is due.
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Default percentage of time that each shard's scrub thread may work.

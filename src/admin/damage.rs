@@ -2,24 +2,41 @@
 //! offers the command that accepts the loss, so that the node stops waiting for those replicas.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use axum::extract::State;
+use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::VNode;
-use rondo_shards::{Node, NodeStatus, RepairView};
+use rondo_shards::{Node, NodeStatus, RepairView, ShardJob};
+use rondo_storage::damaged_keys;
 
 use super::context::Admin;
 use super::order::Order;
-use super::refusals::{Refusal, conflict, silent};
+use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::damage::{
-    ACCEPT_LOSS, AcceptOrder, AcceptedLoss, AwaitedReplica, DAMAGE, DamageReport, UncertainRange, VNodeInRepair,
+    ACCEPT_LOSS, AcceptOrder, AcceptedLoss, AwaitedReplica, DAMAGE, DAMAGED_KEYS, DamageReport, DamagedKey,
+    DamagedKeyList, UncertainRange, VNodeInRepair,
 };
+use crate::limits::DAMAGED_KEYS_WITHIN;
+use crate::page::Query;
 
 /// Handles `GET /admin/damage`: lists the virtual nodes with lost data, and the replicas that their repair waits for.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
     admin.ask_shards(|node| damage_report(node).map(|report| DAMAGE.respond(&report))).await
+}
+
+/// Handles `GET /admin/damage/keys`: names the damaged keys of one keyspace. The guard has checked the right to read it.
+pub(super) async fn keys(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> {
+    let query = Query::parse(&uri, &[])?;
+    let answer = admin.ask_shards(move |node| {
+        let mut keys = keys_of(node)?;
+        keys.retain(|key| key.keyspace.as_bytes() == query.keyspace);
+        Ok::<_, Refusal>(DAMAGED_KEYS.respond(&DamagedKeyList { keys }))
+    });
+    Ok(answer.await)
 }
 
 /// Handles `POST /admin/damage/accept`: accepts the loss of data that only unreachable nodes could restore.
@@ -95,5 +112,25 @@ fn damage_report(node: &Node) -> Result<DamageReport, Refusal> {
         wounds: status.shards.iter().map(|shard| shard.losses).sum(),
         healing: wounded.collect(),
         uncertain: uncertain.collect(),
+        keys: keys_of(node).ok(),
     })
+}
+
+/// The keys of the wounds that concern a single token, in all keyspaces.
+fn keys_of(node: &Node) -> Result<Vec<DamagedKey>, Refusal> {
+    let (sender, starts) = flume::unbounded();
+    node.run_on_shards(|_| {
+        let sender = sender.clone();
+        // Ignore a send error: the request has stopped waiting.
+        ShardJob::new(Arc::default(), move |start| drop(sender.send(start)))
+    });
+    let mut keys = Vec::new();
+    for _ in node.lineages() {
+        let start = starts.recv_timeout(DAMAGED_KEYS_WITHIN).map_err(|_| silent())?;
+        let named = damaged_keys(&start.directory, node.keyring(), &start.wounds).map_err(|error| {
+            refusal(StatusCode::SERVICE_UNAVAILABLE, format!("cannot read the names of the damaged keys: {error}"))
+        })?;
+        keys.extend(named.values().filter_map(|routed| DamagedKey::of_routed(routed)));
+    }
+    Ok(keys)
 }

@@ -1,8 +1,10 @@
 //! Starts, lists and cancels jobs over the admin port.
 
+use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use rondo_protocol::access::GuardedAction;
 
 use super::context::Admin;
 use super::order::Order;
@@ -11,14 +13,20 @@ use crate::admin_api::Route;
 use crate::admin_api::jobs::{
     AcceptedJob, BACKUP, BackupOrder, CANCEL_JOB, JOBS, REPAIR, RepairOrder, SCRUB, ScrubOrder,
 };
+use crate::http_server::Caller;
 use crate::jobs::NotBegun;
 
 /// The response to a job request: 202 Accepted with the job's ID, or a refusal.
 type Accepted = Result<(StatusCode, Response), Refusal>;
 
-/// Handles `GET /admin/jobs`: lists the node's jobs.
-pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    JOBS.respond(&admin.jobs.list())
+/// Handles `GET /admin/jobs`: lists the node's jobs. It hides the keys that the caller may not read.
+pub(super) async fn list(State(admin): State<Admin>, Extension(caller): Extension<Caller>) -> Response {
+    let view = admin.lifecycle.with_node(|node| node.view());
+    let may_read = |keyspace: &str| {
+        let read = GuardedAction::Read(keyspace.as_bytes());
+        caller.principal.is_none_or(|user| view.as_ref().is_some_and(|view| view.access.allows(user, read)))
+    };
+    JOBS.respond(&admin.jobs.list_for(&may_read))
 }
 
 /// Handles `POST /admin/backup`: starts a backup job.

@@ -48,7 +48,7 @@ use axum::routing::{MethodRouter, get, post};
 
 use crate::admin_api::backups::{RESTORE, SCHEDULE};
 use crate::admin_api::cluster::{CLUSTER, INIT};
-use crate::admin_api::damage::{ACCEPT_LOSS, DAMAGE};
+use crate::admin_api::damage::{ACCEPT_LOSS, DAMAGE, DAMAGED_KEYS};
 use crate::admin_api::insight::{BIG_KEYS, CLIENTS, CLOSE_CLIENT, CLUSTER_HOT_KEYS, COMMANDS, LOAD, RELOAD, SLOW};
 use crate::admin_api::jobs::{BACKUP, CANCEL_JOB, JOBS, REPAIR, SCRUB};
 use crate::admin_api::keys::{HOT_KEYS, KEY, KEYS, VALUES};
@@ -179,6 +179,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         (INIT.path, post(founding::found)),
         (SITE.path, get(standby::show).post(standby::change)),
         (DAMAGE.path, get(damage::list)),
+        (DAMAGED_KEYS.path, get(damage::keys)),
         (ACCEPT_LOSS.path, post(damage::accept)),
         (USERS.path, get(users::list).post(users::change)),
         (CA.path, get(authorities::show)),

@@ -64,6 +64,7 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/admin/standby", MONITOR),
     (Method::POST, "/admin/standby", ADMINISTER),
     (Method::GET, "/admin/damage", ADMINISTER),
+    (Method::GET, "/admin/damage/keys", Needed::Read),
     (Method::POST, "/admin/damage/accept", ADMINISTER),
     (Method::GET, "/admin/users", ADMINISTER),
     (Method::POST, "/admin/users", ADMINISTER),

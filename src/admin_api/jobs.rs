@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::damage::DamagedKey;
 use super::{HttpRequest, Route, json_of, nullable};
 use crate::backups::Location;
 use crate::jobs::coverage::Coverage;
@@ -177,6 +178,9 @@ pub(crate) struct ScrubResult {
 pub(crate) struct DamagedPlace {
     pub(crate) place: String,
     pub(crate) what: String,
+    /// The key of a damaged record, if the caller may read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key: Option<DamagedKey>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

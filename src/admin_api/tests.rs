@@ -88,6 +88,7 @@ fn checks() -> Vec<Check> {
         check("POST /admin/standby promote", standby::PROMOTE, without_do),
         check("POST /admin/standby forget", standby::FORGET, name),
         check("GET /admin/damage", damage::DAMAGE, nothing),
+        check("GET /admin/damage/keys", damage::DAMAGED_KEYS, |_| Some("default".to_owned())),
         check("POST /admin/damage/accept", damage::ACCEPT_LOSS, without_do),
         check("GET /admin/users", users::USERS, nothing),
         check("POST /admin/users create", users::CREATE_USER, without_do),

@@ -94,7 +94,19 @@ impl Job {
         self.end.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|(_, ended)| ended.clone())
     }
 
+    /// The job's state. Its result names no keys.
     pub(crate) fn report(&self) -> JobReport {
+        self.report_for(&|_| false)
+    }
+
+    /// Like [`Job::report`], with the keys of the keyspaces for which `may_read` is true.
+    pub(super) fn report_for(&self, may_read: &dyn Fn(&str) -> bool) -> JobReport {
+        let shown = |mut result: JobResult| {
+            if let JobResult::Scrub(scrub) = &mut result {
+                scrub.damage.iter_mut().for_each(|place| drop(place.key.take_if(|key| !may_read(&key.keyspace))));
+            }
+            json_of(&result)
+        };
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         let sum = |of: fn(&JobProgress) -> u64| progress.iter().map(|shard| of(shard)).sum::<u64>();
         let done = sum(|shard| shard.done.load(Ordering::Relaxed));
@@ -113,7 +125,7 @@ impl Job {
                 bytes: sum(|shard| shard.bytes.load(Ordering::Relaxed)),
             },
             message: end.as_ref().map(|(_, ended)| ended.message.clone()).unwrap_or_default(),
-            result: end.as_ref().and_then(|(_, ended)| ended.result.as_ref()).map(json_of),
+            result: end.as_ref().and_then(|(_, ended)| ended.result.clone()).map(shown),
         }
     }
 }

@@ -141,6 +141,13 @@ impl Jobs {
         self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job))
     }
 
+    /// Starts a scrub that saves its position, and continues where an interrupted one of its kind has stopped.
+    fn scheduled_scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {
+        let mut plan = scrub::plan(&self.lifecycle, order)?;
+        plan.resumes = true;
+        self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job))
+    }
+
     /// Starts a repair job, which compares this node's data with the other replicas.
     pub(crate) fn repair(&self, order: &RepairOrder) -> Result<u64, NotBegun> {
         let order = repair::plan(&self.lifecycle, order)?;
@@ -199,10 +206,15 @@ impl Jobs {
         &self.totals
     }
 
-    /// The last jobs, newest first.
+    /// The last jobs, newest first. Their results name no keys.
     pub(crate) fn list(&self) -> JobList {
+        self.list_for(&|_| false)
+    }
+
+    /// Like [`Jobs::list`], with the keys of the keyspaces for which `may_read` is true.
+    pub(crate) fn list_for(&self, may_read: &dyn Fn(&str) -> bool) -> JobList {
         let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        JobList { jobs: recent.jobs.iter().rev().map(|job| job.report()).collect() }
+        JobList { jobs: recent.jobs.iter().rev().map(|job| job.report_for(may_read)).collect() }
     }
 
     /// The most recent finished job of the given kind.

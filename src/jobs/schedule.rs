@@ -1,7 +1,8 @@
 //! Starts a throttled scrub whenever the configured interval has passed.
 //!
 //! A file in the data directory stores the time of the last scrub, so that frequent restarts do not postpone the next
-//! one forever. If the file is missing or invalid, the interval counts from the start of the process.
+//! one forever. If the file is missing or invalid, the interval counts from the start of the process. A scrub that a
+//! restart interrupts is still due, and continues where it has stopped.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -56,7 +57,7 @@ pub(crate) fn start(
 }
 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
-    match jobs.scrub(ScrubOrder { share_percent: Some(schedule.share_percent) }) {
+    match jobs.scheduled_scrub(ScrubOrder { share_percent: Some(schedule.share_percent) }) {
         Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "scheduled scrub started"),
         // A scrub is already running, or the node is not serving; try again at the next check.
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}

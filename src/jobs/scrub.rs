@@ -5,10 +5,14 @@ use std::path::PathBuf;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
-use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store, rest_times};
-use rondo_storage::{Keyring, damaged_parts};
+use rondo_storage::scrub::{
+    Damage, ScrubOptions, Scrubbed, check_shard_files, check_shard_log, check_shard_store, forget_scrub_position,
+    rest_times,
+};
+use rondo_storage::{Keyring, Wound, damaged_parts};
 
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard};
+use crate::admin_api::damage::DamagedKey;
 use crate::admin_api::jobs::{DamagedPlace, JobResult, ScrubOrder, ScrubResult};
 use crate::limits::SCRUB_SHARE_PERCENT;
 use crate::supervisor::Lifecycle;
@@ -16,6 +20,8 @@ use crate::supervisor::Lifecycle;
 /// A validated scrub request.
 pub(super) struct Plan {
     rest_times: u32,
+    /// True if the scrub continues where an interrupted one has stopped.
+    pub(super) resumes: bool,
     shards: usize,
     data: PathBuf,
     keyring: Keyring,
@@ -29,7 +35,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
     }
     let seen = lifecycle.with_node(|node| (node.lineages().len(), node.data().to_owned(), node.keyring().clone()));
     let (shards, data, keyring) = seen.ok_or(NotBegun::NotServing)?;
-    Ok(Plan { rest_times: rest_times(share), shards, data, keyring })
+    Ok(Plan { rest_times: rest_times(share), resumes: false, shards, data, keyring })
 }
 
 /// Runs a scrub, which verifies the checksums of the node's data. It first takes a checkpoint, so that almost all
@@ -37,12 +43,15 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
 pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let mut found = Scrubbed::default();
     check_directory(&plan, &mut found);
-    let of_shards = on_each_shard(job, after_checkpoint(lifecycle, job), |start, progress| {
+    let starts = after_checkpoint(lifecycle, job);
+    let directories: Vec<PathBuf> = starts.iter().map(|start| start.directory.clone()).collect();
+    let of_shards = on_each_shard(job, starts, |start, progress| {
         let JobStart { shard, directory, wounds, .. } = start;
-        let mut found = check_shard_store(&directory, &plan.keyring, &wounds, plan.rest_times, progress, &job.stop);
-        if !found.wounds.is_empty() {
-            lifecycle.with_node(|node| node.add_wounds(shard, found.wounds.clone()));
-        }
+        let report = |wounds: &[Wound]| {
+            lifecycle.with_node(|node| node.add_wounds(shard, wounds.to_vec()));
+        };
+        let options = ScrubOptions { rest_times: plan.rest_times, resumes: plan.resumes, on_wounds: Some(&report) };
+        let mut found = check_shard_store(&directory, &plan.keyring, &wounds, options, progress, &job.stop);
         if found.damaged != 0 {
             lifecycle.with_node(|node| node.check_dictionaries(shard));
         }
@@ -68,7 +77,14 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         // written objects.
         lifecycle.with_node(|node| node.repair(Some(RepairCommand::Compare { copies: None, source: None })));
     }
-    conclude(&plan, job, found, ended)
+    let ended = conclude(&plan, job, found, ended);
+    if matches!(ended.state, JobState::Done | JobState::Damaged)
+        && let Err(error) = directories.iter().try_for_each(|shard| forget_scrub_position(shard, &plan.keyring))
+    {
+        let message = format!("cannot remove the scrub's position, so the next scheduled one skips data: {error}");
+        return Ended { state: JobState::Failed, message, ..ended };
+    }
+    ended
 }
 
 fn check_directory(plan: &Plan, found: &mut Scrubbed) {
@@ -83,8 +99,11 @@ fn check_directory(plan: &Plan, found: &mut Scrubbed) {
 
 fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
     let Scrubbed { objects, files, bytes, damaged, .. } = found;
-    let damage =
-        found.damage.iter().map(|damage| DamagedPlace { place: damage.place.clone(), what: damage.what.clone() });
+    let damage = found.damage.iter().map(|Damage { place, what, routed }| DamagedPlace {
+        place: place.clone(),
+        what: what.clone(),
+        key: routed.as_deref().and_then(DamagedKey::of_routed),
+    });
     let result = Some(JobResult::Scrub(ScrubResult { objects, files, bytes, damaged, damage: damage.collect() }));
     let first = found.damage.first().map(|damage| format!("{}: {}", damage.place, damage.what));
     for damage in &found.damage {

@@ -45,6 +45,7 @@ mod recovery;
 mod runs;
 pub mod scrub;
 mod set_aside;
+mod shard_losses;
 mod shard_store;
 pub mod sorted_store;
 mod stats;
@@ -78,9 +79,10 @@ pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use runs::{
     Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
-    DeviceWork, RunDisk, RunStore, SharedDevice,
+    DeviceWork, RunDisk, RunStore, SharedDevice, StoreDamage,
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
+pub use shard_losses::{LossAcceptance, damaged_keys};
 pub use shard_store::{FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 pub use sorted_store::{
     Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,

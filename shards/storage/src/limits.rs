@@ -230,6 +230,8 @@ pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The maximum number of damaged keys or files that a backup report lists individually. Any further ones are only
 /// counted.
 pub const BACKUP_LOSSES_MAX: usize = 1000;
+/// The bytes that a scheduled scrub reads between two saves of its position. A restart repeats at most this much.
+pub const SCRUB_SAVE_BYTES: u64 = 256 << 20;
 /// The size of the largest log segment that a scrub reads into memory, in bytes. rondo never writes a larger one.
 pub const SCRUB_SEGMENT_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
 /// The most files that one walk of a data directory visits; a shard has a few hundred.

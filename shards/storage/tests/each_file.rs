@@ -230,7 +230,14 @@ fn a_scrub_names_each_file_with_data_that_is_lost_under_a_running_node() {
     drop((live(Past::Killed, &own, "a"), live(Past::Killed, &other, "b")));
     let scrub = |data: &Path| {
         let (shard, never) = (data.join(SHARD), AtomicBool::new(false));
-        let mut found = check_shard_store(&shard, &keyring(), &Wounds::default(), 0, &JobProgress::default(), &never);
+        let mut found = check_shard_store(
+            &shard,
+            &keyring(),
+            &Wounds::default(),
+            Default::default(),
+            &JobProgress::default(),
+            &never,
+        );
         found.add(check_shard_files(&shard, &keyring()));
         found.add(check_shard_log(&shard, &keyring(), 0, &never));
         let parts = damaged_parts(data, &keyring()).expect("an identity").into_iter().map(|(place, _)| place);

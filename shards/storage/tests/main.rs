@@ -3,6 +3,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod accepted_losses;
 mod backup;
 mod compression;
 mod crash_states;

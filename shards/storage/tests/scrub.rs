@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use rondo_protocol::ring::Token;
-use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store};
+use rondo_storage::scrub::{
+    ScrubOptions, Scrubbed, check_shard_files, check_shard_log, check_shard_store, forget_scrub_position,
+};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     Engine, JobProgress, Lsn, Manifest, RecoverOptions, RunStore, STORE_DIR, SegmentId, SortedEntry, StdDisk,
@@ -10,13 +12,20 @@ use rondo_storage::{
 };
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::keyring;
 use crate::support::{Shard, small_options, token};
 
 fn check_store(path: &Path, known: &Wounds) -> Scrubbed {
-    check_shard_store(path, &keyring(), known, 0, &JobProgress::default(), &AtomicBool::new(false))
+    check_shard_store(
+        path,
+        &keyring(),
+        known,
+        ScrubOptions::default(),
+        &JobProgress::default(),
+        &AtomicBool::new(false),
+    )
 }
 
 #[test]
@@ -25,22 +34,14 @@ fn a_damaged_object_is_named_and_becomes_a_wound_once_until_it_is_written_again(
     shard(directory.path());
     let sound = check_store(directory.path(), &Wounds::default());
     assert_eq!((sound.objects, sound.damaged, sound.cut_short), (1000, 0, None), "{:?}", sound.damage);
-    let stored = [&token(5).0.to_be_bytes()[..], b"key-5", &[5; 100]].concat();
     let store = directory.path().join(STORE_DIR);
-    let runs = || {
-        fs::read_dir(&store).expect("a store").map(|file| file.expect("a file").path()).filter(|path| path.is_file())
-    };
-    let found = runs().find_map(|path| {
-        let bytes = fs::read(&path).expect("readable");
-        Some((path, bytes.windows(stored.len()).position(|window| window == stored)?))
-    });
-    let (run, at) = found.expect("the record");
-    flip(&run, at + 20);
+    rot(directory.path(), 5);
 
     let found = check_store(directory.path(), &Wounds::default());
     assert_eq!((found.objects, found.damaged), (1000, 1), "{}", said(&found));
     assert!(said(&found).contains(&format!("token {:032x}", token(5))), "{}", said(&found));
     assert!(!said(&found).contains("key-5"), "the text reaches the log");
+    assert_eq!(found.damage[0].routed.as_deref(), Some(&b"key-5"[..]));
     let [wound] = &found.wounds[..] else { panic!("{:?}", found.wounds) };
     assert_eq!((wound.from, wound.to, wound.upto, wound.keys), (token(5), token(5), Lsn(6), Some(1)));
     let mut known = Wounds::default();
@@ -53,6 +54,50 @@ fn a_damaged_object_is_named_and_becomes_a_wound_once_until_it_is_written_again(
     let entry = SortedEntry { token: token(5), routed: b"key-5", object: Some(&object), lsn: Lsn(5000) };
     write_checkpoint(&mut runs, &table_of([entry], Lsn(5000))).expect("written");
     assert_eq!(check_store(directory.path(), &Wounds::default()).damaged, 0, "nobody needs it any more");
+}
+
+#[test]
+fn a_scheduled_scrub_reports_a_wound_at_once_and_continues_where_it_was_interrupted() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    shard(path);
+    let mut keys: Vec<u64> = (0..1000).collect();
+    keys.sort_by_key(|key| token(*key));
+    rot(path, keys[300]);
+    let resume = || {
+        let stop = AtomicBool::new(false);
+        let interrupt = |_: &[Wound]| stop.store(true, Ordering::Release);
+        let options = ScrubOptions { rest_times: 0, resumes: true, on_wounds: Some(&interrupt) };
+        check_shard_store(path, &keyring(), &Wounds::default(), options, &JobProgress::default(), &stop)
+    };
+    let first = resume();
+    assert!((300..1000).contains(&first.objects), "{}", first.objects);
+    assert_eq!(check_store(path, &Wounds::default()).objects, 1000, "another scrub checks everything");
+
+    let mut runs = RunStore::on(StdDisk::open(path.join(STORE_DIR), &keyring()).expect("a disk")).expect("a store");
+    let object = Bytes::from_static(b"later");
+    let entry = SortedEntry { token: token(5000), routed: b"key-5000", object: Some(&object), lsn: Lsn(5000) };
+    write_checkpoint(&mut runs, &table_of([entry], Lsn(5000))).expect("written");
+    let rest = resume();
+    assert_eq!((first.objects + rest.objects, rest.damaged, rest.wounds.len()), (1000, 1, 0), "{}", said(&rest));
+    assert_eq!(resume().objects, 0, "this shard has ended, while others may not have");
+
+    forget_scrub_position(path, &keyring()).expect("removed");
+    assert_eq!(resume().objects, first.objects);
+    fs::write(path.join(STORE_DIR).join("scrubbed"), "nonsense").expect("writable");
+    assert_eq!(resume().objects, first.objects);
+}
+
+/// Changes a byte of the record of `key` in the runs of a [`shard`].
+fn rot(shard_path: &Path, key: u64) {
+    let stored = [&token(key).0.to_be_bytes()[..], format!("key-{key}").as_bytes(), &[key as u8; 100]].concat();
+    let files = fs::read_dir(shard_path.join(STORE_DIR)).expect("a store").map(|file| file.expect("a file").path());
+    let found = files.filter(|path| path.is_file()).find_map(|path| {
+        let bytes = fs::read(&path).expect("readable");
+        Some((path, bytes.windows(stored.len()).position(|window| window == stored)?))
+    });
+    let (run, at) = found.expect("the record");
+    flip(&run, at + 20);
 }
 
 /// A shard on a real disk: some checkpointed records, then a log of several segments.

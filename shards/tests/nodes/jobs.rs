@@ -28,8 +28,15 @@ fn a_job_that_asks_for_a_checkpoint_finds_all_that_was_acknowledged() {
     drop(sender);
     let count = || {
         let start = begun.recv_timeout(LONG).expect("it runs");
-        check_shard_store(&start.directory, &Keyring::PLAIN, &Wounds::default(), 0, &JobProgress::default(), &never)
-            .objects
+        check_shard_store(
+            &start.directory,
+            &Keyring::PLAIN,
+            &Wounds::default(),
+            Default::default(),
+            &JobProgress::default(),
+            &never,
+        )
+        .objects
     };
     assert_eq!(count() + count(), 50);
     assert!(begun.recv_timeout(LONG).is_err(), "when jobs end, so do their channels");

@@ -10,17 +10,19 @@
 
 mod live;
 
-use std::fmt::Display;
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use rondo_protocol::ring::Token;
 use rondo_storage::scrub::missing_files;
-use rondo_storage::{Identity, Keyring, NodeDir, SetAside, StdDisk, Wound, Wounds, run_ready};
+use rondo_storage::{
+    Identity, Keyring, LossAcceptance, NodeDir, SetAside, StdDisk, StorageError, Wound, Wounds, damaged_keys, run_ready,
+};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::files::{set_aside_in, shard_path};
+use crate::admin_api::damage::DamagedKey;
 use crate::cli::arguments::parse_address;
 use crate::cli::cluster_key::ClusterKeyFlag;
 use crate::cli::connection::admin_port::find;
@@ -36,6 +38,9 @@ pub(crate) enum DamageCommand {
     List {
         #[command(flatten)]
         place: Place,
+        /// Only name the damaged keys of this keyspace on a running node; needs just the right to read it
+        #[arg(long, value_name = "NAME", conflicts_with = "data")]
+        keyspace: Option<String>,
         #[command(flatten)]
         key: ClusterKeyFlag,
         /// Print one JSON object
@@ -64,6 +69,7 @@ pub(crate) enum DamageCommand {
 
 const LIST_HELP: &str = "Examples:
   rondo damage list --admin 127.0.0.1:7602
+  rondo damage list --addr 127.0.0.1:7600 --keyspace carts
   rondo damage list --data /var/lib/rondo --json
 
 A node repairs lost data from the other replicas automatically, and forwards the affected requests until then. Repair needs all
@@ -82,7 +88,8 @@ const ACCEPT_HELP: &str = "Examples:
 writes held only by the lost replica are lost. If the node restarts before repair completes, accept again.
 
 --data: the node must be stopped. If the keys have other replicas, start it instead: it repairs itself. After the loss is
-accepted, the keys read as absent or return older values, and a read at R = 1 cannot detect that.";
+accepted, the keys read as absent or return older values, and a read at R = 1 cannot detect that. The command reads the
+records within the wounds, and removes the damaged ones, so that they are not found again.";
 
 /// Selects the node: by its data directory, or by an address if it is running.
 #[derive(clap::Args, Debug)]
@@ -125,14 +132,17 @@ struct ListedWound {
     what: String,
     found_at_unix: u64,
     vnodes: Vec<u16>,
+    /// The key of a wound of a single token, if a run has its name.
+    key: Option<DamagedKey>,
 }
 
 /// Runs `rondo damage`.
 pub(crate) fn run(command: DamageCommand) -> Outcome {
     match command {
-        DamageCommand::List { place, key, json } => match &place.data {
-            Some(data) => list(data, &key.keyring()?, json),
-            None => live::list(&place.admin()?, json),
+        DamageCommand::List { place, keyspace, key, json } => match (&place.data, keyspace) {
+            (Some(data), _) => list(data, &key.keyring()?, json),
+            (None, Some(keyspace)) => live::list_keys(&place.admin()?, keyspace, json),
+            (None, None) => live::list(&place.admin()?, json),
         },
         DamageCommand::Accept { place, vnode, key, yes, json } => match &place.data {
             Some(data) => accept(data, &key.keyring()?, yes, json),
@@ -143,7 +153,7 @@ pub(crate) fn run(command: DamageCommand) -> Outcome {
 
 fn list(data: &Path, keyring: &Keyring, json: bool) -> Outcome {
     let identity = Identity::read(data)?;
-    let shards = damage_of(data, keyring, &identity);
+    let shards: Vec<_> = (0..identity.shards).map(|shard| damage_of(data, keyring, &identity, shard, None)).collect();
     let aside = set_aside_in(data);
     let object = json!({
         "data": data.display().to_string(), "node": identity.node_name, "shards": &shards,
@@ -161,14 +171,9 @@ fn list(data: &Path, keyring: &Keyring, json: bool) -> Outcome {
 
 fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
     let directory = NodeDir::open_for_tool(data, keyring, unix_millis() / 1000)?;
-    let identity = directory.identity().clone();
-    let shards = damage_of(data, keyring, &identity);
-    let told = |out: &mut dyn Write| describe(out, &shards);
-    let accepted = if yes || is_whole(&shards) { Ok(()) } else { confirm(told) };
-    let accepted =
-        accepted.and_then(|()| (0..identity.shards).try_for_each(|shard| accept_in(data, keyring, &identity, shard)));
+    let accepted = accept_in(data, keyring, directory.identity(), yes);
     directory.close_as_found(false)?;
-    accepted?;
+    let shards = accepted?;
     show(json, &json!({ "data": data.display().to_string(), "accepted": &shards }), |out| {
         let count = shards.iter().flat_map(|shard| &shard.wounds).count();
         writeln!(
@@ -179,10 +184,18 @@ fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
     })
 }
 
-fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) -> Result<(), Failure> {
-    let failed = |error: &dyn Display| Failure::new(Exit::Failed, format!("shard {shard}: {error}"));
-    let disk = StdDisk::open(shard_path(data, identity, shard), keyring).map_err(|error| failed(&error))?;
-    run_ready(Wounds::accept(&disk)).map(drop).map_err(|error| failed(&error))
+/// Accepts the losses of all shards of a locked data directory, and returns them.
+fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, yes: bool) -> Result<Vec<ShardDamage>, Failure> {
+    let failed = |shard: u16| move |error: StorageError| Failure::new(Exit::Failed, format!("shard {shard}: {error}"));
+    let plan = |shard| LossAcceptance::plan(&shard_path(data, identity, shard), keyring).map_err(failed(shard));
+    let plans = (0..identity.shards).map(plan).collect::<Result<Vec<_>, _>>()?;
+    let listed = |(shard, plan): (u16, &LossAcceptance)| damage_of(data, keyring, identity, shard, Some(plan.wounds()));
+    let shards: Vec<ShardDamage> = (0..).zip(&plans).map(listed).collect();
+    if !yes && !is_whole(&shards) {
+        confirm(|out| describe(out, &shards))?;
+    }
+    (0..).zip(plans).try_for_each(|(shard, plan)| plan.apply(identity.engine).map_err(failed(shard)))?;
+    Ok(shards)
 }
 
 /// Asks the user on the terminal to accept a data loss. The callback `told` first prints what was lost. Fails unless
@@ -201,31 +214,36 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
     if answer.trim() == "yes" { Ok(()) } else { Err(Failure::new(Exit::Refused, "cancelled: no loss was accepted")) }
 }
 
-/// Returns the token ranges in which each shard has lost data. Changes nothing on disk.
-fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<ShardDamage> {
-    let read = |shard| {
-        let path = shard_path(data, identity, shard);
+/// Returns the token ranges in which a shard has lost data: `planned`, or else the recorded ones. Changes nothing on
+/// disk.
+fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16, planned: Option<&Wounds>) -> ShardDamage {
+    let path = shard_path(data, identity, shard);
+    let read = || {
         // Check that the shard's directory exists, because `StdDisk::open` would create a missing one.
         if !path.is_dir() {
             return Err(format!("{} does not exist", path.display()));
         }
-        let disk = StdDisk::open(path, keyring).map_err(|error| error.to_string())?;
-        let wounds = run_ready(Wounds::read(&disk)).map_err(|error| error.to_string())?;
-        Ok(wounds.iter().map(|wound| listed_wound(wound, shard, identity)).collect::<Vec<_>>())
+        let disk = StdDisk::open(&path, keyring).map_err(|error| error.to_string())?;
+        run_ready(Wounds::read(&disk)).map_err(|error| error.to_string())
     };
-    let unrecorded = |shard| match missing_files(&shard_path(data, identity, shard), keyring).as_deref() {
-        Ok([]) => None,
+    let recorded = match read() {
+        Ok(wounds) => wounds,
+        Err(problem) => return ShardDamage { shard, wounds: Vec::new(), problem: Some(problem) },
+    };
+    let wounds = planned.unwrap_or(&recorded);
+    let names = damaged_keys(&path, keyring, wounds);
+    let problem = match missing_files(&path, keyring).as_deref() {
+        Ok([]) => names.as_ref().err().map(|error| format!("cannot read the names of the damaged keys: {error}")),
         Ok(files) => Some(format!("missing or replaced: {}; the next start records the loss", files.join(", "))),
         Err(error) => Some(error.to_string()),
     };
-    let describe = |shard| match read(shard) {
-        Ok(wounds) => ShardDamage { shard, wounds, problem: unrecorded(shard) },
-        Err(problem) => ShardDamage { shard, wounds: Vec::new(), problem: Some(problem) },
-    };
-    (0..identity.shards).map(describe).collect()
+    let names = names.unwrap_or_default();
+    let key_of = |wound: &Wound| DamagedKey::of_routed(names.get(&wound.from).filter(|_| wound.from == wound.to)?);
+    let wounds = wounds.iter().map(|wound| listed_wound(wound, key_of(wound), shard, identity)).collect();
+    ShardDamage { shard, wounds, problem }
 }
 
-fn listed_wound(wound: &Wound, shard: u16, identity: &Identity) -> ListedWound {
+fn listed_wound(wound: &Wound, key: Option<DamagedKey>, shard: u16, identity: &Identity) -> ListedWound {
     let vnode = |token: Token| (token.0 >> (128 - u32::from(identity.vnode_bits))) as u16;
     let touched = vnode(wound.from)..=vnode(wound.to);
     ListedWound {
@@ -237,6 +255,7 @@ fn listed_wound(wound: &Wound, shard: u16, identity: &Identity) -> ListedWound {
         what: wound.what.clone(),
         found_at_unix: wound.found_at_unix,
         vnodes: touched.filter(|&vnode| vnode % identity.shards == shard).collect(),
+        key,
     }
 }
 
@@ -249,7 +268,7 @@ fn describe(out: &mut dyn Write, shards: &[ShardDamage]) -> std::io::Result<()> 
         if let Some(problem) = problem {
             writeln!(out, "shard {shard}: {problem}")?;
         }
-        for ListedWound { from, to, keys, cause, what, found_at_unix, vnodes, .. } in wounds {
+        for ListedWound { from, to, keys, cause, what, found_at_unix, vnodes, key, .. } in wounds {
             let keys = keys.map_or("an unknown number of".to_owned(), |keys| keys.to_string());
             let place = match vnodes.as_slice() {
                 [] => "no vnode of this shard".to_owned(),
@@ -258,6 +277,7 @@ fn describe(out: &mut dyn Write, shards: &[ShardDamage]) -> std::io::Result<()> 
             };
             writeln!(out, "shard {shard}: {keys} keys of {place}, tokens {from} to {to}")?;
             writeln!(out, "    {cause}, found at {found_at_unix}: {what}")?;
+            key.iter().try_for_each(|key| writeln!(out, "    {key}"))?;
         }
     }
     Ok(())

@@ -67,7 +67,10 @@ pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
     arguments.job.perform(&SCRUB, order, "state", |out, result: &ScrubResult| {
         let ScrubResult { objects, files, bytes, damaged, damage } = result;
         writeln!(out, "{objects} objects and {files} files, {}: {damaged} damaged places", HumanBytes(*bytes))?;
-        damage.iter().try_for_each(|damage| writeln!(out, "  {}: {}", damage.place, damage.what))
+        damage.iter().try_for_each(|damage| {
+            writeln!(out, "  {}: {}", damage.place, damage.what)?;
+            damage.key.iter().try_for_each(|key| writeln!(out, "    {key}"))
+        })
     })
 }
 

@@ -12,7 +12,7 @@
 //! ```
 //! | Part | Modules |
 //! |---|---|
-//! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`] |
+//! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`], [`damage`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`share`] |
 //! | compaction | [`compaction`] |
 //! | rate limits | [`rate_limit`] |
@@ -23,6 +23,7 @@
 
 mod compaction;
 mod compression;
+mod damage;
 mod directory;
 mod file;
 mod fill_page;
@@ -48,6 +49,7 @@ mod transfer;
 pub use compaction::Compacted;
 pub(crate) use compression::DictionaryTable;
 pub use compression::{CompressedBytes, CompressionSettings};
+pub use damage::StoreDamage;
 pub(crate) use directory::{live_runs, look};
 pub(crate) use file::format::entries;
 pub(crate) use file::handle::RunHandle;
@@ -71,5 +73,5 @@ pub use rate_limit::device_load::{DeviceLoad, DeviceMeter, DeviceOperation};
 pub use rate_limit::pace::{DeviceLimiter, DeviceWork};
 pub use run_disk::RunDisk;
 pub(crate) use share::{Share, shard_of};
-pub(crate) use side_file::{awaits_encryption, read_side_file, write_side_file};
+pub(crate) use side_file::{awaits_encryption, read_side_file, remove_file, write_side_file};
 pub use store::RunStore;

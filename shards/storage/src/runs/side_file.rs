@@ -60,7 +60,7 @@ pub(crate) fn awaits_encryption<D: RunDisk>(disk: &D, name: &str) -> bool {
 }
 
 /// Removes a file that may not exist.
-pub(super) fn remove_file<D: RunDisk>(disk: &D, name: &str) -> io::Result<()> {
+pub(crate) fn remove_file<D: RunDisk>(disk: &D, name: &str) -> io::Result<()> {
     match run_ready(disk.remove(name)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),

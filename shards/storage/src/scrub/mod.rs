@@ -5,11 +5,13 @@
 //! replaces and removes files meanwhile; a file that has disappeared is damage only if the shard still needs it.
 
 mod files;
+mod position;
 mod store;
 
 pub use files::{check_shard_files, check_shard_log, missing_files};
+pub use position::forget_scrub_position;
 pub(crate) use store::StretchCheck;
-pub use store::check_shard_store;
+pub use store::{ScrubOptions, check_shard_store};
 
 use crate::limits::BACKUP_LOSSES_MAX;
 use crate::wounds::Wound;
@@ -18,9 +20,12 @@ use serde::Serialize;
 /// One piece of damage found by a scrub.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// The location of the damage: a file and byte offset, or a token and key.
+    /// The location of the damage: a file and byte offset, and the token of a record. It names no key.
     pub place: String,
     pub what: String,
+    /// The routed key of a damaged record. Show it only to users who may read its keyspace.
+    #[serde(skip)]
+    pub routed: Option<Vec<u8>>,
 }
 
 /// The findings of a scrub so far.
@@ -43,9 +48,13 @@ pub struct Scrubbed {
 
 impl Scrubbed {
     pub fn note(&mut self, place: String, what: String) {
+        self.note_damage(Damage { place, what, routed: None });
+    }
+
+    fn note_damage(&mut self, damage: Damage) {
         self.damaged += 1;
         if self.damage.len() < BACKUP_LOSSES_MAX {
-            self.damage.push(Damage { place, what });
+            self.damage.push(damage);
         }
     }
 

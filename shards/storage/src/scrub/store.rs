@@ -1,103 +1,211 @@
 //! Scrubs a sorted store: verifies the checksums in its runs.
 
-use super::Scrubbed;
+use super::position::ScrubPosition;
+use super::{Damage, Scrubbed};
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
+use crate::error::is_unreadable;
 use crate::job_progress::JobProgress;
 use crate::keys::{split_stored_key, token_at};
-use crate::limits::MERGE_AHEAD_BYTES;
+use crate::limits::{MERGE_AHEAD_BYTES, SCRUB_SAVE_BYTES};
 use crate::record::Lsn;
 use crate::runs::{
-    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, entries, live_runs, look, missing_runs,
+    Kind, ReadAhead, Run, RunDisk, RunName, SharedDevice, Source, SpareThrottle, entries, live_runs, look, missing_runs,
 };
 use crate::set_aside::unix_seconds;
-use crate::sorted_store::STORE_DIR;
+use crate::sorted_store::{STORE_DIR, is_damage};
 use crate::wounds::{Wound, Wounds};
+use core::cell::OnceCell;
+use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicBool, Ordering};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
+/// How a scrub of a sorted store proceeds. The default checks everything, without pauses.
+#[derive(Clone, Copy, Default)]
+pub struct ScrubOptions<'a> {
+    /// The scrub sleeps after each block of keys, this many times as long as checking the block took.
+    pub rest_times: u32,
+    /// True if the scrub continues at the saved position, and saves its own; see [`super::forget_scrub_position`].
+    pub resumes: bool,
+    /// Receives the new wounds after each block, so that their repair does not wait for the end of the scrub.
+    pub on_wounds: Option<WoundReceiver<'a>>,
+}
+
+type WoundReceiver<'a> = &'a dyn Fn(&[Wound]);
+
+/// A scrub of one sorted store. It reads one block of keys at a time, and has no time limit.
+struct StoreScrub<'a> {
+    path: PathBuf,
+    disk: StdDisk,
+    known: &'a Wounds,
+    options: ScrubOptions<'a>,
+    progress: &'a JobProgress,
+    is_cancelled: &'a AtomicBool,
+    rate_limiter: SpareThrottle,
+    /// `None` until the runs are listed, unless a position was saved.
+    position: Option<ScrubPosition>,
+    /// The value of `found.bytes` when the position was last saved.
+    saved_at_bytes: u64,
+    found: Scrubbed,
+}
+
 /// Verifies every record in a shard's sorted store, blocking the calling thread. The store may be in use.
 ///
-/// To limit the load, the scrub sleeps after each block of keys. The sleep lasts `rest_times` times as long as checking
-/// the block took. `known` lists the token ranges already recorded as lost. Damage within them is counted, but is not
-/// reported as a new loss.
+/// `known` lists the token ranges already recorded as lost. Damage within them is counted, but is not reported as a new
+/// loss.
 pub fn check_shard_store(
     shard_path: &Path,
     keyring: &Keyring,
     known: &Wounds,
-    rest_times: u32,
+    options: ScrubOptions<'_>,
     progress: &JobProgress,
     is_cancelled: &AtomicBool,
 ) -> Scrubbed {
-    let (path, mut found) = (shard_path.join(STORE_DIR), Scrubbed::default());
+    let path = shard_path.join(STORE_DIR);
+    let (disk, mut found) = (StdDisk::of_existing(path.clone(), keyring), Scrubbed::default());
+    let position = options.resumes.then(|| ScrubPosition::read(&disk)).flatten();
+    if let Some(ScrubPosition { damaged: damaged @ 1.., .. }) = position {
+        found.note(path.display().to_string(), format!("{damaged} damaged places were found before an interruption"));
+        found.damaged = damaged;
+    }
     let rate_limiter = SpareThrottle::new(SharedDevice::of(shard_path));
-    let mut check = || -> io::Result<()> {
-        let disk = StdDisk::of_existing(path.clone(), keyring);
-        let missing = match missing_runs(&StdDisk::of_existing(shard_path.to_owned(), keyring), &disk) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                found.note(shard_path.join("inventory").display().to_string(), error.to_string());
-                Vec::new()
-            }
-            missing => missing?,
-        };
-        missing.iter().for_each(|(file, what)| found.note(path.join(file).display().to_string(), what.clone()));
-        let names = live_runs(&disk)?;
-        for (place, (name, _)) in (0..).zip(&names) {
-            if missing.iter().any(|(file, _)| *file == name.to_string()) {
-                continue;
-            }
-            let run = match Run::open(&disk, &name.to_string(), *name) {
-                // Skip a file that compaction has removed in the meantime. It needs no scrub, because compaction has
-                // just read it.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    found.note(path.join(name.to_string()).display().to_string(), error.to_string());
-                    continue;
-                }
-                run => run?,
-            };
-            found.files += 1;
-            if 0 < run.damaged_tables()? {
-                let what = "one of the two copies of the file's dictionaries is damaged".to_owned();
-                found.note(path.join(name.to_string()).display().to_string(), what);
-            }
-            // Lock the file, so that compaction punches no more holes in it. Check only the token ranges that
-            // compaction has not replaced, because the rest may already be holes.
-            run.keep_whole();
-            let live = live_runs(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
-            let mut check = StretchCheck::new(&run, path.join(name.to_string()));
-            let stretches = |tokens: TokenRange| run.stretches_in(tokens).map(move |stretch| (stretch, tokens));
-            for (stretch, tokens) in live.into_iter().flatten().flat_map(stretches) {
-                if is_cancelled.load(Ordering::Acquire) {
-                    return Ok(());
-                }
-                let (began, before) = (Instant::now(), (found.objects, found.bytes));
-                check.check(stretch, tokens, &mut found, &|key, lsn| has_newer(&disk, key, lsn))?;
-                progress.advance(found.objects - before.0, found.bytes - before.1, place, names.len() as u64);
-                thread::sleep(began.elapsed() * rest_times);
-                rate_limiter.spend(found.objects - before.0, found.bytes - before.1);
-            }
-        }
-        progress.advance(0, 0, 1, 1);
-        Ok(())
+    let mut scrub = StoreScrub {
+        path,
+        disk,
+        known,
+        options,
+        progress,
+        is_cancelled,
+        rate_limiter,
+        position,
+        saved_at_bytes: 0,
+        found,
     };
-    let outcome = check();
+    let outcome = scrub.check_runs(shard_path, keyring);
+    scrub.save_position();
+    let StoreScrub { path, mut found, .. } = scrub;
     found.cut_short = outcome.err().map(|error| format!("{}: {error}", path.display()));
-    found.wounds.retain(|wound| known.covers(wound.from).is_none_or(|known| known.to < wound.to));
     tracing::debug!(store = %path.display(), objects = found.objects, damaged = found.damaged, "scrubbed a store");
     found
 }
 
-/// True if the store has a record of `key` newer than `lsn`. Damage to the record at `lsn` is then harmless, because
-/// compaction will drop that record.
-fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
+impl StoreScrub<'_> {
+    fn check_runs(&mut self, shard_path: &Path, keyring: &Keyring) -> io::Result<()> {
+        let missing = match missing_runs(&StdDisk::of_existing(shard_path.to_owned(), keyring), &self.disk) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                self.found.note(shard_path.join("inventory").display().to_string(), error.to_string());
+                Vec::new()
+            }
+            missing => missing?,
+        };
+        for (file, what) in &missing {
+            self.found.note(self.path.join(file).display().to_string(), what.clone());
+        }
+        let mut names: Vec<RunName> = live_runs(&self.disk)?.into_iter().map(|(name, _)| name).collect();
+        names.sort_unstable_by_key(|name| name.number);
+        let last_run = names.last().map_or(0, |name| name.number);
+        let start = *self.position.get_or_insert(ScrubPosition { run: 0, token: Token::MIN, last_run, damaged: 0 });
+        names.retain(|name| name.number <= start.last_run);
+        for (place, name) in (0..).zip(&names).filter(|(_, name)| start.run <= name.number) {
+            let first = if name.number == start.run { start.token } else { Token::MIN };
+            let is_missing = missing.iter().any(|(file, _)| *file == name.to_string());
+            if !is_missing && self.check_run(*name, first, (place, names.len() as u64))?.is_break() {
+                return Ok(());
+            }
+        }
+        self.set_position(start.last_run.saturating_add(1), Token::MIN);
+        self.progress.advance(0, 0, 1, 1);
+        Ok(())
+    }
+
+    /// Checks a run from the token `first` on. It is number `place` of `all`. Breaks if the scrub is cancelled.
+    fn check_run(&mut self, name: RunName, first: Token, (place, all): (u64, u64)) -> io::Result<ControlFlow<()>> {
+        self.set_position(name.number, first);
+        let file = self.path.join(name.to_string());
+        let run = match Run::open(&self.disk, &name.to_string(), name) {
+            // Skip a file that compaction has removed in the meantime. It needs no scrub, because compaction has just
+            // read it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ControlFlow::Continue(())),
+            Err(error) if is_lost(&error) => {
+                self.found.note(file.display().to_string(), error.to_string());
+                return Ok(ControlFlow::Continue(()));
+            }
+            run => run?,
+        };
+        self.found.files += 1;
+        if 0 < run.damaged_tables()? {
+            let what = "one of the two copies of the file's dictionaries is damaged".to_owned();
+            self.found.note(file.display().to_string(), what);
+        }
+        // Lock the file, so that compaction punches no more holes in it. Check only the token ranges that compaction
+        // has not replaced, because the rest may already be holes.
+        run.keep_whole();
+        let live = live_runs(&self.disk)?.into_iter().find(|(other, _)| *other == name).map(|(_, live)| live);
+        let rest = TokenRange { first, last: Token::MAX };
+        let mut check = StretchCheck::new(&run, file);
+        let stretches = |tokens: TokenRange| run.stretches_in(tokens).map(move |stretch| (stretch, tokens));
+        let ranges = live.into_iter().flatten().filter_map(|live| live.intersection(rest));
+        for (stretch, tokens) in ranges.flat_map(stretches) {
+            self.set_position(name.number, tokens.first.max(run.tokens_of(stretch).first));
+            if self.is_cancelled.load(Ordering::Acquire) {
+                return Ok(ControlFlow::Break(()));
+            }
+            if self.saved_at_bytes + SCRUB_SAVE_BYTES <= self.found.bytes {
+                self.save_position();
+            }
+            let (began, sources, mut found) = (Instant::now(), OnceCell::new(), Scrubbed::default());
+            let sources = || sources.get_or_init(|| look(&self.disk).unwrap_or_default());
+            let checked = check.check(stretch, tokens, &mut found, &|key, lsn| has_newer(sources(), name, key, lsn));
+            let (objects, bytes) = (found.objects, found.bytes);
+            self.add(found);
+            checked?;
+            self.progress.advance(objects, bytes, place, all);
+            thread::sleep(began.elapsed() * self.options.rest_times);
+            self.rate_limiter.spend(objects, bytes);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Adds the findings of one block.
+    fn add(&mut self, mut found: Scrubbed) {
+        found.wounds.retain(|wound| self.known.covers(wound.from).is_none_or(|known| known.to < wound.to));
+        if let Some(on_wounds) = self.options.on_wounds.filter(|_| !found.wounds.is_empty()) {
+            on_wounds(&found.wounds);
+        }
+        self.found.add(found);
+    }
+
+    fn set_position(&mut self, run: u32, token: Token) {
+        let damaged = self.found.damaged;
+        self.position = self.position.map(|position| ScrubPosition { run, token, damaged, ..position });
+    }
+
+    fn save_position(&mut self) {
+        self.saved_at_bytes = self.found.bytes;
+        if let Some(position) = self.position.filter(|_| self.options.resumes) {
+            position.write(&self.disk);
+        }
+    }
+}
+
+/// True if another run than `own` has replaced the record of `key` at `lsn`. Damage to that record is then harmless,
+/// because compaction will drop it. The removal that accepts a loss has the LSN of the lost record.
+fn has_newer(sources: &[Source<StdDisk>], own: RunName, key: &[u8], lsn: Lsn) -> bool {
     let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(token_at(key)));
-    let is_newer = |source: &Source<StdDisk>| matches!(source.run.find(key), Ok(Some(entry)) if lsn < entry.lsn);
-    look(disk).is_ok_and(|sources| sources.iter().filter(counts).any(is_newer))
+    let is_newer = |Source { run, .. }: &Source<StdDisk>| {
+        let Ok(Some(entry)) = run.find(key) else { return false };
+        lsn < entry.lsn || entry.spot.kind == Kind::Removed && own.area.last < run.name.area.first
+    };
+    sources.iter().filter(counts).any(is_newer)
+}
+
+/// True if the data is corrupt, or the disk cannot return it. The scrub goes on after such an error.
+fn is_lost(error: &io::Error) -> bool {
+    is_damage(error) || is_unreadable(error)
 }
 
 /// Verifies one run block by block, in ascending order. Checks both the key index and the records of each block.
@@ -143,7 +251,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
             let what = match run.read(key, entry.spot, &mut self.records) {
                 Ok(record) if record.kind() != Kind::Lost => continue,
                 Ok(_) => "the record was already damaged when it was copied to this data file".to_owned(),
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
+                Err(error) if is_lost(&error) => error.to_string(),
                 Err(error) => return Err(error),
             };
             if is_replaced(key, entry.lsn) {
@@ -153,7 +261,8 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
             // The log and users who may not read the key see this text.
             let (offset, keyspace) =
                 (entry.spot.offset, crate::keys::keyspace_of(routed).unwrap_or_default().escape_ascii());
-            found.note(format!("{file} at byte {offset}: token {token:032x}, keyspace {keyspace}"), what);
+            let place = format!("{file} at byte {offset}: token {token:032x}, keyspace {keyspace}");
+            found.note_damage(Damage { place, what, routed: Some(routed.to_vec()) });
             let what = "a stored object is damaged";
             found.wounds.push(Wound::of_store(TokenRange::single(token), entry.lsn, Some(1), what, unix_seconds()));
         }

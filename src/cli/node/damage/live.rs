@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use super::confirm;
-use crate::admin_api::damage::{ACCEPT_LOSS, AcceptOrder, DAMAGE, DamageReport, UncertainRange};
+use crate::admin_api::damage::{ACCEPT_LOSS, AcceptOrder, DAMAGE, DAMAGED_KEYS, DamageReport, UncertainRange};
 use crate::cli::Outcome;
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::http_client::AdminAddress;
@@ -16,6 +16,16 @@ const VNODES_NAMED: usize = 16;
 /// Runs `rondo damage list --admin`: prints the lost data of a running node.
 pub(super) fn list(admin: &AdminAddress, is_json: bool) -> Outcome {
     call(admin, &DAMAGE, ())?.show(is_json, |out, damage| describe(out, admin, damage))
+}
+
+/// Runs `rondo damage list --keyspace`: prints the damaged keys of one keyspace of a running node.
+pub(super) fn list_keys(admin: &AdminAddress, keyspace: String, is_json: bool) -> Outcome {
+    call(admin, &DAMAGED_KEYS, keyspace)?.show(is_json, |out, list| {
+        if list.keys.is_empty() {
+            writeln!(out, "no key of this keyspace is named as damaged; the keys of a lost range have no names")?;
+        }
+        list.keys.iter().try_for_each(|key| writeln!(out, "damaged: {key}"))
+    })
 }
 
 /// Runs `rondo damage accept --admin`: tells a running node to accept its data loss.
@@ -68,6 +78,7 @@ fn describe(out: &mut dyn Write, admin: &AdminAddress, damage: &DamageReport) ->
     if !uncertain.is_empty() {
         writeln!(out, "Any writes held only by these two replicas are lost; a backup may have them.")?;
     }
+    damage.keys.iter().flatten().try_for_each(|key| writeln!(out, "damaged: {key}"))?;
     match damage.wounds {
         0 if waiting.is_empty() => writeln!(out, "nothing is missing"),
         0 => Ok(()),

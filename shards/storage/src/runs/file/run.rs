@@ -211,6 +211,13 @@ impl<D: RunDisk> Run<D> {
         Ok(entries(&summary).find(|(found, _)| *found == key).map(|(_, entry)| entry))
     }
 
+    /// Returns the stored key that has `token`, if the run's key index has one.
+    pub(crate) fn key_at(&self, token: Token) -> io::Result<Option<Vec<u8>>> {
+        let Some(at) = self.stretch_of(token) else { return Ok(None) };
+        let summary = self.summary(at, &mut ReadAhead::default())?;
+        Ok(entries(&summary).find(|(key, _)| token_at(key) == token).map(|(key, _)| key.to_vec()))
+    }
+
     /// Returns the number of the key index block that may contain `token`, or `None` if the token precedes all blocks.
     pub(in crate::runs) fn stretch_of(&self, token: Token) -> Option<usize> {
         self.stretches.partition_point(|stretch| stretch.token <= token).checked_sub(1)
