@@ -27,17 +27,17 @@ pub fn damaged_keys(shard_path: &Path, keyring: &Keyring, wounds: &Wounds) -> io
     }
     let sources = look(&StdDisk::of_existing(shard_path.join(STORE_DIR), keyring))?;
     for token in tokens {
+        let mut found = Vec::new();
         for source in sources.iter().filter(|source| source.tokens.iter().any(|live| live.contains(token))) {
-            let key = match source.run.key_at(token) {
+            match source.run.keys_at(token) {
                 // Another run may have the key too.
-                Err(error) if is_damage(&error) => None,
-                key => key?,
-            };
-            if let Some((_, routed)) = key.as_deref().and_then(split_stored_key) {
-                keys.insert(token, routed.to_vec());
-                break;
+                Err(error) if is_damage(&error) => {}
+                more => found.extend(more?),
             }
         }
+        // If several keys share the token, the one with an unreadable record is meant.
+        let key = found.iter().min_by_key(|(_, is_readable)| *is_readable).and_then(|(key, _)| split_stored_key(key));
+        keys.extend(key.map(|(_, routed)| (token, routed.to_vec())));
     }
     Ok(keys)
 }

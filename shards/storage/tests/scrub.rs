@@ -7,8 +7,8 @@ use rondo_storage::scrub::{
 };
 use rondo_storage::testing::table_of;
 use rondo_storage::{
-    Engine, JobProgress, Lsn, Manifest, RecoverOptions, RunStore, STORE_DIR, SegmentId, SortedEntry, StdDisk,
-    StoreLimits, WalLimits, Wound, WoundCause, Wounds, run_ready, write_checkpoint,
+    Engine, JobProgress, LossAcceptance, Lsn, Manifest, RecoverOptions, RunStore, STORE_DIR, SegmentId, SortedEntry,
+    StdDisk, StoreLimits, WalLimits, Wound, WoundCause, Wounds, damaged_keys, run_ready, write_checkpoint,
 };
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,6 +54,28 @@ fn a_damaged_object_is_named_and_becomes_a_wound_once_until_it_is_written_again(
     let entry = SortedEntry { token: token(5), routed: b"key-5", object: Some(&object), lsn: Lsn(5000) };
     write_checkpoint(&mut runs, &table_of([entry], Lsn(5000))).expect("written");
     assert_eq!(check_store(directory.path(), &Wounds::default()).damaged, 0, "nobody needs it any more");
+}
+
+#[test]
+fn the_key_of_a_wound_has_a_name_and_is_not_found_again_once_its_loss_is_accepted() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    shard(path);
+    rot(path, 5);
+    let wounds = Wounds::from(check_store(path, &Wounds::default()).wounds);
+    let disk = StdDisk::open(path, &keyring()).expect("it is there");
+    let mut manifest = run_ready(Manifest::read(&disk)).expect("sound").expect("there");
+    run_ready(wounds.note(&disk, &mut manifest)).expect("noted");
+    assert_eq!(damaged_keys(path, &keyring(), &wounds).expect("read"), [(token(5), b"key-5".to_vec())].into());
+
+    let acceptance = LossAcceptance::plan(path, &keyring()).expect("read");
+    assert_eq!(acceptance.wounds(), &wounds);
+    acceptance.apply(Engine::Sled).expect("applied");
+    let again = check_store(path, &Wounds::default());
+    assert_eq!(again.damaged, 0, "{}", said(&again));
+    let (mut shard, sorted) = Shard::open_in(path, Engine::Sled, small_options());
+    assert!(shard.recovered.store.wounds().is_empty());
+    assert_eq!([5, 6, 2999].map(|key| shard.get(&*sorted, key).is_some()), [false, true, true]);
 }
 
 #[test]

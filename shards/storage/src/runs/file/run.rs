@@ -211,11 +211,13 @@ impl<D: RunDisk> Run<D> {
         Ok(entries(&summary).find(|(found, _)| *found == key).map(|(_, entry)| entry))
     }
 
-    /// Returns the stored key that has `token`, if the run's key index has one.
-    pub(crate) fn key_at(&self, token: Token) -> io::Result<Option<Vec<u8>>> {
-        let Some(at) = self.stretch_of(token) else { return Ok(None) };
+    /// Returns the stored keys that have `token`, each with whether its record can be read.
+    pub(crate) fn keys_at(&self, token: Token) -> io::Result<Vec<(Vec<u8>, bool)>> {
+        let Some(at) = self.stretch_of(token) else { return Ok(Vec::new()) };
         let summary = self.summary(at, &mut ReadAhead::default())?;
-        Ok(entries(&summary).find(|(key, _)| token_at(key) == token).map(|(key, _)| key.to_vec()))
+        let is_readable = |key: &[u8], spot| self.object(key, spot, &mut ReadAhead::default()).is_ok();
+        let found = entries(&summary).filter(|(key, _)| token_at(key) == token);
+        Ok(found.map(|(key, entry)| (key.to_vec(), is_readable(key, entry.spot))).collect())
     }
 
     /// Returns the number of the key index block that may contain `token`, or `None` if the token precedes all blocks.
