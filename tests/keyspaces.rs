@@ -35,6 +35,12 @@ fn a_small_keyspace_beside_a_large_one_is_listed_counted_and_dropped() {
             cluster.node(0).restart();
         }
         assert!(eventually(|| listed() == Some(3)), "one page has all keys");
+        let scanned = || metric(admin, "rondo_list_scanned_keys_total");
+        let reads_few = || {
+            let before = scanned();
+            listed() == Some(3) && eventually(|| before < scanned()) && scanned() - before < 100.0
+        };
+        assert!(eventually(reads_few), "the names of the large keyspace are not read");
         let is_near = |(keys, is_estimate): (Option<u64>, Value)| {
             is_estimate == true && keys.is_some_and(|keys| keys.abs_diff(LARGE_KEYS) < LARGE_KEYS / 10)
         };

@@ -35,6 +35,7 @@ mod hostile;
 mod http_login;
 mod keyspaces;
 mod linters;
+mod listings;
 mod logs;
 mod manual;
 mod memory;
