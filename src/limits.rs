@@ -258,8 +258,8 @@ pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
 /// Maximum number of rounds in a cluster backup. A topology change causes another round, in which members with an
 /// outdated backup are backed up again.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
-/// A cluster backup gives up on a member that reports no progress for this long. A member reports none while it
-/// verifies its previous backup, so this timeout must be longer than that step.
+/// A cluster backup gives up on a member that reports no progress for this long. The longest step without a report is a
+/// checkpoint, or reading one finished file again for its checksum.
 pub(crate) const BACKUP_STALL_MAX: Duration = Duration::from_secs(30 * 60);
 /// Time between two checks of the backup schedule.
 pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);

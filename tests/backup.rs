@@ -113,6 +113,36 @@ fn a_backup_under_load_and_its_increment_restore_every_key_into_a_larger_cluster
 }
 
 #[test]
+fn an_increment_reports_its_reads_and_compares_nothing_after_a_restart_or_a_kill() {
+    let mut cluster = TestCluster::start(1, 2);
+    let backups = cluster.directory.path().join("backups");
+    fill_much(&cluster);
+    let full = create(&cluster, 0, &backups, &[]);
+    let number = |of: &Value, field: &str| of[field].as_u64().unwrap_or_else(|| panic!("no {field}: {of}"));
+    assert!(number(&full, "bytes") < number(&full, "read_bytes") && full["compared_share"].is_null(), "{full}");
+    let mut stored = number(&full, "bytes");
+    for round in ["running", "stopped", "killed"] {
+        cluster.connect().put("one", round, &options("default")).expect("stored");
+        match round {
+            "stopped" => cluster.node(0).stop(),
+            "killed" => cluster.node(0).kill(),
+            _ => {}
+        }
+        if round != "running" {
+            cluster.node(0).restart();
+            cluster.wait_until_in_sync();
+        }
+        let made = create(&cluster, 0, &backups, &[]);
+        assert_eq!((number(&made, "records"), made["compared_share"].as_f64()), (1, Some(0.0)), "{round}: {made}");
+        assert!(
+            number(&made, "read_bytes") < 512 << 10 && number(&made, "verified_bytes") == stored,
+            "{round}: {made}"
+        );
+        stored += number(&made, "bytes");
+    }
+}
+
+#[test]
 fn one_order_backs_up_every_member_and_one_name_restores_all_of_it() {
     let mut cluster = TestCluster::start(3, 1);
     let backups = cluster.directory.path().join("backups");

@@ -138,6 +138,15 @@ pub(crate) struct BackupResult {
     /// Since 0.2.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) good: Option<bool>,
+    /// The bytes read from the files of the node and of backups, without `verified_bytes`. Absent up to 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) read_bytes: Option<u64>,
+    /// The bytes of earlier backups that were read to verify them. Absent up to 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) verified_bytes: Option<u64>,
+    /// The share of the ring in which an increment has compared all keys with its parents. Absent up to 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) compared_share: Option<f64>,
     /// The fields of a later version, which the coordinator of a cluster backup passes on.
     #[serde(flatten)]
     pub(crate) unknown: Map<String, Value>,

@@ -13,8 +13,8 @@ use rondo_protocol::view::Keyspace;
 use rondo_shards::{JobStart, Node};
 use rondo_storage::Keyring;
 use rondo_storage::backup::{
-    BackupCoverage, BackupError, BackupManifest, Chain, KeyspaceRule, Partial, Repository, ShardPart, ShardSnapshot,
-    backup_id, copy_shard, millis_of,
+    BackupCoverage, BackupError, BackupManifest, Chain, CopiedShard, KeyspaceRule, Partial, Repository, ShardBookmark,
+    ShardPart, ShardSnapshot, backup_id, copy_shard, millis_of,
 };
 use serde_json::Map;
 
@@ -42,8 +42,19 @@ pub(super) struct Plan {
     scheduled: Option<ScheduledPlace>,
 }
 
-/// A shard's state after its checkpoint, and a snapshot of its data files.
-type Store = (JobStart, ShardSnapshot);
+/// A shard's state after its checkpoint, its bookmark, and a snapshot of its data files.
+type Store = (JobStart, ShardBookmark, ShardSnapshot);
+
+/// What a backup has read.
+#[derive(Clone, Copy)]
+struct Reads {
+    /// The bytes of earlier backups that were verified.
+    verified_bytes: u64,
+    /// The bytes that the copies of the shards have read.
+    copy_bytes: u64,
+    /// The mean of [`CopiedShard::compared_share`].
+    compared_share: f64,
+}
 
 /// Validates a backup request against the node's state. If the destination is a directory, also checks that it can be
 /// opened and that the requested parent backup is suitable. For S3, which may be slow to respond, the backup job makes
@@ -99,11 +110,16 @@ pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), No
 
 pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
     let made = plan.open(RetryPolicy::Patient { stop: Arc::clone(&job.stop) }).and_then(|repository| {
-        let base = plan.next_in(&repository).choose()?;
-        match make(lifecycle, plan, &repository, &base, job) {
+        let verification = job.follow(1).remove(0);
+        let base = plan.next_in(&repository).choose(&|bytes| {
+            verification.bytes.fetch_add(bytes, Ordering::Relaxed);
+            if job.stop.load(Ordering::Acquire) { Err(BackupError::Cut) } else { Ok(()) }
+        })?;
+        let verified_bytes = verification.bytes.load(Ordering::Relaxed);
+        match make(lifecycle, plan, &repository, &base, verified_bytes, job) {
             Err(BackupError::Parent(why)) if plan.order.parent.is_none() && !job.is_cancelled() => {
                 job.stop.store(false, Ordering::Release);
-                make(lifecycle, plan, &repository, &Base::Full(Some(format!("its parent: {why}"))), job)
+                make(lifecycle, plan, &repository, &Base::Full(Some(format!("its parent: {why}"))), verified_bytes, job)
             }
             made => made,
         }
@@ -143,6 +159,7 @@ fn make(
     plan: &Plan,
     repository: &Repository,
     base: &Base,
+    verified_bytes: u64,
     job: &Job,
 ) -> Result<Ended, BackupError> {
     let (mut manifest, parents) = match base {
@@ -158,24 +175,33 @@ fn make(
     let now = unix_millis().max(plan.common.as_deref().and_then(millis_of).unwrap_or(0));
     let head = repository.next_head(&manifest.node, plan.disk, now)?;
     let partial = repository.begin(&manifest.id, &manifest.node)?;
-    let copied = look(lifecycle, plan, &mut manifest, head.order, job).and_then(|stores| {
-        manifest.shards = stores.iter().map(|(start, _)| empty_part(start, parents)).collect();
+    let copied = look(lifecycle, plan, repository, &mut manifest, head.order, job).and_then(|stores| {
+        manifest.shards = stores.iter().map(|(start, ..)| empty_part(start, parents)).collect();
         partial.make_resumable(&manifest);
-        copy(&manifest, parents, &partial, stores, job)
+        let (bookmarks, snapshots): (Vec<_>, _) =
+            stores.into_iter().map(|(_, bookmark, taken)| (bookmark, taken)).unzip();
+        Ok((copy(&manifest, parents, &partial, snapshots, job)?, bookmarks))
     });
-    match copied {
-        Ok(shards) => manifest.shards = shards,
+    let (shards, bookmarks) = match copied {
+        Ok(copied) => copied,
         Err(error) => {
             partial.discard();
             return Err(error);
         }
-    }
+    };
+    let reads = Reads {
+        verified_bytes,
+        copy_bytes: shards.iter().map(|shard| shard.read_bytes).sum(),
+        compared_share: shards.iter().map(|shard| shard.compared_share).sum::<f64>() / shards.len() as f64,
+    };
+    manifest.shards = shards.into_iter().map(|shard| shard.part).collect();
     let path = partial.finish(&manifest)?;
     repository.write_head(head, &manifest)?;
-    Ok(describe(&manifest, base, &path))
+    bookmarks.iter().for_each(ShardBookmark::confirm);
+    Ok(describe(&manifest, base, &path, reads))
 }
 
-fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
+fn describe(manifest: &BackupManifest, base: &Base, path: &Path, reads: Reads) -> Ended {
     let losses = manifest.losses();
     let (full_because, resumes) = match base {
         Base::Full(why) => (why.as_ref(), false),
@@ -195,6 +221,9 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
         common: common.cloned(),
         epoch: manifest.cover.as_ref().map(|cover| cover.epoch),
         good: Some(is_good && judge([manifest]).is_whole() == Some(true)),
+        read_bytes: Some(reads.copy_bytes),
+        verified_bytes: Some(reads.verified_bytes),
+        compared_share: manifest.parent.is_some().then_some(reads.compared_share),
         unknown: Map::new(),
     };
     let (state, message) = match losses.first() {
@@ -212,6 +241,7 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
 fn look(
     lifecycle: &Lifecycle,
     plan: &Plan,
+    repository: &Repository,
     manifest: &mut BackupManifest,
     order: u64,
     job: &Job,
@@ -224,7 +254,9 @@ fn look(
             return Err(BackupError::Cut);
         }
         let snapshot = |start: JobStart| {
-            ShardSnapshot::take(start.shard.0, &start.directory, &plan.keyring).map(|taken| (start, taken))
+            let prefix = prefix_of(plan.order.keyspace.as_deref());
+            let bookmark = ShardBookmark::set(&start.directory, &plan.keyring, repository, &prefix, start.upto);
+            ShardSnapshot::take(start.shard.0, &start.directory, &plan.keyring).map(|taken| (start, bookmark, taken))
         };
         let stores = starts.into_iter().map(snapshot).collect::<Result<_, _>>()?;
         let (topology, after) = (lifecycle.with_node(Node::topology).flatten(), view()?);
@@ -257,7 +289,7 @@ fn empty_part(start: &JobStart, parents: Option<&Chain>) -> ShardPart {
     let JobStart { shard, lineage, upto, hlc_bound, wounds, .. } = start;
     let after = parents.map_or(0, |chain| chain.newest().shards[usize::from(shard.0)].upto);
     let (lineage, hlc_bound, wounds) = (*lineage, *hlc_bound, wounds.clone());
-    ShardPart { shard: shard.0, lineage, upto: upto.0, after, hlc_bound, runs: Vec::new(), wounds }
+    ShardPart { shard: shard.0, lineage, upto: upto.0, after, hlc_bound, runs: Vec::new(), wounds, mark: None }
 }
 
 /// Copies every shard. The first error cancels the other copies.
@@ -265,13 +297,13 @@ fn copy(
     manifest: &BackupManifest,
     parents: Option<&Chain>,
     partial: &Partial,
-    stores: Vec<Store>,
+    snapshots: Vec<ShardSnapshot>,
     job: &Job,
-) -> Result<Vec<ShardPart>, BackupError> {
+) -> Result<Vec<CopiedShard>, BackupError> {
     let prefix = prefix_of(manifest.keyspace.as_deref());
-    let shards = stores.into_iter().zip(manifest.shards.clone()).collect();
-    let parts = on_each_shard(job, shards, |((_, snapshot), part), progress| {
-        let copied = copy_shard(&snapshot, part, &prefix, parents, partial, progress, &job.stop);
+    let shards = snapshots.into_iter().zip(manifest.shards.clone()).collect();
+    let parts = on_each_shard(job, shards, |(snapshot, part), progress| {
+        let copied = copy_shard(snapshot, part, &prefix, parents, partial, progress, &job.stop);
         copied.inspect_err(|_| job.stop.store(true, Ordering::Release))
     });
     // Report the original error, not the cancellations that it caused.

@@ -13,6 +13,8 @@ pub(super) enum Base {
     Full(Option<String>),
 }
 
+type OnVerified<'a> = &'a dyn Fn(u64) -> Result<(), BackupError>;
+
 /// The inputs for choosing the parent of a node's next backup, that is, the earlier backup on which it builds.
 pub(super) struct NextBackup<'a> {
     pub(super) repository: &'a Repository,
@@ -31,9 +33,13 @@ impl NextBackup<'_> {
         self.why_unfit(&self.repository.manifest(id)?).map_or(Ok(()), |why| Err(refusal(id, &why)))
     }
 
-    pub(super) fn choose(&self) -> Result<Base, BackupError> {
+    /// `on_verified` receives the bytes of earlier backups that were verified since its last call, and may cancel.
+    pub(super) fn choose(&self, on_verified: OnVerified<'_>) -> Result<Base, BackupError> {
         if let Some(id) = &self.order.parent {
-            return self.examine(id)?.map(|chain| Base::Increment(Box::new(chain))).map_err(|why| refusal(id, &why));
+            return self
+                .examine(id, on_verified)?
+                .map(|chain| Base::Increment(Box::new(chain)))
+                .map_err(|why| refusal(id, &why));
         }
         let BackupManifest { id, node, keyspace, .. } = self.manifest;
         let Some(newest) = self.repository.newest(node, keyspace.as_deref(), id)? else { return Ok(Base::Full(None)) };
@@ -58,7 +64,8 @@ impl NextBackup<'_> {
         if Chain::resolve(self.repository, &newest.id).is_ok_and(|chain| self.wants_full_after(&chain)) {
             return Ok(Base::Full(None));
         }
-        self.examine(&newest.id)?.map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
+        self.examine(&newest.id, on_verified)?
+            .map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
     }
 
     /// True if `parent` was made of another copy of the data directory. Chains of two copies stay apart, so that the
@@ -78,13 +85,13 @@ impl NextBackup<'_> {
 
     /// Checks whether the backup `id` can be the base of an incremental backup. Returns the chain of that backup and
     /// its ancestors, or the reason why it is unsuitable.
-    fn examine(&self, id: &str) -> Result<Result<Chain, String>, BackupError> {
+    fn examine(&self, id: &str, on_verified: OnVerified<'_>) -> Result<Result<Chain, String>, BackupError> {
         let chain = match Chain::resolve(self.repository, id) {
             Ok(chain) => chain,
             Err(error) => return Ok(Err(error.to_string())),
         };
         let why = match self.why_unfit(chain.newest()) {
-            None => chain.why_no_increment(self.manifest.created_unix.wrapping_mul(0x9e37_79b9) >> 16)?,
+            None => chain.why_no_increment(self.manifest.created_unix.wrapping_mul(0x9e37_79b9) >> 16, on_verified)?,
             why => why,
         };
         Ok(why.map_or(Ok(chain), Err))

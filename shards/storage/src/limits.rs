@@ -224,6 +224,22 @@ pub const BACKUP_READERS: usize = 16;
 /// The maximum number of bytes of earlier backups that are verified before an incremental backup builds on them. If
 /// those backups are larger, only a sample of their files is verified, a different one each time.
 pub const BACKUP_SAMPLE_BYTES: u64 = 512 << 20;
+/// The number of files of a shard's earlier backups that an increment opens, to see that they are readable.
+pub const BACKUP_FILES_PROBED: usize = 64;
+/// The most bookmarks of a store. Each destination of backups needs one, and a second one during a backup.
+pub const BOOKMARKS_MAX: usize = 64;
+/// The most steps in the journal of a store. Each has written a run, so together they have usually written more than a
+/// comparison reads. The file is rewritten for each step, and then has half a megabyte.
+pub const JOURNAL_STEPS_MAX: usize = 4096;
+/// The most purge lists of a store. An increment opens all of them at once.
+pub const PURGE_LISTS_MAX: usize = 256;
+/// The maximum size of one purge list, in bytes. Half of it is its summary, which the writer holds in memory.
+pub const PURGE_LIST_BYTES_MAX: u64 = 32 << 20;
+/// The purge lists of a store take at most the size of its key indexes divided by this number. If more keys are purged,
+/// the cost of a comparison is proportional to them too.
+pub const PURGE_LISTS_INDEX_PART: u64 = 8;
+/// The bytes that the purge lists of a small store may take.
+pub const PURGE_LISTS_BYTES_MIN: u64 = 1 << 20;
 /// The maximum size of a backup's manifest, in bytes. It is enough for 2^16 virtual nodes with several run files each,
 /// plus a margin.
 pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;

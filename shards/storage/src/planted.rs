@@ -68,6 +68,8 @@ pub enum StorageBug {
     BackupSkipsFills,
     /// Planted bug: an incremental backup skips a record because its parent has the same key and record number.
     IncrementTrustsRecordNumbers,
+    /// Planted bug: the journal omits the keys that a merge has purged, so an increment keeps their old values.
+    IncrementMissesPurges,
     /// Planted bug: `latest` passes over a later backup that a listing omits.
     LatestTrustsListing,
     /// Planted bug: a cluster backup counts as holding every key without the parts of a whole write quorum.

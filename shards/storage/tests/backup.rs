@@ -7,15 +7,17 @@ use proptest::prelude::*;
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::backup::{
     BackupCoverage, BackupError, BackupManifest, Bucket, Chain, CoverKeyspace, CoverMember, ListedFile, Losses, Medium,
-    MultipartUpload, Repository, ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
+    MultipartUpload, Repository, ShardBookmark, ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place,
+    verify_backup,
 };
 use rondo_storage::bulk::Import;
 use rondo_storage::testing::{MemoryBucket, import_of, table_of};
 use rondo_storage::{
-    Engine, JobProgress, Lsn, NodeDir, NodeDirOptions, PageLimits, RecoverOptions, RelayoutOptions, RunStore,
-    STORE_DIR, SortedEntry, SortedStore, StdDisk, StoreConfig, StoreLimits, WalLimits, Wound, WoundCause, open_shard,
-    relayout, write_checkpoint,
+    Engine, JobProgress, Lsn, NodeDir, NodeDirOptions, PageLimits, RecoverOptions, RelayoutOptions, RunLimits,
+    RunStore, STORE_DIR, SortedEntry, SortedStore, StdDisk, StoreConfig, StoreLimits, WalLimits, Wound, WoundCause,
+    open_shard, relayout, write_checkpoint,
 };
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -58,30 +60,46 @@ fn cover() -> BackupCoverage {
 }
 
 /// A node's shards, and the backups that are made of them.
-struct Node {
+pub struct Node {
     home: TempDir,
     repository: Repository,
-    contents: Contents,
+    pub contents: Contents,
+    /// The time up to which compaction purges.
+    pub horizon: u64,
+    pub limits: RunLimits,
+    pub writes_marks: bool,
+    /// The bytes that the last backup has read.
+    pub read_bytes: u64,
     lsn: u64,
     made: Vec<BackupManifest>,
     begun: u64,
 }
 
 impl Node {
-    fn new() -> Node {
+    pub fn new() -> Node {
         let home =
             tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir().expect("a directory");
         let medium = Medium::Directory(home.path().join("backups"));
         let repository = Repository::create(medium, &keyring(), CLUSTER).expect("an empty directory");
-        Node { home, repository, contents: Contents::new(), lsn: 0, made: Vec::new(), begun: 0 }
+        let (contents, limits, horizon, read_bytes, lsn, made, begun) = Default::default();
+        Node { home, repository, contents, horizon, limits, writes_marks: true, read_bytes, lsn, made, begun }
     }
 
     fn shard(&self, shard: u16) -> PathBuf {
         self.home.path().join(format!("shard-{shard}"))
     }
 
+    /// The run files of a shard, oldest first.
+    pub fn runs(&self, shard: u16) -> Vec<PathBuf> {
+        let files = fs::read_dir(self.shard(shard).join(STORE_DIR)).expect("a store");
+        let mut runs: Vec<PathBuf> = files.map(|file| file.expect("a file").path()).collect();
+        runs.retain(|path| path.to_string_lossy().contains("/run-"));
+        runs.sort();
+        runs
+    }
+
     /// Checkpoints these writes, and runs the merges that are then due. An empty object stands for a removal.
-    fn write(&mut self, writes: impl IntoIterator<Item = (u64, Vec<u8>)>) {
+    pub fn write(&mut self, writes: impl IntoIterator<Item = (u64, Vec<u8>)>) {
         let mut newest = BTreeMap::new();
         for (n, object) in writes {
             self.lsn += 1;
@@ -89,7 +107,8 @@ impl Node {
         }
         for shard in 0..SHARDS {
             let disk = StdDisk::open(self.shard(shard).join(STORE_DIR), &keyring()).expect("a disk");
-            let mut store = RunStore::on(disk).expect("a store");
+            let mut store = RunStore::with_limits(disk, self.limits, usize::MAX).expect("a store");
+            store.set_horizon(self.horizon);
             let own = newest.iter().filter(|((token, _), _)| (token.0 >> 126) as u16 % SHARDS == shard);
             let entries = own.map(|((token, routed), (lsn, object))| {
                 let object = Some(object).filter(|object| !object.is_empty());
@@ -105,7 +124,7 @@ impl Node {
     }
 
     /// Ingests these objects without the log, as a new replica does.
-    fn fill(&mut self, keys: core::ops::Range<u64>) {
+    pub fn fill(&mut self, keys: core::ops::Range<u64>) {
         for n in keys {
             let ((token, routed), object) = (key(n), Bytes::from(format!("filled {n}")));
             let disk = StdDisk::open(self.shard((token.0 >> 126) as u16 % SHARDS).join(STORE_DIR), &crate::keyring())
@@ -117,7 +136,7 @@ impl Node {
     }
 
     /// Backs up shards that have these wounds. Incremental if a backup exists already.
-    fn back_up(&mut self, wounds: &[Wound]) -> BackupManifest {
+    pub fn back_up(&mut self, wounds: &[Wound]) -> BackupManifest {
         self.try_backup(wounds).expect("copied")
     }
 
@@ -129,7 +148,7 @@ impl Node {
         let part = |shard: u16| {
             let after = parent.map_or(0, |parent| parent.shards[usize::from(shard)].upto);
             let (upto, wounds) = (self.lsn, wounds.to_vec().into());
-            ShardPart { shard, lineage: 9, upto, after, hlc_bound: 44, runs: Vec::new(), wounds }
+            ShardPart { shard, lineage: 9, upto, after, hlc_bound: 44, runs: Vec::new(), wounds, mark: None }
         };
         let mut manifest = BackupManifest {
             id,
@@ -145,18 +164,25 @@ impl Node {
             cover: Some(cover()),
         };
         partial.make_resumable(&manifest);
+        let mut bookmarks = Vec::new();
+        self.read_bytes = 0;
         for part in &mut manifest.shards {
-            let from = ShardSnapshot::take(part.shard, &self.shard(part.shard), &keyring()).expect("readable");
+            let (path, prefix) = (self.shard(part.shard), b"\x01\0k");
+            bookmarks.push(ShardBookmark::set(&path, &keyring(), &self.repository, prefix, Lsn(part.upto)));
+            let from = ShardSnapshot::take(part.shard, &path, &keyring()).expect("readable");
             let (parents, progress) = (chain.as_ref(), JobProgress::default());
-            *part = copy_shard(&from, part.clone(), b"\x01\0k", parents, &partial, &progress, &false.into())?;
+            let copied = copy_shard(from, part.clone(), prefix, parents, &partial, &progress, &false.into())?;
+            *part = ShardPart { mark: copied.part.mark.filter(|_| self.writes_marks), ..copied.part };
+            self.read_bytes += copied.read_bytes;
         }
         partial.finish(&manifest)?;
+        bookmarks.iter().for_each(ShardBookmark::confirm);
         self.made.push(manifest.clone());
         Ok(manifest)
     }
 
     /// The readable contents of a backup, and its losses.
-    fn read(&self, id: &str) -> (Contents, Losses) {
+    pub fn read(&self, id: &str) -> (Contents, Losses) {
         let mut reader = Chain::resolve(&self.repository, id).and_then(|chain| chain.read()).expect("a chain");
         let (mut contents, mut last) = (Contents::new(), None);
         while let Some(entry) = reader.next_entry().expect("it goes on") {
@@ -345,7 +371,8 @@ fn a_listing_names_missing_parents_and_files_and_needs_no_mark() {
 #[test]
 fn no_increment_rests_on_a_damaged_chain() {
     let (node, [full, increment]) = two_backups();
-    let objection = || Chain::resolve(&node.repository, &increment.id).and_then(|chain| chain.why_no_increment(3));
+    let objection =
+        || Chain::resolve(&node.repository, &increment.id).and_then(|chain| chain.why_no_increment(3, &|_| Ok(())));
     assert_eq!(objection().expect("readable"), None);
     let path = &node.files(&full)[0];
     let mut bytes = fs::read(path).expect("readable");
@@ -353,6 +380,32 @@ fn no_increment_rests_on_a_damaged_chain() {
     bytes[middle] ^= 1;
     fs::write(path, bytes).expect("writable");
     assert!(objection().expect("readable").is_some_and(|why| why.contains("is damaged")));
+}
+
+#[test]
+fn the_verification_of_a_chain_reports_its_progress_and_can_be_cancelled() {
+    let (node, [full, increment]) = two_backups();
+    let (chain, verified) = (Chain::resolve(&node.repository, &increment.id).expect("a chain"), Cell::new(0));
+    let count = |bytes| {
+        verified.set(verified.get() + bytes);
+        Ok(())
+    };
+    assert_eq!(chain.why_no_increment(0, &count).expect("readable"), None);
+    assert_eq!(verified.get(), full.bytes() + increment.bytes());
+    assert!(matches!(chain.why_no_increment(0, &|_| Err(BackupError::Cut)), Err(BackupError::Cut)));
+}
+
+#[test]
+fn an_increment_that_only_records_a_dropped_range_can_be_cancelled() {
+    let (node, [_, increment]) = two_backups();
+    let disk = StdDisk::open(node.shard(0).join(STORE_DIR), &keyring()).expect("a disk");
+    RunStore::on(disk).expect("a store").drop_ranges(&[TokenRange::ALL])().expect("dropped");
+    let chain = Chain::resolve(&node.repository, &increment.id).expect("a chain");
+    let partial = node.repository.begin(&backup_id(9_000_000, "n1"), "n1").expect("begun");
+    let from = ShardSnapshot::take(0, &node.shard(0), &keyring()).expect("readable");
+    let part = ShardPart { upto: node.lsn, after: node.lsn, ..ShardPart::default() };
+    let copied = copy_shard(from, part, b"", Some(&chain), &partial, &JobProgress::default(), &true.into());
+    assert!(matches!(copied, Err(BackupError::Cut)), "{copied:?}");
 }
 
 #[test]
@@ -599,11 +652,7 @@ fn a_run_that_vanished_from_the_store_is_a_loss_and_its_keys_are_not_recorded_as
         node.back_up(&[]);
         node.write((20..40).map(|n| (n, vec![2; 500])));
         node.write((30..50).map(|n| (n, vec![3; 10])));
-        let files = fs::read_dir(node.shard(0).join(STORE_DIR)).expect("a store");
-        let mut runs: Vec<PathBuf> = files.map(|file| file.expect("a file").path()).collect();
-        runs.retain(|path| path.to_string_lossy().contains("/run-"));
-        runs.sort();
-        fs::remove_file(&runs[vanished]).expect("each checkpoint has left a run");
+        fs::remove_file(&node.runs(0)[vanished]).expect("each checkpoint has left a run");
         let increment = node.back_up(&[]);
         assert!(increment.losses().concat().contains("was missing"), "run {vanished}: {:?}", increment.losses());
         let (left, _) = node.read(&increment.id);
@@ -689,7 +738,7 @@ fn a_bucket_is_read_once_with_several_requests_in_flight_and_an_increment_reads_
         node.write((0..3000).step_by(7).map(|n| (n, vec![1; 3000])));
         let for_increment = bucket.download(0, || {
             let chain = Chain::resolve(&node.repository, &full.id).expect("a chain");
-            assert_eq!(chain.why_no_increment(0).expect("readable"), None);
+            assert_eq!(chain.why_no_increment(0, &|_| Ok(())).expect("readable"), None);
             node.back_up(&[]);
         });
         assert!(for_increment < full.bytes() / 8, "{for_increment} of {}", full.bytes());
@@ -726,9 +775,7 @@ fn a_filled_run_that_vanished_or_was_replaced_is_a_loss_of_the_backup() {
             Import { placed_at: Some(TokenRange::new(token.0, token.0 + 1)), ..import_of(&table_of([entry], Lsn(0))) };
         RunStore::open(&path, &config).expect("a store").import(piece)().expect("written");
         assert_eq!(node.back_up(&[]).losses(), [""; 0]);
-        let files = fs::read_dir(&path).expect("a store").map(|file| file.expect("a file").path());
-        let mut runs: Vec<PathBuf> = files.filter(|path| path.to_string_lossy().contains("/run-")).collect();
-        runs.sort();
+        let runs = node.runs(0);
         fs::remove_file(&runs[1]).expect("the fill has left a run");
         if is_replaced {
             fs::copy(&runs[0], &runs[1]).expect("copied");

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use rondo_protocol::ring::Token;
 use rondo_storage::testing::table_of;
-use rondo_storage::{LogRecord, Lsn, MemorySortedStore, RunStore, SortedEntry, write_checkpoint};
+use rondo_storage::{LogRecord, Lsn, MemorySortedStore, RunStore, SortedEntry, SortedStore, write_checkpoint};
 
 use crate::support::golden::{from_text, golden, to_text};
 use crate::support::traced::TracedDisk;
@@ -57,6 +57,34 @@ fn beside_runs() -> TracedDisk {
     }
     store.compact().expect("counted");
     disk
+}
+
+/// The files of a store that has a backup, and has then purged a key and dropped a range.
+fn journaled() -> TracedDisk {
+    let disk = beside_runs();
+    let limits = rondo_storage::RunLimits { runs_merged: 3, ..Default::default() };
+    let mut store = RunStore::with_limits(disk.clone(), limits, usize::MAX).expect("opened");
+    rondo_storage::testing::BackupChain::default().back_up(&store, &TracedDisk::default()).expect("copied");
+    let removal = SortedEntry { token: Token(0), routed: b"key", object: None, lsn: Lsn(5) };
+    write_checkpoint(&mut store, &table_of([removal], Lsn(5))).expect("written");
+    store.compact().expect("merged");
+    store.drop_ranges(&[rondo_protocol::ring::TokenRange::new(1 << 126, u128::MAX)])().expect("dropped");
+    disk
+}
+
+#[test]
+fn the_files_of_the_journal_are_written_as_they_were() {
+    let disk = journaled();
+    let find = |prefix: &str| {
+        let found = disk.paths().into_iter().find(|path| path.starts_with(prefix));
+        found.unwrap_or_else(|| panic!("no {prefix} in {:?}", disk.paths()))
+    };
+    for (name, prefix) in [("journal-v1.hex", "journal"), ("lsns-v1.hex", "lsns-")] {
+        let bytes = disk.content(&find(prefix));
+        assert_eq!(to_text(&golden(name, &bytes)), to_text(&bytes), "{name}");
+    }
+    assert_eq!(find("bookmark-"), "bookmark-0000000000000000-0000000000000004");
+    assert!(disk.content(&find("purged-")).starts_with(b"RONDORUN"));
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod encrypted;
 mod engines;
 mod full_disk;
 mod golden;
+mod increments;
 mod lost_files;
 mod new_directory;
 mod node_dir;

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The number of bytes fetched from the start of an object when it is opened. This covers an encryption header, the
 /// first page of a run, and most manifests.
-const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
+pub(super) const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
 
 /// The part of those bytes that is kept of a larger object: the encryption header and the first page. All files of a
 /// chain are open at once.

@@ -8,8 +8,9 @@ use super::parallel::in_parallel;
 use super::reader::ChainReader;
 use super::repository::Repository;
 use crate::disk::Wrapped;
-use crate::limits::{BACKUP_CHAIN_MAX, BACKUP_SAMPLE_BYTES};
-use crate::runs::{RunName, Source};
+use crate::limits::{BACKUP_CHAIN_MAX, BACKUP_FILES_PROBED, BACKUP_SAMPLE_BYTES};
+use crate::runs::{RunChanges, RunName, Source};
+use core::sync::atomic::AtomicU64;
 use rondo_protocol::ring::TokenRange;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -65,11 +66,16 @@ impl Chain {
 
     /// Returns the reason why a new incremental backup cannot build on this backup chain, or `None` if it can. In a
     /// directory, the files are verified, or a sample of a large chain that `seed` selects. In a bucket only their lengths
-    /// are checked: object storage verifies its own data, and charges for downloads.
+    /// are checked: object storage verifies its own data, and charges for downloads. `on_verified` receives the
+    /// number of bytes verified since its last call, and ends the check with its error.
     ///
     /// # Errors
     /// The backup directory or bucket cannot currently be read.
-    pub fn why_no_increment(&self, seed: u64) -> Result<Option<String>, BackupError> {
+    pub fn why_no_increment(
+        &self,
+        seed: u64,
+        on_verified: &dyn Fn(u64) -> Result<(), BackupError>,
+    ) -> Result<Option<String>, BackupError> {
         let encrypts = self.repository.keyring().encrypts();
         if encrypts && self.keys.contains(&Wrapped::Plain) {
             return Ok(Some(
@@ -103,7 +109,7 @@ impl Chain {
                 break;
             }
             read += file.bytes;
-            match medium.scan(&format!("{id}/{}", file.name), &mut |_| Ok(())) {
+            match medium.scan(&format!("{id}/{}", file.name), &mut |piece| on_verified(piece.len() as u64)) {
                 Ok(found) if found == (file.bytes, file.crc32c) => {}
                 Ok(_) => return Ok(Some(format!("{id}: its file {} is damaged", file.name))),
                 Err(error) => return error.damage().map(Some),
@@ -117,18 +123,34 @@ impl Chain {
         BackupDisk::new(self.repository.medium(), &link.id, self.repository.keyring())
     }
 
-    /// Opens a shard's runs from all backups of the chain, oldest first.
-    pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<BackupDisk>>, BackupError> {
+    /// Opens those runs of a shard that `changes` must be compared with, oldest first. Of the others it checks the
+    /// footers of a sample that `seed` selects, which reveals a chain that was archived or may not be read.
+    pub(super) fn runs(
+        &self,
+        shard: u16,
+        changes: &RunChanges,
+        seed: u64,
+        read_bytes: &Arc<AtomicU64>,
+    ) -> Result<Vec<Source<BackupDisk>>, BackupError> {
         let parts = self.links.iter().map(|link| (link, &link.shards[usize::from(shard)]));
         let files = parts.flat_map(|(link, part)| (0..part.runs.len()).map(move |index| (link, part, index)));
+        let files: Vec<_> = files.zip(1..).collect();
+        let stride = files.len().div_ceil(BACKUP_FILES_PROBED).max(1) as u64;
         let open = |&((link, part, index), position): &((&BackupManifest, &ShardPart, usize), u32)| {
             let RunFile { name, from, to, .. } = &part.runs[index];
-            let run = self.disk_of(link).open_run(part, index, RunName::at(position));
-            let run =
-                run.map_err(|error| BackupError::of_parent(&self.repository.backup_path(&link.id).join(name), error))?;
-            Ok(Source { run: Arc::new(run), tokens: vec![TokenRange { first: *from, last: *to }] })
+            let mut disk = self.disk_of(link);
+            disk.read_bytes = read_bytes.clone();
+            let (tokens, run_name) = (vec![TokenRange { first: *from, last: *to }], RunName::at(position));
+            let source = if !changes.compared_in(&tokens).is_empty() {
+                disk.open_run(part, index, run_name).map(|run| Some(Source { run: Arc::new(run), tokens }))
+            } else if position == 1 || u64::from(position) % stride == seed % stride {
+                disk.open_footer(part, index, run_name).map(|_| None)
+            } else {
+                Ok(None)
+            };
+            source.map_err(|error| BackupError::of_parent(&self.repository.backup_path(&link.id).join(name), error))
         };
-        in_parallel(&files.zip(1..).collect::<Vec<_>>(), open).into_iter().collect()
+        in_parallel(&files, open).into_iter().filter_map(Result::transpose).collect()
     }
 
     /// Opens a reader that returns the newest record of each key in the chain, in ring order.

@@ -7,20 +7,29 @@ use super::chain::Chain;
 use super::error::BackupError;
 use super::manifest::{RunFile, ShardPart};
 use super::partial::Partial;
-use super::snapshot::ShardSnapshot;
+use super::snapshot::{Selection, ShardSnapshot};
 use crate::job_progress::JobProgress;
 use crate::keys::{split_stored_key, token_at};
 use crate::limits::{MERGE_AHEAD_BYTES, RunLimits};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::{Codec, Kind, Merged, Newest, RunDisk, RunWriter, Source, SpareThrottle};
+use crate::runs::{Codec, Kind, Merged, Newest, RunChanges, RunDisk, RunWriter, Source, SpareThrottle};
 use crate::set_aside::unix_seconds;
 use crate::wounds::Wound;
-use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::path::Path;
+
+/// The result of copying one shard.
+#[derive(Clone, Debug)]
+pub struct CopiedShard {
+    pub part: ShardPart,
+    /// The bytes that were read from the files of the shard and of backups.
+    pub read_bytes: u64,
+    /// The share of the ring in which all keys were read, from 0 to 1.
+    pub compared_share: f64,
+}
 
 /// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. Only keys that begin with
 /// `prefix` are copied; here a key includes its keyspace prefix. Records that the earlier backups in `parents` already
@@ -30,28 +39,33 @@ use std::path::Path;
 /// ranges in which the shard has lost data. In those ranges, a record is omitted if a newer version may have been lost.
 /// The same holds for the ranges of files that are missing from the snapshot.
 ///
-/// If `parents` has a key that the snapshot lacks, the shard has deleted the key and purged its tombstone. The backup
-/// records such a key as removed, unless the shard may have lost it.
+/// Where the shard's journal does not name the changes since `parents`, the keys of both are compared. If `parents` has a
+/// key that the snapshot lacks, the backup records it as removed, unless the shard may have lost it.
 pub fn copy_shard(
-    snapshot: &ShardSnapshot,
+    snapshot: ShardSnapshot,
     mut part: ShardPart,
     prefix: &[u8],
     parents: Option<&Chain>,
     to: &Partial,
     progress: &JobProgress,
     is_cancelled: &AtomicBool,
-) -> Result<ShardPart, BackupError> {
+) -> Result<CopiedShard, BackupError> {
     // A restore relies on LSNs that grow along a chain, to tell which records a damaged file may have replaced.
     if part.upto < part.after {
         let what = "has fewer records than in that backup, so its data directory was rolled back";
         return Err(BackupError::Parent(format!("shard {} {what}", part.shard)));
     }
-    part.wounds.extend(snapshot.losses(Lsn(part.upto)));
-    let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(part.shard))?;
-    let (rate_limiter, shard) = (SpareThrottle::new(snapshot.device()), part.shard);
+    let (shard, read_bytes) = (part.shard, snapshot.read_bytes.clone());
+    let rate_limiter = SpareThrottle::new(snapshot.device.clone());
+    let base = parents.and_then(|parents| parents.newest().shards[usize::from(shard)].mark);
+    let selection = snapshot.select(base, Lsn(part.upto));
+    let Selection { mark, changes, sources, losses } =
+        selection.map_err(|error| BackupError::Store { shard, what: error.to_string() })?;
+    part.wounds.extend(losses);
+    let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(shard, &changes, part.upto, &read_bytes))?;
     let on_file = &|file: &mut RunFile| to.add_file(shard, file);
     let target = CopyTarget { disk: to.disk(), path: &to.path(), run_bytes_max: to.run_bytes_max(), on_file };
-    let part = copy_records(snapshot.sources(), known, part, prefix, &target, &|token, bytes| {
+    let mut part = copy_records(sources, known, &changes, part, prefix, &target, &|token, bytes| {
         if is_cancelled.load(Ordering::Acquire) {
             return Err(BackupError::Cut);
         }
@@ -60,7 +74,10 @@ pub fn copy_shard(
         Ok(())
     })?;
     progress.advance(0, 0, 1, 1);
-    Ok(part)
+    part.mark = part.wounds.is_empty().then_some(mark);
+    let read_again: u64 = part.runs.iter().filter(|_| to.reads_files_again()).map(|file| file.bytes).sum();
+    let read_bytes = read_bytes.load(Ordering::Relaxed) + read_again;
+    Ok(CopiedShard { part, read_bytes, compared_share: changes.compared_share() })
 }
 
 /// The destination to which the files of a backup are written.
@@ -78,6 +95,7 @@ pub(crate) struct CopyTarget<'a, D: RunDisk> {
 pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     store: Vec<Source<S>>,
     parents: Vec<Source<D>>,
+    changes: &RunChanges,
     part: ShardPart,
     prefix: &[u8],
     to: &CopyTarget<'_, D>,
@@ -86,26 +104,36 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     let of_parent = |error| BackupError::of_parent(to.path.parent().unwrap_or(to.path), error);
     let unread = |error: io::Error| BackupError::Store { shard: part.shard, what: error.to_string() };
     let (mut files, mut lost) = (Files { to, part: &part, writer: None, done: Vec::new() }, Vec::new());
-    let mut parents = Merged::new(parents, MERGE_AHEAD_BYTES);
+    let compared = |Source { run, tokens }: Source<D>| Source { run, tokens: changes.compared_in(&tokens) };
+    let mut parents = Merged::new(parents.into_iter().map(compared), MERGE_AHEAD_BYTES);
     let mut known = Known { next: parents.next().map_err(of_parent)?, merged: parents, same: None };
-    let mut merged = Merged::new(store, MERGE_AHEAD_BYTES);
+    let merged = Merged::new(store, MERGE_AHEAD_BYTES);
+    let mut merged = if part.after == 0 { merged } else { merged.sparse() };
     loop {
         let newest = merged.next().map_err(unread)?;
-        while let Some(key) = known.missing_before(newest.as_ref().map(|newest| &newest.key[..])).map_err(of_parent)? {
-            if !part.wounds.doubt(token_at(&key), Lsn(0)) {
+        let next_key = newest.as_ref().map(|newest| &newest.key[..]);
+        while let Some(Newest { token, key, entry, .. }) = known.missing_before(next_key).map_err(of_parent)? {
+            on_key(token, 0)?;
+            if entry.spot.kind == Kind::Object && !part.wounds.doubt(token, Lsn(0)) {
                 files.append(&key, |writer| writer.append(&key, Lsn(part.upto), Kind::Removed, &[]))?;
             }
         }
         let Some(newest) = newest else { break };
         let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
         let lsn = newest.entry.lsn;
-        let is_unknown = !known.has(&newest);
-        let is_new = Lsn(part.after) < lsn || is_unknown && !is_planted(StorageBug::BackupSkipsFills);
+        let is_new = match changes.is_compared(token) {
+            true => Lsn(part.after) < lsn || !known.has(&newest) && !is_planted(StorageBug::BackupSkipsFills),
+            false => changes.since < lsn,
+        };
         if !is_new || !routed.starts_with(prefix) || part.wounds.doubt(token, lsn) {
             on_key(token, 0)?;
             continue;
         }
         on_key(token, newest.entry.plain_record_bytes(&newest.key))?;
+        if newest.entry.spot.kind == Kind::Removed {
+            files.append(&newest.key, |writer| writer.append(&newest.key, lsn, Kind::Removed, &[]))?;
+            continue;
+        }
         match merged.record(&newest) {
             Ok(record) if record.kind() != Kind::Lost => {
                 files.append(&newest.key, |writer| writer.copy(&record, &newest.entry, Codec::Plain))?;
@@ -134,13 +162,13 @@ struct Known<D: RunDisk> {
 }
 
 impl<D: RunDisk> Known<D> {
-    /// Returns the next key that is in the parent backups but not in the shard, which has deleted it and purged its
-    /// tombstone. The search stops at `key`, the shard's next key.
-    fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Bytes>> {
+    /// Returns the next record of the parent backups whose key the shard lacks. The search stops at `key`, the shard's
+    /// next key.
+    fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Newest>> {
         while let Some(known) = self.next.take_if(|known| key.is_none_or(|key| &known.key[..] <= key)) {
             self.next = self.merged.next()?;
-            if key != Some(&known.key[..]) && known.entry.spot.kind == Kind::Object {
-                return Ok(Some(known.key));
+            if key != Some(&known.key[..]) {
+                return Ok(Some(known));
             }
             self.same = Some(known);
         }

@@ -1,14 +1,15 @@
 //! Presents the directory of one backup as a [`Disk`], so that run files can be read and written both in a local
 //! directory and in a bucket.
 
-use super::bucket::ObjectFile;
+use super::bucket::{ObjectFile, START_BYTES};
 use super::manifest::ShardPart;
 use super::medium::Medium;
 use super::prefetch::Prefetch;
 use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, Disk, DiskFile, StdDisk, StdFile};
 use crate::record::Lsn;
-use crate::runs::{Run, RunName};
+use crate::runs::{Run, RunName, UnloadedRun};
+use core::sync::atomic::{AtomicU64, Ordering};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,17 +25,20 @@ pub(super) struct BackupDisk {
     uploaded: Checksums,
     /// Reads ahead in the objects that are opened through this value.
     pub(super) prefetch: Option<Arc<Prefetch>>,
+    /// Counts the bytes that the files of this value read.
+    pub(super) read_bytes: Arc<AtomicU64>,
 }
 
 pub(super) enum BackupFile {
     Local(StdFile),
-    Remote { data: DataFile<ObjectFile>, name: String, uploaded: Checksums },
+    Remote { data: DataFile<ObjectFile>, name: String, uploaded: Checksums, read_bytes: Arc<AtomicU64> },
 }
 
 impl BackupDisk {
     pub(super) fn new(medium: &Medium, directory: &str, keyring: &Keyring) -> BackupDisk {
         let (medium, keyring) = (medium.clone(), keyring.clone());
-        BackupDisk { medium, directory: directory.to_owned(), keyring, uploaded: Arc::default(), prefetch: None }
+        let (uploaded, read_bytes) = Default::default();
+        BackupDisk { medium, directory: directory.to_owned(), keyring, uploaded, prefetch: None, read_bytes }
     }
 
     /// Removes and returns the length and CRC-32C that were computed during the upload of the file `name`. The caller
@@ -48,12 +52,16 @@ impl BackupDisk {
     /// # Errors
     /// `InvalidData` if the file is damaged, or is an intact run that differs from the one in the manifest.
     pub(super) fn open_run(&self, part: &ShardPart, index: usize, name: RunName) -> io::Result<Run<BackupDisk>> {
-        let run = Run::open(self, &part.runs[index].name, name)?;
-        let found = (run.footer().since, run.footer().upto, run.stretches().first().map(|first| first.token));
-        if found != (Lsn(part.since(index)), Lsn(part.upto), Some(part.runs[index].from)) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the file belongs to another backup or shard"));
-        }
-        Ok(run)
+        let run = self.open_footer(part, index, name)?.load()?;
+        let is_listed = run.stretches().first().map(|first| first.token) == Some(part.runs[index].from);
+        is_listed.then_some(run).ok_or_else(foreign)
+    }
+
+    /// Like [`BackupDisk::open_run`], but reads and checks only the footer.
+    pub(super) fn open_footer(&self, part: &ShardPart, index: usize, name: RunName) -> io::Result<UnloadedRun<Self>> {
+        let run = UnloadedRun::open(self, &part.runs[index].name, name)?;
+        let is_listed = (run.footer().since, run.footer().upto) == (Lsn(part.since(index)), Lsn(part.upto));
+        is_listed.then_some(run).ok_or_else(foreign)
     }
 
     /// The path of `file` relative to the root of the repository.
@@ -63,14 +71,25 @@ impl BackupDisk {
 
     fn local(&self) -> io::Result<StdDisk> {
         match &self.medium {
-            Medium::Directory(path) => Ok(StdDisk::of_existing(path.join(&self.directory), &self.keyring)),
+            Medium::Directory(path) => {
+                Ok(StdDisk::of_existing(path.join(&self.directory), &self.keyring).counting(&self.read_bytes))
+            }
             Medium::Bucket(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
     fn remote(&self, name: &str, data: DataFile<ObjectFile>) -> BackupFile {
-        BackupFile::Remote { data, name: name.to_owned(), uploaded: self.uploaded.clone() }
+        BackupFile::Remote {
+            data,
+            name: name.to_owned(),
+            uploaded: self.uploaded.clone(),
+            read_bytes: self.read_bytes.clone(),
+        }
     }
+}
+
+fn foreign() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the file belongs to another backup or shard")
 }
 
 impl Disk for BackupDisk {
@@ -91,7 +110,9 @@ impl Disk for BackupDisk {
     async fn open(&self, path: &str) -> io::Result<BackupFile> {
         let Medium::Bucket(bucket) = &self.medium else { return self.local()?.open(path).await.map(BackupFile::Local) };
         let object = ObjectFile::open(bucket, &self.name_of(path), self.prefetch.clone())?;
-        Ok(self.remote(path, DataFile::resume(object, &self.keyring)?))
+        let data = DataFile::resume(object, &self.keyring)?;
+        self.read_bytes.fetch_add(data.content_bytes()?.min(START_BYTES), Ordering::Relaxed);
+        Ok(self.remote(path, data))
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -133,10 +154,11 @@ impl DiskFile for BackupFile {
     async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         match self {
             BackupFile::Local(file) => file.read_at(offset, bytes).await,
-            BackupFile::Remote { data, .. } => {
+            BackupFile::Remote { data, read_bytes, .. } => {
                 // Clamp the read to the file size, because a length taken from corrupt data can be arbitrarily large.
-                let left = data.content_bytes()?.saturating_sub(offset);
-                data.read(offset, left.min(bytes as u64) as usize)
+                let bytes = data.content_bytes()?.saturating_sub(offset).min(bytes as u64);
+                read_bytes.fetch_add(bytes, Ordering::Relaxed);
+                data.read(offset, bytes as usize)
             }
         }
     }
@@ -172,7 +194,7 @@ impl DiskFile for BackupFile {
     async fn close(self) -> io::Result<()> {
         match self {
             BackupFile::Local(file) => file.close().await,
-            BackupFile::Remote { data, name, uploaded } => {
+            BackupFile::Remote { data, name, uploaded, .. } => {
                 let checksum = data.into_file().finish()?;
                 uploaded.lock().unwrap_or_else(PoisonError::into_inner).insert(name, checksum);
                 Ok(())

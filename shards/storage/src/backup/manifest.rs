@@ -4,6 +4,7 @@ use super::bucket::ListedFile;
 use super::name::millis_of;
 use crate::checked_json::{CheckedJson, Fault};
 use crate::record::TokenNumber;
+use crate::runs::RunSetMark;
 use crate::wounds::{Wound, WoundCause, Wounds};
 use rondo_protocol::ring::Token;
 use serde::{Deserialize, Serialize};
@@ -104,6 +105,16 @@ pub struct CoverKeyspace {
 /// programs that read manifest version 3 reject unknown fields.
 const COVER: &str = "";
 
+/// The content of that entry.
+#[derive(Serialize, Deserialize)]
+struct StoredCover {
+    #[serde(flatten)]
+    cover: BackupCoverage,
+    /// [`ShardPart::mark`] of each shard; empty if none has one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    marks: Vec<Option<RunSetMark>>,
+}
+
 /// A keyspace and its conflict policy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -133,6 +144,10 @@ pub struct ShardPart {
     /// The ranges missing from the backup: data that the shard had already lost, and data that was unreadable during
     /// the backup.
     pub wounds: Wounds,
+    /// The runs of the shard that the backup and its parents are a complete copy of. `None` if the backup is unfinished,
+    /// has wounds, or was made by version 0.4.0 or earlier. It is stored with the cover.
+    #[serde(skip)]
+    pub mark: Option<RunSetMark>,
 }
 
 /// The manifest entry of one run file of a backup. The file has the same format as a run of the sorted store.
@@ -227,9 +242,11 @@ impl BackupManifest {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let Some(cover) = &self.cover else { return FORMAT.encode(self) };
+        let Some(cover) = self.cover.clone() else { return FORMAT.encode(self) };
         let mut whole = self.clone();
-        let cover = serde_json::to_string(cover).expect("plain data always serializes");
+        let has_marks = self.shards.iter().any(|part| part.mark.is_some());
+        let marks = self.shards.iter().filter(|_| has_marks).map(|part| part.mark).collect();
+        let cover = serde_json::to_string(&StoredCover { cover, marks }).expect("plain data always serializes");
         whole.keyspaces.push(KeyspaceRule { name: COVER.to_owned(), policy: cover });
         FORMAT.encode(&whole)
     }
@@ -239,7 +256,10 @@ impl BackupManifest {
         let cover = manifest.keyspaces.extract_if(.., |rule| rule.name == COVER).last();
         // Treat a stored topology that fails to parse as absent. The manifest's checksum is valid, so this is not
         // damage: a newer version of rondo wrote it.
-        manifest.cover = cover.and_then(|cover| serde_json::from_str(&cover.policy).ok());
+        if let Some(StoredCover { cover, marks }) = cover.and_then(|cover| serde_json::from_str(&cover.policy).ok()) {
+            manifest.cover = Some(cover);
+            manifest.shards.iter_mut().zip(marks).for_each(|(part, mark)| part.mark = mark);
+        }
         manifest.check().map_err(Fault::Bad)?;
         Ok(manifest)
     }

@@ -3,7 +3,7 @@
 //!
 //! A backup merges each shard's runs into new files, and is published with its manifest once all shards are copied. A
 //! restore either reads the newest record of each key and writes it to a cluster, or installs the files in a data
-//! directory (`place`).
+//! directory (`place`). An increment reads only what the journal of the runs names as changed (`runs::journal`).
 //!
 //! ```text
 //! copy_shard: the runs of a shard, merged ─► runs of the backup: DIR/ID.partial ──all shards──► manifest, rename: DIR/ID
@@ -13,6 +13,7 @@
 //! This module treats records as bytes. The caller decodes them, and merges the records that several nodes have for one
 //! key.
 
+mod bookmark;
 mod bucket;
 mod chain;
 mod copy;
@@ -31,9 +32,10 @@ mod repository;
 mod snapshot;
 mod verify;
 
+pub use bookmark::ShardBookmark;
 pub use bucket::{Bucket, ListedFile, MultipartUpload};
 pub use chain::Chain;
-pub use copy::copy_shard;
+pub use copy::{CopiedShard, copy_shard};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use copy::{CopyTarget, copy_records};
 pub use error::BackupError;

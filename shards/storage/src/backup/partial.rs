@@ -56,6 +56,11 @@ impl Partial {
         }
     }
 
+    /// True if each finished file is read again for its checksum.
+    pub(super) fn reads_files_again(&self) -> bool {
+        matches!(self.repository.medium(), Medium::Directory(_))
+    }
+
     /// Makes this backup resumable: if it is interrupted, the next backup can reuse its finished files. Has an effect
     /// only on backups in object storage. `manifest` must list all shards, with no files yet.
     pub fn make_resumable(&self, manifest: &BackupManifest) {

@@ -7,69 +7,100 @@ use super::error::BackupError;
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::record::Lsn;
-use crate::runs::{Layout, RunName, SharedDevice, Source, look, missing_runs};
+use crate::runs::{
+    Layout, RunChanges, RunInventory, RunName, RunSetMark, SharedDevice, Source, UnloadedRun, absent_runs,
+    look_at_footers,
+};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::STORE_DIR;
 use crate::wounds::Wound;
+use core::sync::atomic::AtomicU64;
 use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 /// A snapshot of a shard's store. It stays readable while the shard writes, compacts and removes files.
 pub struct ShardSnapshot {
-    runs: Vec<Source<StdDisk>>,
-    /// The runs that the inventory lists, and that are missing or were replaced by another file.
+    disk: StdDisk,
+    /// The live runs, each with the ranges in which it is live.
+    runs: Vec<(UnloadedRun<StdDisk>, Vec<TokenRange>)>,
+    inventory: RunInventory,
+    /// The runs that the inventory lists, and that are missing.
     missing: Vec<RunName>,
-    device: SharedDevice,
+    /// The device that holds the files, whose rate limiter paces the backup.
+    pub(super) device: SharedDevice,
+    /// Counts the bytes that are read from the files.
+    pub(super) read_bytes: Arc<AtomicU64>,
+}
+
+/// The part of a snapshot that a backup must read.
+pub(super) struct Selection {
+    pub(super) mark: RunSetMark,
+    pub(super) changes: RunChanges,
+    pub(super) sources: Vec<Source<StdDisk>>,
+    /// The ranges for which a file is missing or was replaced by another one.
+    pub(super) losses: Vec<Wound>,
 }
 
 impl ShardSnapshot {
-    /// Takes a snapshot of the shard in `shard_path`, which may be running.
+    /// Takes a snapshot of the shard in `shard_path`, which may be running. Reads one page of each run.
     pub fn take(shard: u16, shard_path: &Path, keyring: &Keyring) -> Result<ShardSnapshot, BackupError> {
         let failed = |error: io::Error| BackupError::Store { shard, what: error.to_string() };
-        let [home, store] =
-            [shard_path.to_owned(), shard_path.join(STORE_DIR)].map(|path| StdDisk::of_existing(path, keyring));
-        let runs = look(&store).map_err(failed)?;
-        let missing = match missing_runs(&home, &store) {
+        let read_bytes = Arc::default();
+        let [home, disk] = [shard_path.to_owned(), shard_path.join(STORE_DIR)]
+            .map(|path| StdDisk::of_existing(path, keyring).counting(&read_bytes));
+        let runs = look_at_footers(&disk).map_err(failed)?;
+        let (missing, inventory) = match absent_runs(&home, &disk) {
             // The shard rebuilds a damaged inventory from the files, so it would not reveal more than their names.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(shard, %error, "cannot use the inventory of the data files; checking only their names");
-                Vec::new()
+                Default::default()
             }
-            missing => missing.map_err(failed)?,
+            absent => absent.map_err(failed)?,
         };
         let missing = missing.iter().filter_map(|(file, _)| RunName::parse(file)).collect();
-        Ok(ShardSnapshot { runs, missing, device: SharedDevice::of(shard_path) })
+        Ok(ShardSnapshot { disk, runs, inventory, missing, device: SharedDevice::of(shard_path), read_bytes })
     }
 
-    /// The ranges for which a file is missing. `upto` is the record up to which the shard has checkpointed its log.
-    pub(super) fn losses(&self, upto: Lsn) -> Vec<Wound> {
-        let names: Vec<RunName> = self.runs.iter().map(|source| source.run.name).collect();
+    /// Loads the runs that may have changes since `base`, and closes the others. `upto` is the record up to which the
+    /// shard has checkpointed its log.
+    ///
+    /// A run that was replaced by another file gives a mark that the journal does not have. All runs are then loaded, so
+    /// its identity is checked.
+    pub(super) fn select(mut self, base: Option<RunSetMark>, upto: Lsn) -> io::Result<Selection> {
+        let footers: Vec<_> = self.runs.iter().map(|(run, _)| (run.name, run.footer())).collect();
+        let mark = RunSetMark::of(footers.iter().map(|(name, footer)| (*name, footer)));
+        let (changes, mut sources) = RunChanges::find(&self.disk, base, mark);
+        let gaps = self.gaps(upto);
+        for (run, tokens) in self.runs.into_iter().filter(|(run, live)| changes.may_be_in(&run.footer(), live)) {
+            let run = Arc::new(run.load()?);
+            self.missing.extend(self.inventory.check_identity(&run).is_err().then_some(run.name));
+            sources.push(changes.narrow(&self.disk, Source { run, tokens }));
+        }
+        Ok(Selection { mark, changes, sources, losses: losses(gaps, &self.missing, upto) })
+    }
+
+    /// The ranges for which the names and footers show that a file is missing, each with its last record.
+    fn gaps(&self, upto: Lsn) -> Vec<(TokenRange, Lsn)> {
+        let names: Vec<RunName> = self.runs.iter().map(|(run, _)| run.name).collect();
         let last = names.iter().map(|name| name.area.last).max().unwrap_or(0);
-        let found_upto = self.runs.iter().map(|source| source.run.footer().upto).max().unwrap_or_default();
+        let found_upto = self.runs.iter().map(|(run, _)| run.footer().upto).max().unwrap_or_default();
         let gaps = Layout::of(&names, &[]).gaps(|index| names[index as usize].area, last);
-        let since = |next: u32| self.runs[next as usize].run.footer().since;
+        let since = |next: u32| self.runs[next as usize].0.footer().since;
         let gaps = gaps.into_iter().map(|(area, next)| (area.tokens, next.map_or(found_upto, since)));
         // The loss of the newest run leaves no gap, but the store then ends too early.
-        let end = (found_upto < upto).then_some((TokenRange::ALL, upto));
-        let what = "a file of the sorted store was missing when the backup was made";
-        let wound = |(tokens, upto)| Wound::of_store(tokens, upto, None, what, unix_seconds());
-        let mut lost: Vec<(TokenRange, Lsn)> = gaps.chain(end).collect();
-        // Only the inventory reveals a replaced file, or a missing last run whose objects have bypassed the log.
-        for tokens in self.missing.iter().map(|name| name.area.tokens) {
-            if !lost.iter().any(|(known, _)| known.intersection(tokens).is_some()) {
-                lost.push((tokens, upto));
-            }
+        gaps.chain((found_upto < upto).then_some((TokenRange::ALL, upto))).collect()
+    }
+}
+
+fn losses(mut lost: Vec<(TokenRange, Lsn)>, missing: &[RunName], upto: Lsn) -> Vec<Wound> {
+    // Only the inventory reveals a replaced file, or a missing last run whose objects have bypassed the log.
+    for tokens in missing.iter().map(|name| name.area.tokens) {
+        if !lost.iter().any(|(known, _)| known.intersection(tokens).is_some()) {
+            lost.push((tokens, upto));
         }
-        lost.into_iter().map(wound).collect()
     }
-
-    /// The device that holds the files, whose rate limiter paces the backup.
-    pub(super) fn device(&self) -> SharedDevice {
-        self.device.clone()
-    }
-
-    pub(super) fn sources(&self) -> Vec<Source<StdDisk>> {
-        self.runs.clone()
-    }
+    let what = "a file of the sorted store was missing when the backup was made";
+    lost.into_iter().map(|(tokens, upto)| Wound::of_store(tokens, upto, None, what, unix_seconds())).collect()
 }

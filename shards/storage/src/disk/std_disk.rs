@@ -6,6 +6,7 @@ use crate::cluster_keys::Keyring;
 use crate::limits::PAGE_BYTES;
 use core::future::Future;
 use core::pin::pin;
+use core::sync::atomic::{AtomicU64, Ordering};
 use core::task::{Context, Poll, Waker};
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -23,6 +24,7 @@ pub struct StdDisk {
     root: Arc<Path>,
     /// The cluster keys. With `None`, no file is encrypted or checked for an encryption header.
     keyring: Option<Keyring>,
+    read_bytes: Option<Arc<AtomicU64>>,
 }
 
 /// An open file of a [`StdDisk`].
@@ -30,11 +32,12 @@ pub struct StdDisk {
 pub struct StdFile {
     pub(crate) data: DataFile,
     is_direct: bool,
+    read_bytes: Option<Arc<AtomicU64>>,
 }
 
 impl From<DataFile> for StdFile {
     fn from(data: DataFile) -> StdFile {
-        StdFile { data, is_direct: false }
+        StdFile { data, is_direct: false, read_bytes: None }
     }
 }
 
@@ -73,7 +76,12 @@ impl StdDisk {
 
     /// Like `open`, but creates nothing.
     pub(crate) fn of_existing(root: PathBuf, keyring: &Keyring) -> StdDisk {
-        StdDisk { root: Arc::from(root), keyring: Some(keyring.clone()) }
+        StdDisk { root: Arc::from(root), keyring: Some(keyring.clone()), read_bytes: None }
+    }
+
+    /// Makes the files that this disk opens add the bytes that they read to `counter`.
+    pub(crate) fn counting(self, counter: &Arc<AtomicU64>) -> StdDisk {
+        StdDisk { read_bytes: Some(counter.clone()), ..self }
     }
 
     /// Like `open`, but for files that are never encrypted, because they are read before the cluster keys are needed.
@@ -114,8 +122,11 @@ impl Disk for StdDisk {
             }
             opened => opened?,
         };
-        let Some(keyring) = &self.keyring else { return Ok(DataFile::plain(file).into()) };
-        DataFile::resume(file, keyring).map(StdFile::from)
+        let data = match &self.keyring {
+            Some(keyring) => DataFile::resume(file, keyring)?,
+            None => DataFile::plain(file),
+        };
+        Ok(StdFile { read_bytes: self.read_bytes.clone(), ..data.into() })
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -167,7 +178,14 @@ impl DiskFile for StdFile {
             let available = self.data.content_bytes()?.saturating_sub(offset);
             bytes = bytes.min(usize::try_from(available).unwrap_or(usize::MAX).saturating_add(1));
         }
-        if self.is_direct { direct::read(&self.data, offset, bytes) } else { self.data.read(offset, bytes) }
+        let read =
+            if self.is_direct { direct::read(&self.data, offset, bytes) } else { self.data.read(offset, bytes) }?;
+        if let Some(counter) = &self.read_bytes {
+            // A device transfers whole pages.
+            let pages = (offset as usize % PAGE_BYTES + read.len()).next_multiple_of(PAGE_BYTES);
+            counter.fetch_add(pages as u64, Ordering::Relaxed);
+        }
+        Ok(read)
     }
 
     async fn sync_data(&self) -> io::Result<()> {

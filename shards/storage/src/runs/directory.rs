@@ -1,7 +1,7 @@
 //! Manages the directory of a sorted store: finds the live runs, and removes obsolete files.
 
 use super::RunDisk;
-use super::file::run::Run;
+use super::file::run::UnloadedRun;
 use super::indexes::index_files::run_of_index_file;
 use super::inventory::RunInventory;
 use super::layout::Layout;
@@ -32,16 +32,22 @@ fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Toke
 /// Opens a consistent snapshot of a store's runs, even while another process or thread changes the directory. While the
 /// runs are open they stay readable, and compaction does not punch holes into their files.
 pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
+    let load = |(run, tokens): (UnloadedRun<StdDisk>, _)| Ok(Source { run: Arc::new(run.load()?), tokens });
+    look_at_footers(disk)?.into_iter().map(load).collect()
+}
+
+/// Like [`look`], but reads only the footers. Returns each run with the ranges in which it is live.
+pub(crate) fn look_at_footers(disk: &StdDisk) -> io::Result<Vec<(UnloadedRun<StdDisk>, Vec<TokenRange>)>> {
     let (mut open, mut names) = (BTreeMap::new(), live_runs(disk)?);
     loop {
         for (name, _) in &names {
             if open.contains_key(&name.number) {
                 continue;
             }
-            match Run::open(disk, &name.to_string(), *name) {
+            match UnloadedRun::open(disk, &name.to_string(), *name) {
                 // Skip a file that has disappeared: compaction replaced it after the directory was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                run => open.entry(name.number).or_insert(Arc::new(run?)).keep_whole(),
+                run => open.entry(name.number).or_insert(run?).keep_whole(),
             }
         }
         // List the files again after locking the open ones. Before the locks were taken, compaction may have moved data
@@ -50,7 +56,7 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
         if before == names && names.iter().all(|(name, _)| open.contains_key(&name.number)) {
             return Ok(names
                 .into_iter()
-                .map(|(name, tokens)| Source { run: open[&name.number].clone(), tokens })
+                .filter_map(|(name, tokens)| Some((open.remove(&name.number)?, tokens)))
                 .collect());
         }
     }

@@ -40,6 +40,9 @@ pub(crate) struct RunInventory {
     runs: BTreeMap<String, Option<u64>>,
 }
 
+/// The file names of missing runs, each with the reason.
+type Missing = Vec<(String, String)>;
+
 /// The inventory of an open store.
 pub(super) struct InventoryFile<D> {
     /// The directory that holds the file.
@@ -85,26 +88,30 @@ impl RunInventory {
 
     /// Opens a run like [`Run::open`]. Also fails with `InvalidData` if the file is not the listed one.
     pub(super) fn open_run<D: RunDisk>(&self, disk: &D, name: RunName) -> io::Result<Run<D>> {
-        let file = name.to_string();
-        let run = Run::open(disk, &file, name)?;
-        match self.runs.get(&file).copied().flatten() {
+        let run = Run::open(disk, &name.to_string(), name)?;
+        self.check_identity(&run).map(|()| run)
+    }
+
+    /// Fails with `InvalidData` if another file is listed under the name of `run`.
+    pub(crate) fn check_identity<D: RunDisk>(&self, run: &Run<D>) -> io::Result<()> {
+        match self.runs.get(&run.name.to_string()).copied().flatten() {
             Some(listed) if listed != run.identity => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("another file has replaced it: its identity is {:016x}, not {listed:016x}", run.identity),
             )),
-            Some(_) | None => Ok(run),
+            Some(_) | None => Ok(()),
         }
     }
 
-    /// Returns the listed runs that `disk` lacks and that no later run replaces, each with the reason.
-    fn check<D: RunDisk>(&self, disk: &D) -> io::Result<Vec<(String, String)>> {
+    /// Returns the listed runs that `open` does not find in `disk` and that no later run replaces, each with the reason.
+    fn check<D: RunDisk>(&self, disk: &D, open: impl Fn(RunName) -> io::Result<()>) -> io::Result<Missing> {
         let present: Vec<RunName> = run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect();
         let all = [&present[..], &self.absent_from(&present)].concat();
         let live = all.iter().zip(Layout::of(&all, &[]).live(all.len())).filter(|(_, live)| !live.is_empty());
         let mut missing = Vec::new();
         for (name, _) in live.filter(|(name, _)| self.runs.contains_key(&name.to_string())) {
-            let what = match self.open_run(disk, *name) {
-                Ok(_) => continue,
+            let what = match open(*name) {
+                Ok(()) => continue,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => "the data file is missing".to_owned(),
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
                 Err(error) => return Err(error),
@@ -120,16 +127,33 @@ impl RunInventory {
 ///
 /// # Errors
 /// `InvalidData` if the inventory is damaged. Other errors come from the disk.
-pub(crate) fn missing_runs<D: RunDisk>(home: &D, disk: &D) -> io::Result<Vec<(String, String)>> {
+pub(crate) fn missing_runs<D: RunDisk>(home: &D, disk: &D) -> io::Result<Missing> {
+    Ok(compare(home, disk, |inventory, name| inventory.open_run(disk, name).map(drop))?.0)
+}
+
+/// Like [`missing_runs`], but reads no run. Also returns the inventory, with which the caller checks the identities of
+/// the runs that it reads.
+pub(crate) fn absent_runs<D: RunDisk>(home: &D, disk: &D) -> io::Result<(Missing, RunInventory)> {
+    compare(home, disk, |_, name| run_ready(disk.open(&name.to_string())).map(drop))
+}
+
+fn compare<D: RunDisk>(
+    home: &D,
+    disk: &D,
+    open: impl Fn(&RunInventory, RunName) -> io::Result<()>,
+) -> io::Result<(Missing, RunInventory)> {
     let label = Label::read(disk)?;
-    let check = || RunInventory::read(home, label.as_ref())?.unwrap_or_default().check(disk);
-    let mut missing = check()?;
+    let check = || -> io::Result<(Missing, RunInventory)> {
+        let inventory = RunInventory::read(home, label.as_ref())?.unwrap_or_default();
+        Ok((inventory.check(disk, |name| open(&inventory, name))?, inventory))
+    };
+    let (mut missing, inventory) = check()?;
     // Compaction may have replaced a run between the listing and the opening. The next listing shows its successor.
     if !missing.is_empty() {
-        let again = check()?;
+        let (again, _) = check()?;
         missing.retain(|run| again.contains(run));
     }
-    Ok(missing)
+    Ok((missing, inventory))
 }
 
 impl<D: RunDisk> InventoryFile<D> {

@@ -201,6 +201,12 @@ impl<D: RunDisk> Merged<D> {
         }
     }
 
+    /// Adapts the read-ahead to a caller that reads only some of the records.
+    pub(crate) fn sparse(mut self) -> Merged<D> {
+        self.readers.iter_mut().for_each(|reader| reader.buffers.1.set_sparse());
+        self
+    }
+
     pub(crate) fn next(&mut self) -> io::Result<Option<Newest>> {
         while let Some(&(token, reader)) = self.waiting.last()
             && self.heads.peek().is_none_or(|(Reverse((next, _)), ..)| token <= *next)

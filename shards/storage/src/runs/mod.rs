@@ -15,6 +15,7 @@
 //! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`], [`damage`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`share`] |
 //! | compaction | [`compaction`] |
+//! | what has changed since a backup | [`journal`] |
 //! | rate limits | [`rate_limit`] |
 //! | indexes in memory | [`indexes`], [`side_file`] |
 //! | one run | [`mod@file`], [`run_disk`] |
@@ -30,6 +31,7 @@ mod fill_page;
 mod import;
 mod indexes;
 mod inventory;
+mod journal;
 mod layout;
 mod lookup;
 mod merged;
@@ -50,20 +52,23 @@ pub use compaction::Compacted;
 pub(crate) use compression::DictionaryTable;
 pub use compression::{CompressedBytes, CompressionSettings};
 pub use damage::StoreDamage;
-pub(crate) use directory::{live_runs, look};
+pub(crate) use directory::{live_runs, look, look_at_footers};
 pub(crate) use file::format::entries;
 pub(crate) use file::handle::RunHandle;
 pub(crate) use file::read_ahead::ReadAhead;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use file::record::write_record;
 pub(crate) use file::record::{Codec, Kind, codec_of, key_of, length_of, parse_record};
-pub(crate) use file::run::Run;
+pub(crate) use file::run::{Run, UnloadedRun};
 pub(crate) use file::writer::RunWriter;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use fill_page::PageReader;
 pub(crate) use indexes::fences::Fences;
 pub(crate) use indexes::index_files::index_files;
-pub(crate) use inventory::missing_runs;
+pub(crate) use inventory::{RunInventory, absent_runs, missing_runs};
+pub(crate) use journal::bookmark::Bookmark;
+pub(crate) use journal::changes::RunChanges;
+pub use journal::steps::RunSetMark;
 pub(crate) use layout::Layout;
 pub(crate) use merged::{Merged, Newest, Source};
 pub(crate) use name::{Area, RunName, Shared};

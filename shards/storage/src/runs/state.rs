@@ -23,6 +23,8 @@ use super::file::run::Run;
 use super::file::writer::{RunWriter, WrittenRun};
 use super::indexes::index_files::{index_files, write_filter, write_outline};
 use super::inventory::InventoryFile;
+use super::journal::purge_list::PurgeList;
+use super::journal::recorder::{JournalRecorder, RunEffect};
 use super::name::{Area, RunName};
 use super::rate_limit::device::SharedDevice;
 use super::run_set::{Part, RunIndex, RunSet};
@@ -70,6 +72,7 @@ pub(super) struct StoreState<D: RunDisk> {
     /// The number of superseded bytes in each run, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
     pub(super) inventory: Mutex<InventoryFile<D>>,
+    journal: Mutex<JournalRecorder>,
     pub(super) library: Library,
     /// The unfinished piece of each lane of the fills.
     pub(super) pieces: Mutex<BTreeMap<u8, RunWriter<D>>>,
@@ -84,13 +87,12 @@ struct Retired<D: RunDisk> {
 }
 
 /// Says whether a new run adds to the store's existing runs or replaces some of them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Placement {
+pub(super) enum Placement<D: RunDisk> {
     /// The new run adds records on top of all existing runs, and replaces none of them.
     Newest,
     /// The new run is the output of a compaction. It replaces the runs in the given age and token range, without
-    /// changing the store's content.
-    Merged(Area),
+    /// changing the store's content, apart from the purged keys.
+    Merged(Area, Box<PurgeList<D>>),
     /// The new run replaces the runs in the given age and token range, and changes the store's content, as in an
     /// import.
     Rewritten(Area),
@@ -126,6 +128,7 @@ impl<D: RunDisk> StoreState<D> {
                 (usage.dead_bytes, usage.is_counted) = (*bytes, true);
             }
         }
+        let journal = Mutex::new(JournalRecorder::open(&disk)?);
         let signal = CompactionSignal::new(device);
         let (written_bytes, merged_bytes, horizon, is_full) = Default::default();
         let state = StoreState {
@@ -145,6 +148,7 @@ impl<D: RunDisk> StoreState<D> {
             unreadable: Mutex::default(),
             replaced: Mutex::new(replaced),
             inventory: Mutex::new(inventory),
+            journal,
             library: Library::default(),
             pieces: Mutex::default(),
         };
@@ -236,14 +240,14 @@ impl<D: RunDisk> StoreState<D> {
         &self,
         name: &str,
         written: WrittenRun<D>,
-        placement: Placement,
+        placement: Placement<D>,
         base: &RunSet<D>,
     ) -> io::Result<Option<Arc<Run<D>>>> {
         let mut number = self.change();
         let run_set = self.run_set();
         let area = match placement {
             Placement::Newest => Area::at(run_set.last_position() + 1),
-            Placement::Merged(area) | Placement::Rewritten(area) => area,
+            Placement::Merged(area, _) | Placement::Rewritten(area) => area,
         };
         if !base.within(area).map(|part| part.run.name).eq(run_set.within(area).map(|part| part.run.name)) {
             return Ok(None);
@@ -256,12 +260,23 @@ impl<D: RunDisk> StoreState<D> {
         );
         // Use up the sequence number first. Even if the next steps fail, they may leave a file with this number behind.
         *number += 1;
-        let WrittenRun { content, filter, outline } = written;
+        let WrittenRun { content, filter, outline, lsns, lowest_lsn } = written;
         let run = Arc::new(Run::new(RunName { area, number: *number, shared: None }, content));
         run.note_index(&filter, Some(&outline));
-        run.usage().is_counted = placement != Placement::Newest;
+        run.usage().is_counted = !matches!(placement, Placement::Newest);
         self.write_index_file(|disk| write_filter(disk, &run, &filter));
         self.write_index_file(|disk| write_outline(disk, &run, &outline));
+        let is_merged = matches!(placement, Placement::Merged(..));
+        let is_logged = run_set.upto() < lowest_lsn && lsns.after(run.footer().upto).next().is_none();
+        let effect = match placement {
+            Placement::Newest if is_logged => RunEffect::Logged,
+            Placement::Newest => RunEffect::Unlogged(outline.fences.tokens),
+            Placement::Merged(_, purges) => RunEffect::Merged(purges, lsns),
+            Placement::Rewritten(area) => RunEffect::Unlogged(area.tokens),
+        };
+        let index = RunIndex { filter, fences: Some(outline.fences), is_filter_dropped: false };
+        let next = run_set.with_run(run.clone(), index, !is_merged);
+        lock(&self.journal).record(&self.disk, &run, effect, [&run_set, &next]);
         run_ready(self.disk.rename(name, &run.name.to_string()))?;
         if let Err(error) = run_ready(self.disk.sync_dir("")) {
             // Remove the unpublished file. A later file may cover some of the same checkpoint numbers, and the next
@@ -270,11 +285,9 @@ impl<D: RunDisk> StoreState<D> {
             return Err(error);
         }
         self.written_bytes.fetch_add(run.file_bytes(), Ordering::Relaxed);
-        let is_merged = matches!(placement, Placement::Merged(_));
         self.merged_bytes.fetch_add(u64::from(is_merged) * run.file_bytes(), Ordering::Relaxed);
         tracing::debug!(run = %run.name, bytes = run.file_bytes(), "a run was written");
-        let index = RunIndex { filter, fences: Some(outline.fences), is_filter_dropped: false };
-        self.publish(run_set.with_run(run.clone(), index, !is_merged));
+        self.publish(next);
         drop(number);
         self.update_inventory();
         Ok(Some(run))

@@ -144,6 +144,12 @@ impl<D: RunDisk> RunStore<D> {
         self.state.run_set().parts.iter().map(|part| part.source(&[TokenRange::ALL])).collect()
     }
 
+    /// The directory of the runs.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn disk(&self) -> &D {
+        &self.state.disk
+    }
+
     /// Does one step of compaction.
     pub fn compact_step(&self) -> io::Result<Compacted> {
         self.state.compact_step()

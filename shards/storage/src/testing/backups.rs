@@ -3,7 +3,7 @@
 use crate::backup::{CopyTarget, ShardPart, copy_records};
 use crate::keys::split_stored_key;
 use crate::record::Lsn;
-use crate::runs::{Merged, Run, RunDisk, RunName, RunStore, Source};
+use crate::runs::{Bookmark, Merged, Run, RunChanges, RunDisk, RunName, RunSetMark, RunStore, Source};
 use crate::sorted_store::{SortedStore, Stored};
 use crate::wounds::Wounds;
 use rondo_protocol::ring::Token;
@@ -16,11 +16,14 @@ use std::sync::Arc;
 pub struct BackupChain<D: RunDisk> {
     runs: Vec<Source<D>>,
     upto: Lsn,
+    mark: Option<RunSetMark>,
+    /// The share of the ring in which the last backup has read all keys.
+    pub compared_share: f64,
 }
 
 impl<D: RunDisk> Default for BackupChain<D> {
     fn default() -> BackupChain<D> {
-        BackupChain { runs: Vec::new(), upto: Lsn(0) }
+        BackupChain { runs: Vec::new(), upto: Lsn(0), mark: None, compared_share: 0.0 }
     }
 }
 
@@ -30,13 +33,22 @@ impl<D: RunDisk> BackupChain<D> {
         let upto = store.durable_upto().map_err(io::Error::other)?;
         let part = ShardPart { upto: upto.0, after: self.upto.0, ..ShardPart::default() };
         let target = CopyTarget { disk: to, path: Path::new(""), run_bytes_max: u64::MAX, on_file: &|_| Ok(()) };
-        let copied = copy_records(store.sources(), self.runs.clone(), part, b"", &target, &|_, _| Ok(()));
+        let (disk, bookmark, runs) = (store.disk(), Bookmark { upto, series: 0 }, store.sources());
+        // As in a node, a backup does without its bookmark if the store's disk fails.
+        let _ = bookmark.set(disk);
+        let mark = RunSetMark::of(runs.iter().map(|source| (source.run.name, source.run.footer())));
+        let (changes, mut sources) = RunChanges::find(disk, self.mark, mark);
+        let changed = runs.into_iter().filter(|source| changes.may_be_in(source.run.footer(), &source.tokens));
+        sources.extend(changed.map(|source| changes.narrow(disk, source)));
+        let copied = copy_records(sources, self.runs.clone(), &changes, part, b"", &target, &|_, _| Ok(()));
         let part = copied.map_err(io::Error::other)?;
         for file in &part.runs {
             let run = Run::open(to, &file.name, RunName::at(self.runs.len() as u32 + 1))?;
             self.runs.push(Source::whole(Arc::new(run)));
         }
-        self.upto = upto;
+        (self.upto, self.mark) = (upto, part.wounds.is_empty().then_some(mark));
+        self.compared_share = changes.compared_share();
+        let _ = bookmark.confirm(disk);
         Ok(part.wounds)
     }
 

@@ -235,7 +235,7 @@ fn sample_backup() -> BackupManifest {
         to: Token(1 << 100),
     };
     let (runs, wounds) = (vec![run], sample_wounds());
-    let part = ShardPart { shard: 0, lineage: 11, upto: 10, after: 4, hlc_bound: 6, runs, wounds };
+    let part = ShardPart { shard: 0, lineage: 11, upto: 10, after: 4, hlc_bound: 6, runs, wounds, mark: None };
     BackupManifest {
         id: "20261125T195117.123Z-n1".to_owned(),
         parent: Some("20261125T185117.123Z-n1".to_owned()),

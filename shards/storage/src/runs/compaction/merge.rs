@@ -9,6 +9,7 @@ use crate::record::Lsn;
 use crate::runs::RunDisk;
 use crate::runs::file::record::Kind;
 use crate::runs::file::writer::RunWriter;
+use crate::runs::journal::purge_list::PurgeList;
 use crate::runs::lookup::Lookup;
 use crate::runs::merged::{Merged, Newest};
 use crate::runs::name::Area;
@@ -65,6 +66,7 @@ impl<D: RunDisk> StoreState<D> {
         let mut lookup = Lookup::new(run_set);
         let mut cut = Cut { tokens: area.tokens, is_planned: weight.live <= bytes_max * 7 / 8 };
         let (mut check_at, mut is_short) = (GROWTH_CHECK_BYTES, false);
+        let mut purges = Box::new(PurgeList::new(&self.disk, records_of(run_set, area).1, self.is_full()));
         self.write_run_with(NEW_MERGE, expansion, |mut writer| {
             if area.first == 1 {
                 writer.set_oldest();
@@ -97,17 +99,23 @@ impl<D: RunDisk> StoreState<D> {
                     probe::reach(Probe::MergeKeepsRemoval);
                     // Keep a tombstone while an older run still has the key, or the old value would reappear.
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
+                } else {
+                    purges.add(&newest.key, newest.entry.lsn);
                 }
             }
             merged.gaps.retain(|gap| gap.from <= cut.tokens.last);
             self.check_recorded(&merged.gaps)?;
+            if !merged.gaps.is_empty() {
+                purges.add_gap();
+            }
             // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
             // even the part beyond its last record.
             let area =
                 Area { tokens: if is_planted(StorageBug::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
             let (since, upto) = records_of(run_set, area);
             let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
-            let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area), run_set)?;
+            purges.finish(area.tokens);
+            let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area, purges), run_set)?;
             if piece.is_some() {
                 // The merge has replaced the unreadable data in this token range, so forget the losses recorded for it.
                 // Any later damage there must be reported as a new loss.

@@ -1,6 +1,7 @@
 //! Read-ahead buffer for one reader of a file. Runs are read with direct I/O, so the kernel does not read ahead.
 
 use crate::disk::{DiskFile, run_ready};
+use crate::limits::PAGE_BYTES;
 use bytes::Bytes;
 use std::io;
 
@@ -19,6 +20,8 @@ pub(crate) struct ReadAhead {
     first_bytes: usize,
     /// The file offset at which read-ahead stops, if the reader knows that it needs nothing beyond it.
     stop: Option<u64>,
+    /// True if only a read within a page of the previous one counts as sequential.
+    is_sparse: bool,
     /// The file offset of the buffered `bytes`.
     at: u64,
     bytes: Bytes,
@@ -32,6 +35,11 @@ impl ReadAhead {
     /// Sets the read-ahead of the first read, and of any other non-sequential read, to `bytes` bytes.
     pub(in crate::runs) fn start_with(&mut self, bytes: usize) {
         self.first_bytes = bytes;
+    }
+
+    /// Reads ahead only where nearly all bytes are needed.
+    pub(in crate::runs) fn set_sparse(&mut self) {
+        self.is_sparse = true;
     }
 
     /// Limits read-ahead to the bytes before `offset`.
@@ -58,7 +66,8 @@ impl ReadAhead {
     ) -> io::Result<Bytes> {
         let buffered = self.at + self.bytes.len() as u64;
         if offset < self.at || buffered < offset.saturating_add(bytes as u64) {
-            let is_sequential = !self.bytes.is_empty() && (self.at..=buffered + SKIP_BYTES_MAX).contains(&offset);
+            let skip_max = if self.is_sparse { PAGE_BYTES as u64 } else { SKIP_BYTES_MAX };
+            let is_sequential = !self.bytes.is_empty() && (self.at..=buffered + skip_max).contains(&offset);
             let ahead = if is_sequential { AHEAD_BYTES_MIN.max(2 * self.bytes.len()) } else { 0 };
             let (ahead, end) = (ahead.max(self.first_bytes).min(self.bytes_max), self.stop.unwrap_or(end));
             let wanted = bytes.max(end.saturating_sub(offset).min(ahead as u64) as usize);

@@ -7,7 +7,7 @@
 use super::format::{FOOTER_BYTES, Footer, Stretch, decode_directory, entries, identity_of, write_entry};
 use super::read_ahead::ReadAhead;
 use super::record::{Entry, Kind, Record, Spot, damaged, length_of, read_record};
-use crate::disk::{Disk, DiskFile, StdDisk, run_ready};
+use crate::disk::{Disk, DiskFile, StdDisk, StdFile, run_ready};
 use crate::error::is_unreadable;
 use crate::filter::RunFilter;
 use crate::keys::token_at;
@@ -60,6 +60,49 @@ pub(crate) struct Run<D: RunDisk> {
     pub(in crate::runs) survey: RunSurvey,
 }
 
+/// An open run of which only the footer has been read. Unlike the directory, the footer does not grow with the keys.
+pub(crate) struct UnloadedRun<D: RunDisk> {
+    pub(crate) name: RunName,
+    label: String,
+    file: D::File,
+    /// The footer as it is stored.
+    footer: Footer,
+}
+
+impl<D: RunDisk> UnloadedRun<D> {
+    /// The first half of [`Run::open`].
+    pub(crate) fn open(disk: &D, label: &str, name: RunName) -> io::Result<UnloadedRun<D>> {
+        let mut file = run_ready(disk.open(label))?;
+        file.use_direct_io();
+        let file_bytes = run_ready(file.len())?;
+        let footer_at = |offset: u64| Footer::decode(&run_ready(file.read_at(offset, FOOTER_BYTES))?, file_bytes);
+        let footer = footer_at(0).or_else(|_| footer_at(file_bytes.saturating_sub(FOOTER_BYTES as u64)))?;
+        Ok(UnloadedRun { name, label: label.to_owned(), file, footer })
+    }
+
+    /// The footer, with the LSNs of this shard if the file is shared.
+    pub(crate) fn footer(&self) -> Footer {
+        self.name.shared.map_or(self.footer, |Shared { upto, .. }| Footer { since: upto, upto, ..self.footer })
+    }
+
+    /// The second half of [`Run::open`]: reads the directory and the dictionary table.
+    pub(crate) fn load(self) -> io::Result<Run<D>> {
+        let (own_footer, UnloadedRun { name, label, file, footer }) = (self.footer(), self);
+        let directory_at = |offset: u64| -> io::Result<(Vec<Stretch>, u64)> {
+            let rows = run_ready(file.read_at(offset, footer.directory_bytes()))?;
+            let stretches = decode_directory(&footer, &rows);
+            let stretches = stretches.ok_or_else(|| damaged(format!("{label}: the file's block index is damaged")))?;
+            Ok((stretches, identity_of(&footer, &rows)))
+        };
+        let second = (footer.directory_at + footer.directory_bytes() as u64).next_multiple_of(PAGE_BYTES as u64);
+        let (stretches, identity) = directory_at(footer.directory_at).or_else(|_| directory_at(second))?;
+        let [first, second] = footer.tables_at();
+        let table_at = |offset| read_table(&file, &footer, identity, offset);
+        let table = table_at(first).or_else(|_| table_at(second))?;
+        Ok(Run { label, ..Run::new(name, RunContent { file, footer: own_footer, stretches, identity, table }) })
+    }
+}
+
 impl<D: RunDisk> Run<D> {
     pub(in crate::runs) fn new(name: RunName, content: RunContent<D>) -> Run<D> {
         let RunContent { file, footer, stretches, identity, table } = content;
@@ -88,26 +131,7 @@ impl<D: RunDisk> Run<D> {
     /// `InvalidData` if there is no intact copy, and `Unsupported` if the file has another format version. Other errors
     /// come from the disk.
     pub(crate) fn open(disk: &D, label: &str, name: RunName) -> io::Result<Run<D>> {
-        let mut file = run_ready(disk.open(label))?;
-        file.use_direct_io();
-        let file_bytes = run_ready(file.len())?;
-        let footer_at = |offset: u64| Footer::decode(&run_ready(file.read_at(offset, FOOTER_BYTES))?, file_bytes);
-        let mut footer = footer_at(0).or_else(|_| footer_at(file_bytes.saturating_sub(FOOTER_BYTES as u64)))?;
-        let directory_at = |offset: u64| -> io::Result<(Vec<Stretch>, u64)> {
-            let rows = run_ready(file.read_at(offset, footer.directory_bytes()))?;
-            let stretches = decode_directory(&footer, &rows);
-            let stretches = stretches.ok_or_else(|| damaged(format!("{label}: the file's block index is damaged")))?;
-            Ok((stretches, identity_of(&footer, &rows)))
-        };
-        let second = (footer.directory_at + footer.directory_bytes() as u64).next_multiple_of(PAGE_BYTES as u64);
-        let (stretches, identity) = directory_at(footer.directory_at).or_else(|_| directory_at(second))?;
-        let [first, second] = footer.tables_at();
-        let table_at = |offset| read_table(&file, &footer, identity, offset);
-        let table = table_at(first).or_else(|_| table_at(second))?;
-        if let Some(Shared { upto, .. }) = name.shared {
-            (footer.since, footer.upto) = (upto, upto);
-        }
-        Ok(Run { label: label.to_owned(), ..Run::new(name, RunContent { file, footer, stretches, identity, table }) })
+        UnloadedRun::open(disk, label, name)?.load()
     }
 
     pub(crate) fn footer(&self) -> &Footer {
@@ -302,10 +326,21 @@ impl Run<StdDisk> {
     /// Takes a shared file lock, which stops compaction from punching holes in the file while it is open. May block
     /// briefly.
     pub(crate) fn keep_whole(&self) {
-        if let Err(error) = self.file.data.file().lock_shared() {
-            tracing::debug!(run = %self.label, %error, "cannot lock a data file to keep compaction from freeing parts \
-                of it; continuing without the lock");
-        }
+        keep_whole(&self.file, &self.label);
+    }
+}
+
+impl UnloadedRun<StdDisk> {
+    /// See [`Run::keep_whole`].
+    pub(in crate::runs) fn keep_whole(&self) {
+        keep_whole(&self.file, &self.label);
+    }
+}
+
+fn keep_whole(file: &StdFile, label: &str) {
+    if let Err(error) = file.data.file().lock_shared() {
+        tracing::debug!(run = label, %error, "cannot lock a data file to keep compaction from freeing parts of it; \
+            continuing without the lock");
     }
 }
 

@@ -16,6 +16,7 @@ use crate::record::Lsn;
 use crate::runs::RunDisk;
 use crate::runs::compression::{CompressedBytes, Compressor, DictionaryTable, ForeignDictionary};
 use crate::runs::indexes::outline::{Outline, OutlineBuilder};
+use crate::runs::indexes::stretch_lsns::StretchLsns;
 use crate::runs::side_file::remove_file;
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
@@ -31,6 +32,9 @@ pub(crate) struct WrittenRun<D: RunDisk> {
     pub(in crate::runs) content: RunContent<D>,
     pub(in crate::runs) filter: RunFilter,
     pub(in crate::runs) outline: Outline,
+    pub(in crate::runs) lsns: StretchLsns,
+    /// The lowest LSN of the records.
+    pub(in crate::runs) lowest_lsn: Lsn,
 }
 
 impl<D: RunDisk> WrittenRun<D> {
@@ -54,6 +58,8 @@ pub(crate) struct RunWriter<D: RunDisk> {
     pending: Vec<u8>,
     summary: Vec<u8>,
     stretches: Vec<Stretch>,
+    lsns: StretchLsns,
+    lowest_lsn: Lsn,
     last_key: Vec<u8>,
     purgeable: Purgeable,
     filter: FilterBuilder,
@@ -80,6 +86,8 @@ impl<D: RunDisk> RunWriter<D> {
             pending,
             summary,
             stretches,
+            lsns: StretchLsns::default(),
+            lowest_lsn: Lsn(u64::MAX),
             last_key,
             purgeable,
             filter,
@@ -202,6 +210,10 @@ impl<D: RunDisk> RunWriter<D> {
             self.end_stretch();
             let (records_at, summary_at) = (entry.spot.offset, self.summary.len() as u64);
             self.stretches.push(Stretch { token, records_at, summary_at, ..Stretch::default() });
+            self.lsns.0.push(entry.lsn);
+        }
+        if let Some(highest) = self.lsns.0.last_mut() {
+            (*highest, self.lowest_lsn) = (entry.lsn.max(*highest), entry.lsn.min(self.lowest_lsn));
         }
         write_entry(&mut self.summary, key, entry);
         self.filter.add(token);
@@ -296,6 +308,7 @@ impl<D: RunDisk> RunWriter<D> {
         let mut outline = OutlineBuilder::new(TokenRange { first: from, last: token_at(&self.last_key) });
         entries(&summary).for_each(|(key, entry)| outline.add(token_at(key), &entry));
         let content = RunContent { file: self.file, footer, stretches: self.stretches, identity, table };
-        Ok(WrittenRun { content, filter: self.filter.finish(identity), outline: outline.finish(identity, summary_at) })
+        let (filter, outline) = (self.filter.finish(identity), outline.finish(identity, summary_at));
+        Ok(WrittenRun { content, filter, outline, lsns: self.lsns, lowest_lsn: self.lowest_lsn })
     }
 }

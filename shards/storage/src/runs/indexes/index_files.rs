@@ -16,20 +16,25 @@ use rkyv::util::AlignedVec;
 /// index files use the prefix `OUTLINE` in the same way.
 const FILTER: &str = "filter-";
 const OUTLINE: &str = "outline-";
+const LSNS: &str = "lsns-";
 
 fn name_of(prefix: &str, run: &RunName) -> String {
     run.to_string().replacen(PREFIX, prefix, 1)
 }
 
-/// Returns the names of a run's two index files: the Bloom filter and the outline.
-pub(crate) fn index_files(run: &RunName) -> [String; 2] {
-    [FILTER, OUTLINE].map(|prefix| name_of(prefix, run))
+/// Returns the names of the index files that a run may have.
+pub(crate) fn index_files(run: &RunName) -> [String; 3] {
+    [FILTER, OUTLINE, LSNS].map(|prefix| name_of(prefix, run))
 }
 
-/// Returns the run that the index file `name` belongs to, or `None` if the name is not that of a filter or outline
-/// file.
+/// The name of the file with the highest LSN of each stretch of `run`.
+pub(super) fn lsns_file(run: &RunName) -> String {
+    name_of(LSNS, run)
+}
+
+/// Returns the run that the index file `name` belongs to, or `None` if the name is not that of an index file.
 pub(in crate::runs) fn run_of_index_file(name: &str) -> Option<RunName> {
-    let rest = name.strip_prefix(FILTER).or_else(|| name.strip_prefix(OUTLINE))?;
+    let rest = [FILTER, OUTLINE, LSNS].iter().find_map(|prefix| name.strip_prefix(prefix))?;
     RunName::parse(&format!("{PREFIX}{rest}"))
 }
 

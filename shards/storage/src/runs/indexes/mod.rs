@@ -6,6 +6,7 @@ pub(super) mod fences;
 pub(super) mod index_files;
 pub(super) mod outline;
 pub(super) mod residency;
+pub(super) mod stretch_lsns;
 
 use super::RunDisk;
 use super::file::format::entries;
