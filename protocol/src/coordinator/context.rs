@@ -268,6 +268,11 @@ impl Context<'_> {
         self.state.clock.await_bound(ticket);
     }
 
+    /// The last record of the log, which may not be durable yet.
+    pub(crate) fn appended(&self) -> Lsn {
+        self.state.durability.appended()
+    }
+
     /// Returns true if record `lsn` is durable. Otherwise the operation of `ticket` is resumed once it is.
     pub(crate) fn await_durable(&mut self, lsn: Lsn, ticket: Ticket) -> bool {
         let is_durable = self.state.durability.is_durable(lsn);

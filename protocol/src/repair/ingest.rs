@@ -26,15 +26,18 @@ pub(crate) mod state;
 
 use std::collections::BTreeSet;
 
-use super::messages::CursorBase;
-use super::scheduler::PullPosition;
+use super::messages::{CursorBase, RepairCursor, StoredRecords};
+use super::record_check::RecordChunk;
+use super::scheduler::{PullPosition, PullTask};
 use super::{hints, pull};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::event::Imported;
 use crate::limits::FILL_LANES;
+use crate::now::Instant;
 use crate::ring::VNode;
+use crate::ticket::Lsn;
 use crate::watch::feed;
 use fill::Fill;
 use state::BulkWrite;
@@ -66,6 +69,43 @@ fn start_fill(lane: usize, operations: &mut InFlight, cx: &mut Context<'_>) {
             pull::begin(task, Some(lane), operations, cx);
         }
     }
+}
+
+/// Lets a pull import the parts that its comparison has found empty.
+pub(super) fn fill_parts(task: PullTask, cx: &mut Context<'_>) {
+    cx.state.repair.begin_fill(task, None);
+}
+
+/// Adds the dictionaries that the source of a page has left out. Returns false if one is unknown.
+pub(super) fn complete_dictionaries(records: &mut StoredRecords, cx: &mut Context<'_>) -> bool {
+    cx.state.repair.ingest.complete_dictionaries(records)
+}
+
+/// Queues a page for the store, given its source's cursor and latest record. Returns the time until which the fill must
+/// pause.
+pub(super) fn take_page(
+    lane: usize,
+    chunk: RecordChunk,
+    (cursor, lsn_max): (Option<RepairCursor>, Lsn),
+    is_exact: bool,
+    cx: &mut Context<'_>,
+) -> Option<Instant> {
+    let (now, bytes, repair) = (cx.now.instant, chunk.records.records.len() as u64, &mut cx.state.repair);
+    repair.counters.repair_moved_bytes += bytes;
+    if 0 < bytes {
+        repair.wounds.on_pulled(chunk.group.vnode, true, true);
+    }
+    repair.ingest.note_page(chunk.group, cursor, lsn_max, is_exact);
+    repair.ingest.add_page(lane, chunk, now);
+    let is_serving = repair.scheduler.serves_requests(repair.wounds.vnodes().len());
+    let rested = repair.rate_limiter.spend_import(bytes, is_serving, now);
+    write_next(cx);
+    rested
+}
+
+/// The planted bug `FillCursorSavedFirst`.
+pub(super) fn save_cursor_early(task: PullTask, position: Option<PullPosition>, cx: &mut Context<'_>) {
+    cx.state.repair.scheduler.set_position(task.group, task.source, position);
 }
 
 /// Passes the next queued step of an import to the store, unless that is busy with a bulk change.

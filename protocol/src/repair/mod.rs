@@ -171,7 +171,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
 fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut Context<'_>) {
     let view = cx.members.view();
     let now = cx.now.instant;
-    let appended = cx.state.durability.appended();
+    let appended = cx.appended();
     let repair = &mut cx.state.repair;
     if view.has_regrouped(change.before) || change.split != 0 {
         repair.fingerprints.forget_all(view.ring.bits());

@@ -60,7 +60,7 @@ pub(crate) fn deliver(
         PeerMessage::ScanStatus { ticket, working } => pull::on_status(ticket, peer, working, operations, cx),
         PeerMessage::PullRefused { ticket, refusal } => pull::refused(ticket, peer, refusal, operations, cx),
         PeerMessage::HintsHeld { group, .. } => hints::on_offer(peer, group, cx),
-        PeerMessage::Alive { .. } => cx.state.repair.sources.on_heartbeat(peer, cx.now.instant),
+        PeerMessage::Alive { .. } => pull::on_heartbeat(peer, cx),
         PeerMessage::Missed => pull::on_missed(peer, cx),
         PeerMessage::HintsTaken { group, mark } => {
             hints::handed_over(peer.node, group, mark, operations, cx);

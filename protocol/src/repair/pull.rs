@@ -46,7 +46,7 @@ pub(crate) use ending::{end, fail};
 pub(crate) use merging::{merged, on_objects};
 pub(crate) use opening::on_start;
 pub(crate) use records::on_page;
-pub(crate) use waiting::{link_down, on_status, peer_too_old, refused};
+pub(crate) use waiting::{link_down, on_heartbeat, on_status, peer_too_old, refused};
 
 mod change_pull;
 mod changes;
@@ -69,7 +69,7 @@ impl SourceState {
         // The repair cursor may include log records that are not durable yet, because the answer is sent only after
         // they are.
         let has_cursors = repair.has_valid_history(cx.members.view(), group);
-        let cursor = has_cursors.then(|| repair.history.cursor(group, cx.state.durability.appended()));
+        let cursor = has_cursors.then(|| repair.history.cursor(group, cx.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
 }
@@ -123,7 +123,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
         is_caught_up: false,
         has_advanced: false,
         has_gaps: false,
-        own: cx.state.durability.appended(),
+        own: cx.appended(),
         own_before: position.map_or(task.since, |position| position.own),
         blind_max: opening::blind_max(&task),
         parts: Vec::new(),

@@ -68,7 +68,7 @@ pub(crate) fn begin(
     // cursor pass the old objects that it refuses from a wounded source.
     if let (Task::Changes(ChangeScan { bytes_max: Some(_), .. }), None) = (&task, source_state.cursor) {
         probe::reach(Probe::DamagedSourceKeepsCursor);
-        source_state.cursor = Some(cx.state.repair.history.cursor(group, cx.state.durability.appended()));
+        source_state.cursor = Some(cx.state.repair.history.cursor(group, cx.appended()));
     }
     let rest = VecDeque::new();
     let mut store_scan = StoreScan { requester, group, task, source_state, cursors, epoch, rest, waits_since: None };
@@ -111,7 +111,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         return;
     }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
-    if let Some(until) = store_scan.export_waits_until(cx) {
+    if let Some(until) = store_scan.export_waits_until(&cx.state.repair.rate_limiter, cx.now.instant) {
         return operations.wake_at(ticket, until);
     }
     store_scan.waits_since = Some(cx.now.instant);

@@ -13,10 +13,36 @@ pub(crate) mod state;
 use super::state::RepairState;
 use crate::coordinator::context::Context;
 use crate::effect::Effect;
+use crate::limits::DAMAGED_KEYS_MAX;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::ring::{ReplicaGroup, VNode};
+use crate::ring::{ObjectKey, ReplicaGroup, TokenRange, VNode};
 use state::Wounds;
+
+pub(super) fn is_wounded(vnode: VNode, cx: &Context<'_>) -> bool {
+    cx.state.repair.wounds.touch(vnode)
+}
+
+/// True if the wounds cover all of `vnode`.
+pub(super) fn has_lost_all(vnode: VNode, cx: &Context<'_>) -> bool {
+    let bits = cx.members.view().ring.bits();
+    cx.state.repair.wounds.cover(bits, &bits.tokens(vnode))
+}
+
+/// Records the damage that the store reports. Returns true if some of it is new.
+fn note_damage(ranges: &[TokenRange], keys: Vec<ObjectKey>, cx: &mut Context<'_>) -> bool {
+    let (bits, wounds) = (cx.members.view().ring.bits(), &mut cx.state.repair.wounds);
+    let known = wounds.damaged.len();
+    wounds.damaged.extend(keys.into_iter().take(DAMAGED_KEYS_MAX.saturating_sub(known)));
+    // Ignore single-token ranges here. Each stands for one corrupt key, and the `keys` are checked separately.
+    let is_known = |range: &TokenRange| range.first == range.last || wounds.cover(bits, range);
+    known < wounds.damaged.len() || !ranges.iter().all(is_known)
+}
+
+/// Marks `ranges` as lost since now.
+fn open(ranges: &[TokenRange], cx: &mut Context<'_>) {
+    cx.state.repair.wound(cx.members.view(), ranges, Some(cx.now.instant));
+}
 
 /// Handles a successful repair pull of `vnode`. If the vnode has been pulled from every other replica, its ranges with
 /// lost data (wounds) count as repaired. `was_non_voting` is true if Paxos voting on some registers was suspended

@@ -12,6 +12,7 @@ use crate::probe::{self, Probe};
 use crate::repair::messages::SourceState;
 use crate::repair::store_scan::operation::Task;
 use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
+use crate::repair::{ingest, wounds};
 use crate::ticket::Ticket;
 
 /// Repair imports a token range in bulk, without merging, if the source replica has at least this many times as many
@@ -71,7 +72,7 @@ pub(crate) fn compared(
     let is_valid = pull.accept_answer(epoch, source_state);
     match &mut pull.stage {
         PullStage::Comparing { parts, theirs, .. } if is_valid && summaries.len() == parts.len() => {
-            cx.state.repair.counters.repair_compared_bytes += (summaries.len() * size_of::<NodeDigest>()) as u64;
+            waiting::count_digests(&summaries, cx);
             *theirs = Some(summaries);
             compare(ticket, operations, cx);
         }
@@ -90,9 +91,7 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         return go_on(ticket, operations, cx);
     }
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
-    let (bits, vnode) = (cx.members.view().ring.bits(), pull.task.group.vnode);
-    let is_recovering = cx.state.repair.wounds.cover(bits, &bits.tokens(vnode));
-    if is_recovering && is_planted(Planted::RefillOmitsKeys) {
+    if is_planted(Planted::RefillOmitsKeys) && wounds::has_lost_all(pull.task.group.vnode, cx) {
         return go_on(ticket, operations, cx);
     }
     // A cursor proves that the source can send stored records, and that none of its old objects must be filtered out.
@@ -103,7 +102,7 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     }
     if !pull.fills.is_empty() {
         probe::reach(Probe::PartsFilled);
-        cx.state.repair.begin_fill(pull.task, None);
+        ingest::fill_parts(pull.task, cx);
     }
     go_on(ticket, operations, cx);
 }
@@ -134,7 +133,7 @@ impl Pull {
     /// or purged. The local copy was then resurrected by the data loss.
     pub(super) fn has_doubts(&self, cx: &Context<'_>) -> bool {
         let placement = cx.members.view().placement(self.task.group);
-        let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);
+        let is_wounded = wounds::is_wounded(self.task.group.vnode, cx);
         let is_judge = placement.place(self.task.source).is_some_and(|place| placement.ring.has(place));
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);
         let is_trusting = is_planted(Planted::DoubtIgnored) || is_planted(Planted::FillSpansSweeps);

@@ -19,16 +19,14 @@ use crate::repair::ingest::fill::FillRest;
 use crate::repair::messages::{CursorBase, RepairCursor, SourceState, StartOffer};
 use crate::repair::scheduler::{PullPosition, PullTask, Urgency};
 use crate::repair::store_scan::operation::Survey;
+use crate::repair::wounds;
 use crate::ring::{ReplicaGroup, TokenRange};
 use crate::ticket::{Lsn, Ticket};
 
 /// True if `task` may import records without merging them: no request relies on this replica for its group. That holds
 /// for a replica of the next ring alone, and for one that has lost the whole virtual node.
 pub(super) fn may_fill(task: &PullTask, cx: &Context<'_>) -> bool {
-    let view = cx.members.view();
-    let bits = view.ring.bits();
-    task.may_fill
-        && (!view.is_present(task.group) || cx.state.repair.wounds.cover(bits, &bits.tokens(task.group.vnode)))
+    task.may_fill && (!cx.members.view().is_present(task.group) || wounds::has_lost_all(task.group.vnode, cx))
 }
 
 pub(crate) fn on_start(

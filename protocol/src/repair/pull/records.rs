@@ -55,33 +55,26 @@ pub(crate) fn on_page(
     let is_progress = next.is_none_or(|next| first < next && next <= asked.last);
     // The page may be from the epoch before. The second pull of the fill is the one that counts for an epoch.
     let is_valid = pull.accept_answer(epoch.max(pull.epoch), source_state) && source_state.is_whole && is_progress;
-    if !is_valid || pull.refusal.is_some() || !cx.state.repair.ingest.complete_dictionaries(&mut records) {
+    if !is_valid || pull.refusal.is_some() || !ingest::complete_dictionaries(&mut records, cx) {
         return fail(ticket, operations, cx);
     }
     if next.is_some() {
         probe::reach(Probe::FillPageContinued);
     }
-    let bytes = records.records.len() as u64;
     pull.filling = next.map(|next| TokenRange { first: next, ..asked });
     (pull.refused_since, pull.has_advanced, pull.end) = (None, true, cx.now.instant + PULL_TIME_MAX);
     // Compressed objects are decompressed for their timestamps only if the source's clock is too far ahead.
     let latest = (!records.entries.is_empty() && cx.observe(latest).is_ok()).then_some(latest);
-    let (now, group, repair) = (cx.now.instant, pull.task.group, &mut cx.state.repair);
-    repair.counters.repair_moved_bytes += bytes;
-    if 0 < bytes {
-        repair.wounds.on_pulled(group.vnode, true, true);
+    if is_planted(Planted::FillCursorSavedFirst) {
+        ingest::save_cursor_early(
+            pull.task,
+            source_state.cursor.map(|cursor| PullPosition { cursor, own: pull.own }),
+            cx,
+        );
     }
     let tokens = TokenRange { first, last: next.map_or(asked.last, |next| Token(next.0 - 1)) };
-    repair.ingest.note_page(group, source_state.cursor, lsn_max, !has_omitted);
-    if is_planted(Planted::FillCursorSavedFirst) {
-        let position = source_state.cursor.map(|cursor| PullPosition { cursor, own: pull.own });
-        repair.scheduler.set_position(group, pull.task.source, position);
-    }
-    repair.ingest.add_page(lane, RecordChunk { group, tokens, records, latest }, now);
-    let is_serving = repair.scheduler.serves_requests(repair.wounds.vnodes().len());
-    let rested = repair.rate_limiter.spend_import(bytes, is_serving, now);
-    ingest::write_next(cx);
-    match rested {
+    let chunk = RecordChunk { group: pull.task.group, tokens, records, latest };
+    match ingest::take_page(lane, chunk, (source_state.cursor, lsn_max), !has_omitted, cx) {
         Some(rested) => {
             pull.stage = PullStage::Resting;
             operations.wake_at(ticket, rested);

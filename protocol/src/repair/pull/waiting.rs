@@ -20,6 +20,7 @@ use crate::limits::{
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::tree_node::NodeDigest;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
@@ -163,6 +164,16 @@ pub(super) fn retry_page(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     }
     pull.stage = PullStage::Resting;
     operations.wake_at(ticket, cx.now.instant + FILL_RETRY_PAUSE);
+}
+
+/// Counts the digests of an answer.
+pub(super) fn count_digests(digests: &[NodeDigest], cx: &mut Context<'_>) {
+    cx.state.repair.counters.repair_compared_bytes += size_of_val(digests) as u64;
+}
+
+/// Records that no large message holds up the link from `source`.
+pub(crate) fn on_heartbeat(source: PeerShard, cx: &mut Context<'_>) {
+    cx.state.repair.sources.on_heartbeat(source, cx.now.instant);
 }
 
 /// Fails a pull whose source has become unreachable. A fill waits, because the source may only pause.

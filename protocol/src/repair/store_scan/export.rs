@@ -2,7 +2,7 @@
 
 use super::go_on;
 use super::operation::{RecordExport, StoreScan, Task};
-use super::peers::take_room;
+use super::peers::{charge_page, reserve_page};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::{Effect, ExportAsk};
@@ -11,16 +11,16 @@ use crate::limits::{ANSWER_BYTES_MIN, RECORDS_BYTES_MAX};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::repair::messages::{FillPage, StoredRecords};
-use crate::repair::rate_limiter::RepairTraffic;
+use crate::repair::rate_limiter::{RepairRateLimiter, RepairTraffic};
 use crate::ticket::Ticket;
 
 impl StoreScan {
     /// The end of the pause before the page of a fill is read. A ceiling delays the read, and never a page that was read, so
     /// a request that its sender gives up has cost nothing.
-    pub(super) fn export_waits_until(&mut self, cx: &Context<'_>) -> Option<Instant> {
+    pub(super) fn export_waits_until(&mut self, rate_limiter: &RepairRateLimiter, now: Instant) -> Option<Instant> {
         let Task::Export(export @ RecordExport { has_waited: false, .. }) = &mut self.task else { return None };
         export.has_waited = true;
-        cx.state.repair.rate_limiter.rests_until(RepairTraffic::Records, cx.now.instant)
+        rate_limiter.rests_until(RepairTraffic::Records, now)
     }
 
     /// Asks the store for a page of a peer's fill. Does nothing for other kinds of scan, or if the page is already there.
@@ -28,11 +28,10 @@ impl StoreScan {
     pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
         let wanted = export.bytes_max.map_or(usize::MAX, |bytes| bytes.max(ANSWER_BYTES_MIN) as usize);
-        let bytes_max = cx.state.repair.rate_limiter.page_bytes(cx.now.instant).min(wanted);
-        if !take_room(&mut cx.state.repair.peer_scans, self.requester, self.group, bytes_max) {
+        let Some(bytes_max) = reserve_page(self.requester, self.group, wanted, cx) else {
             export.page = Some(export.no_progress());
             return false;
-        }
+        };
         export.reserved = bytes_max;
         let view = cx.members.view();
         let is_of_group =
@@ -50,9 +49,7 @@ pub(crate) fn exported(ticket: Ticket, read: ExportedRecords, operations: &mut I
     let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { return };
     let Task::Export(export) = &mut scan.task else { return };
     let ExportedRecords { mut records, next, mut has_omitted, read_bytes, lsn_max, checkpoint } = read;
-    let repair = &mut cx.state.repair;
-    let bytes = records.records.len().max(read_bytes);
-    repair.rate_limiter.spend(RepairTraffic::Records, bytes as u64, cx.now.instant);
+    let read_bytes = records.records.len().max(read_bytes);
     let known = export.known_dictionaries.as_deref().unwrap_or_default();
     for dictionary in records.dictionaries.iter_mut().filter(|dictionary| known.contains(&dictionary.hash)) {
         dictionary.bytes.clear();
@@ -67,7 +64,7 @@ pub(crate) fn exported(ticket: Ticket, read: ExportedRecords, operations: &mut I
     }
     let excess = records.bytes().saturating_sub(export.reserved);
     let latest = cx.state.clock.latest();
-    export.page = Some(match take_room(&mut repair.peer_scans, scan.requester, scan.group, excess) {
+    export.page = Some(match charge_page(scan.requester, scan.group, read_bytes, excess, cx) {
         true => FillPage { first: export.tokens.first, next, has_omitted, lsn_max, latest, records },
         false => export.no_progress(),
     });

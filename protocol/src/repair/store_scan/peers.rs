@@ -10,6 +10,7 @@ use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAnswer, ChangeAsk, CursorBase, FillPage, PageAsk, RecordPage, StartOffer, Wanted};
+use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, TokenRange};
@@ -215,4 +216,29 @@ pub(super) fn take_room(
         own.bytes += bytes;
     }
     has_room
+}
+
+/// Reserves the memory for a page of at most `wanted` bytes, and returns its size. `None` if there is no room.
+pub(super) fn reserve_page(
+    requester: ScanRequester,
+    group: ReplicaGroup,
+    wanted: usize,
+    cx: &mut Context<'_>,
+) -> Option<usize> {
+    let repair = &mut cx.state.repair;
+    let bytes = repair.rate_limiter.page_bytes(cx.now.instant).min(wanted);
+    take_room(&mut repair.peer_scans, requester, group, bytes).then_some(bytes)
+}
+
+/// Charges the read of a page that is `excess` bytes larger than its reservation. Returns false if it has no room.
+pub(super) fn charge_page(
+    requester: ScanRequester,
+    group: ReplicaGroup,
+    read_bytes: usize,
+    excess: usize,
+    cx: &mut Context<'_>,
+) -> bool {
+    let repair = &mut cx.state.repair;
+    repair.rate_limiter.spend(RepairTraffic::Records, read_bytes as u64, cx.now.instant);
+    take_room(&mut repair.peer_scans, requester, group, excess)
 }
