@@ -122,15 +122,17 @@ fn a_start_hints_and_a_damaged_record_cost_little_of_a_large_keyspace() {
     let holders: Vec<usize> = (0..3).filter(|index| *index != away).collect();
     let start = |cluster: &mut TestCluster| {
         cluster.node(holders[0]).kill();
+        let log = log_bytes(cluster, holders[0]);
         cluster.node(holders[0]).restart();
         cluster.wait_until_in_sync();
+        log
     };
-    start(&mut cluster);
-    let usual = read_bytes(cluster.node(holders[0]));
+    let log = start(&mut cluster);
+    let usual = read_bytes(cluster.node(holders[0])).saturating_sub(log);
     order(&cluster.nodes()[0], &["keyspace", "create", "small", "--replicas", "1"]);
     let hinted = in_first_vnode("small", "hinted", 200, 24);
     hinted.write_all(&client, &small);
-    start(&mut cluster);
+    let log = start(&mut cluster);
 
     cluster.node(away).kill();
     hinted.write_all(&client, &small);
@@ -139,7 +141,7 @@ fn a_start_hints_and_a_damaged_record_cost_little_of_a_large_keyspace() {
     };
     let hint_bytes = |cluster: &TestCluster| of_holders(cluster, |node| metric(node.admin, "rondo_hint_bytes") as u64);
     assert!(eventually(|| 0 < hint_bytes(&cluster)), "no put became a hint");
-    let start_read = read_bytes(cluster.node(holders[0]));
+    let start_read = read_bytes(cluster.node(holders[0])).saturating_sub(log);
     assert!(start_read < usual + little, "a start read {start_read} bytes, and {usual} without the small keyspace");
     let before = of_holders(&cluster, read_bytes);
     cluster.node(away).restart();
@@ -167,6 +169,14 @@ fn a_start_hints_and_a_damaged_record_cost_little_of_a_large_keyspace() {
     busy.check_all(&client, &patient());
     (1..3).for_each(|index| cluster.node(index).kill());
     assert!(client.get(&damaged, &own_copy).expect("answered").value().is_some_and(|value| value == MARK));
+}
+
+/// The size of the segments of a node's log, which a start after a kill reads whole.
+fn log_bytes(cluster: &TestCluster, node: usize) -> u64 {
+    let files = fs::read_dir(cluster.directory.path().join(format!("n{node}/layout-0001/shard-000/wal")));
+    let files = files.expect("a log").map(|file| file.expect("a file"));
+    let segments = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
+    segments.map(|segment| segment.metadata().expect("the node is down").len()).sum()
 }
 
 fn owner_of_first_vnode(cluster: &TestCluster) -> usize {
@@ -231,6 +241,7 @@ fn a_higher_n_a_lost_disk_a_join_whose_sources_pause_and_a_backup_end_beside_wri
     sources.iter().for_each(|node| node.signal(Signal::CONT));
     assert!(is_noticed, "the new node has not missed its sources");
     assert_eq!(settled(&cluster), ["n0", "n1", "n3"]);
+    assert!(eventually(|| sources[0].order(&["cluster", "remove", "n2"]).status.success()));
     cluster.wait_until_in_sync();
     let received = of_new("rondo_network_received_bytes_total{port=\"peer\"}");
     // Requests may have failed while no majority answered.

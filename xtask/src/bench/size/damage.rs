@@ -27,7 +27,8 @@ const KEY_BYTES: usize = 19;
 
 pub fn repair_one_record(site: &mut Site<'_>, report: &mut Report) -> Result<(), String> {
     site.beside_load(report, |site, report| {
-        let (node, client) = (site.members[0], site.connect()?);
+        // The large runs of a filled node have keys of all numbers. Those of the loaded node have the first ones.
+        let (node, client) = (site.owner()?.1[0], site.connect()?);
         client.set_rack(format!("r{node}"));
         let metric = |name| site.metric(&[node], name);
         let is_wounded = || Ok::<_, String>(0.0 < metric("rondo_wounds")? + metric("rondo_vnodes_wounded")?);

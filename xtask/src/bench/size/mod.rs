@@ -43,6 +43,8 @@ const VALUE_BYTES: usize = 24;
 const STORED_BYTES_PER_KEY: u64 = 220;
 /// The disk space needed, in copies of the data: four nodes, the backup, and two for merges.
 const COPIES_ON_DISK: u64 = 7;
+/// A keyspace with N = 1 beside the large one.
+const SMALL_KEYSPACE: &str = "small";
 /// The files of a node's only shard, within its data directory.
 const SHARD_DIRECTORY: &str = "layout-0001/shard-000";
 /// All that differs from the defaults. No sweep is proposed until the step `sweep` deletes keys.

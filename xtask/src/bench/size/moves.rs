@@ -6,9 +6,9 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 
-use super::keys;
 use super::site::{Rates, STEADY, Site, Took, ended, time_row};
 use super::work::Work;
+use super::{SMALL_KEYSPACE, keys};
 use crate::bench::harness::Harness;
 use crate::bench::harness::slow_link::SlowLink;
 use crate::bench::harness::table::{Goal, Row};
@@ -56,6 +56,7 @@ pub fn raise_replicas(site: &mut Site<'_>, report: &mut Report) -> Result<Fill, 
 }
 
 pub fn lose_disk(site: &mut Site<'_>, first: Option<Fill>, report: &mut Report) -> Result<(), String> {
+    copy_small_keyspace(site, report)?;
     site.beside_load(report, |site, report| {
         let before = site.work(&site.members)?;
         pause(BASELINE_TIME)?;
@@ -81,6 +82,21 @@ pub fn lose_disk(site: &mut Site<'_>, first: Option<Fill>, report: &mut Report) 
     })
 }
 
+/// Raises N of the small keyspace, if an earlier step has created it. With N = 1 it would not outlast a lost node.
+fn copy_small_keyspace(site: &mut Site<'_>, report: &mut Report) -> Result<(), String> {
+    if site.replicas(SMALL_KEYSPACE)? != Some(1) {
+        return Ok(());
+    }
+    site.beside_load(report, |site, report| {
+        let began = Instant::now();
+        site.order(&["keyspace", "alter", SMALL_KEYSPACE, "--replicas=3"])?;
+        let took = until_moved(site, began)?;
+        report.add_row(time_row("N of the small keyspace rises from 1 to 3", took));
+        ended(took).map(drop)
+    })?;
+    site.recover(report)
+}
+
 /// Waits for the end of a fill. `before` has the work and the moved bytes of the members when it began.
 fn await_fill(
     site: &Site<'_>,
@@ -99,11 +115,12 @@ fn await_fill(
 
 fn until_moved(site: &Site<'_>, began: Instant) -> Result<Took, String> {
     let before = began.elapsed();
-    Ok(site.until_lasting(site.limit, || site.has_moved())?.map(|took| before + took))
+    Ok(site.until_lasting(site.limit, || Ok(site.is_ring_settled()? && site.is_in_sync()))?.map(|took| before + took))
 }
 
 /// The new node replaces a member, because `rondo cluster add` may split the ring, or move only empty virtual nodes.
 pub fn join_beside_pauses(site: &mut Site<'_>, report: &mut Report) -> Result<(), String> {
+    copy_small_keyspace(site, report)?;
     site.beside_load(report, |site, report| {
         let (old, sources) = site.owner()?;
         let join = Join::start(site, sources[0])?;
@@ -112,7 +129,7 @@ pub fn join_beside_pauses(site: &mut Site<'_>, report: &mut Report) -> Result<()
         site.order(&["cluster", "replace", &format!("n{old}"), &format!("n{}", join.node), "--yes"])?;
         let (began, mut next_pause) = (Instant::now(), FIRST_PAUSE_AFTER);
         let took = loop {
-            if site.until(next_pause, || site.has_moved())?.is_some() {
+            if site.until(next_pause, || site.is_ring_settled())?.is_some() {
                 break Some(began.elapsed());
             }
             if site.limit < began.elapsed() {
@@ -123,8 +140,12 @@ pub fn join_beside_pauses(site: &mut Site<'_>, report: &mut Report) -> Result<()
             paused.and(signal(Signal::CONT))?;
             next_pause = PAUSE_INTERVAL - PAUSE;
         };
+        // The nodes count as in sync only once they miss no member.
+        let removed = took.map_or(Ok(None), |_| {
+            site.order(&["cluster", "remove", &format!("n{old}")]).and_then(|()| site.until_in_sync(site.limit))
+        });
         join.report(site, "a join whose sources pause every 10 s", took, report)?;
-        site.order(&["cluster", "remove", &format!("n{old}")])
+        ended(removed?).map(drop)
     })
 }
 

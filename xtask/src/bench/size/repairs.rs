@@ -9,13 +9,11 @@ use rondo_client::{Operation, Options, Outcome};
 use rondo_protocol::ring::ObjectKey;
 
 use super::site::{Site, ended, time_row};
-use super::{SHARD_DIRECTORY, VNODES, keys};
+use super::{SHARD_DIRECTORY, SMALL_KEYSPACE, VNODES, keys};
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
 
 const SCANNED_KEYS: &str = "rondo_repair_scanned_keys_total";
-/// A keyspace with N = 1 beside the large one.
-const SMALL_KEYSPACE: &str = "small";
 /// The keys that become hints, and those that are deleted.
 const FEW_KEYS: usize = 200;
 const AWAY_PUTS: u64 = 250_000;
@@ -145,7 +143,7 @@ pub fn sweep(site: &mut Site<'_>, report: &mut Report) -> Result<(), String> {
 }
 
 fn create_small_keyspace(site: &Site<'_>) -> Result<(), String> {
-    if !site.has_keyspace(SMALL_KEYSPACE)? {
+    if site.replicas(SMALL_KEYSPACE)?.is_none() {
         site.order(&["keyspace", "create", SMALL_KEYSPACE, "--replicas=1"])?;
         site.until_at_rest(site.short_limit())?;
     }

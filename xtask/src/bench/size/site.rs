@@ -269,17 +269,19 @@ impl<'a> Site<'a> {
         http_get(self.cluster.admins()[node], path).is_ok_and(|said| said == answer)
     }
 
-    /// Whether no keys move, and all members are in sync.
-    pub fn has_moved(&self) -> Result<bool, String> {
-        Ok(self.topology()?["steps_left"] == 0 && self.is_in_sync())
+    pub fn is_ring_settled(&self) -> Result<bool, String> {
+        Ok(self.topology()?["steps_left"] == 0)
     }
 
     pub fn vnodes(&self) -> Result<u64, String> {
         self.topology()?["vnodes"].as_u64().ok_or_else(|| "the topology has no `vnodes`".to_owned())
     }
 
-    pub fn has_keyspace(&self, name: &str) -> Result<bool, String> {
-        Ok(self.topology()?["keyspaces"].as_array().into_iter().flatten().any(|keyspace| keyspace["name"] == name))
+    /// The N of a keyspace; `None` if it does not exist.
+    pub fn replicas(&self, name: &str) -> Result<Option<u64>, String> {
+        let topology = self.topology()?;
+        let keyspace = topology["keyspaces"].as_array().into_iter().flatten().find(|keyspace| keyspace["name"] == name);
+        Ok(keyspace.and_then(|keyspace| keyspace["replicas"].as_u64()))
     }
 
     /// The first replica of the first virtual node, which is large, and the other members.
