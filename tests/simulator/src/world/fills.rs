@@ -13,15 +13,29 @@ use super::{ShardLife, World};
 use crate::checkers::shortcuts::includes;
 use crate::history::Key;
 
-/// The source of the latest fill of each receiver and group, with its objects at the first request.
+/// The fills of each receiver and group that may still end, oldest first. A fill from another source can begin while the
+/// pull that closes the previous one runs.
 #[derive(Debug, Default)]
-pub(crate) struct BegunFills(BTreeMap<(PeerShard, ReplicaGroup), (ShardLife, Objects)>);
+pub(crate) struct BegunFills(BTreeMap<(PeerShard, ReplicaGroup), Vec<BegunFill>>);
 
-type Objects = Vec<(Key, EncodedObject)>;
+#[derive(Debug)]
+struct BegunFill {
+    receiver: ShardLife,
+    source: ShardLife,
+    /// The source's objects at the first request.
+    objects: Vec<(Key, EncodedObject)>,
+    /// True once the receiver has asked for the changes since the fill.
+    is_closing: bool,
+}
 
 impl World {
     /// Notes the objects of `source` if `message` begins a fill of `receiver`.
     pub(super) fn note_fill(&mut self, receiver: ShardLife, source: ShardLife, message: &PeerMessage) {
+        if let PeerMessage::WantChanges { group, .. } = message {
+            let place = self.place(receiver);
+            let fills = self.begun_fills.0.get_mut(&(place, *group));
+            fills.into_iter().flatten().for_each(|fill| fill.is_closing |= fill.source == source);
+        }
         let PeerMessage::WantPage { group, ask, .. } = message else { return };
         let Some(shard) = self.nodes[receiver.seat.0].shards_mut().get(usize::from(receiver.shard.0)) else { return };
         let view = shard.driver.view().clone();
@@ -33,11 +47,21 @@ impl World {
         };
         let keys = self.history.keys().into_iter().filter(|key| is_of_group(&key.object_key()));
         let objects = keys.filter_map(|key| Some((key, self.sound_copy(source, key)??))).collect();
-        self.begun_fills.0.insert((self.place(receiver), *group), (source, objects));
+        let place = self.place(receiver);
+        let fills = self.begun_fills.0.entry((place, *group)).or_default();
+        fills.retain(|fill| fill.is_closing && fill.receiver == receiver && fill.source != source);
+        fills.push(BegunFill { receiver, source, objects, is_closing: false });
     }
 
+    /// Checks the latest fill that can have ended.
     pub(super) fn check_fill(&mut self, receiver: ShardLife, group: ReplicaGroup) {
-        let Some((source, objects)) = self.begun_fills.0.remove(&(self.place(receiver), group)) else { return };
+        let Some(mut fills) = self.begun_fills.0.remove(&(self.place(receiver), group)) else { return };
+        let ended = fills.iter().rposition(|fill| fill.is_closing).unwrap_or(fills.len() - 1);
+        let later = fills.split_off(ended + 1);
+        if !later.is_empty() {
+            self.begun_fills.0.insert((self.place(receiver), group), later);
+        }
+        let BegunFill { source, objects, .. } = fills.swap_remove(ended);
         self.coverage.checked_fills += 1;
         let swept = self.cluster.latest().sweeps.horizon.time;
         for (key, object) in objects {
