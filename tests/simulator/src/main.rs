@@ -139,6 +139,9 @@ enum Command {
         /// The scenario files.
         #[arg(required = true)]
         files: Vec<PathBuf>,
+        /// The seed that draws the latencies.
+        #[arg(long, default_value_t = 0)]
+        seed: u64,
         /// Plant the bug of this name.
         #[arg(long, value_parser = bug_named)]
         plant: Option<Bug>,
@@ -173,9 +176,9 @@ fn main() -> ExitCode {
         Command::Sites { seeds, from, trace } => each_seed(sites::run, from..from + seeds, trace),
         Command::Size { seeds, from, trace } => each_seed(size::run, from..from + seeds, trace),
         Command::Gossip { members, seed } => gossip(&members, seed),
-        Command::Scenario { files, plant, trace, tail } => {
+        Command::Scenario { files, seed, plant, trace, tail } => {
             plant.into_iter().for_each(Bug::plant);
-            scenarios(&files, trace.then_some(tail))
+            scenarios(&files, seed, trace.then_some(tail))
         }
     }
 }
@@ -387,7 +390,7 @@ fn bug_named(name: &str) -> Result<Bug, &'static str> {
     bug.ok_or("no bug has that name; `planted` lists them")
 }
 
-fn scenarios(files: &[PathBuf], tail: Option<usize>) -> ExitCode {
+fn scenarios(files: &[PathBuf], seed: u64, tail: Option<usize>) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for file in files {
         let scenario =
@@ -398,7 +401,7 @@ fn scenarios(files: &[PathBuf], tail: Option<usize>) -> ExitCode {
                 code = ExitCode::from(2);
             }
             Ok(scenario) => {
-                let report = scenario.play(0, tail.is_some());
+                let report = scenario.play(seed, tail.is_some());
                 if report.violation.is_some() {
                     println!("{}:", file.display());
                     print_failure(&report, tail);
