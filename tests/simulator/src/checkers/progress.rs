@@ -27,8 +27,11 @@ use budget::{Budget, Usage};
 
 /// The client that loads keys and writes steadily. Scenarios name the others.
 pub const WRITER: usize = 0;
-/// The time between two steady writes, and between two checks.
-const WRITE_GAP: Duration = Duration::from_secs(1);
+/// The time between two checks, and the least between two steady writes.
+const CHECK_GAP: Duration = Duration::from_secs(1);
+/// A store can read this many names between two steady writes. Routine pulls read four for each write, so a faster writer
+/// would overload it. A shard of `docs/capacity.md` can read 1,200.
+const NAMES_A_WRITE: usize = 24;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The writer overwrites one key in this many, so that most objects keep their size.
 const WRITTEN_EVERY: usize = 4;
@@ -105,10 +108,14 @@ impl ProgressStep {
         let (mut budget, keys, suspected) = (Budget::new(self.kind, world), written_keys(world), suspicions(world));
         let (mut interrupted, mut worked) = (world.now(), Usage::of(world).time);
         let used = |world: &World, worked| Usage { time: worked, ..Usage::of(world) }.since(before);
+        let mut next_write = world.now();
         while Usage::of(world).time - worked < REST_TIME {
-            write(world, &keys);
+            if next_write <= world.now() {
+                next_write = world.now() + world.store_cost.time(NAMES_A_WRITE, 0);
+                write(world, &keys);
+            }
             self.interrupt_if_due(world, &mut interrupted);
-            world.run(WRITE_GAP, |_| false)?;
+            world.run(CHECK_GAP, |_| false)?;
             self.check_health(world, suspected)?;
             budget.follow_ring(world);
             // Repair does not rest while it refuses an object.
