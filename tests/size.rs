@@ -158,7 +158,9 @@ fn a_start_hints_and_a_damaged_record_cost_little_of_a_large_keyspace() {
     let is_repaired = eventually(|| {
         let value = client.get(&damaged, &own_copy).map(|found| found.value().cloned());
         assert!(value.is_err() || value.is_ok_and(|value| value.is_some_and(|value| value == MARK)));
-        0.0 < metric(nodes[0].admin, "rondo_vnodes_healed_total") && metric(nodes[0].admin, "rondo_wounds") == 0.0
+        // Beside a keyspace with N = 1, `rondo_wounds` keeps the record of a loss until an operator accepts it.
+        let of_node = |name| metric(nodes[0].admin, name);
+        0.0 < of_node("rondo_vnodes_healed_total") && of_node("rondo_vnodes_wounded") == 0.0
     });
     assert!(is_repaired, "{}", nodes[0].log());
     let read = nodes.iter().map(read_bytes).sum::<u64>() - before;

@@ -31,7 +31,8 @@ pub fn repair_one_record(site: &mut Site<'_>, report: &mut Report) -> Result<(),
         let (node, client) = (site.owner()?.1[0], site.connect()?);
         client.set_rack(format!("r{node}"));
         let metric = |name| site.metric(&[node], name);
-        let is_wounded = || Ok::<_, String>(0.0 < metric("rondo_wounds")? + metric("rondo_vnodes_wounded")?);
+        // Beside a keyspace with N = 1, `rondo_wounds` keeps the record of a loss until an operator accepts it.
+        let is_wounded = || Ok::<_, String>(0.0 < metric("rondo_vnodes_wounded")?);
         let healed = metric("rondo_vnodes_healed_total")?;
         let vnode_bytes = site.stored_bytes() / large_vnodes(site.keys) as f64;
         let runs = site.cluster.data_of(node).join(SHARD_DIRECTORY).join("runs");
