@@ -1,7 +1,7 @@
 //! Checks that a piece of background work ends beside steady writes, and costs no more than what it concerns.
 //!
 //! The checker runs the world from the command or the start of a node until the cluster is at rest. Meanwhile a client
-//! writes, and a brief fault may recur. [`budget`] derives the limits from what the replicas lack. The checker fails if:
+//! writes, and a brief fault may recur. `budget` derives the limits from what the replicas lack. The checker fails if:
 //!
 //! 1. The work exceeds its limit for time, for reading or for sending, or is given up.
 //! 2. The cluster is at rest, and a replica still lacks an object.
