@@ -45,7 +45,7 @@ pub(super) struct Plan {
 /// A shard's state after its checkpoint, its bookmark, and a snapshot of its data files.
 type Store = (JobStart, ShardBookmark, ShardSnapshot);
 
-/// What a backup has read.
+/// The reads of a backup.
 #[derive(Clone, Copy)]
 struct Reads {
     /// The bytes of earlier backups that were verified.

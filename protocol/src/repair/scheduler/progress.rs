@@ -35,7 +35,7 @@ pub(crate) struct PullProgress {
     pub(crate) pace: WalkPace,
 }
 
-/// What a comparison has learned about the right size of its slices.
+/// The size of slices that a comparison has found to fit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WalkPace {
     /// The estimated number of keys in the virtual node; 0 without an estimate.

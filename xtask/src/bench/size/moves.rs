@@ -29,7 +29,7 @@ const LINK_KEYS_MAX: u64 = 300_000;
 /// The messages of the whole steady load would take half of the slow link, and count as bytes of the join.
 const LINK_RATES: Rates = Rates { puts: STEADY.puts / 10, gets: STEADY.gets / 10 };
 
-/// What all nodes did until a fill had ended.
+/// The work of all nodes until the end of a fill.
 #[derive(Clone, Copy)]
 pub struct Fill {
     work: Work,

@@ -10,7 +10,7 @@ use crate::proc::number;
 
 const COMPACTION_THREAD: &str = "rondo-runs";
 
-/// What processes have done since their start.
+/// The work of processes since their start.
 #[derive(Clone, Copy, Default)]
 pub struct Work {
     /// See [`background_read_bytes`].

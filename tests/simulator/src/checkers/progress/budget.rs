@@ -36,7 +36,7 @@ const RECORD_BYTES: usize = 100;
 /// The bytes of pages for each second, which covers the steady writes and the empty answers of periodic pulls.
 const SENT_SPARE_A_SECOND: usize = 300;
 
-/// What the cluster has used.
+/// The time, reads and bytes that the cluster has used.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
     pub(super) time: Duration,
