@@ -402,8 +402,13 @@ pub const WANTED_PARTS_MAX: usize = 256;
 pub const OBJECTS_ANSWER_BYTES: usize = 1024 * 1024;
 /// Maximum number of objects in one answer to a repair request.
 pub const OBJECTS_ANSWER_MAX: usize = 512;
-/// The number of fetched objects that a shard without load merges in one step. They share their reads and one log sync.
+/// The same for a pull by cursor that names the size of its answers. Each answer waits for a log sync at the source.
+pub const CHANGES_ANSWER_MAX: usize = 2048;
+/// The number of fetched objects that a shard without load merges in one step. They share their reads.
 pub const MERGED_OBJECTS_IDLE: usize = 256;
+/// The bytes of objects that a pull merges before it waits for the log. A device writes them in about half a millisecond,
+/// by which they delay the puts of the same batch.
+pub const PULL_UNSYNCED_BYTES: usize = 256 * 1024;
 /// The most objects that a replica fetches from a holder of hints without comparing them with its own. Looking up more
 /// keys would take longer than reading the key names of a large virtual node.
 pub const HINTS_FETCHED_MAX: usize = 65_536;

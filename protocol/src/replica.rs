@@ -6,6 +6,7 @@
 //! replicate: queued, loading ──► merged ──appended if changed; in any case durable──► replicated
 //! ```
 //! Objects from a repair pull or a read repair are merged the same way, but the outcome is reported within this shard.
+//! A pull gets it before the record is durable.
 //!
 //! A request is valid only in its epoch: after a view change the answer is `EpochTooOld`. Each request times out after
 //! [`PEER_WAIT_MAX`], by which time the coordinator has given up. Otherwise requests would pile up behind a hung disk.

@@ -53,7 +53,7 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
                 continue;
             }
             Some(Operation::Pull(_)) => {
-                pull::end(ticket, operations, cx);
+                pull::on_durable(ticket, operations, cx);
                 continue;
             }
             Some(

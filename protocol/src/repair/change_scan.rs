@@ -14,7 +14,8 @@ use std::collections::{BTreeSet, VecDeque};
 use super::messages::ChangeAsk;
 use crate::event::ScannedObject;
 use crate::limits::{
-    CHANGE_SCAN_TIME_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, RANGE_GAP_OBJECTS_MAX,
+    CHANGE_SCAN_TIME_MAX, CHANGES_ANSWER_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX,
+    RANGE_GAP_OBJECTS_MAX,
 };
 use crate::now::Instant;
 use crate::object::KeyedObject;
@@ -91,6 +92,7 @@ impl ChangeScan {
     pub(super) fn add(&mut self, found: ScannedObject, mark: u64, take_room: impl FnOnce(usize) -> bool) -> bool {
         let (token, is_known) = (found.key.token(), self.known.contains(&mark));
         let bytes_max = self.bytes_max.unwrap_or(OBJECTS_ANSWER_BYTES);
+        let objects_max = probe::small(if self.bytes_max.is_some() { CHANGES_ANSWER_MAX } else { OBJECTS_ANSWER_MAX });
         let goes_on = match &mut self.stage {
             ChangeStage::Naming(marks) => {
                 let has_room = marks.len() < probe::small(NAMED_CHANGES);
@@ -101,11 +103,7 @@ impl ChangeScan {
                 *gap += 1;
                 true
             }
-            ChangeStage::Listing { objects, bytes, .. }
-                if probe::small(OBJECTS_ANSWER_MAX) <= *objects || bytes_max < *bytes =>
-            {
-                false
-            }
+            ChangeStage::Listing { objects, bytes, .. } if objects_max <= *objects || bytes_max < *bytes => false,
             ChangeStage::Listing { lacking, objects, bytes, gap } => {
                 match lacking.last_mut().filter(|range| *gap <= RANGE_GAP_OBJECTS_MAX || range.last == token) {
                     Some(range) => range.last = token,
@@ -120,7 +118,7 @@ impl ChangeScan {
                 *bytes += keyed.bytes();
                 // Leave out an object that would overflow the answer, unless it is the first. A message can hold one
                 // object of maximum size, but nothing more.
-                let is_full = bytes_max < *bytes || probe::small(OBJECTS_ANSWER_MAX) <= objects.len();
+                let is_full = bytes_max < *bytes || objects_max <= objects.len();
                 let has_room = (objects.is_empty() || !is_full) && take_room(keyed.bytes());
                 objects.extend(has_room.then_some(keyed));
                 has_room

@@ -42,7 +42,7 @@ use requests::Step;
 pub(crate) use changes::on_changes;
 pub(crate) use comparison::compared;
 pub(super) use comparison::on_scan_ended;
-pub(crate) use ending::{end, fail};
+pub(crate) use ending::fail;
 pub(crate) use merging::{merged, on_objects};
 pub(crate) use opening::on_start;
 pub(crate) use records::on_page;
@@ -134,6 +134,8 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
         refused: BTreeSet::new(),
         refusal: None,
         bytes: 0,
+        unsynced_bytes: 0,
+        merged_upto: cx.appended(),
         has_objects: false,
         lane,
         fills: Vec::new(),
@@ -227,7 +229,7 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
             };
         }
         Step::Settle => return ending::settle(own_ticket, operations, cx),
-        Step::Leave if is_planted(Planted::FilledBeforeStored) => return end(own_ticket, operations, cx),
+        Step::Leave if is_planted(Planted::FilledBeforeStored) => return ending::end(own_ticket, operations, cx),
         Step::Leave => return ending::leave(own_ticket, operations, cx),
         Step::Yield => return ending::suspend(own_ticket, operations, cx),
     };
@@ -254,12 +256,22 @@ pub(super) fn on_store_progress(ticket: Ticket, operations: &mut InFlight, cx: &
     }
 }
 
+/// Continues a pull that has waited for the log.
+pub(crate) fn on_durable(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    if matches!(pull.stage, PullStage::Settling) {
+        return ending::end(ticket, operations, cx);
+    }
+    debug_assert!(matches!(pull.stage, PullStage::Syncing), "a pull has gone on while it waits for the log");
+    go_on(ticket, operations, cx);
+}
+
 /// Handles the timer of a pull.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {
         PullStage::Resting | PullStage::AwaitingStore => go_on(ticket, operations, cx),
-        PullStage::Merging { .. } | PullStage::Settling => fail(ticket, operations, cx),
+        PullStage::Merging { .. } | PullStage::Syncing | PullStage::Settling => fail(ticket, operations, cx),
         PullStage::Starting
         | PullStage::Surveying
         | PullStage::Naming

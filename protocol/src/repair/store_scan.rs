@@ -46,8 +46,8 @@ pub(crate) mod operation;
 pub(crate) mod peer_scan;
 mod peers;
 
-/// The shortest possible pause between scan steps. It yields to the event loop, so that client requests can run.
-const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
+/// The shortest possible pause between two steps. It yields to the event loop, so that client requests can run.
+pub(super) const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
 
 /// Starts a scan of the local store, or answers the requester immediately if nothing has to be read.
 pub(crate) fn begin(

@@ -134,8 +134,8 @@ impl Merge {
         };
         cx.state.replica_counters.replicated_in += 1;
         let lsn = lsn_known.unwrap_or_else(|| self.append(merged, current.take(), cx));
-        let is_early = matches!(self.merge_source, MergeSource::Pull(_)) && is_planted(Planted::PulledBeforeSync);
-        if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
+        // A pull waits for the log itself, once for many objects.
+        if self.is_pulled() || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
     }
 
     /// Merges the received register record with the stored record `held`. Returns `None` if the merge would break this

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use rondo_protocol::event::Event;
-use rondo_protocol::limits::STALLED_AFTER;
+use rondo_protocol::limits::{PULL_UNSYNCED_BYTES, STALLED_AFTER};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::{ObjectKey, TokenRange};
@@ -179,6 +179,29 @@ fn a_long_pull_by_cursor_goes_on_where_it_failed() {
     assert!(has_ended && world.nodes[0].store == world.nodes[1].store, "{:?}", world.stats(1));
     let fetched = world.stats(1).repair_objects as usize;
     assert!(2 < world.stats(1).pulls_failed && fetched < OBJECTS / 2 * 6 / 5, "{:?}", world.stats(1));
+}
+
+#[test]
+fn a_pull_shares_its_log_syncs_but_stays_close_to_the_log_and_ends_only_after_it() {
+    const MISSED: usize = 20_000;
+    let mut world = Shape::default().build();
+    world.open_links(&[]);
+    world.repair();
+    let object = version(2, millis(&world), 20);
+    (0..MISSED).for_each(|number| world.write(0, key("lww", number), object.clone()));
+    world.nodes[1].holds_syncs = true;
+    break_link(&mut world);
+    let mut durable = 0;
+    for _ in 0..8 {
+        world.pass(TICK);
+        let unsynced = world.nodes[1].store.len() - durable;
+        // Each of the two virtual nodes has a pull.
+        assert!(unsynced * object.bytes().len() <= 2 * PULL_UNSYNCED_BYTES, "{unsynced} objects");
+        assert!(unsynced == 0 || 0 < world.stats(1).pairs_behind);
+        durable += unsynced;
+        world.deliver(1, Event::Durable { upto: world.nodes[1].appended });
+    }
+    assert_eq!((durable, world.stats(1).pairs_behind), (MISSED, 0));
 }
 
 #[test]

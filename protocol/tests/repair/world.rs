@@ -60,6 +60,8 @@ pub(crate) struct TestNode {
     pub(crate) hangs: bool,
     /// While this is `Some`, it collects the answers to loads, which the core does not get.
     pub(crate) held_loads: Option<Vec<Event>>,
+    /// Its log becomes durable only when the test says so.
+    pub(crate) holds_syncs: bool,
     /// Bytes that scans have read.
     pub(crate) read: u64,
     /// It never answers a scan.
@@ -173,6 +175,7 @@ impl Shape {
                 room: usize::MAX,
                 hangs: false,
                 held_loads: None,
+                holds_syncs: false,
                 read: 0,
                 scans_hang: false,
                 paused: None,
@@ -491,7 +494,7 @@ impl TestNode {
                     Record::HlcBound(_) => {}
                 }
                 self.appended = lsn;
-                events.push_back(Event::Durable { upto: lsn });
+                events.extend((!self.holds_syncs).then_some(Event::Durable { upto: lsn }));
                 self.look_at_the_disk(events);
             }
             _ => {}

@@ -73,7 +73,7 @@ pub(super) fn settle(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
 }
 
 /// Completes a pull. Called once everything that the pull has merged is durable.
-pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(pull) = take(ticket, operations, cx) else { return };
     let repair = &mut cx.state.repair;
     let is_audited = repair.scheduler.progress(pull.task).is_some_and(|progress| progress.audit == Audit::Done);
@@ -174,6 +174,7 @@ impl Pull {
             | PullStage::AwaitingStore
             | PullStage::Doubting { .. }
             | PullStage::Merging { .. }
+            | PullStage::Syncing
             | PullStage::Settling => true,
             PullStage::Starting
             | PullStage::FetchingChanges

@@ -1,5 +1,8 @@
 //! Handles the objects that repair fetches from another replica (the source). They are merged one by one.
 //!
+//! Many steps share one log sync. That is safe because the progress of a pull stays in memory, and its success waits until
+//! the whole log is durable.
+//!
 //! A data loss may have resurrected deleted objects on the source. Old objects from such a source are therefore
 //! accepted only if no more reliable source is known.
 
@@ -8,7 +11,7 @@ use super::{fail, go_on, waiting};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
-use crate::limits::{MERGED_OBJECTS_MAX, PEER_WAIT_MAX, PULL_TIME_MAX, REFUSED_KEYS_MAX};
+use crate::limits::{MERGED_OBJECTS_MAX, PEER_WAIT_MAX, PULL_TIME_MAX, PULL_UNSYNCED_BYTES, REFUSED_KEYS_MAX};
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_any_planted, is_planted};
@@ -95,15 +98,23 @@ pub(super) fn take_in(ticket: Ticket, objects: Vec<KeyedObject>, operations: &mu
 /// Merges the next objects of an answer. Requests run between two such steps.
 pub(super) fn merge_some(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    if probe::small(PULL_UNSYNCED_BYTES) <= pull.unsynced_bytes {
+        pull.unsynced_bytes = 0;
+        if !cx.await_durable(pull.merged_upto, ticket) {
+            pull.stage = PullStage::Syncing;
+            return operations.wake_at(ticket, cx.now.instant + PEER_WAIT_MAX);
+        }
+    }
     let count = probe::small(cx.state.repair.rate_limiter.merged_at_once(cx.now.instant));
     let objects: Vec<_> = pull.unmerged.drain(..pull.unmerged.len().min(count)).collect();
     let tokens = objects.iter().map(|(keyed, _)| keyed.key.token()).collect();
     pull.stage = PullStage::Merging { tokens, left: objects.len() };
+    let bytes: usize = objects.iter().map(|(keyed, _)| keyed.bytes()).sum();
+    pull.unsynced_bytes += bytes;
     // Each merge ends by a timeout of its own.
     let deadline = cx.now.instant + PEER_WAIT_MAX + pull.patience();
     operations.wake_at(ticket, deadline);
-    let bytes = objects.iter().map(|(keyed, _)| keyed.bytes() as u64).sum();
-    cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
+    cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes as u64, cx.now.instant);
     for (index, (KeyedObject { key, object }, is_covered)) in (0..).zip(objects) {
         replica::absorb(Some(PulledBy { ticket, is_covered, index }), key, object, operations, cx);
     }
@@ -124,9 +135,12 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
         if !is_last {
             continue;
         }
+        pull.merged_upto = cx.appended();
+        let rested = cx.state.repair.rate_limiter.rests_until(RepairTraffic::Objects, cx.now.instant);
+        let next_turn = (!pull.unmerged.is_empty()).then(|| cx.now.instant + store_scan::PAUSE_BETWEEN_STEPS);
         if pull.refusal.is_some() {
             fail(ticket, operations, cx);
-        } else if let Some(rested) = cx.state.repair.rate_limiter.rests_until(RepairTraffic::Objects, cx.now.instant) {
+        } else if let Some(rested) = rested.or(next_turn) {
             pull.stage = PullStage::Resting;
             operations.wake_at(ticket, rested);
         } else {

@@ -73,6 +73,9 @@ pub(crate) struct Pull {
     pub(super) refusal: Option<Refusal>,
     /// The bytes of the objects that have arrived.
     pub(super) bytes: u64,
+    /// The bytes that the pull has merged since it last waited for the log, and the end of the log after them.
+    pub(super) unsynced_bytes: usize,
+    pub(super) merged_upto: Lsn,
     pub(super) has_objects: bool,
     /// The lane of a pull that may fill.
     pub(super) lane: Option<usize>,
@@ -138,6 +141,8 @@ pub(super) enum PullStage {
         tokens: Vec<Token>,
         left: usize,
     },
+    /// The pull waits for the log, before it merges more.
+    Syncing,
     Resting,
     Settling,
 }
