@@ -64,11 +64,21 @@ type feedStream struct {
 	isListing bool
 	// ahead is the watermark of the last reply, and done the latest one whose keys are all read.
 	ahead, done watermark
+	// scanAhead and scanDone belong to those two watermarks.
+	scanAhead, scanDone changeScan
 	// completeIn is the epoch of the last complete reply. Long polls would delay the first one of an epoch.
 	completeIn uint64
 	hasReplied bool
 	// listedAhead and listedDone are to a listing what ahead and done are to changes, as upper halves of tokens.
 	listedAhead, listedDone uint64
+}
+
+// changeScan is a shard's unfinished scan for changes. The zero value is none.
+type changeScan struct {
+	position []byte
+	// epoch is that of its first reply.
+	epoch          uint64
+	isOfFormerRing bool
 }
 
 func (f *feed) init(query FeedQuery) *Error {
@@ -148,12 +158,12 @@ func (f *feed) turn(now time.Time) *Error {
 	return f.stall(stalled, now)
 }
 
-// createStreams drops all positions, because a scan that continued from one would miss the vnodes that a shard gains.
+// createStreams keeps only the positions of unfinished scans, which may take longer than each step of a move.
 func (f *feed) createStreams() {
-	known := map[[3]uint32]watermark{}
+	known := map[[3]uint32]feedStream{}
 	for _, s := range f.streams {
 		if !s.isListing {
-			known[[3]uint32{s.node, uint32(s.shard), uint32(s.shards)}] = s.done
+			known[[3]uint32{s.node, uint32(s.shard), uint32(s.shards)}] = s.feedStream
 		}
 	}
 	f.dropStreams(everyStream)
@@ -162,13 +172,17 @@ func (f *feed) createStreams() {
 	for member, m := range f.routed.members {
 		shards := f.shardsOf(member)
 		for shard := range shards {
-			mark, ok := known[[3]uint32{m.id, uint32(shard), uint32(shards)}]
+			former, ok := known[[3]uint32{m.id, uint32(shard), uint32(shards)}]
+			mark, scan := former.done, former.scanDone
+			scan.isOfFormerRing = scan.epoch != 0
 			if f.resume != nil {
 				mark = f.resume.watermarkOf(m.id)
 			} else if !ok && f.stage != starting {
 				mark = f.floor
 			}
-			f.addStream(member, shard).feedStream = feedStream{node: m.id, shards: shards, ahead: mark, done: mark}
+			s := f.addStream(member, shard)
+			s.feedStream = feedStream{node: m.id, shards: shards, ahead: mark, done: mark, scanAhead: scan, scanDone: scan}
+			s.position = scan.position
 		}
 	}
 	if !slices.ContainsFunc(f.streams, f.mustConfirm) {
@@ -192,8 +206,9 @@ func (f *feed) advance(now time.Time) {
 		if s.isListing {
 			continue
 		}
-		if len(s.unread) == 0 && s.done != s.ahead {
-			s.done, f.hasAdvanced = s.ahead, true
+		if len(s.unread) == 0 {
+			f.hasAdvanced = f.hasAdvanced || s.done != s.ahead
+			s.done, s.scanDone = s.ahead, s.scanAhead
 		}
 		if isOneEpoch = isOneEpoch && s.done.epoch == f.routed.epoch; s.done != (watermark{}) {
 			lowest = watermark{min(lowest.epoch, s.done.epoch), min(lowest.time, s.done.time)}
@@ -331,6 +346,9 @@ func (f *feed) onChanges(s *stream, c changes, isFirst bool) {
 		f.unconfirmed, s.position = 0, nil
 		return
 	}
+	if !s.isListing && !isFirst {
+		c.epoch = s.followScan(c)
+	}
 	if s.hasReplied = true; c.watermark != 0 {
 		s.ahead, f.latest = watermark{c.epoch, c.watermark}, max(f.latest, c.watermark)
 	}
@@ -343,6 +361,20 @@ func (f *feed) onChanges(s *stream, c changes, isFirst bool) {
 		state, ok := f.state(key)
 		f.notify(s, key, notice{digest: digest, isAny: s.isListing}, ok && (s.isListing || state[0] == digest))
 	}
+}
+
+// followScan returns the epoch for which a reply counts. A scan that began under another ring may have passed vnodes
+// that the shard has gained. So its watermark keeps the former epoch, and the next scan reads those vnodes.
+func (s *stream) followScan(c changes) uint64 {
+	scan := s.scanAhead
+	s.scanAhead = changeScan{}
+	if c.status == feedPartial && c.watermark == 0 {
+		s.scanAhead = changeScan{s.position, cmp.Or(scan.epoch, c.epoch), scan.isOfFormerRing}
+	} else if scan.isOfFormerRing {
+		s.position = nil
+		return scan.epoch
+	}
+	return c.epoch
 }
 
 func (f *feed) state(key string) ([2]uint64, bool) {

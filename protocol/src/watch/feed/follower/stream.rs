@@ -58,6 +58,10 @@ pub(super) struct FeedStream {
 pub(super) struct StreamPlace {
     pub(super) position: Bytes,
     pub(super) watermark: Option<Watermark>,
+    /// If the position is within a scan for changes: the epoch of that scan's first reply.
+    scan_epoch: Option<u64>,
+    /// True if the ring has changed during that scan.
+    is_of_former_ring: bool,
     /// True if this position is the end of the initial listing of the shard's keys.
     pub(super) is_end: bool,
     /// In a listing, the token before which the shard has named all its keys.
@@ -95,13 +99,15 @@ impl FeedStream {
 
     /// Rewinds the feed on this shard to the last fully processed reply, whose keys have all been read.
     ///
-    /// After a ring change, `keeps_position` must be false. The feed then discards the shard's opaque resume token, and
-    /// resumes from a time instead. The token may point into an unfinished scan of the store. Continuing that scan
-    /// would miss the virtual nodes that the shard has gained.
-    pub(super) fn rewind(&mut self, keeps_position: bool) {
+    /// After a ring change the feed discards the shard's position, and resumes from its watermark. A scan for changes is
+    /// finished first, because it may take longer than each step of a move. It may have passed virtual nodes that the
+    /// shard has gained. Its watermark therefore keeps the epoch in which it began, and the next scan reads those.
+    pub(super) fn rewind(&mut self, is_same_ring: bool) {
         let mut stream = FeedStream::new(self.shards, self.done.watermark);
-        if keeps_position {
-            (stream.ahead, stream.done) = (self.done.clone(), self.done.clone());
+        if is_same_ring || self.done.scan_epoch.is_some() {
+            stream.done = self.done.clone();
+            stream.done.is_of_former_ring |= !is_same_ring;
+            stream.ahead = stream.done.clone();
         }
         *self = FeedStream { failures: self.failures, ..stream };
     }
@@ -135,12 +141,20 @@ impl FeedStream {
         listed: Option<Token>,
         asked_at: Option<Instant>,
     ) -> u64 {
-        let (is_complete, is_listing) = (status == FeedStatus::Complete, listed.is_some());
+        let is_listing = listed.is_some();
+        let former_epoch = self.ahead.scan_epoch.filter(|_| self.ahead.is_of_former_ring);
+        let is_complete = status == FeedStatus::Complete && former_epoch.is_none();
+        let is_within_scan =
+            status == FeedStatus::Partial && watermark == Hlc(0) && !is_listing && self.ahead.watermark.is_some();
+        let keeps_position = is_within_scan || former_epoch.is_none();
+        let epoch = former_epoch.unwrap_or(reply.epoch);
         self.has_backlog = !is_complete && (is_listing || self.ahead.watermark.is_some());
         self.is_answered |= is_complete && self.ahead.watermark.is_some();
-        let watermark = (watermark != Hlc(0)).then_some(Watermark { epoch: reply.epoch, time: watermark });
+        let watermark = (watermark != Hlc(0)).then_some(Watermark { epoch, time: watermark });
         self.ahead = StreamPlace {
-            position: Bytes::copy_from_slice(&reply.position),
+            position: if keeps_position { Bytes::copy_from_slice(&reply.position) } else { Bytes::new() },
+            scan_epoch: is_within_scan.then(|| self.ahead.scan_epoch.unwrap_or(reply.epoch)),
+            is_of_former_ring: is_within_scan && former_epoch.is_some(),
             watermark: watermark.or(self.ahead.watermark),
             is_end: is_listing && is_complete,
             listed: if is_listing && is_complete {

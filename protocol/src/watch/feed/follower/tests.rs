@@ -179,6 +179,32 @@ fn a_removed_member_holds_the_floor_and_a_new_one_begins_there_until_all_have_an
 }
 
 #[test]
+fn a_scan_outlasts_ring_changes_and_the_next_one_begins_at_its_time_and_epoch() {
+    let request_to_a = |harness: &Harness| {
+        let request = harness.open.iter().find(|open| open.to.node == NodeId::of_name("a")).expect("one is open");
+        let (FollowerQuery::Changes(query), Some(FeedStart::After(resume))) = (&request.query, start_of(request))
+        else {
+            panic!("{request:?}");
+        };
+        (!query.position.is_empty(), resume.watermark.epoch, resume.watermark.time)
+    };
+    let mut harness = Harness::started(FeedBeginning::Now);
+    harness.route(2, &["a", "b", "d"]);
+    assert_eq!(request_to_a(&harness), (false, 1, second(100)));
+    for (epoch, third) in [(3, "e"), (4, "f")] {
+        harness.reply(("a", false), FeedStatus::Partial, 0, None);
+        harness.route(epoch, &["a", "b", third]);
+        assert_eq!(request_to_a(&harness), (true, 1, second(100)));
+    }
+    harness.reply(("a", false), FeedStatus::Partial, 200, None);
+    assert_eq!(request_to_a(&harness), (false, 2, second(200)));
+    ["b", "f"].into_iter().for_each(|node| harness.reply((node, false), FeedStatus::Complete, 300, None));
+    assert_eq!(harness.events(), ["[100, 200]"], "the floor waits for the virtual nodes that `a` has gained");
+    harness.reply(("a", false), FeedStatus::Complete, 300, None);
+    assert_eq!(harness.events(), ["[300, 300]"]);
+}
+
+#[test]
 fn a_feed_starts_when_the_last_member_that_it_waits_for_leaves() {
     let mut harness = Harness::new(FeedBeginning::Now, 1 << 30, &["a", "b", "c", "d"]);
     NODES.into_iter().for_each(|node| harness.reply((node, false), FeedStatus::Complete, 100, None));

@@ -65,12 +65,18 @@ final class FeedFollower extends Follower {
 
     private record ShardId(long node, int shard, int shards) {}
 
+    /** A shard's unfinished scan for changes, with the epoch of its first reply. */
+    private record Scan(byte[] position, long epoch, boolean isOfFormerRing) {}
+
     private static final class FeedStream extends Stream {
         final ShardId id;
         final boolean isListing;
         /** The watermark of the last reply, and the latest one whose keys are all read. Null before the first. */
         Watermark ahead;
         Watermark done;
+        /** They belong to those two watermarks. Null outside a scan. */
+        Scan scanAhead;
+        Scan scanDone;
         /** The epoch of the last complete reply. Long polls would delay the first one of an epoch. */
         long completeIn;
         boolean hasReplied;
@@ -84,6 +90,28 @@ final class FeedFollower extends Follower {
             this.isListing = isListing;
             ahead = start;
             done = start;
+        }
+
+        void resumeScan(Scan scan) {
+            position = scan.position;
+            scanAhead = new Scan(scan.position, scan.epoch, true);
+            scanDone = scanAhead;
+        }
+
+        /**
+         * Returns the epoch for which a reply counts. A scan that began under another ring may have passed vnodes that
+         * the shard has gained. So its watermark keeps the former epoch, and the next scan reads those vnodes.
+         */
+        long followScan(Changes changes) {
+            Scan scan = scanAhead != null ? scanAhead : new Scan(position, changes.epoch(), false);
+            scanAhead = null;
+            if (changes.status() == PARTIAL && changes.watermark() == 0) {
+                scanAhead = new Scan(position, scan.epoch, scan.isOfFormerRing);
+            } else if (scan.isOfFormerRing) {
+                position = new byte[0];
+                return scan.epoch;
+            }
+            return changes.epoch();
         }
     }
 
@@ -197,17 +225,22 @@ final class FeedFollower extends Follower {
         }
     }
 
-    /** Drops all positions, because a scan that continued from one would miss the vnodes that a shard gains. */
+    /** Keeps only the positions of unfinished scans, which may take longer than each step of a move. */
     private void createStreams() {
-        Map<ShardId, Watermark> known = new HashMap<>();
-        feedStreams().stream().filter(stream -> !stream.isListing).forEach(stream -> known.put(stream.id, stream.done));
+        Map<ShardId, FeedStream> known = new HashMap<>();
+        feedStreams().stream().filter(stream -> !stream.isListing).forEach(stream -> known.put(stream.id, stream));
         dropStreams(stream -> true);
         sets = new ReplicaSets(routed, copies, tokenAt(FIRST_TOKEN), tokenAt(LAST_TOKEN));
         for (int member = 0; member < routed.members.size(); member++) {
             for (int shard = 0; shard < shardsOf(member); shard++) {
                 ShardId id = new ShardId(routed.members.get(member).id(), shard, shardsOf(member));
-                Watermark start = known.getOrDefault(id, stage == Stage.STARTING ? null : floor);
-                streams.add(new FeedStream(member, id, false, resume != null ? resume.watermarkOf(id.node) : start));
+                FeedStream former = known.get(id);
+                Watermark start = former != null ? former.done : stage == Stage.STARTING ? null : floor;
+                var stream = new FeedStream(member, id, false, resume != null ? resume.watermarkOf(id.node) : start);
+                if (former != null && former.scanDone != null) {
+                    stream.resumeScan(former.scanDone);
+                }
+                streams.add(stream);
             }
         }
         resume = null;
@@ -229,9 +262,10 @@ final class FeedFollower extends Follower {
             if (stream.isListing) {
                 continue;
             }
-            if (stream.unread.isEmpty() && !Objects.equals(stream.done, stream.ahead)) {
+            if (stream.unread.isEmpty()) {
+                hasAdvanced |= !Objects.equals(stream.done, stream.ahead);
                 stream.done = stream.ahead;
-                hasAdvanced = true;
+                stream.scanDone = stream.scanAhead;
             }
             isOneEpoch &= stream.done != null && stream.done.epoch() == routed.epoch;
             if (stream.done != null) {
@@ -368,8 +402,9 @@ final class FeedFollower extends Follower {
 
     private void accept(FeedStream stream, Changes changes, boolean isFirst) {
         stream.hasReplied = true;
+        long epoch = stream.isListing || isFirst ? changes.epoch() : stream.followScan(changes);
         if (changes.watermark() != 0) {
-            stream.ahead = new Watermark(changes.epoch(), changes.watermark());
+            stream.ahead = new Watermark(epoch, changes.watermark());
             latest = Math.max(latest, changes.watermark());
         }
         changes.digests().forEach((key, digest) -> {
@@ -378,7 +413,7 @@ final class FeedFollower extends Follower {
             notify(stream, key, stream.isListing ? null : digest, isKnown);
         });
         if (changes.status() == COMPLETE && !isFirst) {
-            stream.completeIn = changes.epoch();
+            stream.completeIn = epoch;
             stream.listedAhead = Long.MAX_VALUE;
         } else if (stream.isListing) {
             changes.digests().keySet().stream().reduce((earlier, later) -> later)
