@@ -3,6 +3,7 @@
 //! Counts requests and outcomes, and how often each kind of fault had an *effect* (a partition that blocks no message
 //! tests nothing). The counters of many runs are summed before they are checked.
 
+mod moves;
 mod size;
 
 use core::fmt;
@@ -14,6 +15,7 @@ use crate::checkers::Violation;
 use crate::fault::FaultKind;
 use crate::history::{History, Outcome};
 
+pub use moves::MoveCoverage;
 pub use size::{SizeCoverage, WorkShares};
 
 /// The minimum average number of acknowledged writes, and of answered reads, per run.
@@ -79,6 +81,7 @@ pub struct Coverage {
     pub sweeps: u64,
     /// Losses of stored data that the cluster had to survive without any excuse.
     pub survivable_losses: u64,
+    pub moves: MoveCoverage,
     pub size: SizeCoverage,
     /// The number of runs that reached each rare branch.
     pub probes: BTreeMap<Probe, u64>,
@@ -148,6 +151,7 @@ impl Coverage {
         self.registers_undecided += other.registers_undecided;
         self.sweeps += other.sweeps;
         self.survivable_losses += other.survivable_losses;
+        self.moves.add(other.moves);
         self.size.add(&other.size);
         for (kind, times) in &other.effects {
             *self.effects.entry(*kind).or_default() += times;
@@ -197,6 +201,9 @@ impl Coverage {
         }
         if self.checked_fills == 0 {
             return empty(format!("no fill ended by cursor in {} runs", self.runs));
+        }
+        if self.moves.is_lacking() {
+            return empty(self.moves.to_string());
         }
         if self.expired == 0 {
             return empty(format!("no read came after the time of a value in {} runs", self.runs));
@@ -257,6 +264,7 @@ impl fmt::Display for Coverage {
         writeln!(f, "{} fills ended by cursor", self.checked_fills)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         writeln!(f, "{} losses of stored data that excused nothing", self.survivable_losses)?;
+        writeln!(f, "{}", self.moves)?;
         write!(f, "{}", self.size)?;
         write!(f, "runs that reached rare branches:")?;
         self.probes.iter().try_for_each(|(probe, runs)| write!(f, " {probe:?} {runs}"))?;

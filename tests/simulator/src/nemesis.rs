@@ -61,6 +61,9 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     if profile.has_early_steps {
         draw_early_steps(profile, random, &mut script);
     }
+    if profile.moves_between_faults {
+        draw_moves(profile, random, end, &mut script);
+    }
     if profile.steps.has(&[FaultKind::FullDisk]) {
         draw_shortages(profile, random, &mut script);
     }
@@ -207,6 +210,28 @@ fn draw_early_replacement(profile: &Profile, random: &mut Random, script: &mut V
         add(at, Fault::Replace { old, new });
     }
     add(at + random.time(MILLI, MILLI * 6000), Fault::Start { nodes: vec![old] });
+}
+
+/// Draws one move after the other. Some are split in their middle, and some are aborted and commanded again.
+fn draw_moves(profile: &Profile, random: &mut Random, end: Instant, script: &mut Vec<Step>) {
+    let mut at = Instant(0) + EARLY_TIME;
+    while at < end {
+        at = at + random.time(MILLI * 2000, MILLI * 6000);
+        let node = Seat(random.index(profile.shards.len()));
+        let rack = format!("r{}", random.index(profile.racks + 1));
+        let command = random.pick(&[Fault::Rebalance, Fault::Leave { node }, Fault::SetRack { node, rack }]).clone();
+        script.push(Step { at, fault: command.clone() });
+        at = at + random.time(MILLI * 100, MILLI * 2000);
+        match random.below(3) {
+            0 => script.push(Step { at, fault: Fault::Split }),
+            1 => {
+                script.push(Step { at, fault: Fault::Abort });
+                at = at + random.time(MILLI * 100, MILLI * 1000);
+                script.push(Step { at, fault: command });
+            }
+            _ => {}
+        }
+    }
 }
 
 fn draw_file_loss(profile: &Profile, random: &mut Random, at: Instant, script: &mut Vec<Step>) {

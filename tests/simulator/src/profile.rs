@@ -82,6 +82,8 @@ pub struct Profile {
     pub pull_gap: Option<Duration>,
     /// Whether the script begins with extra steps of the enabled faults that seldom have an effect.
     pub has_early_steps: bool,
+    /// Whether the faults leave gaps in which the steps of moves can end: see [`Profile::move_between_faults`].
+    pub moves_between_faults: bool,
 }
 
 /// Limits that the few keys of a run can reach.
@@ -135,6 +137,7 @@ impl Profile {
             compresses: false,
             pull_gap: None,
             has_early_steps: false,
+            moves_between_faults: false,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -176,6 +179,17 @@ impl Profile {
         self.compresses = random.happens(Permille(400)) && !self.has_old_peers;
         // The other runs have none, because pulls could hide mistakes of hints and read repair.
         self.pull_gap = random.happens(Permille(if self.is_cold { 500 } else { 100 })).then_some(MILLI * 150);
+        if random.happens(Permille(600)) && self.steps.has(&[FaultKind::NewRing]) {
+            self.move_between_faults();
+        }
+    }
+
+    /// Spreads the faults and the requests over 20 s or more. A step of a move needs a second or two without a fault.
+    fn move_between_faults(&mut self) {
+        self.moves_between_faults = true;
+        self.step_gap = MILLI * 3000;
+        // The mean pause is half of the longest one.
+        self.workload.pause = Duration::from_secs(40) * self.workload.clients as u32 / self.workload.operations as u32;
     }
 
     /// Rolls one directory back. Until that replica has caught up, a majority may lack a write. So no keys move, and no
@@ -273,6 +287,7 @@ impl Profile {
             compresses: false,
             pull_gap: None,
             has_early_steps: false,
+            moves_between_faults: false,
         }
     }
 

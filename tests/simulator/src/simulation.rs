@@ -128,6 +128,7 @@ pub fn report(mut world: World, verdict: Result<(), Violation>, script: Vec<Stri
         world.coverage.met(FaultKind::SmallLimits);
     }
     world.coverage.count_history(&world.history);
+    world.coverage.moves.runs = u64::from(world.profile.moves_between_faults);
     world.coverage.dots = world.dots.count() as u64;
     for kind in world.profile.enabled() {
         *world.coverage.enabled.entry(kind).or_default() += 1;

@@ -175,6 +175,14 @@ impl World {
             .met_times(FaultKind::SweptInMove, u64::from(before.sweeps != topology.sweeps && before.is_resting()));
         let is_over = before.members.len() == topology.members.len() && topology.steps_left() < before.steps_left();
         let next = before.next.as_ref().filter(|next| is_over && next.steps[0] == topology.owners);
+        let moves = &mut self.coverage.moves;
+        if self.faults_on {
+            moves.steps += u64::from(next.is_some());
+            moves.splits += u64::from(before.vnode_bits != topology.vnode_bits);
+            moves.aborts += u64::from(is_over && next.is_none() && topology.next.is_none());
+        } else {
+            moves.steps_after_faults += u64::from(next.is_some());
+        }
         let Some(goal) = next else { return true };
         self.count_move_step(&before, topology, goal);
         self.ring_changes.push(now);
