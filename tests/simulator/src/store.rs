@@ -45,6 +45,8 @@ struct State {
     backups: BackupChain<RunDirectory>,
     changes_since_backup: u32,
     is_compaction_due: bool,
+    /// The rest of a step of compaction that began before the latest bulk change.
+    begun_step: Option<Box<dyn FnOnce() -> std::io::Result<Compacted> + Send>>,
     /// The content at a version of the directory and a horizon. Reading it anew for each check would take a tenth of a run.
     content: Option<((u64, u64), Arc<Content>)>,
 }
@@ -63,8 +65,13 @@ impl State {
             backups,
             changes_since_backup: 0,
             is_compaction_due: true,
+            begun_step: None,
             content: None,
         }
+    }
+
+    fn compact_step(&mut self) -> std::io::Result<Compacted> {
+        self.begun_step.take().map_or_else(|| self.runs.compact_step(), |rest| rest())
     }
 
     fn content(&mut self) -> Arc<Content> {
@@ -103,7 +110,7 @@ impl SharedStore {
     pub fn crash(&self, mix: &DiskMix, random: &mut Random) -> CrashDamage {
         let mut state = self.state();
         // It ends with an error if the power fails first.
-        let _ = state.runs.compact_step();
+        let _ = state.compact_step();
         let damage = state.directory.crash(mix, random);
         *state = State::open(state.directory.clone(), state.limits, state.lives + 1);
         damage
@@ -163,8 +170,9 @@ impl SharedStore {
     pub fn compact(&self) -> Result<Option<Compacted>, String> {
         let state = &mut *self.state();
         let before = state.content();
-        let step = state.runs.compact_step().ok();
-        state.is_compaction_due = step != Some(Compacted::Idle);
+        let is_outdated = state.begun_step.is_some();
+        let step = state.compact_step().ok();
+        state.is_compaction_due = is_outdated || step != Some(Compacted::Idle);
         if step.is_none_or(|step| step == Compacted::Piece) {
             state.content = None;
             runs::check_compaction(&before, &state.content(), &state.runs.losses())?;
@@ -183,6 +191,14 @@ impl SharedStore {
         Ok(step)
     }
 
+    /// Lets the next change overtake a merge.
+    fn begin_step_if_due(&self) {
+        let mut state = self.state();
+        if state.is_compaction_due && state.begun_step.is_none() {
+            state.begun_step = Some(Box::new(state.runs.begin_compact_step()));
+        }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -191,6 +207,9 @@ impl SharedStore {
     fn task(&self, changes: u32, begin: impl FnOnce(&mut RunStore<RunDirectory>) -> FlushTask) -> FlushTask {
         let (task, store) = (begin(&mut self.state().runs), self.clone());
         Box::new(move || {
+            if changes == BACKUP_EVERY {
+                store.begin_step_if_due();
+            }
             let outcome = task();
             let mut state = store.state();
             (state.changes_since_backup, state.is_compaction_due) = (state.changes_since_backup + changes, true);

@@ -230,7 +230,7 @@ impl Feeds {
     }
 
     pub(super) fn may_scan(&self) -> bool {
-        self.scans < FEED_SCANS_MAX
+        self.scans < crate::probe::small(FEED_SCANS_MAX)
     }
 
     pub(super) fn begin_scan(&mut self) {

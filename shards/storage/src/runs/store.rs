@@ -155,6 +155,14 @@ impl<D: RunDisk> RunStore<D> {
         self.state.compact_step()
     }
 
+    /// Begins a step of compaction, and returns its rest. A test can change the store in between, as other threads do.
+    #[cfg(feature = "testing")]
+    pub fn begin_compact_step(&self) -> impl FnOnce() -> io::Result<Compacted> + use<D> {
+        let state = self.state.clone();
+        let begun = state.begin_step();
+        move || state.finish_step(begun?)
+    }
+
     /// Does all compaction that is due and possible.
     pub fn compact(&self) -> io::Result<()> {
         while self.compact_step()? == Compacted::Piece {}

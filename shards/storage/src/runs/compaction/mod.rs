@@ -33,6 +33,7 @@ use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::TokenRange;
 use room::{Fit, fit, fit_shrinking};
 use std::io;
+use std::sync::Arc;
 
 /// The outcome of a step of compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,9 +50,19 @@ pub enum Compacted {
 
 impl<D: RunDisk> StoreState<D> {
     pub(super) fn compact_step(&self) -> io::Result<Compacted> {
+        self.finish_step(self.begin_step()?)
+    }
+
+    /// Returns the runs among which the step chooses. Checkpoints and fills may change the store until it is finished.
+    pub(super) fn begin_step(&self) -> io::Result<Arc<RunSet<D>>> {
         self.release();
         self.fit_indexes(true)?;
-        let outcome = self.merge_next(&self.run_set());
+        Ok(self.run_set())
+    }
+
+    pub(super) fn finish_step(&self, run_set: Arc<RunSet<D>>) -> io::Result<Compacted> {
+        let outcome = self.merge_next(&run_set);
+        drop(run_set);
         self.update_inventory();
         self.write_replaced();
         let is_released = self.release();
