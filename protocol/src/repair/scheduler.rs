@@ -23,8 +23,10 @@ use quiet::LogEnd;
 use unreachable::Checks;
 
 mod adopt;
+mod audits;
 mod cursors;
 mod holders;
+mod losses;
 mod missed;
 mod pair;
 mod places;
@@ -444,93 +446,6 @@ impl RepairScheduler {
     fn fall_behind(&mut self, place: usize, now: Instant) {
         self.change(place, |pair| pair.is_pulled = false);
         self.want(place, Urgency::Returned, now);
-    }
-
-    /// Queues the full comparisons that an operator requests, optionally limited to one replication factor (`copies`)
-    /// or one `source`.
-    pub(super) fn ask(&mut self, copies: Option<u8>, source: Option<NodeId>, now: Instant) {
-        for place in 0..self.pairs.len() {
-            let Pair { group, source: other, .. } = self.pairs[place];
-            if copies.is_none_or(|copies| group.copies.ring == copies) && source.is_none_or(|source| source == other) {
-                self.ask_pair(place, now);
-            }
-        }
-    }
-
-    /// Queues a comparison of one pair from its first token.
-    fn ask_pair(&mut self, place: usize, now: Instant) {
-        self.change(place, |pair| (pair.is_asked, pair.asks) = (true, pair.asks.wrapping_add(1)));
-        let Pair { group, source, .. } = self.pairs[place];
-        self.progress.entry((group, source)).and_modify(|progress| progress.audit = Audit::Unbegun);
-        self.want(place, Urgency::Asked, now);
-    }
-
-    /// Cancels the comparisons that operators have asked for, except those that are needed anyway.
-    pub(super) fn stop_asked(&mut self) {
-        for place in 0..self.pairs.len() {
-            let queued = self.change(place, |pair| {
-                let is_abandoned = core::mem::take(&mut pair.is_asked) && pair.is_pulled;
-                if is_abandoned { pair.queued.take() } else { None }
-            });
-            if let Some((urgency, at)) = queued {
-                self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));
-            }
-        }
-    }
-
-    /// Queues urgent pulls of a wounded vnode from all its other replicas, and from the holders of its hints. Returns false
-    /// if it has no other replica.
-    pub(super) fn owe(&mut self, vnode: VNode, now: Instant) -> bool {
-        self.note_cause(BehindCause::DataLost);
-        let places = self.places_of(vnode);
-        for place in places.clone() {
-            self.change(place, |pair| (pair.is_pulled, pair.is_owed, pair.is_heard_whole) = (false, true, false));
-            self.want(place, Urgency::Wounded, now);
-        }
-        self.progress_of(vnode).for_each(|(_, progress)| progress.lacks_only_owed = false);
-        self.owe_hints(vnode);
-        !places.is_empty()
-    }
-
-    /// Stops waiting for some replicas to restore the lost data of `vnode`. `is_gone` selects these replicas.
-    pub(super) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
-        for place in self.places_of(vnode) {
-            let Pair { group, source, is_owed, .. } = self.pairs[place];
-            if !is_gone(source) {
-                continue;
-            }
-            self.change(place, |pair| (pair.is_owed, pair.mute_until) = (false, None));
-            // The cursors of a source that returns would pass its copies of the damaged records.
-            if is_owed {
-                self.change(place, |pair| (pair.position, pair.older) = (None, None));
-                self.forget_progress(|other, node| (other, node) == (group, source), vnode);
-            }
-        }
-    }
-
-    /// Suspends this replica's Paxos voting for `vnode`. Voting resumes once the vnode has been repaired from every
-    /// other replica. Only repairs that start at or after `until` count.
-    pub(super) fn mute(&mut self, vnode: VNode, until: Instant) {
-        for place in self.places_of(vnode) {
-            self.change(place, |pair| pair.mute_until = pair.mute_until.max(Some(until)));
-            self.want(place, Urgency::Returned, until);
-        }
-    }
-
-    /// True if this replica has suspended voting on some of its registers until they are repaired.
-    pub(super) fn is_mute(&self) -> bool {
-        0 < self.tally.mute
-    }
-
-    /// True if this replica takes part in Paxos for the registers of `vnode`. Its voting is suspended after a data
-    /// loss.
-    pub(super) fn votes(&self, vnode: VNode) -> bool {
-        !self.is_mute() || self.pairs[self.places_of(vnode)].iter().all(|pair| pair.mute_until.is_none())
-    }
-
-    /// Returns the replicas from which a wounded vnode must still be pulled.
-    pub(super) fn owing(&self, vnode: VNode) -> impl Iterator<Item = NodeId> {
-        self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed).map(|pair| pair.source)
     }
 
     pub(super) fn bits(&self) -> VNodeBits {
