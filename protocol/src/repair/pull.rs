@@ -122,6 +122,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
         is_catching_up: false,
         is_caught_up: false,
         has_advanced: false,
+        has_met_epoch: false,
         has_gaps: false,
         own: cx.appended(),
         own_before: position.map_or(task.since, |position| position.own),

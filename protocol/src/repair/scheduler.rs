@@ -153,15 +153,17 @@ impl RepairScheduler {
         None
     }
 
-    /// True if the repair at index `place` must wait for a running repair of the same replica group. This keeps two
-    /// source replicas from sending the same objects. Exception: it does not wait for a repair from another source that
-    /// is retrying after a failure. It also waits for a pull that has yielded, unless it is more urgent.
+    /// True if the pull at index `place` must wait for another one of its group, so that two sources do not send the
+    /// same objects. It waits for:
+    ///
+    /// - a running pull, unless that one's source has failed and has not worked since;
+    /// - an interrupted pass that has come further than its own, and is at least as urgent.
     fn must_wait(&self, place: usize) -> bool {
-        let Pair { group, source, queued, is_suspended, .. } = self.pairs[place];
-        let urgency = queued.map_or(Urgency::Round, |(urgency, _)| urgency);
-        let goes_first = |pair: &Pair| pair.is_suspended && pair.queued.is_some_and(|(other, _)| other <= urgency);
-        self.pairs_of(group).any(|pair| {
-            pair.is_running && (pair.patience == 0 || pair.source == source) || !is_suspended && goes_first(pair)
+        let own = &self.pairs[place];
+        let urgency = own.queued.map_or(Urgency::Round, |(urgency, _)| urgency);
+        self.pairs_of(own.group).any(|pair| match pair.is_running {
+            true => pair.patience == 0 || pair.is_advancing || pair.source == own.source,
+            false => pair.queued.is_some_and(|(other, _)| other <= urgency) && self.lead(own) < self.lead(pair),
         })
     }
 
@@ -185,7 +187,12 @@ impl RepairScheduler {
         }
         self.round_at = now + REPAIR_INTERVAL / u32::try_from(self.pairs.len()).unwrap_or(u32::MAX);
         self.round_place = (self.round_place + 1) % self.pairs.len();
-        self.start_of_round(self.round_place, now)
+        let has_long_pass = self.pairs_of(self.pairs[self.round_place].group).any(|pair| pair.is_advancing);
+        if has_long_pass && self.must_wait(self.round_place) {
+            None
+        } else {
+            self.start_of_round(self.round_place, now)
+        }
     }
 
     /// Starts the periodic repair of the (replica group, source replica) pair at index `place`. Returns `None` if its
@@ -217,7 +224,7 @@ impl RepairScheduler {
         // After an audit the local digests are still cached.
         let others_at = if is_audited || is_pulled && self.pairs[place].is_filled { FRONT_OF_QUEUE } else { now };
         let is_wanted = self.change(place, |pair| {
-            pair.is_running = false;
+            pair.stop();
             pair.patience = if is_pulled { 0 } else { (pair.patience + 1).min(PULL_PATIENCE_MAX) };
             if is_pulled {
                 // If this replica missed more writes during this repair session, it counts as out of date until the
@@ -259,7 +266,8 @@ impl RepairScheduler {
         let is_audited = self.is_still_asked(task);
         let lacks_only_owed = self.progress(task).is_some_and(|progress| progress.lacks_only_owed);
         self.change(place, |pair| {
-            (pair.is_running, pair.is_pulled, pair.patience) = (false, false, 1);
+            pair.stop();
+            (pair.is_pulled, pair.patience) = (false, 1);
             pair.is_asked &= !is_audited;
             // The refused keys of a wounded virtual node stay wounded, so the others can vote.
             pair.mute_until.take_if(|until| pair.is_owed && lacks_only_owed && *until <= task.begun);
@@ -330,7 +338,8 @@ impl RepairScheduler {
             return self.came(task, false, now);
         }
         if let Some(place) = self.place(task.group, task.source) {
-            self.change(place, |pair| (pair.is_running, pair.is_filled) = (false, true));
+            self.change(place, Pair::stop);
+            self.pairs[place].is_filled = true;
             self.want(place, task.urgency.min(Urgency::Asked), FRONT_OF_QUEUE);
         }
     }
@@ -354,7 +363,7 @@ impl RepairScheduler {
     pub(super) fn postpone(&mut self, task: PullTask, until: Instant) {
         match self.place_of_task(task) {
             Some(place) => {
-                self.change(place, |pair| pair.is_running = false);
+                self.change(place, Pair::stop);
                 self.want(place, task.urgency, until);
             }
             None => self.hints_ended(task, false, until),

@@ -162,6 +162,9 @@ pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
     let pause = if pull.refusal == Some(Refusal::DiskFull) { FULL_DISK_PAUSE } else { Duration::ZERO };
     repair.scheduler.ended(task, false, cx.now.instant + pause);
     repair.scheduler.came(task, false, cx.now.instant + pause);
+    if pull.has_advanced || pull.has_met_epoch {
+        repair.scheduler.keep_source(task);
+    }
 }
 
 impl Pull {

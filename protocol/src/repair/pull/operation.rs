@@ -47,6 +47,8 @@ pub(crate) struct Pull {
     pub(super) is_caught_up: bool,
     /// True if the pull has come further than the ones before it.
     pub(super) has_advanced: bool,
+    /// True if the epoch has changed during the pull. That fails its request, but says nothing against its source.
+    pub(super) has_met_epoch: bool,
     /// True if the pull has left out objects without remembering their tokens. It then proves nothing to later pulls.
     pub(super) has_gaps: bool,
     /// The local log position to save as [`PullPosition::own`]. The next pull sends the hashes of all local objects
@@ -181,6 +183,7 @@ impl Pull {
     /// Lets the pull continue in a view that has not changed its group.
     pub(crate) fn enter_epoch(&mut self, epoch: u64) {
         self.epoch = epoch;
+        self.has_met_epoch = true;
     }
 
     /// How long this pull bears silence. The time doubles with each consecutive failure.

@@ -28,8 +28,8 @@ pub(super) struct Pair {
     pub(super) is_asked: bool,
     /// Counts those requests, so that a comparison does not count for a later one.
     pub(super) asks: u8,
-    /// True if the last pull has yielded, and the next one has not begun.
-    pub(super) is_suspended: bool,
+    /// True if the last pull was interrupted within a pass, although its source worked. The group stays with this source.
+    pub(super) is_advancing: bool,
     /// True if the pull is postponed because the source was unreachable.
     pub(super) is_put_off: bool,
     /// True if a check ([`super::unreachable`]) was queued, and no pull has succeeded since.
@@ -102,7 +102,7 @@ impl Pair {
             mute_until: None,
             is_asked: false,
             asks: 0,
-            is_suspended: false,
+            is_advancing: false,
             is_put_off: false,
             awaits_check: false,
             is_running: false,
@@ -130,8 +130,13 @@ impl Pair {
         }
     }
 
+    pub(super) fn stop(&mut self) {
+        self.is_running = false;
+        self.is_advancing = false;
+    }
+
     pub(super) fn start(&mut self, urgency: Urgency, now: Instant) -> PullTask {
-        (self.is_running, self.is_waiting, self.is_suspended, self.queued) = (true, false, false, None);
+        (self.is_running, self.is_waiting, self.queued) = (true, false, None);
         let Pair { group, source, patience, is_filled, position, is_asked, asks, since, must_compare, .. } = *self;
         PullTask {
             group,

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{PullPosition, PullTask, RepairScheduler, Urgency};
+use super::{Pair, PullPosition, PullTask, RepairScheduler, Urgency};
 use crate::limits::PULL_AGAIN_AFTER;
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -197,11 +197,24 @@ impl RepairScheduler {
         due.any(|at| at < now) || of_group.any(|(other, at)| other < task.urgency && at <= now + PULL_AGAIN_AFTER)
     }
 
+    /// How far the pass of an advancing pair has come. A second pass is further than any first one.
+    pub(super) fn lead(&self, pair: &Pair) -> Option<(bool, Option<Token>)> {
+        let progress = pair.is_advancing.then(|| self.progress.get(&(pair.group, pair.source)))??;
+        Some((progress.position.is_some(), progress.pass.map(|pass| pass.next)))
+    }
+
+    /// Keeps the group of the failed pull `task` with its source, if the next pull can continue its pass.
+    pub(crate) fn keep_source(&mut self, task: PullTask) {
+        if let Some(place) = self.place_of_task(task) {
+            self.pairs[place].is_advancing = self.progress(task).is_some_and(|progress| progress.pass.is_some());
+        }
+    }
+
     /// Queues a pull that has yielded behind the others of its urgency.
     pub(crate) fn suspend(&mut self, task: PullTask, now: Instant) {
         self.postpone(task, now);
         match self.place(task.group, task.source) {
-            Some(place) => self.pairs[place].is_suspended = true,
+            Some(place) => self.pairs[place].is_advancing = true,
             None => self.offer_at(task.group, task.source, now),
         }
     }

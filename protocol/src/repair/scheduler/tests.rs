@@ -207,6 +207,24 @@ fn a_group_is_pulled_from_one_source_at_a_time_except_silent_ones() {
 
 /// Otherwise a write would stay lost here if the other replicas pull its hint only later.
 #[test]
+fn an_interrupted_pass_keeps_its_source_until_that_fails_without_progress() {
+    let mut rounds = settled();
+    let group = rounds.groups().next().expect("there are four");
+    rounds.missed_of_any(group, NOW);
+    let first = rounds.next(NOW).expect("two are due");
+    let reached = PullPosition { cursor: RepairCursor { run: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
+    rounds.progress_mut(first).pass = Some(Pass { next: crate::ring::Token(1), reached });
+    rounds.ended(first, false, NOW);
+    rounds.keep_source(first);
+    assert_eq!(rounds.next(NOW), None);
+
+    let again = rounds.next(LATER).expect("its pause is over");
+    assert_eq!((again.source, rounds.next(LATER)), (first.source, None));
+    rounds.ended(again, false, LATER);
+    assert!(rounds.next(LATER).is_some_and(|other| other.source != first.source));
+}
+
+#[test]
 fn a_wounded_replica_takes_its_hints_again() {
     let (mut rounds, group) = (settled(), ReplicaGroup { vnode: VNode(1), copies: Copies::steady(3) });
     rounds.offered(group, node("n9"));
