@@ -37,6 +37,7 @@ probes! {
     KeyspacesSearched,
     ObjectsAnswerFull,
     ChangeScanFull,
+    ChangesPreviewed,
     ChangeScanOutOfTime,
     TooManyPeerScans,
     PeerScanOutlivesEpoch,

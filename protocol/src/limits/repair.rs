@@ -53,6 +53,11 @@ pub const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
 /// recently written objects, so that the other replica can leave them out of its answer. The limit equals two pages of
 /// a store scan.
 pub const NAMED_CHANGES: usize = 1024;
+/// A source adds a preview to its answer if the request has more names than this for each of its changes. Searching for
+/// one token costs the requester about as much as reading that many names.
+pub const PREVIEW_FROM_NAMES: usize = 32;
+/// The most tokens in a preview: one page of a store scan.
+pub const PREVIEW_TOKENS_MAX: usize = 512;
 /// An incremental repair reads two lacking objects as one token range if at most this many others are between them.
 /// Reading those costs less than a seek of its own.
 pub const RANGE_GAP_OBJECTS_MAX: usize = 4;

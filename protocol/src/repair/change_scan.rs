@@ -8,14 +8,17 @@
 //!
 //! The source reads only digests first, because it usually has nothing to send. A scan ends early if its result is
 //! large or it has taken too long. It then returns the token at which the next scan must start.
+//!
+//! The requester may have far more recent objects than the source, for example after the source was down for a day.
+//! Naming them all in each pass could take so long that no pass ends. The source then adds a [`ChangePreview`].
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::messages::ChangeAsk;
+use super::messages::{ChangeAsk, ChangePreview};
 use crate::event::ScannedObject;
 use crate::limits::{
     CHANGE_SCAN_TIME_MAX, CHANGES_ANSWER_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX,
-    RANGE_GAP_OBJECTS_MAX,
+    PREVIEW_FROM_NAMES, PREVIEW_TOKENS_MAX, RANGE_GAP_OBJECTS_MAX,
 };
 use crate::now::Instant;
 use crate::object::KeyedObject;
@@ -37,6 +40,12 @@ pub(crate) struct ChangeScan {
     pub(super) bytes_max: Option<usize>,
     /// The first token that the scan does not cover, if it has ended early.
     next: Option<Token>,
+    /// The only tokens that a requester names, in ascending order.
+    previewed: Option<Vec<Token>>,
+    /// The rest of the virtual node, if the requester can use a preview of it.
+    beyond: Option<TokenRange>,
+    /// The number of changes that the source has listed.
+    listed: usize,
 }
 
 #[derive(Debug)]
@@ -57,6 +66,10 @@ enum ChangeStage {
         objects: Vec<KeyedObject>,
         bytes: usize,
     },
+    Previewing {
+        objects: Vec<KeyedObject>,
+        preview: ChangePreview,
+    },
 }
 
 impl ChangeScan {
@@ -64,7 +77,26 @@ impl ChangeScan {
     /// local objects written after log record `since`.
     pub(super) fn naming(since: Lsn, tokens: TokenRange, now: Instant) -> ChangeScan {
         let (stage, ends_at) = (ChangeStage::Naming(Vec::new()), now + CHANGE_SCAN_TIME_MAX);
-        ChangeScan { since, tokens, stage, known: BTreeSet::new(), ends_at, bytes_max: None, next: None }
+        ChangeScan {
+            since,
+            tokens,
+            stage,
+            known: BTreeSet::new(),
+            ends_at,
+            bytes_max: None,
+            next: None,
+            previewed: None,
+            beyond: None,
+            listed: 0,
+        }
+    }
+
+    /// Limits a requester's scan to the tokens of `preview`, which must cover its first token.
+    pub(super) fn follow(&mut self, preview: &ChangePreview) {
+        self.tokens.last = self.tokens.last.min(preview.last);
+        let listed = preview.tokens.iter().copied().take(PREVIEW_TOKENS_MAX);
+        let sorted: BTreeSet<Token> = listed.filter(|token| self.tokens.contains(*token)).collect();
+        self.previewed = Some(sorted.into_iter().collect());
     }
 
     /// Creates the scan that answers a request for incremental repair. It collects the local objects written after log
@@ -72,6 +104,7 @@ impl ChangeScan {
     pub(super) fn answering(
         since: Lsn,
         ChangeAsk { tokens, known, bytes_max, .. }: ChangeAsk,
+        vnode: TokenRange,
         now: Instant,
     ) -> ChangeScan {
         let stage = match known.is_empty() {
@@ -79,7 +112,27 @@ impl ChangeScan {
             false => ChangeStage::Listing { lacking: Vec::new(), objects: 0, bytes: 0, gap: 0 },
         };
         let bytes_max = bytes_max.map(|bytes| OBJECTS_ANSWER_BYTES.min(bytes as usize));
-        ChangeScan { stage, known: known.into_iter().collect(), bytes_max, ..ChangeScan::naming(since, tokens, now) }
+        let has_beyond = tokens.last < vnode.last && bytes_max.is_some();
+        let beyond = has_beyond.then(|| TokenRange { first: Token(tokens.last.0 + 1), ..vnode });
+        ChangeScan {
+            stage,
+            known: known.into_iter().collect(),
+            bytes_max,
+            beyond,
+            ..ChangeScan::naming(since, tokens, now)
+        }
+    }
+
+    /// The ranges to read first. There are none unless the virtual node `has_changed` after the record `since`.
+    pub(super) fn plan(&mut self, has_changed: bool, now: Instant) -> VecDeque<TokenRange> {
+        match &self.previewed {
+            _ if !has_changed => {
+                self.begin_preview(now);
+                VecDeque::new()
+            }
+            Some(tokens) => tokens.iter().copied().map(TokenRange::single).collect(),
+            None => [self.tokens].into(),
+        }
     }
 
     /// True if the scan's next page needs full objects rather than digests.
@@ -93,6 +146,7 @@ impl ChangeScan {
         let (token, is_known) = (found.key.token(), self.known.contains(&mark));
         let bytes_max = self.bytes_max.unwrap_or(OBJECTS_ANSWER_BYTES);
         let objects_max = probe::small(if self.bytes_max.is_some() { CHANGES_ANSWER_MAX } else { OBJECTS_ANSWER_MAX });
+        self.listed += usize::from(matches!(self.stage, ChangeStage::Listing { .. }));
         let goes_on = match &mut self.stage {
             ChangeStage::Naming(marks) => {
                 let has_room = marks.len() < probe::small(NAMED_CHANGES);
@@ -123,10 +177,15 @@ impl ChangeScan {
                 objects.extend(has_room.then_some(keyed));
                 has_room
             }
+            ChangeStage::Previewing { preview, .. } => {
+                let has_room = preview.tokens.len() < probe::small(PREVIEW_TOKENS_MAX);
+                preview.tokens.extend(has_room.then_some(token));
+                has_room
+            }
         };
         if !goes_on {
             probe::reach(Probe::ChangeScanFull);
-            self.next = Some(token);
+            self.end_before(token);
         }
         goes_on
     }
@@ -136,7 +195,7 @@ impl ChangeScan {
     pub(super) fn after_page(&mut self, rest: &mut VecDeque<TokenRange>, now: Instant) {
         if let Some(unread) = rest.front().filter(|_| self.ends_at <= now) {
             probe::reach(Probe::ChangeScanOutOfTime);
-            self.next = Some(unread.first);
+            self.end_before(unread.first);
             rest.clear();
         }
         if let ChangeStage::Listing { lacking, .. } = &mut self.stage
@@ -149,6 +208,34 @@ impl ChangeScan {
             }
             self.stage = ChangeStage::Reading { objects: Vec::new(), bytes: 0 };
         }
+        if rest.is_empty() {
+            rest.extend(self.begin_preview(now));
+        }
+    }
+
+    fn end_before(&mut self, token: Token) {
+        match &mut self.stage {
+            ChangeStage::Previewing { preview, .. } => preview.last = Token(token.0 - 1),
+            ChangeStage::Naming(_) | ChangeStage::Listing { .. } | ChangeStage::Reading { .. } => {
+                self.next = Some(token)
+            }
+        }
+    }
+
+    /// Returns the range of the preview, if the answer is complete and should have one.
+    fn begin_preview(&mut self, now: Instant) -> Option<TokenRange> {
+        let is_useful = self.next.is_none() && self.listed * PREVIEW_FROM_NAMES < self.known.len();
+        let beyond = self.beyond.take().filter(|_| is_useful)?;
+        probe::reach(Probe::ChangesPreviewed);
+        let objects = if let ChangeStage::Reading { objects, .. } = &mut self.stage {
+            core::mem::take(objects)
+        } else {
+            Vec::new()
+        };
+        self.stage =
+            ChangeStage::Previewing { objects, preview: ChangePreview { tokens: Vec::new(), last: beyond.last } };
+        self.ends_at = now + CHANGE_SCAN_TIME_MAX;
+        Some(beyond)
     }
 
     /// Returns the result of a [`ChangeScan::naming`] scan: the token and hash of each recently written object, sorted
@@ -157,16 +244,19 @@ impl ChangeScan {
         let last = self.next.map_or(self.tokens.last, |next| Token(next.0.saturating_sub(1)).max(self.tokens.first));
         match self.stage {
             ChangeStage::Naming(marks) => (marks, last),
-            ChangeStage::Listing { .. } | ChangeStage::Reading { .. } => (Vec::new(), last),
+            ChangeStage::Listing { .. } | ChangeStage::Reading { .. } | ChangeStage::Previewing { .. } => {
+                (Vec::new(), last)
+            }
         }
     }
 
     /// Returns the objects found by a [`ChangeScan::answering`] scan. If the scan ended early, also returns the token
     /// at which to continue.
-    pub(super) fn into_objects(self) -> (Vec<KeyedObject>, Option<Token>) {
+    pub(super) fn into_objects(self) -> (Vec<KeyedObject>, Option<Token>, Option<ChangePreview>) {
         match self.stage {
-            ChangeStage::Reading { objects, .. } => (objects, self.next),
-            ChangeStage::Naming(_) | ChangeStage::Listing { .. } => (Vec::new(), self.next),
+            ChangeStage::Reading { objects, .. } => (objects, self.next, None),
+            ChangeStage::Previewing { objects, preview } => (objects, None, Some(preview)),
+            ChangeStage::Naming(_) | ChangeStage::Listing { .. } => (Vec::new(), self.next, None),
         }
     }
 }

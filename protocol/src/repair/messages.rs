@@ -116,12 +116,24 @@ pub struct ChangeAnswer {
     pub is_behind: bool,
     pub objects: Vec<KeyedObject>,
     /// The answering replica's cursors for the other replicas, from before it began to read. A requester that has merged
-    /// all its objects inherits them. Links before version 6 omit them.
+    /// all its objects inherits them. Only the answer at the first token of a virtual node has them, from version 6 on.
     pub cursors: Vec<(NodeId, RepairCursor)>,
+    /// Set if the request has named far more objects than the source has changed. Links before version 7 omit it.
+    pub preview: Option<ChangePreview>,
 }
 
-fields!(ChangeAnswer: first, next, is_behind, objects; cursors);
-optional!(RepairCursor, ChangeAnswer);
+/// The tokens of the source's changes behind the range of an answer. The requester then names only its objects of these
+/// tokens. A wrong or outdated preview loses nothing, because the source sends each change that is not named.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChangePreview {
+    pub tokens: Vec<Token>,
+    /// The last token that the list covers.
+    pub last: Token,
+}
+
+fields!(ChangeAnswer: first, next, is_behind, objects; cursors, preview);
+fields!(ChangePreview: tokens, last);
+optional!(RepairCursor, ChangeAnswer, ChangePreview);
 
 /// A page of plain records, for fills between nodes of which one has a peer version below 6.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -196,7 +196,7 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
         }
         Step::Name(scan) => {
             pull.stage = PullStage::Naming;
-            Task::Changes(scan)
+            Task::Changes(*scan)
         }
         Step::FetchChanges(ask) => {
             pull.stage = PullStage::FetchingChanges;

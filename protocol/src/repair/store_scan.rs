@@ -59,6 +59,9 @@ pub(crate) fn begin(
 ) {
     let (mut source_state, epoch) = (SourceState::of(group, cx), cx.members.epoch());
     let cursors = match (requester, &task) {
+        (_, Task::Changes(scan)) if scan.tokens.first != cx.members.view().ring.bits().tokens(group.vnode).first => {
+            Vec::new()
+        }
         (ScanRequester::Peer(_), Task::Start | Task::Changes(_)) if source_state.cursor.is_some() => {
             cx.state.repair.scheduler.cursors_for(group)
         }
@@ -215,8 +218,8 @@ impl StoreScan {
                 parts.iter().map(|part| part.tokens(vnode, bits)).collect()
             }
             Task::Give { wanted, .. } => wanted.iter().map(|(part, _)| part.tokens(vnode, bits)).collect(),
-            Task::Changes(scan) if cx.state.repair.history.has_changed(vnode, scan.since) => [scan.tokens].into(),
-            Task::Changes(_) | Task::Export(_) | Task::RefuseCursor | Task::Start => VecDeque::new(),
+            Task::Changes(scan) => scan.plan(cx.state.repair.history.has_changed(vnode, scan.since), cx.now.instant),
+            Task::Export(_) | Task::RefuseCursor | Task::Start => VecDeque::new(),
             Task::Forget { .. } | Task::Survey(_) => [bits.tokens(vnode)].into(),
             Task::Count { parts, keyspaces, .. } => {
                 let ranges;

@@ -121,6 +121,7 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
         PeerMessage::Changes { source_state, answer, .. } => {
             source_state.cursor.append(out);
             answer.iter().filter(|_| PeerVersion::Six <= version).for_each(|answer| answer.cursors.append(out));
+            answer.iter().filter(|_| PeerVersion::Seven <= version).for_each(|answer| answer.preview.append(out));
         }
         PeerMessage::Objects { source_state, lsns, .. } => {
             source_state.cursor.append(out);
@@ -148,6 +149,7 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
             source_state.cursor = reader.read("cursor")?;
             if let Some(answer) = answer.as_mut().as_mut().filter(|_| PeerVersion::Six <= version) {
                 answer.cursors = reader.read("cursors")?;
+                answer.preview = if PeerVersion::Seven <= version { reader.read("preview")? } else { None };
             }
         }
         PeerMessage::Objects { source_state, lsns, .. } => {

@@ -19,7 +19,7 @@ numbered! {
         Five = 5,
         /// Adds the notice of a stop, fills that end with cursors, and topologies with split virtual nodes.
         Six = 6,
-        /// Adds the status of a scan for repair, a requested size for its answers, and the echo in heartbeats.
+        /// Adds the status of a scan for repair, a requested size and a preview for its answers, and the echo in heartbeats.
         Seven = 7,
     }
 }

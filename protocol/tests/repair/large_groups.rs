@@ -205,6 +205,21 @@ fn a_pull_shares_its_log_syncs_but_stays_close_to_the_log_and_ends_only_after_it
 }
 
 #[test]
+fn a_replica_does_not_name_all_its_writes_to_a_source_that_has_few() {
+    let mut world = Shape::default().build();
+    world.open_links(&[]);
+    world.repair();
+    let object = version(2, millis(&world), 20);
+    (0..OBJECTS).for_each(|number| world.write(0, key("lww", number), object.clone()));
+    (OBJECTS - 100..OBJECTS + 10).for_each(|number| world.write(1, key("lww", number), object.clone()));
+    world.say("n2", 0, PeerMessage::Missed);
+    world.pass(Duration::from_secs(1));
+    let stats = world.stats(0);
+    assert_eq!((stats.pairs_behind, stats.repair_objects, world.nodes[0].store.len()), (0, 10, OBJECTS + 10));
+    assert!(stats.repair_scanned_keys < OBJECTS as u64 / 10, "{stats:?}");
+}
+
+#[test]
 fn a_damaged_record_costs_its_key_and_no_cursor() {
     let (mut world, damaged) = (compared_world(), key("lww", 0));
     let intact = world.nodes[1].holds(&damaged).cloned();

@@ -19,7 +19,7 @@ use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::register::record::{Remembered, Verdict};
 use rondo_protocol::register::vote::Vote;
 use rondo_protocol::repair::messages::{
-    ChangeAnswer, ChangeAsk, HintMark, RecordPage, RepairCursor, SourceState, Wanted,
+    ChangeAnswer, ChangeAsk, ChangePreview, HintMark, RecordPage, RepairCursor, SourceState, Wanted,
 };
 use rondo_protocol::repair::{NodeDigest, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode, VNodeBits};
@@ -680,6 +680,7 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
                 is_behind: false,
                 objects: objects(),
                 cursors: Vec::new(),
+                preview: None,
             };
             PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
         }),
@@ -737,8 +738,14 @@ fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
             PeerMessage::Page { ticket, source_state, page }
         }),
         ("changes_6", "CHANGES in version 6: no object, and one cursor to inherit", {
-            let answer =
-                ChangeAnswer { first: tokens.first, next: None, is_behind: false, objects: Vec::new(), cursors };
+            let answer = ChangeAnswer {
+                first: tokens.first,
+                next: None,
+                is_behind: false,
+                objects: Vec::new(),
+                cursors,
+                preview: None,
+            };
             PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
         }),
     ]
@@ -761,6 +768,12 @@ fn peer_messages_7() -> Vec<(&'static str, &'static str, PeerMessage)> {
         ("want_changes_7", "WANT_CHANGES in version 7, for an answer of 64 KiB", {
             let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777], bytes_max });
             PeerMessage::WantChanges { ticket, group, ask }
+        }),
+        ("changes_7", "CHANGES in version 7: no objects, and a preview of one token", {
+            let preview = Some(ChangePreview { tokens: vec![tokens.last], last: tokens.last });
+            let (objects, cursors) = Default::default();
+            let answer = ChangeAnswer { first: tokens.first, next: None, is_behind: true, objects, cursors, preview };
+            PeerMessage::Changes { ticket, source_state: SOURCE_STATE, answer: Box::new(Some(answer)) }
         }),
         ("want_page_7", "WANT_PAGE in version 7, for a page of 64 KiB", {
             PeerMessage::WantPage {

@@ -2,7 +2,7 @@
 
 use crate::coordinator::context::Context;
 use crate::repair::change_scan::ChangeScan;
-use crate::repair::messages::ChangeAsk;
+use crate::repair::messages::{ChangeAsk, ChangePreview};
 use crate::repair::scheduler::PullPosition;
 use crate::ring::{Token, TokenRange};
 
@@ -14,12 +14,14 @@ pub(super) struct ChangePull {
     /// The recently written local objects, which the source replica need not send, as (token, hash) pairs. The list
     /// covers the tokens from the start of `rest` through the second element.
     named: Option<(Vec<(Token, u64)>, Token)>,
+    /// The latest preview of the source.
+    pub(super) preview: Option<ChangePreview>,
     has_advanced: bool,
 }
 
 impl ChangePull {
     pub(super) fn new(position: PullPosition, tokens: TokenRange) -> ChangePull {
-        ChangePull { position, rest: Some(tokens), named: None, has_advanced: false }
+        ChangePull { position, rest: Some(tokens), named: None, preview: None, has_advanced: false }
     }
 
     pub(super) fn rest(&self) -> Option<TokenRange> {
@@ -28,7 +30,12 @@ impl ChangePull {
 
     /// Creates a scan that collects the hashes of the next recently written local objects.
     pub(super) fn naming(&self, cx: &Context<'_>) -> Option<ChangeScan> {
-        Some(ChangeScan::naming(self.position.own, self.rest?, cx.now.instant))
+        let rest = self.rest?;
+        let mut scan = ChangeScan::naming(self.position.own, rest, cx.now.instant);
+        if let Some(preview) = self.preview.as_ref().filter(|preview| rest.first <= preview.last) {
+            scan.follow(preview);
+        }
+        Some(scan)
     }
 
     pub(super) fn set_names(&mut self, scan: ChangeScan) {

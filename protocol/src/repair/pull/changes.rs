@@ -38,7 +38,7 @@ pub(crate) fn on_changes(
     if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    let Some(ChangeAnswer { is_behind, next, mut objects, cursors, .. }) = answer else {
+    let Some(ChangeAnswer { is_behind, next, mut objects, cursors, preview, .. }) = answer else {
         probe::reach(Probe::CursorRefused);
         pull.give_up_cursor(cx);
         return go_on(ticket, operations, cx);
@@ -61,6 +61,7 @@ pub(crate) fn on_changes(
             for_us.and_then(|(_, cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, *cursor));
         pull.own = pull.own.min(changes.position.own.max(fetched.unwrap_or_default()));
     }
+    changes.preview = preview.or(changes.preview.take());
     if !changes.advance(next) {
         return fail(ticket, operations, cx);
     }

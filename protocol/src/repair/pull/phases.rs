@@ -53,7 +53,10 @@ impl Pull {
             Phase::Fill | Phase::Done => return Some(if has_filled { Step::Leave } else { Step::Settle }),
             Phase::Changes(changes) if changes.rest().is_some() => {
                 let bytes_max = cx.state.repair.sources.answer_bytes(self.source);
-                return changes.ask(bytes_max).map(Step::FetchChanges).or_else(|| changes.naming(cx).map(Step::Name));
+                return changes
+                    .ask(bytes_max)
+                    .map(Step::FetchChanges)
+                    .or_else(|| changes.naming(cx).map(Box::new).map(Step::Name));
             }
             Phase::Changes(_) => self.end_pass(true, cx),
             Phase::Comparison(walk) => match walk.begin_slice(cx.now.instant) {

@@ -15,7 +15,7 @@ pub(super) enum Step {
     Start,
     Survey,
     /// Lists the hashes of the recently written local objects, so that the source replica can skip them.
-    Name(ChangeScan),
+    Name(Box<ChangeScan>),
     FetchChanges(ChangeAsk),
     Compare {
         parts: Vec<TreeNode>,

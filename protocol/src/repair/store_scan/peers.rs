@@ -45,7 +45,8 @@ pub(crate) fn asked(
             {
                 Some(since) => {
                     let since = since.max(repair.hints.since(group).unwrap_or_default());
-                    Task::Changes(ChangeScan::answering(since, ask, cx.now.instant))
+                    let vnode = cx.members.view().ring.bits().tokens(group.vnode);
+                    Task::Changes(ChangeScan::answering(since, ask, vnode, cx.now.instant))
                 }
                 None => Task::RefuseCursor,
             }
@@ -140,8 +141,8 @@ pub(super) fn answer(question: PeerRequest, scan: StoreScan, cx: &mut Context<'_
         Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
         Task::Changes(scan) => {
             let (first, is_behind) = (scan.tokens.first, cx.state.repair.scheduler.is_behind(group, peer.node));
-            let (objects, next) = scan.into_objects();
-            let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects, cursors }));
+            let (objects, next, preview) = scan.into_objects();
+            let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects, cursors, preview }));
             PeerMessage::Changes { ticket, source_state, answer }
         }
         Task::Export(RecordExport { page: Some(page), known_dictionaries: Some(_), .. }) => {
