@@ -12,14 +12,15 @@
 //! The requester may have far more recent objects than the source, for example after the source was down for a day.
 //! Naming them all in each pass could take so long that no pass ends. The source then adds a [`ChangePreview`].
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::messages::{ChangeAsk, ChangePreview};
+use super::messages::{ChangeAnswer, ChangeAsk, ChangePreview, RepairCursor};
 use crate::event::ScannedObject;
 use crate::limits::{
     CHANGE_SCAN_TIME_MAX, CHANGES_ANSWER_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX,
     PREVIEW_FROM_NAMES, PREVIEW_TOKENS_MAX, RANGE_GAP_OBJECTS_MAX,
 };
+use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::probe::{self, Probe};
@@ -32,8 +33,10 @@ pub(crate) struct ChangeScan {
     pub(super) since: Lsn,
     pub(super) tokens: TokenRange,
     stage: ChangeStage,
-    /// The hashes of the objects that the requester already has.
-    known: BTreeSet<u64>,
+    /// The hashes of the objects that the requester already has, each with its index in the request.
+    known: BTreeMap<u64, usize>,
+    /// See [`ChangeAnswer::matches`].
+    matches: Vec<u8>,
     /// The scan's time limit: no further page is read after it.
     ends_at: Instant,
     /// The size at which the answer ends, if the requester has named one. It then waits as long as the source works.
@@ -81,7 +84,8 @@ impl ChangeScan {
             since,
             tokens,
             stage,
-            known: BTreeSet::new(),
+            known: BTreeMap::new(),
+            matches: Vec::new(),
             ends_at,
             bytes_max: None,
             next: None,
@@ -116,7 +120,7 @@ impl ChangeScan {
         let beyond = has_beyond.then(|| TokenRange { first: Token(tokens.last.0 + 1), ..vnode });
         ChangeScan {
             stage,
-            known: known.into_iter().collect(),
+            known: known.into_iter().zip(0..).collect(),
             bytes_max,
             beyond,
             ..ChangeScan::naming(since, tokens, now)
@@ -143,7 +147,8 @@ impl ChangeScan {
     /// Adds a scanned object to the result, if the scan needs it. `mark` is the object's hash, and `take_room` reserves
     /// memory for it. Returns false if the result is full; the scan then ends before this object.
     pub(super) fn add(&mut self, found: ScannedObject, mark: u64, take_room: impl FnOnce(usize) -> bool) -> bool {
-        let (token, is_known) = (found.key.token(), self.known.contains(&mark));
+        let token = found.key.token();
+        let is_known = self.note_match(mark);
         let bytes_max = self.bytes_max.unwrap_or(OBJECTS_ANSWER_BYTES);
         let objects_max = probe::small(if self.bytes_max.is_some() { CHANGES_ANSWER_MAX } else { OBJECTS_ANSWER_MAX });
         self.listed += usize::from(matches!(self.stage, ChangeStage::Listing { .. }));
@@ -213,6 +218,14 @@ impl ChangeScan {
         }
     }
 
+    /// Returns true if the request has named the object with the hash `mark`.
+    fn note_match(&mut self, mark: u64) -> bool {
+        let Some(&index) = self.known.get(&mark) else { return false };
+        self.matches.resize(self.matches.len().max(index / 8 + 1), 0);
+        self.matches[index / 8] |= 1 << (index % 8);
+        true
+    }
+
     fn end_before(&mut self, token: Token) {
         match &mut self.stage {
             ChangeStage::Previewing { preview, .. } => preview.last = Token(token.0 - 1),
@@ -250,13 +263,14 @@ impl ChangeScan {
         }
     }
 
-    /// Returns the objects found by a [`ChangeScan::answering`] scan. If the scan ended early, also returns the token
-    /// at which to continue.
-    pub(super) fn into_objects(self) -> (Vec<KeyedObject>, Option<Token>, Option<ChangePreview>) {
-        match self.stage {
-            ChangeStage::Reading { objects, .. } => (objects, self.next, None),
-            ChangeStage::Previewing { objects, preview } => (objects, None, Some(preview)),
-            ChangeStage::Naming(_) | ChangeStage::Listing { .. } => (Vec::new(), self.next, None),
-        }
+    /// Returns the result of a [`ChangeScan::answering`] scan.
+    pub(super) fn into_answer(self, is_behind: bool, cursors: Vec<(NodeId, RepairCursor)>) -> ChangeAnswer {
+        let (objects, preview) = match self.stage {
+            ChangeStage::Reading { objects, .. } => (objects, None),
+            ChangeStage::Previewing { objects, preview } => (objects, Some(preview)),
+            ChangeStage::Naming(_) | ChangeStage::Listing { .. } => (Vec::new(), None),
+        };
+        let matches = self.matches.into();
+        ChangeAnswer { first: self.tokens.first, next: self.next, is_behind, objects, cursors, preview, matches }
     }
 }

@@ -120,6 +120,9 @@ pub struct ChangeAnswer {
     pub cursors: Vec<(NodeId, RepairCursor)>,
     /// Set if the request has named far more objects than the source has changed. Links before version 7 omit it.
     pub preview: Option<ChangePreview>,
+    /// One bit for each hash of the request, the lowest first. It is set if the source has that same object among its
+    /// changes. Missing bytes are 0, and links before version 7 omit all.
+    pub matches: Bytes,
 }
 
 /// The tokens of the source's changes behind the range of an answer. The requester then names only its objects of these
@@ -131,7 +134,7 @@ pub struct ChangePreview {
     pub last: Token,
 }
 
-fields!(ChangeAnswer: first, next, is_behind, objects; cursors, preview);
+fields!(ChangeAnswer: first, next, is_behind, objects; cursors, preview, matches);
 fields!(ChangePreview: tokens, last);
 optional!(RepairCursor, ChangeAnswer, ChangePreview);
 

@@ -121,7 +121,10 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
         PeerMessage::Changes { source_state, answer, .. } => {
             source_state.cursor.append(out);
             answer.iter().filter(|_| PeerVersion::Six <= version).for_each(|answer| answer.cursors.append(out));
-            answer.iter().filter(|_| PeerVersion::Seven <= version).for_each(|answer| answer.preview.append(out));
+            if let Some(answer) = answer.as_ref().as_ref().filter(|_| PeerVersion::Seven <= version) {
+                answer.preview.append(out);
+                answer.matches.append(out);
+            }
         }
         PeerMessage::Objects { source_state, lsns, .. } => {
             source_state.cursor.append(out);
@@ -149,7 +152,10 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
             source_state.cursor = reader.read("cursor")?;
             if let Some(answer) = answer.as_mut().as_mut().filter(|_| PeerVersion::Six <= version) {
                 answer.cursors = reader.read("cursors")?;
-                answer.preview = if PeerVersion::Seven <= version { reader.read("preview")? } else { None };
+                if PeerVersion::Seven <= version {
+                    answer.preview = reader.read("preview")?;
+                    answer.matches = reader.read("matches")?;
+                }
             }
         }
         PeerMessage::Objects { source_state, lsns, .. } => {

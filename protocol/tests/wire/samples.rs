@@ -681,6 +681,7 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
                 objects: objects(),
                 cursors: Vec::new(),
                 preview: None,
+                matches: Bytes::new(),
             };
             PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
         }),
@@ -745,6 +746,7 @@ fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
                 objects: Vec::new(),
                 cursors,
                 preview: None,
+                matches: Bytes::new(),
             };
             PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
         }),
@@ -769,10 +771,18 @@ fn peer_messages_7() -> Vec<(&'static str, &'static str, PeerMessage)> {
             let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777], bytes_max });
             PeerMessage::WantChanges { ticket, group, ask }
         }),
-        ("changes_7", "CHANGES in version 7: no objects, and a preview of one token", {
+        ("changes_7", "CHANGES in version 7: no objects, two matches, and a preview of one token", {
             let preview = Some(ChangePreview { tokens: vec![tokens.last], last: tokens.last });
             let (objects, cursors) = Default::default();
-            let answer = ChangeAnswer { first: tokens.first, next: None, is_behind: true, objects, cursors, preview };
+            let answer = ChangeAnswer {
+                first: tokens.first,
+                next: None,
+                is_behind: true,
+                objects,
+                cursors,
+                preview,
+                matches: vec![0b101].into(),
+            };
             PeerMessage::Changes { ticket, source_state: SOURCE_STATE, answer: Box::new(Some(answer)) }
         }),
         ("want_page_7", "WANT_PAGE in version 7, for a page of 64 KiB", {

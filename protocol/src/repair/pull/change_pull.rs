@@ -51,6 +51,17 @@ impl ChangePull {
         Some(ChangeAsk { cursor: self.position.cursor, tokens, known, bytes_max: Some(bytes_max) })
     }
 
+    /// The tokens of the last request whose objects the source has too, given the `matches` of its answer.
+    pub(super) fn matched_tokens(&self, matches: &[u8]) -> Vec<Token> {
+        let Some(((marks, _), rest)) = self.named.as_ref().zip(self.rest) else { return Vec::new() };
+        let is_set = |index: usize| matches.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0);
+        let named: Vec<_> =
+            marks.iter().map(|(token, _)| *token).filter(|token| rest.first <= *token).enumerate().collect();
+        // Keys may share a token.
+        let by_token = named.chunk_by(|one, other| one.1 == other.1);
+        by_token.filter(|keys| keys.iter().all(|(index, _)| is_set(*index))).map(|keys| keys[0].1).collect()
+    }
+
     /// Shrinks the token range still to be fetched, after an answer. `next` is the token at which the answer stopped,
     /// or `None` if it was complete. Returns false if the answer has made no progress.
     pub(super) fn advance(&mut self, next: Option<Token>) -> bool {

@@ -38,7 +38,7 @@ pub(crate) fn on_changes(
     if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    let Some(ChangeAnswer { is_behind, next, mut objects, cursors, preview, .. }) = answer else {
+    let Some(ChangeAnswer { is_behind, next, mut objects, cursors, preview, matches, .. }) = answer else {
         probe::reach(Probe::CursorRefused);
         pull.give_up_cursor(cx);
         return go_on(ticket, operations, cx);
@@ -51,6 +51,7 @@ pub(crate) fn on_changes(
     if first == Some(cx.members.view().ring.bits().tokens(pull.task.group.vnode).first) {
         pull.relayed = cursors;
     }
+    pull.settle_matched(&matches, cx);
     let Phase::Changes(changes) = &mut pull.phase else { return };
     if is_behind {
         // The source replica is behind, and is about to fetch our recent objects. They will then look new in its log.

@@ -205,4 +205,12 @@ impl Pull {
         (self.resumed, self.is_catching_up) = (None, false);
         if self.has_opened { self.begin_comparison(cx) } else { self.phase = Phase::Start }
     }
+
+    /// Leaves out those single keys that the `matches` of an answer show to be equal. A put during a fill hides the
+    /// imported record of its key, but usually the source has that put too.
+    pub(super) fn settle_matched(&self, matches: &[u8], cx: &mut Context<'_>) {
+        if let Phase::Changes(changes) = &self.phase {
+            cx.state.repair.scheduler.settle_owed(self.task, || changes.matched_tokens(matches));
+        }
+    }
 }

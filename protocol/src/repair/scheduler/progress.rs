@@ -113,6 +113,15 @@ impl RepairScheduler {
         *progress = PullProgress { position: Some(position), owed, ends_fill: true, ..progress.without_cursors() };
     }
 
+    /// Removes the owed tokens for which this replica and the source of `task` have `equal` objects.
+    pub(crate) fn settle_owed(&mut self, task: PullTask, equal: impl FnOnce() -> Vec<Token>) {
+        let progress = self.progress.get_mut(&(task.group, task.source));
+        let Some(progress) = progress.filter(|progress| !progress.owed.is_empty()) else { return };
+        for token in equal() {
+            progress.owed.remove(&token);
+        }
+    }
+
     /// Records that the pull `task` has succeeded, and has `reached` that position. Returns true if that ends a fill.
     pub(crate) fn commit(&mut self, task: PullTask, reached: Option<PullPosition>) -> bool {
         if reached.is_some() {

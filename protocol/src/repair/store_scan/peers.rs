@@ -9,7 +9,7 @@ use crate::limits::{PEER_SCANS_BYTES_MAX, PEER_SCANS_MAX, SCAN_HUNG_AFTER, SCANS
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::change_scan::ChangeScan;
-use crate::repair::messages::{ChangeAnswer, ChangeAsk, CursorBase, FillPage, PageAsk, RecordPage, StartOffer, Wanted};
+use crate::repair::messages::{ChangeAsk, CursorBase, FillPage, PageAsk, RecordPage, StartOffer, Wanted};
 use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
@@ -140,9 +140,8 @@ pub(super) fn answer(question: PeerRequest, scan: StoreScan, cx: &mut Context<'_
     let answer = match task {
         Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
         Task::Changes(scan) => {
-            let (first, is_behind) = (scan.tokens.first, cx.state.repair.scheduler.is_behind(group, peer.node));
-            let (objects, next, preview) = scan.into_objects();
-            let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects, cursors, preview }));
+            let is_behind = cx.state.repair.scheduler.is_behind(group, peer.node);
+            let answer = Box::new(Some(scan.into_answer(is_behind, cursors)));
             PeerMessage::Changes { ticket, source_state, answer }
         }
         Task::Export(RecordExport { page: Some(page), known_dictionaries: Some(_), .. }) => {
