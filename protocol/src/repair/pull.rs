@@ -87,6 +87,9 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     if cx.state.repair.waits_for_space(cx.members.view(), task.group) {
         return cx.state.repair.scheduler.postpone(task, now + FULL_DISK_PAUSE);
     }
+    if !cx.members.view().is_present_at(task.group, task.source) && cx.state.repair.scheduler.skip_coming(task, now) {
+        return cx.state.repair.stalls.forget(task.group, task.source);
+    }
     let Some(source) = cx.members.reach().owner(task.source, task.group.vnode) else {
         cx.state.repair.stalls.forget(task.group, task.source);
         let was_asked = cx.state.repair.scheduler.put_off(task, now);

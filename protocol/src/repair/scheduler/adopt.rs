@@ -87,6 +87,20 @@ impl RepairScheduler {
         self.plan_checks(now);
     }
 
+    /// Ends `task`, whose source is a replica of the next ring alone, and returns true. Returns false if a loss or an
+    /// operator needs that pull, or if the source is no replica at all.
+    ///
+    /// Such a source issues no cursor, so the pull would compare all keys. Each acknowledged write is also at a current
+    /// replica or in a hint, and the pair is pulled when the step ends.
+    pub(in crate::repair) fn skip_coming(&mut self, task: PullTask, now: Instant) -> bool {
+        let is_needed = |pair: &Pair| pair.is_owed || pair.is_asked || pair.mute_until.is_some();
+        let is_skipped = self.place_of_task(task).is_some_and(|place| !is_needed(&self.pairs[place]));
+        if is_skipped {
+            self.ended(task, true, now);
+        }
+        is_skipped
+    }
+
     /// Keeps the cursors and duties for nodes that hold objects of this shard's groups without being their replicas.
     fn adopt_holders(&mut self, change: &ViewChange<'_>, positions: &BTreeMap<(ReplicaGroup, NodeId), PullPosition>) {
         let view = change.view;
