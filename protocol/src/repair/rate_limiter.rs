@@ -15,8 +15,9 @@ use core::time::Duration;
 
 use super::RepairLimits;
 use crate::limits::{
-    BUSY_PERCENT, FILL_BYTES_A_SECOND_MIN, FILL_PAGE_BYTES_LIMITED, MERGED_OBJECTS_IDLE, MERGED_OBJECTS_MAX,
-    OBJECTS_ANSWER_BYTES, PACE_AHEAD, PULL_ANSWER_MIN, REMOVAL_TIME, REPAIR_BUSY_STEP_TIME, REPAIR_DEVICE_PAUSE_MAX,
+    BUSY_PERCENT, FILL_BYTES_A_SECOND_MIN, FILL_PAGE_BYTES_LATE, FILL_PAGE_BYTES_LIMITED, MERGED_OBJECTS_IDLE,
+    MERGED_OBJECTS_MAX, OBJECTS_ANSWER_BYTES, PACE_AHEAD, PULL_ANSWER_MIN, REMOVAL_TIME, REPAIR_BUSY_STEP_TIME,
+    REPAIR_DEVICE_PAUSE_MAX,
 };
 use crate::now::Instant;
 
@@ -54,6 +55,8 @@ pub(crate) struct RepairRateLimiter {
     core_until: Instant,
     /// When the received pages would have taken their time at the lowest rate.
     floor_until: Instant,
+    /// When the last page of a fill began to be read.
+    paged_at: Instant,
 }
 
 impl RepairRateLimiter {
@@ -67,6 +70,7 @@ impl RepairRateLimiter {
             is_core_busy: false,
             core_until: Instant(0),
             floor_until: Instant(0),
+            paged_at: Instant(0),
         }
     }
 
@@ -146,8 +150,13 @@ impl RepairRateLimiter {
 
     /// Returns the page size for fills, in bytes. A lower rate gives smaller pages, and so shorter pauses before
     /// each page.
-    pub(super) fn page_bytes(&self, now: Instant) -> usize {
-        let most = if self.is_limited(now) { FILL_PAGE_BYTES_LIMITED } else { OBJECTS_ANSWER_BYTES };
+    ///
+    /// A fill has one page in flight. So pages grow when they are requested too seldom for two fills at the lowest rate.
+    pub(super) fn page_bytes(&mut self, now: Instant) -> usize {
+        let since = now - core::mem::replace(&mut self.paged_at, now);
+        let due = (since.as_secs_f64() * (2 * FILL_BYTES_A_SECOND_MIN.get()) as f64) as usize;
+        let limited = due.clamp(FILL_PAGE_BYTES_LIMITED, FILL_PAGE_BYTES_LATE);
+        let most = if self.is_limited(now) { limited } else { OBJECTS_ANSWER_BYTES };
         (self.fill_rate() / 32).clamp(4096, most as u64) as usize
     }
 }
@@ -161,6 +170,15 @@ mod tests {
     fn rest_after_steps(rate_limiter: &mut RepairRateLimiter, steps: u32) -> Option<Duration> {
         (0..steps).for_each(|_| rate_limiter.spend(RepairTraffic::Objects, 1 << 20, NOW));
         rate_limiter.rests_until(RepairTraffic::Objects, NOW).map(|until| until - NOW)
+    }
+
+    #[test]
+    fn pages_grow_on_a_busy_core_if_each_takes_long() {
+        let mut rate_limiter = RepairRateLimiter::new(&RepairLimits::default());
+        rate_limiter.set_load(100);
+        rate_limiter.page_bytes(NOW);
+        let pages = [1, 11, 111].map(|millis| rate_limiter.page_bytes(NOW + Duration::from_millis(millis)));
+        assert_eq!(pages, [FILL_PAGE_BYTES_LIMITED, 240_000, FILL_PAGE_BYTES_LATE]);
     }
 
     #[test]
@@ -179,6 +197,7 @@ mod tests {
         assert_eq!([rate_limiter.take_device_bytes(), rate_limiter.take_device_bytes()], [3 << 20, 0]);
         rate_limiter.pause_for_device(Duration::from_secs(9), NOW);
         assert_eq!(rest_after_steps(&mut rate_limiter, 0), Some(REPAIR_DEVICE_PAUSE_MAX));
+        rate_limiter.page_bytes(NOW);
         let pages = [NOW, NOW + 2 * PULL_ANSWER_MIN].map(|now| rate_limiter.page_bytes(now));
         assert_eq!(pages, [FILL_PAGE_BYTES_LIMITED, OBJECTS_ANSWER_BYTES]);
     }

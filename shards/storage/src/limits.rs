@@ -132,7 +132,7 @@ pub const SCAN_AHEAD_BYTES_MIN: usize = 16 << 10;
 /// The number of memtable entries after which a page of a scan ends. The executor visits them in about 0.3 ms.
 pub const SCAN_MEMTABLE_ENTRIES_MAX: usize = 8192;
 /// The number of memtable entries after which a page of a fill ends. The executor sorts them for each page.
-pub const EXPORT_MEMTABLE_ENTRIES_MAX: usize = 2048;
+pub const EXPORT_MEMTABLE_ENTRIES_MAX: usize = 1024;
 /// The number of key names that a scan reads in the time of one search for a single key. A scan of keyspaces with a
 /// smaller share of the keys takes their names from the catalogue, and searches for each.
 pub const SEARCH_COST_NAMES: usize = 64;
