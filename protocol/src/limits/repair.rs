@@ -56,6 +56,8 @@ pub const NAMED_CHANGES: usize = 1024;
 /// A source adds a preview to its answer if the request has more names than this for each of its changes. Searching for
 /// one token costs the requester about as much as reading that many names.
 pub const PREVIEW_FROM_NAMES: usize = 32;
+/// The number of lacking objects from which a source judges whether the requester lacks most of a range.
+pub const LACKING_SAMPLE_MIN: usize = 64;
 /// The most tokens in a preview: one page of a store scan.
 pub const PREVIEW_TOKENS_MAX: usize = 512;
 /// An incremental repair reads two lacking objects as one token range if at most this many others are between them.

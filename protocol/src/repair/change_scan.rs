@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::messages::{ChangeAnswer, ChangeAsk, ChangePreview, RepairCursor};
 use crate::event::ScannedObject;
 use crate::limits::{
-    CHANGE_SCAN_TIME_MAX, CHANGES_ANSWER_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX,
-    PREVIEW_FROM_NAMES, PREVIEW_TOKENS_MAX, RANGE_GAP_OBJECTS_MAX,
+    CHANGE_SCAN_TIME_MAX, CHANGES_ANSWER_MAX, LACKING_SAMPLE_MIN, NAMED_CHANGES, OBJECTS_ANSWER_BYTES,
+    OBJECTS_ANSWER_MAX, PREVIEW_FROM_NAMES, PREVIEW_TOKENS_MAX, RANGE_GAP_OBJECTS_MAX,
 };
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -203,14 +203,15 @@ impl ChangeScan {
             self.end_before(unread.first);
             rest.clear();
         }
-        if let ChangeStage::Listing { lacking, .. } = &mut self.stage
-            && rest.is_empty()
+        // If the requester lacks most objects, listing the rest would only read their names twice.
+        if let ChangeStage::Listing { lacking, objects, .. } = &mut self.stage
+            && (rest.is_empty() || probe::small(LACKING_SAMPLE_MIN) <= *objects && self.listed < 2 * *objects)
         {
-            *rest = core::mem::take(lacking).into();
             // An answer that ends before all listed objects are read has them listed again.
-            if self.bytes_max.is_some() {
+            if self.bytes_max.is_some() && rest.is_empty() {
                 self.ends_at = Instant(u64::MAX);
             }
+            *rest = lacking.drain(..).chain(core::mem::take(rest)).collect();
             self.stage = ChangeStage::Reading { objects: Vec::new(), bytes: 0 };
         }
         if rest.is_empty() {
