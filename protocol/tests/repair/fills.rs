@@ -83,6 +83,34 @@ fn writes_since_the_loss_of_a_disk_cause_no_comparison() {
     assert_eq!(world.stats(0).pairs_with_cursor, world.stats(0).pairs);
 }
 
+/// The second node joins, and its fill takes ten seconds. Returns after the first of them.
+fn long_join() -> World {
+    let mut world = Shape { is_second_coming: true, fill_rate: 1 << 20, ..Shape::default() }.build();
+    let object = version(1, -1000, OBJECT_BYTES);
+    (0..OBJECTS).for_each(|number| world.nodes[0].keep(&key("lww", number), &object));
+    world.open_links(&[]);
+    world.pass(Duration::from_secs(1));
+    world
+}
+
+#[test]
+fn puts_during_a_fill_are_not_fetched_again() {
+    let mut world = long_join();
+    for number in 0..3000 {
+        (0..2).for_each(|node| world.write(node, key("lww", number), version(2, 0, 10)));
+    }
+    assert_filled(&mut world);
+    assert!(!world.message_counts.contains_key("Want"), "{:?}", world.message_counts);
+}
+
+#[test]
+fn a_replica_that_is_being_filled_is_not_compared() {
+    let mut world = long_join();
+    world.pause(1, Duration::from_secs(2));
+    assert_filled(&mut world);
+    assert!(!world.message_counts.contains_key("Compare"), "{:?}", world.message_counts);
+}
+
 #[test]
 fn a_fill_right_after_a_load_moves_each_object_once() {
     // The stores of this world take no time, so a ceiling gives the fill its duration.
