@@ -58,6 +58,8 @@ pub const NAMED_CHANGES: usize = 1024;
 pub const PREVIEW_FROM_NAMES: usize = 32;
 /// The number of lacking objects from which a source judges whether the requester lacks most of a range.
 pub const LACKING_SAMPLE_MIN: usize = 64;
+/// The most cursors that a pass notes on its way. Each costs the next pass a request.
+pub const MILESTONES_MAX: u128 = 16;
 /// The most tokens in a preview: one page of a store scan.
 pub const PREVIEW_TOKENS_MAX: usize = 512;
 /// An incremental repair reads two lacking objects as one token range if at most this many others are between them.

@@ -18,7 +18,7 @@ pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
 use places::VNodeEnds;
-pub(crate) use progress::{Audit, Pass, PullProgress, WalkPace};
+pub(crate) use progress::{Audit, Milestone, Pass, PullProgress, WalkPace};
 use quiet::LogEnd;
 use unreachable::Checks;
 

@@ -182,6 +182,21 @@ fn a_long_pull_by_cursor_goes_on_where_it_failed() {
 }
 
 #[test]
+fn an_interrupted_pass_misses_no_write_behind_or_ahead_of_it() {
+    let mut world = compared_world();
+    let object = version(2, millis(&world), 20);
+    (0..OBJECTS / 4).for_each(|number| world.write(0, key("lww", number), object.clone()));
+    let breaks = (0..40).position(|round| {
+        let object = version(2, millis(&world), 20);
+        (0..50).for_each(|number| world.write(0, key("lww", OBJECTS + 50 * round + number), object.clone()));
+        break_link(&mut world);
+        world.pass(Duration::from_secs(8));
+        world.stats(1).pairs_behind == 0
+    });
+    assert!(Some(1) < breaks && world.nodes[0].store == world.nodes[1].store, "{breaks:?}: {:?}", world.stats(1));
+}
+
+#[test]
 fn a_pull_shares_its_log_syncs_but_stays_close_to_the_log_and_ends_only_after_it() {
     const MISSED: usize = 20_000;
     let mut world = Shape::default().build();

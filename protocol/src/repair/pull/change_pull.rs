@@ -1,14 +1,19 @@
 //! The progress of a pass by cursor through its virtual node.
 
+use std::collections::VecDeque;
+
 use crate::coordinator::context::Context;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAsk, ChangePreview};
-use crate::repair::scheduler::PullPosition;
+use crate::repair::scheduler::{Milestone, PullPosition};
 use crate::ring::{Token, TokenRange};
 
 #[derive(Debug)]
 pub(super) struct ChangePull {
+    /// The position for the first tokens of `rest`.
     pub(super) position: PullPosition,
+    /// The later positions, each with the token from which it applies.
+    milestones: VecDeque<Milestone>,
     /// The token range that is still to be fetched; `None` at the end of the pass.
     rest: Option<TokenRange>,
     /// The recently written local objects, which the source replica need not send, as (token, hash) pairs. The list
@@ -20,8 +25,21 @@ pub(super) struct ChangePull {
 }
 
 impl ChangePull {
-    pub(super) fn new(position: PullPosition, tokens: TokenRange) -> ChangePull {
-        ChangePull { position, rest: Some(tokens), named: None, preview: None, has_advanced: false }
+    pub(super) fn new(position: PullPosition, milestones: &[Milestone], tokens: TokenRange) -> ChangePull {
+        let milestones = milestones.iter().copied().collect();
+        let mut pull =
+            ChangePull { position, milestones, rest: Some(tokens), named: None, preview: None, has_advanced: false };
+        pull.pass_milestones();
+        pull
+    }
+
+    fn pass_milestones(&mut self) {
+        while let Some((&Milestone { first, reached }, rest)) = self.milestones.front().zip(self.rest)
+            && first <= rest.first
+        {
+            self.position = reached;
+            self.milestones.pop_front();
+        }
     }
 
     pub(super) fn rest(&self) -> Option<TokenRange> {
@@ -30,7 +48,8 @@ impl ChangePull {
 
     /// Creates a scan that collects the hashes of the next recently written local objects.
     pub(super) fn naming(&self, cx: &Context<'_>) -> Option<ChangeScan> {
-        let rest = self.rest?;
+        let mut rest = self.rest?;
+        rest.last = self.milestones.front().map_or(rest.last, |next| Token(next.first.0 - 1));
         let mut scan = ChangeScan::naming(self.position.own, rest, cx.now.instant);
         if let Some(preview) = self.preview.as_ref().filter(|preview| rest.first <= preview.last) {
             scan.follow(preview);
@@ -72,6 +91,7 @@ impl ChangePull {
             None if last == rest.last => self.rest = None,
             None => (rest.first, self.named) = (Token(last.0 + 1), None),
         }
+        self.pass_milestones();
         self.has_advanced = true;
         true
     }

@@ -89,7 +89,8 @@ impl Pull {
     }
 
     pub(super) fn begin_changes(&mut self, position: PullPosition, cx: &Context<'_>) {
-        self.phase = Phase::Changes(ChangePull::new(position, self.rest_of_pass(cx)));
+        let milestones = cx.state.repair.scheduler.progress(self.task).map_or(&[][..], |progress| &progress.milestones);
+        self.phase = Phase::Changes(ChangePull::new(position, milestones, self.rest_of_pass(cx)));
     }
 
     pub(super) fn begin_comparison(&mut self, cx: &Context<'_>) {
@@ -105,7 +106,10 @@ impl Pull {
     fn end_pass(&mut self, is_by_cursor: bool, cx: &mut Context<'_>) {
         let resumed = self.resumed.take();
         if let Some(reached) = self.reached() {
+            let vnode = cx.members.view().ring.bits().tokens(self.task.group.vnode);
             let progress = self.progress(cx);
+            progress.note_milestone(resumed, reached, vnode);
+            progress.milestones = core::mem::take(&mut progress.new_milestones);
             (progress.position, progress.pass) = (Some(resumed.map_or(reached, |pass| pass.reached)), None);
         }
         if let Some(pass) = resumed.filter(|_| !is_planted(Planted::ResumedPassCounts)) {
@@ -175,6 +179,8 @@ impl Pull {
             return false;
         };
         if is_pass && !has_filled {
+            let vnode = cx.members.view().ring.bits().tokens(self.task.group.vnode);
+            self.progress(cx).note_milestone(self.resumed, reached, vnode);
             let reached = self.resumed.map_or(reached, |pass| pass.reached);
             self.progress(cx).pass = Some(Pass { next, reached });
             cx.state.repair.wounds.on_pulled(self.task.group.vnode, true, self.has_objects);

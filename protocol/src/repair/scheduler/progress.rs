@@ -7,12 +7,16 @@
 //! 3. Only the pair's own position is saved, passed on or used by gets. It changes when a pull succeeds, so no other code
 //!    has to know these exceptions.
 //!
-//! Both positions are cursors, which the source validates at each use. A loss at this replica removes them.
+//! A long pass also notes the source's later cursors on its way, as *milestones*. If it began at record 100, and the source
+//! was at record 900 when it reached the middle, the next pass asks for the second half only from record 900 on. Otherwise
+//! it would list again all that the source has gained ahead of the first pass.
+//!
+//! All these positions are cursors, which the source validates at each use. A loss at this replica removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Pair, PullPosition, PullTask, RepairScheduler, Urgency};
-use crate::limits::PULL_AGAIN_AFTER;
+use crate::limits::{MILESTONES_MAX, PULL_AGAIN_AFTER};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::repair::view_change::ViewChange;
@@ -22,7 +26,11 @@ use crate::ring::{ReplicaGroup, Token, TokenRange, VNode};
 pub(crate) struct PullProgress {
     /// If set, the next pass starts from here instead of the pair's position.
     pub(crate) position: Option<PullPosition>,
+    /// The milestones of the pass that has led to `position`, in ascending order.
+    pub(crate) milestones: Vec<Milestone>,
     pub(crate) pass: Option<Pass>,
+    /// Those of `pass`. They count once it has ended.
+    pub(crate) new_milestones: Vec<Milestone>,
     /// The tokens of objects that this replica has refused, or whose imported records are hidden.
     pub(crate) owed: BTreeSet<Token>,
     /// True if a pull since the last loss has merged everything except `owed`.
@@ -52,6 +60,13 @@ pub(crate) struct Pass {
     pub(crate) reached: PullPosition,
 }
 
+/// A pass has read all tokens from `first` on after the source had `reached` this position.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Milestone {
+    pub(crate) first: Token,
+    pub(crate) reached: PullPosition,
+}
+
 /// How far a group has been compared since an operator requested that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Audit {
@@ -73,6 +88,15 @@ impl Audit {
 }
 
 impl PullProgress {
+    /// Records that a pull has advanced the pass through `vnode`. `resumed` is the pass as that pull has found it.
+    pub(crate) fn note_milestone(&mut self, resumed: Option<Pass>, reached: PullPosition, vnode: TokenRange) {
+        let Some(Pass { next: first, .. }) = resumed else { return self.new_milestones.clear() };
+        let last = self.new_milestones.last().map_or(vnode.first, |milestone| milestone.first);
+        if (vnode.last.0 - vnode.first.0) / MILESTONES_MAX <= first.0.saturating_sub(last.0) {
+            self.new_milestones.push(Milestone { first, reached });
+        }
+    }
+
     fn without_cursors(&self) -> PullProgress {
         PullProgress { audit: self.audit, has_audited: self.has_audited, pace: self.pace, ..PullProgress::default() }
     }
@@ -85,6 +109,8 @@ impl PullProgress {
         PullProgress {
             position: ended.or(self.position.map(carry)),
             pass: pass.filter(|pass| tokens.first < pass.next && pass.next <= tokens.last),
+            milestones: Vec::new(),
+            new_milestones: Vec::new(),
             owed: self.owed.range(tokens.first..=tokens.last).copied().collect(),
             audit: match self.audit {
                 Audit::At(next) if next <= tokens.first => Audit::Unbegun,
