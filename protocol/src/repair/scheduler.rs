@@ -2,13 +2,13 @@
 //!
 //! A *pair* is a replica group that this shard stores, plus one other replica of that group. Pairs are pulled in the
 //! order of [`Urgency`]. In addition, each pair is pulled once per [`REPAIR_INTERVAL`] regardless of urgent work, and
-//! once per [`crate::limits::CURSOR_INTERVAL`] if it has a repair cursor and its source may have written something.
+//! once per [`CURSOR_INTERVAL`] if it has a repair cursor and its source may have written something.
 
 use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::BehindCause;
-use crate::limits::{HEAR_WHOLE_AFTER, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL};
+use crate::limits::{CURSOR_INTERVAL, HEAR_WHOLE_AFTER, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::ring::{ReplicaGroup, VNode, VNodeBits};
@@ -142,7 +142,7 @@ impl RepairScheduler {
                         return Some(task);
                     }
                 }
-                Duty::Pair(place) if self.must_wait(place as usize) => {
+                Duty::Pair(place) if self.must_wait(place as usize, now) => {
                     self.pairs[place as usize].queued = None;
                     self.want(place as usize, urgency, now + PULL_AGAIN_AFTER);
                     self.pairs[place as usize].is_waiting = true;
@@ -158,10 +158,13 @@ impl RepairScheduler {
     ///
     /// - a running pull, unless that one's source has failed and has not worked since;
     /// - an interrupted pass that has come further than its own, and is at least as urgent.
-    fn must_wait(&self, place: usize) -> bool {
+    ///
+    /// A pair that was pulled lately has little to fetch. It passes a long pull, so that its cursor stays fresh.
+    fn must_wait(&self, place: usize, now: Instant) -> bool {
         let own = &self.pairs[place];
         let urgency = own.queued.map_or(Urgency::Round, |(urgency, _)| urgency);
-        self.pairs_of(own.group).any(|pair| match pair.is_running {
+        let is_fresh = !own.is_advancing && !own.is_owed && now < own.fresh_until;
+        self.pairs_of(own.group).filter(|pair| !(is_fresh && pair.is_advancing)).any(|pair| match pair.is_running {
             true => pair.patience == 0 || pair.is_advancing || pair.source == own.source,
             false => pair.queued.is_some_and(|(other, _)| other <= urgency) && self.lead(own) < self.lead(pair),
         })
@@ -188,7 +191,7 @@ impl RepairScheduler {
         self.round_at = now + REPAIR_INTERVAL / u32::try_from(self.pairs.len()).unwrap_or(u32::MAX);
         self.round_place = (self.round_place + 1) % self.pairs.len();
         let has_long_pass = self.pairs_of(self.pairs[self.round_place].group).any(|pair| pair.is_advancing);
-        if has_long_pass && self.must_wait(self.round_place) {
+        if has_long_pass && self.must_wait(self.round_place, now) {
             None
         } else {
             self.start_of_round(self.round_place, now)
@@ -231,6 +234,7 @@ impl RepairScheduler {
                 // next one.
                 let is_behind_again = matches!(pair.queued, Some((Urgency::Wounded | Urgency::Returned, _)));
                 (pair.is_pulled, pair.is_owed, pair.is_filled) = (!is_behind_again, false, false);
+                pair.fresh_until = now + 3 * CURSOR_INTERVAL;
                 pair.awaits_check = false;
                 pair.must_compare = false;
                 pair.has_deferred = false;
@@ -383,7 +387,7 @@ impl RepairScheduler {
     pub(super) fn start_waiting(&mut self, group: ReplicaGroup, now: Instant) -> Option<PullTask> {
         let may_start = |place: &usize| {
             let pair = &self.pairs[*place];
-            pair.group == group && pair.is_waiting && !pair.is_running && !self.must_wait(*place)
+            pair.group == group && pair.is_waiting && !pair.is_running && !self.must_wait(*place, now)
         };
         let place = self.places_of(group.vnode).filter(may_start).min_by_key(|place| self.pairs[*place].patience)?;
         let (urgency, at) = self.pairs[place].queued?;

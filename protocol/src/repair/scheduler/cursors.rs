@@ -177,7 +177,11 @@ impl RepairScheduler {
         }
         self.cursor_round_at = now + self.cursor_round_gap();
         self.cursor_round_place = self.next_place_with_cursor()?;
-        if self.must_wait(self.cursor_round_place) { None } else { self.start_of_round(self.cursor_round_place, now) }
+        if self.must_wait(self.cursor_round_place, now) {
+            None
+        } else {
+            self.start_of_round(self.cursor_round_place, now)
+        }
     }
 
     /// The time between two pulls of the round. At least one pair must have a cursor.

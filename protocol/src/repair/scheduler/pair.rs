@@ -48,6 +48,8 @@ pub(super) struct Pair {
     /// A local record up to which this replica had probably received the writes that the source had. A pull that starts
     /// from a base names the later objects.
     pub(super) since: Lsn,
+    /// Until then, the last successful pull is at most a few rounds old.
+    pub(super) fresh_until: Instant,
     pub(super) patience: u8,
     pub(super) position: Option<PullPosition>,
     /// After a change of N: the cursor for those keyspaces of the group that the source had before it was filled with the
@@ -111,6 +113,7 @@ impl Pair {
             must_compare: false,
             has_deferred: false,
             since,
+            fresh_until: Instant(0),
             patience: 0,
             position: None,
             older: None,

@@ -210,6 +210,7 @@ fn a_group_is_pulled_from_one_source_at_a_time_except_silent_ones() {
 fn an_interrupted_pass_keeps_its_source_until_that_fails_without_progress() {
     let mut rounds = settled();
     let group = rounds.groups().next().expect("there are four");
+    rounds.pairs.iter_mut().for_each(|pair| pair.fresh_until = NOW);
     rounds.missed_of_any(group, NOW);
     let first = rounds.next(NOW).expect("two are due");
     let reached = PullPosition { cursor: RepairCursor { run: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
@@ -222,6 +223,17 @@ fn an_interrupted_pass_keeps_its_source_until_that_fails_without_progress() {
     assert_eq!((again.source, rounds.next(LATER)), (first.source, None));
     rounds.ended(again, false, LATER);
     assert!(rounds.next(LATER).is_some_and(|other| other.source != first.source));
+}
+
+#[test]
+fn a_pair_that_was_pulled_lately_passes_a_long_pull_of_its_group() {
+    let mut rounds = settled();
+    let group = rounds.groups().next().expect("there are four");
+    rounds.missed_of_any(group, NOW);
+    let long = rounds.next(NOW).expect("two are due");
+    rounds.suspend(long, NOW);
+    let sources = [(); 2].map(|()| rounds.next(NOW).expect("both run").source);
+    assert_ne!(sources[0], sources[1]);
 }
 
 #[test]
