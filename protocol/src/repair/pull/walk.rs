@@ -101,7 +101,8 @@ impl Walk {
     /// Sizes the next slice by the `estimate` that the digests of the current one give, and by the time that they took.
     pub(super) fn on_compared(&mut self, estimate: u64, now: Instant) {
         let [quick, slow] = SLICE_TIMES;
-        self.estimate = estimate.max(self.estimate_from(1));
+        // An empty slice counts as a fraction of a key, so that the next one is wider even if it aims at a single key.
+        self.estimate = estimate.max(self.estimate_from(1) / 8);
         if now - self.begun < quick {
             self.objects = (2 * self.objects).min(self.objects_max);
         } else if slow < now - self.begun {
@@ -157,6 +158,18 @@ mod tests {
                 assert!(sizes.len() as u64 <= 6 + 2 * keys / u64::from(SLICE_OBJECTS), "{} slices", sizes.len());
             }
         }
+    }
+
+    #[test]
+    fn empty_slices_correct_an_estimate_that_is_too_high() {
+        let mut walk = Walk::new(Token(0), VNodeBits::DEFAULT, WalkPace { estimate: 1 << 30, objects: None }, 1);
+        for _ in 0..20 {
+            if walk.begin_slice(NOW).is_some() {
+                walk.on_compared(0, NOW);
+                walk.end_slice();
+            }
+        }
+        assert_eq!(walk.position(), None);
     }
 
     #[test]
