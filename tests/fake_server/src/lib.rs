@@ -13,7 +13,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::access::{LoginError, Principal};
@@ -59,6 +59,12 @@ pub enum Behaviour {
     Inventing,
     /// Changes the last byte of each answer to a single request.
     Damaging,
+    /// Stores each value of a put with its last byte changed.
+    Corrupting,
+    /// Acknowledges puts and deletes without keeping them.
+    Forgetting,
+    /// Takes this long for each frame of a connection.
+    Slow(Duration),
 }
 
 #[derive(Debug)]
@@ -74,6 +80,8 @@ struct Node {
     shards: u16,
     behaviour: Mutex<Behaviour>,
     requests: AtomicU64,
+    /// The requests that were answered, while [`FakeServer::requests_during`] runs.
+    log: Mutex<Option<Vec<DataRequest>>>,
     /// The shards that connections have asked for, in order.
     wanted_shards: Mutex<Vec<Option<ShardIndex>>>,
     is_stopped: AtomicBool,
@@ -154,6 +162,7 @@ impl FakeServer {
             shards,
             behaviour: Mutex::new(Behaviour::Proper),
             requests: AtomicU64::new(0),
+            log: Mutex::default(),
             wanted_shards: Mutex::default(),
             is_stopped: AtomicBool::new(false),
             connections: Mutex::default(),
@@ -193,6 +202,13 @@ impl FakeServer {
     /// The number of data requests received so far. Each item of a batch counts as one.
     pub fn requests(&self) -> u64 {
         self.node.requests.load(Ordering::SeqCst)
+    }
+
+    /// The data requests that this server answers during `work`, in order.
+    pub fn requests_during<T>(&self, work: impl FnOnce() -> T) -> Vec<DataRequest> {
+        *lock(&self.node.log) = Some(Vec::new());
+        work();
+        lock(&self.node.log).take().unwrap_or_default()
     }
 
     /// The shards that connections have asked for so far, in order, including rejected connections.
@@ -370,8 +386,13 @@ impl Node {
     /// Applies the configured misbehaviour and returns whether the connection stays open. `None` means that the request
     /// is to be answered normally.
     fn misbehave(&self, id: u32, requests: u64, out: &mut Vec<u8>) -> Option<bool> {
+        let behaviour = *lock(&self.behaviour);
         self.requests.fetch_add(requests, Ordering::SeqCst);
-        match *lock(&self.behaviour) {
+        match behaviour {
+            Behaviour::Slow(time) => {
+                thread::sleep(time);
+                None
+            }
             Behaviour::Silent | Behaviour::Dead => Some(true),
             Behaviour::HangingUp => Some(false),
             Behaviour::Garbling => {
@@ -390,6 +411,8 @@ impl Node {
             Behaviour::Proper
             | Behaviour::Reversed
             | Behaviour::Damaging
+            | Behaviour::Corrupting
+            | Behaviour::Forgetting
             | Behaviour::Refusing(_)
             | Behaviour::Unsure => None,
         }
@@ -412,10 +435,27 @@ impl Node {
         KeyPage { receipt: self.receipt(), next, keys }
     }
 
-    fn reply(&self, request: DataRequest) -> DataReply {
+    fn reply(&self, mut request: DataRequest) -> DataReply {
+        if let Some(log) = &mut *lock(&self.log) {
+            log.push(request.clone());
+        }
         match *lock(&self.behaviour) {
             Behaviour::Refusing(refusal) => DataReply::Refused { refusal, retry_after: None },
             Behaviour::Unsure => DataReply::Unknown { receipt: self.receipt() },
+            Behaviour::Corrupting => {
+                if let DataRequest::Put { value, .. } = &mut request
+                    && let [start @ .., last] = &value[..]
+                {
+                    *value = [start, &[last ^ 1]].concat().into();
+                }
+                self.cluster.apply(self.id, request, self.receipt())
+            }
+            Behaviour::Forgetting => {
+                let before = lock(&self.cluster.objects).clone();
+                let reply = self.cluster.apply(self.id, request, self.receipt());
+                *lock(&self.cluster.objects) = before;
+                reply
+            }
             _ => self.cluster.apply(self.id, request, self.receipt()),
         }
     }
