@@ -10,10 +10,13 @@ use rondo_client::Level;
 use rondo_command_line::host_and_port;
 use rondo_protocol::limits::{CONNECTION_IN_FLIGHT_MAX, REQUEST_TIMEOUT_MAX};
 
-use crate::results::slo::{Slo, parse_duration};
+use crate::results::slo::Slo;
+use crate::units::{parse_duration, parse_share, parse_start};
 use crate::workload::keys::RING_SHARE_MIN;
 use crate::workload::pacing::Arrivals;
-use crate::workload::{KeyChoice, Mix, ValueKind, ValueSizes, WorkloadFile};
+use crate::workload::part::Part;
+use crate::workload::pass::SampleSize;
+use crate::workload::{KeyChoice, Mix, Ttl, ValueKind, ValueSizes, Weighted, WorkloadFile};
 
 /// Generates load on a rondo cluster, measures it, and checks the objectives.
 ///
@@ -47,21 +50,17 @@ pub(crate) enum Command {
               value_parser = |text: &str| parse_number(text, 0.01, 100.0))]
         factors: Vec<f64>,
     },
-    /// Write an HTML page that compares --json results: latency, timeline, errors, machine, command
-    Report {
-        /// Result files written with --json
-        #[arg(value_name = "FILE", required = true)]
-        results: Vec<PathBuf>,
-        /// Where to write the page
-        #[arg(short = 'o', long, value_name = "FILE", default_value = "report.html")]
-        output: PathBuf,
-    },
+    /// Merge the parts of --json results, print one verdict, and write an HTML page that compares them
+    Report(ReportArguments),
     /// Write every key once
     Load {
         #[command(flatten)]
         common: CommonArguments,
         #[command(flatten)]
         values: ValueArguments,
+        /// Save the progress in this file, and continue from it if it exists. The load stops at the first failed write
+        #[arg(long, value_name = "FILE")]
+        resume: Option<PathBuf>,
     },
     /// Read every key back and check it
     Verify {
@@ -71,7 +70,29 @@ pub(crate) enum Command {
         /// unknown outcome [default: all keys must hold an intact value]
         #[arg(long, value_name = "FILE")]
         record: Option<PathBuf>,
+        /// Read only a random sample of the keys: a number (100000) or a percentage (0.1%)
+        #[arg(long, value_name = "SIZE")]
+        sample: Option<SampleSize>,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ReportArguments {
+    /// Result files written with --json. A result made with --part needs all the other parts
+    #[arg(value_name = "FILE", required = true)]
+    pub(crate) results: Vec<PathBuf>,
+    /// Where to write the page
+    #[arg(short = 'o', long, value_name = "FILE", default_value = "report.html")]
+    pub(crate) output: PathBuf,
+    /// Write the merged result of one command to a file, or to the standard output with -
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<PathBuf>,
+    /// Compare with this earlier result, and exit with 1 on a regression; repeat it for each part
+    #[arg(long, value_name = "FILE")]
+    pub(crate) baseline: Vec<PathBuf>,
+    /// A figure has regressed if it is worse than the baseline by more than this, and by more than its noise
+    #[arg(long, value_name = "PERCENT", value_parser = parse_share, default_value = "10%", requires = "baseline")]
+    pub(crate) tolerance: f64,
 }
 
 /// The arguments of `run`, `find-peak` and `step`.
@@ -89,7 +110,7 @@ pub(crate) struct TimedArguments {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CommonArguments {
     /// Seed nodes, HOST or HOST:PORT; the first that answers supplies the topology
-    #[arg(long, value_name = "ADDR,…", env = "RONDO_ADDR", value_delimiter = ',', value_parser = parse_node, default_value = "127.0.0.1:7600")]
+    #[arg(long, value_name = "ADDR,…", env = addr_variable(), value_delimiter = ',', value_parser = parse_node, default_value = "127.0.0.1:7600")]
     pub(crate) addr: Vec<String>,
     /// Test a Redis server instead, redis://HOST:PORT, with GET and SET and the same schedule, keys, values and
     /// histograms
@@ -99,9 +120,9 @@ pub(crate) struct CommonArguments {
     /// nothing. --connections times --depth calls are in progress, on the library's own connections
     #[arg(long, conflicts_with_all = ["target", "unrouted", "retry_for", "no_retry_unknown"])]
     pub(crate) client: bool,
-    /// The keyspace. In a register keyspace each write uses consensus
-    #[arg(long, value_name = "NAME", default_value = "default")]
-    pub(crate) keyspace: String,
+    /// The keyspace. In a register keyspace each write uses consensus [default: default]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) keyspace: Option<String>,
     /// Replicas that a read waits for: one, quorum, all or a number [default: the keyspace's]
     #[arg(short = 'r', long = "r", value_name = "LEVEL")]
     pub(crate) read: Option<Level>,
@@ -114,9 +135,10 @@ pub(crate) struct CommonArguments {
     /// How long each attempt may take; with --client, the whole call (at most 60s)
     #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = "2s")]
     pub(crate) timeout: Duration,
-    /// How long an operation is retried after refusals and lost connections before it counts as failed
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
-    pub(crate) retry_for: Duration,
+    /// How long an operation is retried after refusals and lost connections before it counts as failed [default:
+    /// 10s, but at most --timeout beyond the end of a run]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) retry_for: Option<Duration>,
     /// Do not retry writes whose outcome is unknown (by default they are retried, which is harmless with one writer per
     /// key)
     #[arg(long)]
@@ -159,10 +181,22 @@ pub(crate) struct CommonArguments {
     /// Number of keys [default: 100000]
     #[arg(short = 'k', long, value_name = "COUNT")]
     pub(crate) keys: Option<NonZeroU64>,
-    /// Key prefix; each key is this prefix followed by a 12-digit number
-    #[arg(long, value_name = "TEXT", default_value = "key-")]
-    pub(crate) prefix: String,
-
+    /// Key prefix; each key is this prefix followed by a 12-digit number [default: key-]
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) prefix: Option<String>,
+    /// Take the keys from this file. Each line has a key, and optionally a tab and the size of its value
+    #[arg(long, value_name = "FILE")]
+    pub(crate) keys_file: Option<PathBuf>,
+    /// Be one of N load generators, which divide the keys and the rate; `report` merges their results. Count from 1 to
+    /// N, or from 0 to N-1
+    #[arg(long, value_name = "I/N", default_value = "1/1")]
+    pub(crate) part: Part,
+    /// Begin at this time: seconds since 1970, or as in 2030-01-31T14:00:00Z [default: at once]
+    #[arg(long, value_name = "TIME", value_parser = parse_start)]
+    pub(crate) start_at: Option<Duration>,
+    /// Random seed; the same seed gives the same keys, sizes and values [default: a new one each time]
+    #[arg(long)]
+    pub(crate) seed: Option<u64>,
     /// Put all keys into this first share of the ring, from 0.01 to 1, by three letters behind each number. A few
     /// virtual nodes then get all the data
     #[arg(long, value_name = "SHARE", value_parser = |text: &str| parse_number(text, RING_SHARE_MIN, 1.0))]
@@ -173,15 +207,16 @@ pub(crate) struct CommonArguments {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ValueArguments {
     /// Value size in bytes: fixed (1024), a range (100-4000), or long-tailed (1000:50000, median and 99th percentile);
-    /// values below 24 bytes are too short for a checksum header and cannot be verified [default: 1024]
+    /// or several with weights (100@90,1000-4000@10). Values below 24 bytes cannot be verified [default: 1024]
     #[arg(short = 's', long, value_name = "BYTES")]
-    pub(crate) value_size: Option<ValueSizes>,
+    pub(crate) value_size: Option<Weighted<ValueSizes>>,
     /// Content of the values; those below 90 bytes are always random [default: random]
     #[arg(long = "values", value_name = "KIND")]
     pub(crate) kind: Option<ValueKind>,
-    /// TTL of the values; an expired key counts as missing [default: the keyspace's]
-    #[arg(long, value_name = "TIME", value_parser = parse_ttl, conflicts_with_all = ["record", "target"])]
-    pub(crate) ttl: Option<Duration>,
+    /// TTL of the values, or several with weights (1m@30,none@70); an expired key counts as missing
+    /// [default: the keyspace's]
+    #[arg(long, value_name = "TIME", conflicts_with = "record")]
+    pub(crate) ttl: Option<Weighted<Ttl>>,
     /// Append every acknowledged write to this file, for `verify --record`
     #[arg(long, value_name = "FILE")]
     pub(crate) record: Option<PathBuf>,
@@ -211,12 +246,30 @@ pub(crate) struct RunArguments {
     /// Warm-up time before the measurement
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1s")]
     pub(crate) warmup: Duration,
-    /// Random seed; the same seed gives the same keys and values
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seed: u64,
-    /// An objective, such as p99=10ms, get.p99.9=20ms, put.max=1s or errors=0.01%; may be given several times
-    #[arg(long, value_name = "OBJECTIVE")]
+    /// An objective, such as p99=10ms, get.p99.9=20ms, put.max=1s, errors=0.01%, put.errors=0%, rate=5000 or rate=99%
+    /// (of --rate); may be given several times. Failed and unsent requests count against each
+    #[arg(long, value_name = "OBJECTIVE", value_delimiter = ',')]
     pub(crate) slo: Vec<Slo>,
+    /// The objectives must also hold in each period of this length, such as 1m
+    #[arg(long, value_name = "TIME", value_parser = parse_window, requires = "slo")]
+    pub(crate) slo_window: Option<Duration>,
+}
+
+impl CommonArguments {
+    pub(crate) fn keyspace(&self) -> &str {
+        self.keyspace.as_deref().unwrap_or("default")
+    }
+
+    pub(crate) fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or("key-")
+    }
+}
+
+/// The variable of `--addr`. It is ignored beside `--target`, where clap would take it for a conflicting flag.
+fn addr_variable() -> Option<&'static str> {
+    let has_target =
+        std::env::args_os().any(|word| word == "--target" || word.as_encoded_bytes().starts_with(b"--target="));
+    (!has_target).then_some("RONDO_ADDR")
 }
 
 /// Parses a node's address; the default port is 7600.
@@ -244,9 +297,9 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
     Ok(timeout)
 }
 
-fn parse_ttl(text: &str) -> Result<Duration, String> {
-    let ttl = parse_duration(text)?;
-    if ttl.is_zero() { Err("the TTL must be greater than 0".to_owned()) } else { Ok(ttl) }
+fn parse_window(text: &str) -> Result<Duration, String> {
+    let window = parse_duration(text)?;
+    if window.as_secs() == 0 { Err("a window must be at least 1s".to_owned()) } else { Ok(window) }
 }
 
 fn parse_number(text: &str, least: f64, most: f64) -> Result<f64, String> {

@@ -3,12 +3,16 @@
 //!
 //! Signals affect the whole process, so their state is global.
 
+use core::time::Duration;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::{flag, low_level};
+
+use crate::limits::SIGNAL_TICK;
+use crate::units::wall_clock;
 
 /// The number of the received signal; 0 if there was none.
 static SIGNAL: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
@@ -33,6 +37,17 @@ pub(crate) fn listen() -> io::Result<()> {
 /// True once a signal has been received.
 pub(crate) fn is_interrupted() -> bool {
     SIGNAL.load(Ordering::Relaxed) != 0
+}
+
+/// Sleeps until a time since 1970. Fails if a signal arrives first.
+pub(crate) fn sleep_until(at: Duration) -> io::Result<()> {
+    while let Some(left) = at.checked_sub(wall_clock()) {
+        if is_interrupted() {
+            return Err(io::Error::other("interrupted before any request was sent"));
+        }
+        std::thread::sleep(left.min(SIGNAL_TICK));
+    }
+    Ok(())
 }
 
 /// If SIGINT or SIGTERM was received, terminates the process with that signal. The calling shell then sees that the

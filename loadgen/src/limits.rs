@@ -16,6 +16,10 @@ pub(crate) const TOGETHER_MAX: usize = 16;
 pub(crate) const BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// Maximum delay before any retry. It is short, so that a run shows how soon a cluster recovers.
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(200);
+/// How long an operation is retried without `--retry-for`: longer than a cluster takes to notice a dead node.
+pub(crate) const RETRY_FOR: Duration = Duration::from_secs(10);
+/// Maximum number of different messages that a result quotes for one kind of error.
+pub(crate) const MESSAGES_MAX: usize = 3;
 /// Maximum length of a line in a Redis reply, in bytes. Does not apply to values.
 pub(crate) const REDIS_LINE_BYTES_MAX: usize = 4096;
 /// Timeout for connecting and completing the handshake.
@@ -65,18 +69,51 @@ pub(crate) const LAG_SHARE_MAX: f64 = 0.5;
 pub(crate) const LOW_STEAL_PERCENT: u64 = 2;
 /// The remainder at the end of a run counts as a whole second from this length on.
 pub(crate) const WHOLE_SECOND_MIN: Duration = Duration::from_millis(500);
+/// In a closed loop, an operation that takes longer than this and than its objective counts with all of its time.
+pub(crate) const OUTAGE_MIN: Duration = Duration::from_secs(1);
 /// Relative precision of the search for the peak rate. The search ends when the lowest failing rate is within this
 /// fraction of the highest passing rate.
 pub(crate) const PEAK_PRECISION: f64 = 0.05;
 /// Maximum number of trials in a peak search.
 pub(crate) const TRIALS_MAX: usize = 30;
-/// Minimum fraction of the planned requests that must be sent for a trial to pass.
-pub(crate) const SENT_SHARE_MIN: f64 = 0.98;
-/// In the `step` command, a trial rate passes only if at least this fraction of the requests is answered in time.
-pub(crate) const GOOD_SHARE_MIN: f64 = 0.98;
+/// A trial passes only if it achieves this fraction of the rate that it offers.
+pub(crate) const ACHIEVED_SHARE_MIN: f64 = 0.98;
 /// Requests in flight per connection during the probe run before a search for the peak rate. The probe runs as fast as
 /// replies arrive, and its throughput becomes the search's starting rate.
 pub(crate) const PROBE_DEPTH: u16 = 16;
 
 /// The longest duration accepted on the command line, about 31 years. In nanoseconds it fits into 64 bits.
 pub(crate) const DURATION_MAX: Duration = Duration::from_secs(1_000_000_000);
+
+/// Maximum number of parts. It bounds the list of missing parts, and keeps the numbers of inserted keys small.
+pub(crate) const PARTS_MAX: u64 = 10_000;
+/// The connections are opened this long before `--start-at`, so that a dead node cannot delay the start.
+pub(crate) const CONNECT_AHEAD: Duration = Duration::from_secs(5);
+/// How far ahead `--start-at` may be. A later time is a mistake, such as milliseconds in place of seconds.
+pub(crate) const START_AHEAD_MAX: Duration = Duration::from_secs(30 * 86_400);
+/// The parts of a run must start within this time, so that their seconds and windows coincide.
+pub(crate) const START_SPREAD_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of windows of `--slo-window`: ten weeks of minutes. Each takes 32 bytes for each objective.
+pub(crate) const WINDOWS_MAX: u64 = 100_000;
+
+/// Maximum size of a file of keys, in bytes. The file is kept in memory.
+pub(crate) const KEYS_FILE_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The keys that a thread of `load` or `verify` takes at once, so that the threads rarely meet at their counter.
+pub(crate) const KEYS_TAKEN: u64 = 16;
+/// Maximum length of a line in a record or a progress file, in bytes. The longest one has an escaped key prefix.
+pub(crate) const LINE_BYTES_MAX: usize = 64 * 1024;
+/// The writes of a record that are sorted in memory at once: 8 MiB.
+pub(crate) const SORTED_WRITES_MAX: usize = 256 * 1024;
+/// The sorted files that are merged at once. Ten billion writes need three levels, or fewer than 200 open files.
+pub(crate) const MERGED_FILES_MAX: usize = 64;
+
+/// A sleeping thread that wakes this much too late has met a stall. Timers alone are late by far less.
+pub(crate) const STALL_MIN: Duration = Duration::from_millis(4);
+/// The shortest and the longest sleep of the thread that detects stalls.
+pub(crate) const STALL_SLEEP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(50));
+/// Within those bounds it sleeps for this many requests, because a wake-up costs about as much CPU as one of them.
+pub(crate) const REQUESTS_PER_STALL_SLEEP: f64 = 40.0;
+/// The number of stalls that a result lists with their times.
+pub(crate) const STALLS_SHOWN: usize = 5;
+/// The noise of a figure is estimated from at least this many seconds.
+pub(crate) const NOISE_SECONDS_MIN: usize = 3;

@@ -2,6 +2,8 @@
 
 pub(crate) mod find_peak;
 pub(crate) mod measure;
+mod progress;
+pub(crate) mod series;
 pub(crate) mod step;
 pub(crate) mod threads;
 pub(crate) mod watch;

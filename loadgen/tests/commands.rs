@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use rondo_client::{Options, Refusal, blocking};
 use rondo_fake_server::{Behaviour, FakeServer};
@@ -10,27 +10,7 @@ use rondo_test_common::skip;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-fn command(arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rondo-loadgen"));
-    command.args(arguments.split(' '));
-    command
-}
-
-fn loadgen(server: &FakeServer, arguments: &str) -> Output {
-    command(arguments).args(["--addr", &server.address(), "--quiet"]).output().expect("the binary runs")
-}
-
-fn check(server: &FakeServer, arguments: &str, status: i32) -> String {
-    let output = loadgen(server, arguments);
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(status), "{arguments}\n{text}\n{errors}");
-    text
-}
-
-fn json(server: &FakeServer, arguments: &str, status: i32) -> Value {
-    serde_json::from_str(&check(server, &format!("{arguments} --json -"), status)).expect("JSON")
-}
+use crate::support::{check, command, json, loadgen};
 
 #[test]
 fn what_was_loaded_is_found_and_what_is_gone_is_named() {
@@ -295,7 +275,7 @@ fn a_workload_file_says_what_is_asked_and_a_change_replaces_what_it_has_read() {
     let [workload, record] = ["news.toml", "record"].map(|name| folder.path().join(name).display().to_string());
     std::fs::write(&workload, NEWS).expect("written");
     check(&servers[0], &format!("load --keyspace siblings --workload {workload} --record {record}"), 0);
-    let run = format!("run --keyspace siblings --workload {workload} --record {record} --threads 2 --depth 8");
+    let run = format!("run --keyspace siblings --workload {workload} --record {record}");
     let result =
         json(&servers[0], &format!("{run} --duration 300ms --warmup 0s --slo modify.p99=10s --slo errors=0%"), 0);
     for kind in ["get", "put", "modify"] {
@@ -305,6 +285,8 @@ fn a_workload_file_says_what_is_asked_and_a_change_replaces_what_it_has_read() {
     let client = blocking::Client::connect(&[servers[0].address()]).expect("a server answers");
     let changed = client.get("key-000000000049", &Options::new().keyspace("siblings")).expect("an answer");
     assert_eq!(changed.values.len(), 1, "a write with the context of its read leaves no sibling");
+    check(&servers[0], &format!("{run} --threads 2 --depth 8 --duration 300ms --warmup 0s --slo errors=0%"), 0);
+    check(&servers[0], &format!("verify --record {record}"), 0);
 }
 
 #[test]
@@ -330,7 +312,7 @@ fn what_is_not_answered_in_time_is_no_goodput() {
     assert_eq!(result["steps"][1]["offered_per_second"], 400.0);
     assert!(good(&result)[1].as_f64() > Some(0.0), "{result}");
     servers[0].behave(Behaviour::Silent);
-    assert_eq!(good(&json(&servers[0], step, 0)), [0.0, 0.0]);
+    assert_eq!(good(&json(&servers[0], step, 1)), [0.0, 0.0]);
 }
 
 #[test]
@@ -406,6 +388,8 @@ fn a_redis_is_asked_in_the_same_way() {
     let result: Value = serde_json::from_slice(&asked.stdout).expect("JSON");
     assert_eq!((asked.status.code(), &result["not_found"]), (Some(0), &Value::from(0)), "{result}");
     assert_eq!(run("verify --keys 500").status.code(), Some(0));
+    assert_eq!(run("load --keys 1 --ttl 1ms").status.code(), Some(0));
+    assert!(rondo_test_common::eventually(|| run("verify --keys 1").status.code() == Some(1)), "the key expires");
 }
 
 #[test]

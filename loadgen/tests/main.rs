@@ -5,3 +5,4 @@ extern crate rondo_time_limit;
 
 mod commands;
 mod dashboard;
+mod support;

@@ -1,36 +1,37 @@
 //! Formats the result of a run as JSON. Fields may be added to this format, but are never removed.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{PERCENTILES, cpu_per_operation, title};
+use super::text::{PERCENTILES, cpu_per_operation, messages, title};
+use crate::results::summary::Summary;
 use crate::results::tally::{Kind, Tally};
 use crate::results::timeline::KindSummary;
-use crate::run::measure::Measured;
 
 /// Converts a result to JSON. Latencies and CPU times are in microseconds.
-pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
-    let tally = &result.measured;
+pub(crate) fn as_json(result: &Summary) -> Value {
+    let tally = &result.tally;
     let micros = |latency: Option<Duration>| latency.map(|latency| latency.as_nanos() as f64 / 1e3);
-    let mut kinds = json!({});
+    let mut kinds = Vec::new();
     for kind in Kind::ALL {
         let mut fields = json!({
             "done": tally.done(kind),
             "failed": tally.failed(kind),
             "per_second": result.per_second(tally.done(kind)),
-            "mean_micros": micros(tally.mean(kind)),
+            "mean_micros": micros(tally.latencies(Some(kind)).mean()),
             "distribution": distribution(tally, kind),
         });
         for (name, percent) in PERCENTILES {
             fields[format!("{name}_micros")] = json!(micros(tally.latency(Some(kind), percent)));
         }
-        kinds[kind.name()] = fields;
+        kinds.push((kind.name(), fields));
     }
     let failures: Vec<Value> = tally
         .failures()
-        .map(|(kind, failure, count)| json!({ "kind": kind.name(), "failure": failure, "count": count }))
+        .map(|(kind, failure, count)| {
+json!({ "kind": kind.name(), "failure": failure, "count": count, "messages": messages(tally, failure) })
+})
         .collect();
     let repeated: Vec<Value> = tally
         .repeated()
@@ -42,19 +43,25 @@ pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
         low_steal[kind.name()] = json!(KindSummary::of(&timeline.low_steal, kind));
     }
     let cpu = cpu_per_operation(result);
-    json!({
-        "what": title(plan, result),
+    let stalls = json!({
+        "count": result.stalls.lengths.count(),
+        "share": result.stalls.share(),
+        "longest": result.stalls.longest,
+        "explained_p99_micros": micros(result.setup.rate.map(|_| result.stalls.explained(99.0))),
+        "explained_p99.9_micros": micros(result.setup.rate.map(|_| result.stalls.explained(99.9))),
+    });
+    let mut document = json!({
+        "what": title(result),
         "seconds": result.took.as_secs_f64(),
-        "is_interrupted": plan.is_interrupted(),
+        "is_interrupted": result.is_interrupted,
+        "seed": result.seed,
+        "per_second": result.per_second(tally.done_total()),
         "done": tally.done_total(),
         "failed": tally.failed_total(),
         "error_share": tally.error_share(),
-        "get": kinds["get"],
-        "put": kinds["put"],
-        "modify": kinds["modify"],
         "failures": failures,
         "not_found": tally.not_found,
-        "through_client": plan.common.client,
+        "through_client": result.setup.through_client,
         "retries": tally.retries,
         "repeated": repeated,
         "rerouted": tally.rerouted,
@@ -70,25 +77,22 @@ pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
                 .then(|| result.own_cost.cpu.as_secs_f64() * 1e6 / tally.done_total() as f64),
             "waited_for_processor_micros": result.own_cost.waited.as_micros() as u64,
             "busy_share": result.own_cost.busy_share,
-            "lag_p99_micros": micros(tally.lag(99.0)),
-            "lag_max_micros": micros(tally.lag(100.0)),
+            "lag_p99_micros": micros(tally.lags.percentile(99.0)),
+            "lag_max_micros": micros(tally.lags.percentile(100.0)),
             "was_the_limit": result.own_cost.limit(tally),
         },
-        "wrong_keys": tally.wrong_keys.len(),
-        "wrong_keys_by_kind": wrong_keys_by_kind(tally),
-        "objectives": verdicts,
+        "wrong_keys": tally.wrong_total(),
+        "wrong_keys_by_kind": tally.wrong_keys,
+        "objectives": result.verdicts(),
+        "host_stalls": stalls,
         "steal_percent": timeline.steal_percent(),
         "low_steal": low_steal,
         "worst_second": timeline.worst(),
         "timeline": timeline.seconds,
-    })
-}
-
-/// How many keys are missing, stale, damaged and so on.
-fn wrong_keys_by_kind(tally: &Tally) -> BTreeMap<&'static str, u64> {
-    let mut kinds = BTreeMap::new();
-    tally.wrong_keys.iter().for_each(|(_, what)| *kinds.entry(*what).or_default() += 1);
-    kinds
+        "mergeable": result,
+    });
+    kinds.into_iter().for_each(|(name, fields)| document[name] = fields);
+    document
 }
 
 /// Returns the latency distribution as `[r, microseconds]` pairs, where `r` counts the nines of a percentile. For
@@ -104,7 +108,11 @@ fn distribution(tally: &Tally, kind: Kind) -> Vec<(f64, f64)> {
 }
 
 /// Adds the command line, the machine and the time, which a reader needs to judge or reproduce a result.
-pub(crate) fn add_circumstances(document: &mut Value) {
+/// A result that `report` has read keeps its own.
+pub(super) fn add_circumstances(document: &mut Value) {
+    if !document["machine"].is_null() {
+        return;
+    }
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cpus = read("/proc/cpuinfo");
     let model = cpus.lines().find_map(|line| Some(line.strip_prefix("model name")?.split_once(':')?.1.trim()));
@@ -113,6 +121,5 @@ pub(crate) fn add_circumstances(document: &mut Value) {
     document["machine"] =
         json!(format!("{cores} cores, {}, Linux {}", model.unwrap_or("of an unknown kind"), kernel.trim()));
     document["command"] = json!(std::env::args().collect::<Vec<_>>().join(" "));
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    document["ended_at_unix_seconds"] = json!(now.as_secs());
+    document["ended_at_unix_seconds"] = json!(crate::units::wall_clock().as_secs());
 }

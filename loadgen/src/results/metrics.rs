@@ -11,6 +11,7 @@ use metrics::{Counter, Gauge, Histogram, NoopRecorder, Unit};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::limits::METRICS_UPKEEP;
+use crate::results::latencies::Latencies;
 use crate::results::tally::{Kind, Tally};
 use crate::results::timeline::Second;
 
@@ -78,12 +79,11 @@ impl LoadMetrics {
     pub(crate) fn publish(&self, tally: &Tally, second: &Second, busy_share: f64) {
         for kind in Kind::ALL {
             self.done[kind as usize].increment(tally.done(kind));
-            let latencies = &self.latencies[kind as usize];
-            tally.latencies(kind).for_each(|(latency, count)| latencies.record_many(latency, count));
+            record(&self.latencies[kind as usize], &tally.latencies(Some(kind)));
         }
-        tally.lags().for_each(|(lag, count)| self.lags.record_many(lag, count));
+        record(&self.lags, &tally.lags);
         for (kind, failure, count) in tally.failures() {
-            metrics::counter!("rondo_load_failed_total", "operation" => kind.name(), "reason" => failure)
+            metrics::counter!("rondo_load_failed_total", "operation" => kind.name(), "reason" => failure.to_owned())
                 .increment(count);
         }
         self.not_found.increment(tally.not_found);
@@ -92,6 +92,10 @@ impl LoadMetrics {
         self.backlog.set(second.backlog as f64);
         self.busy_share.set(busy_share);
     }
+}
+
+fn record(histogram: &Histogram, latencies: &Latencies) {
+    latencies.buckets().for_each(|(time, count)| histogram.record_many(time.as_secs_f64(), count as usize));
 }
 
 fn describe() {

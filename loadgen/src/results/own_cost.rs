@@ -12,7 +12,7 @@ use crate::limits::{BUSY_SHARE_MAX, LAG_SHARE_MAX};
 use crate::results::tally::Tally;
 
 /// The load generator's own CPU use during the measurement period, for one thread or for all threads together.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, Default, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct OwnCost {
     pub(crate) cpu: Duration,
     /// Time spent runnable but waiting for a CPU.
@@ -72,7 +72,7 @@ fn cost_between((begin, first): (u64, Account), (end, last): (u64, Account)) -> 
 
 /// Path of the current thread's scheduler statistics: nanoseconds running, nanoseconds waiting for a CPU, and the
 /// number of time slices. Some kernels lack this file.
-const ACCOUNT: &str = "/proc/thread-self/schedstat";
+pub(super) const ACCOUNT: &str = "/proc/thread-self/schedstat";
 
 /// Reads the current thread's scheduler statistics; zeros if the kernel has none.
 fn account() -> Account {
@@ -101,7 +101,7 @@ impl OwnCost {
         if self.busy_share > BUSY_SHARE_MAX {
             return Some(format!("a thread was busy all the time; {waited}"));
         }
-        let (lag, latency) = (tally.lag(99.0)?, tally.latency(None, 99.0)?);
+        let (lag, latency) = (tally.lags.percentile(99.0)?, tally.latency(None, 99.0)?);
         (lag > latency.mul_f64(LAG_SHARE_MAX)).then(|| {
             format!("requests were sent up to {lag:.2?} late (p99), which is included in the latencies; {waited}")
         })
@@ -120,9 +120,9 @@ mod tests {
     }
 
     fn tally(lag: Duration) -> Tally {
-        let mut tally = Tally::new();
+        let mut tally = Tally::default();
         tally.record_done(Kind::Get, Duration::from_millis(10));
-        tally.record_lag(lag);
+        tally.lags.record(lag);
         tally
     }
 

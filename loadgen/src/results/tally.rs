@@ -1,36 +1,59 @@
 //! Counts latencies, failures and other outcomes.
 //!
-//! Each thread has its own tally, and the result is their sum. Latencies have three significant digits, from 100 ns to
-//! 10 minutes.
+//! Each thread has its own tally, and the result is their sum.
 
+use core::fmt::Display;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
-use hdrhistogram::Histogram;
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+use crate::limits::{BAD_KEYS_SHOWN, MESSAGES_MAX};
+use crate::results::latencies::Latencies;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     Get,
     Put,
     /// Read-modify-write: a get, then a put with its context. The latency covers both.
     Modify,
+    Delete,
+    /// A batch is one operation, which fails if any of its keys does.
+    BatchGet,
+    BatchPut,
 }
 
+/// Counts by the name of an error.
+type Counts = BTreeMap<Cow<'static, str>, u64>;
+
+/// The failure of a request that was due and never sent.
+pub(crate) const NOT_SENT: &str = "not_sent";
+/// The failure of a request that no connection could take.
+pub(crate) const UNREACHABLE: &str = "unreachable";
+/// The failure of a get whose value does not match its checksum or its key.
+pub(crate) const DAMAGED_VALUE: &str = "damaged_value";
+
 /// Latency histograms and counters for a period of time.
-#[derive(Debug)]
+#[derive(Default, Debug, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// The latency histograms, in nanoseconds, indexed by [`Kind`].
-    latencies: [Histogram<u64>; Kind::ALL.len()],
+    /// The latency histograms of the operations that succeeded, indexed by [`Kind`].
+    latencies: [Latencies; Kind::ALL.len()],
     /// A histogram of how late requests were sent (send lag). It counts only delays that the load generator itself
     /// caused.
-    lags: Histogram<u64>,
-    failures: BTreeMap<(Kind, &'static str), u64>,
+    pub(crate) lags: Latencies,
+    failures: BTreeMap<Kind, Counts>,
+    /// The time that failed operations took, indexed by [`Kind`].
+    failed_seconds: [f64; Kind::ALL.len()],
+    /// Some messages of the servers or the kernel, by the name of the error.
+    messages: BTreeMap<Cow<'static, str>, BTreeSet<String>>,
     /// The number of gets that found no value. They count as completed, not as failed.
     pub(crate) not_found: u64,
     /// The number of retries: attempts after an operation's first.
     pub(crate) retries: u64,
     /// The retries that the load generator itself made, by the error of the attempt before.
-    repeated: BTreeMap<(Kind, &'static str), u64>,
+    repeated: BTreeMap<Kind, Counts>,
     /// Attempts that went to another node, because the connections to the first choice were full or closed.
     pub(crate) rerouted: u64,
     /// Replies that arrived for abandoned requests.
@@ -39,17 +62,17 @@ pub(crate) struct Tally {
     pub(crate) connections_lost: u64,
     /// The number of requests that were scheduled for the measurement period but were still unsent at its end.
     pub(crate) behind: u64,
-    /// The number of requests that were due but still unsent when the run finished.
+    /// The number of requests that were due and never sent. They are among the failures.
     pub(crate) unsent: u64,
-    /// The index of each key that failed verification, with the reason.
-    pub(crate) wrong_keys: Vec<(u64, &'static str)>,
+    /// The keys that failed verification, by reason.
+    pub(crate) wrong_keys: Counts,
+    /// The first few of those keys, each with its reason.
+    pub(crate) wrong_examples: BTreeSet<String>,
+    /// The keys that `verify` expected to hold a value.
+    pub(crate) expected_values: u64,
+    /// The keys whose values `verify` could not check, because they are too short for a stamp.
+    pub(crate) unchecked: u64,
 }
-
-/// The smallest recorded latency, in nanoseconds. Smaller latencies are rounded up to it.
-const NANOS_MIN: u64 = 100;
-/// The largest recorded latency, in nanoseconds; larger ones are clamped to it. It exceeds any timeout and any outage
-/// worth waiting for.
-const NANOS_MAX: u64 = 600_000_000_000;
 
 /// The warning shown if most gets find nothing.
 pub(crate) const MISSES: &str = "most gets found nothing, so this measures misses: first write the keys with \
@@ -57,7 +80,17 @@ pub(crate) const MISSES: &str = "most gets found nothing, so this measures misse
 
 impl Kind {
     /// All kinds, in the order in which reports list them.
-    pub(crate) const ALL: [Kind; 3] = [Kind::Get, Kind::Put, Kind::Modify];
+    pub(crate) const ALL: [Kind; 6] =
+        [Kind::Get, Kind::Put, Kind::Modify, Kind::Delete, Kind::BatchGet, Kind::BatchPut];
+
+    /// Iterates over `kind`, or over all kinds for `None`.
+    pub(crate) fn each(kind: Option<Kind>) -> impl Iterator<Item = Kind> {
+        Kind::ALL.into_iter().filter(move |each| kind.is_none_or(|kind| kind == *each))
+    }
+
+    pub(crate) fn writes(self) -> bool {
+        !matches!(self, Kind::Get | Kind::BatchGet)
+    }
 
     /// The name used on the command line and in reports.
     pub(crate) fn name(self) -> &'static str {
@@ -65,62 +98,68 @@ impl Kind {
             Kind::Get => "get",
             Kind::Put => "put",
             Kind::Modify => "modify",
+            Kind::Delete => "delete",
+            Kind::BatchGet => "batch-get",
+            Kind::BatchPut => "batch-put",
         }
     }
 }
 
 impl Tally {
-    pub(crate) fn new() -> Tally {
-        let empty = || Histogram::new_with_bounds(NANOS_MIN, NANOS_MAX, 3).expect("the bounds are constants that fit");
-        Tally {
-            latencies: Kind::ALL.map(|_| empty()),
-            lags: empty(),
-            failures: BTreeMap::new(),
-            not_found: 0,
-            retries: 0,
-            repeated: BTreeMap::new(),
-            rerouted: 0,
-            late_answers: 0,
-            connections_lost: 0,
-            behind: 0,
-            unsent: 0,
-            wrong_keys: Vec::new(),
-        }
-    }
-
     /// Records a successful operation.
     pub(crate) fn record_done(&mut self, kind: Kind, latency: Duration) {
-        record(&mut self.latencies[kind as usize], latency);
+        self.latencies[kind as usize].record(latency);
     }
 
-    /// Records one sample of send lag: the load generator itself delayed a request by `lag`.
-    pub(crate) fn record_lag(&mut self, lag: Duration) {
-        record(&mut self.lags, lag);
+    /// Records an operation that failed after all retries, and the time that it took.
+    pub(crate) fn record_failed(&mut self, kind: Kind, failure: &'static str, took: Duration) {
+        *self.failures.entry(kind).or_default().entry(failure.into()).or_default() += 1;
+        self.failed_seconds[kind as usize] += took.as_secs_f64();
+        self.unsent += u64::from(failure == NOT_SENT);
     }
 
-    /// Records an operation that failed after all retries.
-    pub(crate) fn record_failed(&mut self, kind: Kind, failure: &'static str) {
-        *self.failures.entry((kind, failure)).or_default() += 1;
+    /// Records requests that were due and never sent.
+    pub(crate) fn record_unsent(&mut self, kind: Kind, count: u64) {
+        if count != 0 {
+            *self.failures.entry(kind).or_default().entry(NOT_SENT.into()).or_default() += count;
+            self.unsent += count;
+        }
     }
 
     /// Records that the load generator sends an operation again after the error `after`.
     pub(crate) fn record_repeated(&mut self, kind: Kind, after: &'static str) {
         self.retries += 1;
-        *self.repeated.entry((kind, after)).or_default() += 1;
+        *self.repeated.entry(kind).or_default().entry(after.into()).or_default() += 1;
     }
 
-    /// Adds the measurements of another tally, such as that of another thread or another second.
+    /// Keeps the message of an error, unless this tally has one for it. So a flood of errors is not formatted.
+    pub(crate) fn record_message(&mut self, failure: &'static str, message: &dyn Display) {
+        self.messages.entry(failure.into()).or_insert_with(|| BTreeSet::from([message.to_string()]));
+    }
+
+    /// Records a key that failed verification.
+    pub(crate) fn record_wrong(&mut self, reason: &'static str, name: impl FnOnce() -> String) {
+        *self.wrong_keys.entry(reason.into()).or_default() += 1;
+        if self.wrong_examples.len() < BAD_KEYS_SHOWN {
+            self.wrong_examples.insert(format!("{} {reason}", name()));
+        }
+    }
+
+    /// Adds the measurements of another thread, second or machine.
     pub(crate) fn add(&mut self, other: &Tally) {
-        for (sum, more) in self.latencies.iter_mut().zip(&other.latencies) {
-            sum.add(more).expect("all histograms have the same bounds");
+        for kind in Kind::ALL.map(|kind| kind as usize) {
+            self.latencies[kind].add(&other.latencies[kind]);
+            self.failed_seconds[kind] += other.failed_seconds[kind];
         }
-        self.lags.add(&other.lags).expect("all histograms have the same bounds");
-        for (failure, count) in &other.failures {
-            *self.failures.entry(*failure).or_default() += count;
+        self.lags.add(&other.lags);
+        for (sum, more) in [(&mut self.failures, &other.failures), (&mut self.repeated, &other.repeated)] {
+            more.iter().for_each(|(kind, counts)| add_counts(sum.entry(*kind).or_default(), counts));
         }
-        for (repeated, count) in &other.repeated {
-            *self.repeated.entry(*repeated).or_default() += count;
+        for (failure, messages) in &other.messages {
+            add_examples(self.messages.entry(failure.clone()).or_default(), messages, MESSAGES_MAX);
         }
+        add_counts(&mut self.wrong_keys, &other.wrong_keys);
+        add_examples(&mut self.wrong_examples, &other.wrong_examples, BAD_KEYS_SHOWN);
         self.rerouted += other.rerouted;
         self.not_found += other.not_found;
         self.retries += other.retries;
@@ -128,106 +167,97 @@ impl Tally {
         self.connections_lost += other.connections_lost;
         self.behind += other.behind;
         self.unsent += other.unsent;
-        self.wrong_keys.extend(&other.wrong_keys);
+        self.expected_values += other.expected_values;
+        self.unchecked += other.unchecked;
     }
 
     /// The number of operations of the given `kind` that succeeded.
     pub(crate) fn done(&self, kind: Kind) -> u64 {
-        self.latencies[kind as usize].len()
+        self.latencies[kind as usize].count()
     }
 
     /// The number of operations of the given `kind` that failed.
     pub(crate) fn failed(&self, kind: Kind) -> u64 {
-        self.failures.iter().filter(|((of, _), _)| *of == kind).map(|(_, count)| count).sum()
+        self.failures.get(&kind).map_or(0, |counts| counts.values().sum())
+    }
+
+    pub(crate) fn failed_seconds(&self, kind: Kind) -> f64 {
+        self.failed_seconds[kind as usize]
     }
 
     /// The total number of operations that succeeded.
     pub(crate) fn done_total(&self) -> u64 {
-        self.latencies.iter().map(Histogram::len).sum()
-    }
-
-    /// True if more than half of the reads found no value.
-    pub(crate) fn are_misses(&self) -> bool {
-        self.not_found * 2 > self.done(Kind::Get) + self.done(Kind::Modify)
-    }
-
-    /// The total number of operations that succeeded with a latency of at most `time`.
-    pub(crate) fn done_within(&self, time: Duration) -> u64 {
-        let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        self.latencies.iter().map(|latencies| latencies.count_between(0, nanos)).sum()
+        self.latencies.iter().map(Latencies::count).sum()
     }
 
     /// The total number of operations that failed.
     pub(crate) fn failed_total(&self) -> u64 {
-        self.failures.values().sum()
+        self.failures().map(|(.., count)| count).sum()
+    }
+
+    /// The number of operations, whether they succeeded or not.
+    pub(crate) fn total(&self) -> u64 {
+        self.done_total() + self.failed_total()
+    }
+
+    pub(crate) fn damaged(&self) -> u64 {
+        self.failures.values().filter_map(|counts| counts.get(DAMAGED_VALUE)).sum()
+    }
+
+    pub(crate) fn wrong_total(&self) -> u64 {
+        self.wrong_keys.values().sum()
+    }
+
+    /// True if more than half of the reads found no value.
+    pub(crate) fn are_misses(&self) -> bool {
+        self.not_found * 2 > self.done(Kind::Get) + self.done(Kind::Modify) + self.done(Kind::BatchGet)
     }
 
     /// Iterates over the failures as tuples of operation kind, error name and count.
-    pub(crate) fn failures(&self) -> impl Iterator<Item = (Kind, &'static str, u64)> {
-        self.failures.iter().map(|((kind, failure), count)| (*kind, *failure, *count))
+    pub(crate) fn failures(&self) -> impl Iterator<Item = (Kind, &str, u64)> {
+        flatten(&self.failures)
     }
 
     /// Iterates over the load generator's own retries as tuples of operation kind, error name and count.
-    pub(crate) fn repeated(&self) -> impl Iterator<Item = (Kind, &'static str, u64)> {
-        self.repeated.iter().map(|((kind, after), count)| (*kind, *after, *count))
+    pub(crate) fn repeated(&self) -> impl Iterator<Item = (Kind, &str, u64)> {
+        flatten(&self.repeated)
+    }
+
+    pub(crate) fn messages(&self, failure: &str) -> Vec<&str> {
+        self.messages.get(failure).into_iter().flatten().map(String::as_str).collect()
     }
 
     /// The fraction of operations that failed; `None` if there were no operations.
     pub(crate) fn error_share(&self) -> Option<f64> {
-        let all = self.done_total() + self.failed_total();
-        (all != 0).then(|| self.failed_total() as f64 / all as f64)
+        (self.total() != 0).then(|| self.failed_total() as f64 / self.total() as f64)
     }
 
-    /// Returns the latency at percentile `percent` (0 to 100), or `None` if there are no samples. A `kind` of `None`
-    /// covers all kinds of operation.
-    pub(crate) fn latency(&self, kind: Option<Kind>, percent: f64) -> Option<Duration> {
-        match kind {
-            Some(kind) => quantile(&self.latencies[kind as usize], percent),
-            None => {
-                let [mut all, puts, modifies] = self.latencies.clone();
-                all += puts;
-                all += modifies;
-                quantile(&all, percent)
-            }
+    /// The latencies of the successful operations of one kind, or of all kinds for `None`.
+    pub(crate) fn latencies(&self, kind: Option<Kind>) -> Cow<'_, Latencies> {
+        if let Some(kind) = kind {
+            return Cow::Borrowed(&self.latencies[kind as usize]);
         }
+        let mut all = Latencies::default();
+        self.latencies.iter().for_each(|latencies| all.add(latencies));
+        Cow::Owned(all)
     }
 
-    /// Iterates over the latency histogram for operations of the given `kind`, as `(seconds, count)` pairs.
-    pub(crate) fn latencies(&self, kind: Kind) -> impl Iterator<Item = (f64, usize)> {
-        recorded(&self.latencies[kind as usize])
-    }
-
-    /// Iterates over the histogram of how late requests were sent, as `(seconds, count)` pairs.
-    pub(crate) fn lags(&self) -> impl Iterator<Item = (f64, usize)> {
-        recorded(&self.lags)
-    }
-
-    /// Returns how late requests were sent, at percentile `percent` (0 to 100). Returns `None` for a run without a
-    /// fixed rate, where requests have no scheduled time.
-    pub(crate) fn lag(&self, percent: f64) -> Option<Duration> {
-        quantile(&self.lags, percent)
-    }
-
-    /// The mean latency of operations of the given `kind`; `None` if none succeeded.
-    pub(crate) fn mean(&self, kind: Kind) -> Option<Duration> {
-        let histogram = &self.latencies[kind as usize];
-        (!histogram.is_empty()).then(|| Duration::from_nanos(histogram.mean() as u64))
+    /// The percentile `percent` (0 to 100) of [`Tally::latencies`], or `None` if there are no samples.
+    pub(crate) fn latency(&self, kind: Option<Kind>, percent: f64) -> Option<Duration> {
+        self.latencies(kind).percentile(percent)
     }
 }
 
-fn record(histogram: &mut Histogram<u64>, time: Duration) {
-    let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-    histogram.saturating_record(nanos.clamp(NANOS_MIN, NANOS_MAX));
+fn add_counts(sum: &mut Counts, more: &Counts) {
+    more.iter().for_each(|(name, count)| *sum.entry(name.clone()).or_default() += count);
 }
 
-/// Iterates over the recorded values in seconds, each with its count.
-fn recorded(histogram: &Histogram<u64>) -> impl Iterator<Item = (f64, usize)> {
-    let values = histogram.iter_recorded();
-    values.map(|found| (found.value_iterated_to() as f64 / 1e9, found.count_since_last_iteration() as usize))
+fn add_examples(sum: &mut BTreeSet<String>, more: &BTreeSet<String>, count_max: usize) {
+    *sum = sum.union(more).take(count_max).cloned().collect();
 }
 
-fn quantile(histogram: &Histogram<u64>, percent: f64) -> Option<Duration> {
-    (!histogram.is_empty()).then(|| Duration::from_nanos(histogram.value_at_quantile(percent / 100.0)))
+fn flatten(kinds: &BTreeMap<Kind, Counts>) -> impl Iterator<Item = (Kind, &str, u64)> {
+    kinds.iter().flat_map(|(kind, counts)| counts.iter().map(|(name, count)| (*kind, &**name, *count)))
 }
 
 #[cfg(test)]
@@ -236,14 +266,14 @@ mod tests {
 
     #[test]
     fn the_sum_of_threads_is_what_one_thread_would_have_measured() {
-        let (mut one, mut left, mut right) = (Tally::new(), Tally::new(), Tally::new());
+        let (mut one, mut left, mut right) = (Tally::default(), Tally::default(), Tally::default());
         for micros in 1..=10_000u64 {
             let latency = Duration::from_micros(micros);
             one.record_done(Kind::Get, latency);
             let half = if micros % 2 == 0 { &mut left } else { &mut right };
             half.record_done(Kind::Get, latency);
         }
-        right.record_failed(Kind::Put, "busy");
+        right.record_failed(Kind::Put, "busy", Duration::ZERO);
         left.add(&right);
         for percent in [50.0, 90.0, 99.0, 99.9] {
             assert_eq!(left.latency(Some(Kind::Get), percent), one.latency(Some(Kind::Get), percent));
@@ -253,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_latency_beyond_the_bounds_is_counted_and_not_lost() {
-        let mut tally = Tally::new();
+        let mut tally = Tally::default();
         tally.record_done(Kind::Put, Duration::ZERO);
         tally.record_done(Kind::Put, Duration::from_secs(100_000));
         assert_eq!(tally.done(Kind::Put), 2);
@@ -262,7 +292,7 @@ mod tests {
 
     #[test]
     fn nothing_measured_is_not_zero() {
-        assert_eq!(Tally::new().latency(None, 100.0), None);
-        assert_eq!(Tally::new().error_share(), None);
+        assert_eq!(Tally::default().latency(None, 100.0), None);
+        assert_eq!(Tally::default().error_share(), None);
     }
 }

@@ -3,21 +3,23 @@
 //! An operation belongs to the second in which it ends. This module does no I/O.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::limits::{LOW_STEAL_PERCENT, WHOLE_SECOND_MIN};
 use crate::results::tally::{Kind, Tally};
 
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Timeline {
     /// The start of the run, since 1970.
-    started_at: Duration,
+    pub(crate) started_at: Duration,
     /// The warm-up: the time from the start of the run to that of the measurement.
     warmup: Duration,
     /// The end of the last second, since the start of the run.
     until: Duration,
-    /// All seconds, including those of the warm-up.
+    /// All seconds, including those of the warm-up. A result file has them at its top level.
+    #[serde(skip)]
     pub(crate) seconds: Vec<Second>,
     /// The sum of the measured seconds with less than [`LOW_STEAL_PERCENT`] of steal time.
     pub(crate) low_steal: Tally,
@@ -35,7 +37,7 @@ pub(crate) struct Sample {
 }
 
 /// The statistics of one second.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Second {
     /// The whole seconds from the start of the run to the end of this one.
     pub(crate) second: u64,
@@ -52,13 +54,12 @@ pub(crate) struct Second {
     pub(crate) max_micros: Option<u64>,
     /// Steal time, in percent of one core.
     pub(crate) steal_percent: Option<u64>,
-    get: Option<KindSummary>,
-    put: Option<KindSummary>,
-    modify: Option<KindSummary>,
+    #[serde(flatten)]
+    kinds: BTreeMap<Kind, Option<KindSummary>>,
 }
 
 /// The counts and latencies of one kind of operation.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct KindSummary {
     done: u64,
     failed: u64,
@@ -69,7 +70,7 @@ pub(crate) struct KindSummary {
 
 impl Timeline {
     pub(crate) fn new(started_at: Duration, warmup: Duration) -> Timeline {
-        Timeline { started_at, warmup, until: Duration::ZERO, seconds: Vec::new(), low_steal: Tally::new() }
+        Timeline { started_at, warmup, until: Duration::ZERO, seconds: Vec::new(), low_steal: Tally::default() }
     }
 
     /// Appends the second in which the operations of `tally` ended.
@@ -92,15 +93,30 @@ impl Timeline {
             p99_micros: micros(tally, None, 99.0),
             max_micros: micros(tally, None, 100.0),
             steal_percent: stolen.map(|stolen| (100.0 * stolen.as_secs_f64() / length_seconds).round() as u64),
-            get: KindSummary::of(tally, Kind::Get),
-            put: KindSummary::of(tally, Kind::Put),
-            modify: KindSummary::of(tally, Kind::Modify),
+            kinds: Kind::ALL.map(|kind| (kind, KindSummary::of(tally, kind))).into(),
         };
         if second.has_low_steal() {
             self.low_steal.add(tally);
         }
         self.seconds.push(second.clone());
         second
+    }
+
+    /// Adds the seconds of another machine, by their time since its start. Counts are summed, and each latency is the
+    /// highest of the machines.
+    pub(crate) fn add(&mut self, other: Timeline) {
+        let mut seconds: BTreeMap<u64, Second> = BTreeMap::new();
+        for (started_at, own) in
+            [(self.started_at, core::mem::take(&mut self.seconds)), (other.started_at, other.seconds)]
+        {
+            for mut second in own {
+                let offset = second.began_at_unix_seconds - started_at.as_secs_f64();
+                second.began_at_unix_seconds = self.started_at.as_secs_f64() + offset;
+                seconds.entry(offset.round() as u64).and_modify(|sum| sum.add(&second)).or_insert(second);
+            }
+        }
+        self.seconds = seconds.into_values().collect();
+        self.low_steal.add(&other.low_steal);
     }
 
     /// The measured second with the most failures or, among equals, the highest P99. The remainder at the end of a run
@@ -125,6 +141,27 @@ impl Timeline {
 }
 
 impl Second {
+    fn add(&mut self, other: &Second) {
+        self.length_seconds = self.length_seconds.max(other.length_seconds);
+        self.done += other.done;
+        self.failed += other.failed;
+        self.retries += other.retries;
+        self.backlog += other.backlog;
+        self.connections += other.connections;
+        self.p99_micros = self.p99_micros.max(other.p99_micros);
+        self.max_micros = self.max_micros.max(other.max_micros);
+        self.steal_percent = self.steal_percent.max(other.steal_percent);
+        for (kind, more) in &other.kinds {
+            let Some(more) = more else { continue };
+            let sum = self.kinds.entry(*kind).or_default().get_or_insert_default();
+            sum.done += more.done;
+            sum.failed += more.failed;
+            sum.p50_micros = sum.p50_micros.max(more.p50_micros);
+            sum.p99_micros = sum.p99_micros.max(more.p99_micros);
+            sum.max_micros = sum.max_micros.max(more.max_micros);
+        }
+    }
+
     fn has_low_steal(&self) -> bool {
         !self.is_warmup && self.steal_percent.is_some_and(|percent| percent < LOW_STEAL_PERCENT)
     }
@@ -153,9 +190,9 @@ mod tests {
         let mut timeline = Timeline::new(Duration::from_secs(1000), Duration::from_secs(1));
         for &(until, latency, stolen, failures) in entries {
             let [until, latency, stolen] = [until, latency, stolen].map(Duration::from_millis);
-            let mut tally = Tally::new();
+            let mut tally = Tally::default();
             tally.record_done(Kind::Get, latency);
-            (0..failures).for_each(|_| tally.record_failed(Kind::Put, "busy"));
+            (0..failures).for_each(|_| tally.record_failed(Kind::Put, "busy", Duration::ZERO));
             timeline.push(&tally, Sample { until, stolen: Some(stolen), ..Sample::default() });
         }
         timeline

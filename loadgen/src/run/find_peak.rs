@@ -5,18 +5,24 @@
 //!
 //! The search itself is pure; [`find`] tries the rates.
 
+use core::time::Duration;
 use std::io;
 
 use serde::Serialize;
+use serde_json::json;
 
+use crate::cli::TimedArguments;
 use crate::interrupt;
-use crate::limits::{PEAK_PRECISION, SENT_SHARE_MIN, TRIALS_MAX};
-use crate::run::measure::Measured;
+use crate::limits::{ACHIEVED_SHARE_MIN, PEAK_PRECISION, TRIALS_MAX};
+use crate::report::{self, Findings};
+use crate::results::summary::Summary;
+use crate::run::series::Series;
 
 /// The result of running at one rate.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Trial {
     pub(crate) rate: f64,
+    pub(crate) achieved_per_second: f64,
     pub(crate) is_held: bool,
     /// Text for the report: the measured value of each objective, and any other reasons why the trial failed.
     pub(crate) found: Vec<String>,
@@ -28,49 +34,75 @@ pub(crate) struct Peak {
     /// The highest request rate that met the objectives, per second. `None` means that no rate did.
     pub(crate) rate: Option<f64>,
     /// The measurement of the trial with the highest rate that met the objectives.
-    pub(crate) best: Option<Measured>,
+    pub(crate) best: Option<Summary>,
     pub(crate) trials: Vec<Trial>,
 }
 
-/// Searches for the peak, starting at `rate`. `measure` runs a trial and `judge` decides whether it passed. Prints each
-/// trial's result. An interrupt ends the search with the best result so far.
-pub(crate) fn find(
-    rate: f64,
-    mut measure: impl FnMut(f64) -> io::Result<Measured>,
-    judge: impl Fn(f64, &Measured) -> Trial,
-) -> io::Result<Peak> {
-    let (mut search, mut peak) = (Search::from(rate), Peak { rate: None, best: None, trials: Vec::new() });
-    while let Some(rate) = search.next().filter(|_| !interrupt::is_interrupted()) {
-        let measured = measure(rate)?;
-        if measured.plan.is_interrupted() {
-            break;
+/// The command `find-peak`.
+pub(crate) fn perform(timed: &TimedArguments) -> io::Result<Findings> {
+    if timed.run.slo.is_empty() {
+        return Err(io::Error::other(
+            "--slo is missing: specify the objectives that a rate must meet, as in --slo p99=10ms --slo errors=0.1%",
+        ));
+    }
+    let mut series = Series::new(timed, false)?;
+    let Peak { rate, best, trials } = find(&mut series, |summary| summary.tally.done_total())?;
+    let is_interrupted = interrupt::is_interrupted();
+    let (text, mut document) = match rate.zip(best) {
+        Some((rate, best)) => {
+            let word = if is_interrupted { "interrupted; highest rate sustained so far" } else { "peak" };
+            series.problems.extend(best.problems());
+            (format!("{}{word}: {rate:.0}/s\n", report::as_text(&best)), report::as_json(&best))
         }
-        let trial = judge(rate, &measured);
+        None => {
+            series.problems.push("no rate meets the objectives given with --slo".to_owned());
+            (String::new(), json!({}))
+        }
+    };
+    document["peak_per_second"] = json!(rate);
+    document["trials"] = json!(trials);
+    Ok(series.finish(text, document))
+}
+
+/// Searches for the peak, and prints each trial's result. `good` counts the operations that make the achieved rate. An
+/// interrupt ends the search with the best result so far.
+pub(super) fn find(series: &mut Series<'_>, good: impl Fn(&Summary) -> u64) -> io::Result<Peak> {
+    let mut search = Search::from(series.first_rate()?);
+    let mut peak = Peak { rate: None, best: None, trials: Vec::new() };
+    while let Some(rate) = search.next() {
+        let Some(summary) = series.measure(Some(rate))? else { break };
+        let trial = judge(rate, good(&summary), series.timed.run.duration, &summary);
         eprintln!("{rate:>10.0}/s {}: {}", if trial.is_held { "held" } else { "missed" }, trial.found.join(", "));
         search.record(trial.is_held);
         if trial.is_held {
-            peak.best = Some(measured);
+            peak.best = Some(summary);
         }
         peak.trials.push(trial);
     }
     peak.rate = search.peak();
+    // The last trial is close to the peak. If it got no answer at all, the search has found an outage.
+    if peak.rate.is_some() && peak.trials.last().is_some_and(|trial| trial.achieved_per_second == 0.0) {
+        series.problems.push("no operation succeeded in the last trial".to_owned());
+    }
     Ok(peak)
 }
 
-/// Decides whether a trial run at `rate` passed. It must meet all latency and error objectives, and must have sent
-/// nearly all scheduled requests. The second check is needed because unsent requests do not show up in the latencies.
-pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
-    let Measured { result, verdicts, .. } = measured;
-    let mut found: Vec<String> = verdicts.iter().map(|verdict| format!("{} {}", verdict.slo, verdict.found)).collect();
-    let sent = rate - result.per_second(result.measured.behind);
-    let is_sent = sent >= rate * SENT_SHARE_MIN;
-    if !is_sent {
-        found.push(format!("only {sent:.0}/s could be sent"));
-    }
-    if let Some(why) = result.own_cost.limit(&result.measured) {
+/// A trial passes if it meets the objectives, and achieves nearly the rate that it offered.
+fn judge(rate: f64, good: u64, duration: Duration, summary: &Summary) -> Trial {
+    // Random arrivals offer only about `rate`.
+    let (offered, achieved_per_second) =
+        (summary.tally.total() as f64 / duration.as_secs_f64(), summary.per_second(good));
+    let mut found =
+        Vec::from_iter(summary.verdicts().iter().map(|verdict| format!("{} {}", verdict.slo, verdict.found)));
+    found.push(format!("{achieved_per_second:.0}/s achieved"));
+    found.extend(report::failures(&summary.tally));
+    if let Some(why) = summary.own_cost.limit(&summary.tally) {
         found.push(format!("the load generator was the limit: {why}"));
     }
-    Trial { rate, is_held: is_sent && measured.is_good(), found }
+    // A least rate is a demand on the peak. Missing it must not lead the search to lower rates.
+    let is_met = summary.problems_with(|slo| !slo.is_least_rate()).is_empty();
+    let is_held = is_met && offered * ACHIEVED_SHARE_MIN <= achieved_per_second;
+    Trial { rate, achieved_per_second, is_held, found }
 }
 
 /// The state of the search for the peak request rate: the highest rate that passed and the lowest that failed so far.

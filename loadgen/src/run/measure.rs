@@ -1,4 +1,4 @@
-//! Runs one load: checks the plan, connects, starts the threads, and judges the result.
+//! Runs one load: checks the plan, connects, starts the threads, and returns the result.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,46 +12,45 @@ use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::TopologyReply;
 
 use crate::cli::CommonArguments;
-use crate::file_error::of_file;
 use crate::interrupt;
-use crate::limits::STAMP_BYTES;
+use crate::limits::{CONNECT_AHEAD, STAMP_BYTES, WINDOWS_MAX};
 use crate::plan::{Plan, Work};
-use crate::record;
+use crate::record::file::RecordWriter;
 use crate::results::metrics;
 use crate::results::server_cpu;
-use crate::results::slo::{Slo, Verdict};
+use crate::results::summary::Summary;
+use crate::run::progress::LoadProgress;
 use crate::run::threads::Threads;
-use crate::run::watch::{Result, Watch};
+use crate::run::watch::Watch;
 use crate::transport::dialogue::try_redis;
+use crate::units::wall_clock;
+use crate::workload::ValueSizes;
 
-/// A finished run: its plan, its result, and the verdicts on its objectives.
-#[derive(Debug)]
-pub(crate) struct Measured {
-    pub(crate) plan: Arc<Plan>,
-    pub(crate) result: Result,
-    pub(crate) verdicts: Vec<Verdict>,
-}
-
-/// Runs the load that `plan` describes, and checks the result against the plan's objectives.
-pub(crate) fn measure(plan: Plan) -> io::Result<Measured> {
+/// Runs the load that `plan` describes.
+pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
     check(&plan)?;
     plan.common.metrics_listen.map_or(Ok(()), metrics::listen)?;
-    let path = plan.values.as_ref().and_then(|values| values.record.as_deref());
-    let record = path.map(|path| record::open(path).map_err(|error| of_file(path, &error))).transpose()?;
     let routing = match (&plan.common.target, &plan.login) {
         (Some(address), _) => Arc::new(meet_redis(address)?),
         (None, login) => meet_rondo(&plan.common, login.clone().unwrap_or_else(Login::anonymous))?,
     };
+    let setup = plan.setup(routing.cluster_id());
+    let progress = plan.resume().map(|path| LoadProgress::open(path, &setup, plan.common.part)).transpose()?;
+    if let (Work::Load { pass, .. }, Some(progress)) = (&mut plan.work, &progress) {
+        pass.skip(progress.written);
+    }
+    let path = plan.values.as_ref().and_then(|values| values.record.as_deref());
+    let record = path.map(|path| RecordWriter::open(path, &plan.record_header())).transpose()?;
     interrupt::listen()?;
+    if let Some(at) = plan.common.start_at {
+        if !plan.common.quiet {
+            eprintln!("starting in {:.0?}", at.saturating_sub(wall_clock()));
+        }
+        interrupt::sleep_until(at.saturating_sub(CONNECT_AHEAD))?;
+    }
     let plan = Arc::new(plan);
     let threads = Threads::start(&plan, &routing)?;
-    let result = Watch::new(&plan, record).follow(&threads)?;
-    let slos: &[Slo] = match &plan.work {
-        Work::Run(run, _) => &run.slo,
-        Work::Load | Work::Verify { .. } => &[],
-    };
-    let verdicts = slos.iter().map(|slo| slo.judge(&result.measured)).collect();
-    Ok(Measured { plan, result, verdicts })
+    Watch::new(&plan, record, progress).follow(&threads, setup)
 }
 
 /// Connects to the cluster, checks that the keyspace exists, and returns the topology.
@@ -67,8 +66,8 @@ fn meet_rondo(common: &CommonArguments, login: Login) -> io::Result<Arc<Routing>
         io::Error::other(format!("{error}; {remedy}"))
     })?;
     let routing = client.routing();
-    if !routing.keyspaces().iter().any(|keyspace| keyspace.name == common.keyspace) {
-        return Err(io::Error::other(format!("the cluster has no keyspace {:?}", common.keyspace)));
+    if !routing.keyspaces().iter().any(|keyspace| keyspace.name == common.keyspace()) {
+        return Err(io::Error::other(format!("the cluster has no keyspace {:?}", common.keyspace())));
     }
     let racks = BTreeSet::from_iter(routing.nodes().iter().map(|node| &*node.rack));
     if let Some(rack) = common.rack.as_deref().filter(|rack| !racks.contains(rack)) {
@@ -89,18 +88,6 @@ fn meet_redis(address: &str) -> io::Result<Routing> {
     Routing::new(0, topology).map_err(io::Error::other)
 }
 
-impl Measured {
-    /// Returns true if all objectives were met, no write of `load` failed, and `verify` found no wrong key.
-    pub(crate) fn is_good(&self) -> bool {
-        let is_complete = match &self.plan.work {
-            Work::Run(..) => true,
-            Work::Load => self.result.measured.failed_total() == 0,
-            Work::Verify { .. } => self.result.measured.wrong_keys.is_empty(),
-        };
-        is_complete && self.verdicts.iter().all(|verdict| verdict.is_met)
-    }
-}
-
 /// Validates the arguments that clap cannot check.
 fn check(plan: &Plan) -> io::Result<()> {
     let common = &plan.common;
@@ -111,7 +98,28 @@ fn check(plan: &Plan) -> io::Result<()> {
     if let Some(cpu) = common.cpus.iter().find(|cpu| !usable.contains(cpu)) {
         return Err(io::Error::other(format!("--cpus {cpu}: this process may only use CPUs {usable:?}")));
     }
-    if plan.is_recording() && plan.workload.value_size.least() < STAMP_BYTES {
+    if let Some(run) = plan.run() {
+        if let Some(late) = common.start_at.and_then(|at| wall_clock().checked_sub(at)) {
+            return Err(io::Error::other(format!("--start-at was {late:.1?} ago: give all parts a later time")));
+        }
+        if plan.workload.keys.get() < common.part.count {
+            return Err(io::Error::other("each --part needs a key: raise --keys"));
+        }
+        if let Some(slo) = run.slo.iter().find(|slo| slo.needs_offered_rate() && run.rate.is_none()) {
+            return Err(io::Error::other(format!("--slo {} needs --rate, or a number as in rate=5000", slo.text)));
+        }
+        if plan.window_borders().nth(WINDOWS_MAX as usize - 1).is_some() {
+            return Err(io::Error::other(format!("a run has at most {WINDOWS_MAX} windows: lengthen --slo-window")));
+        }
+    }
+    if plan.is_recording() && plan.workload.ttl.values().any(|ttl| ttl.0.is_some()) {
+        return Err(io::Error::other(
+            "--record cannot tell an expired key from a lost one: remove the workload's `ttl`",
+        ));
+    }
+    let listed = plan.keys.file.sizes().filter(|_| plan.has_listed_sizes());
+    let mut sizes = plan.workload.value_size.values().map(ValueSizes::least).chain(listed);
+    if plan.is_recording() && sizes.any(|bytes| bytes < STAMP_BYTES) {
         let needed = format!("--record needs values of at least {STAMP_BYTES} bytes, so that they can be verified");
         return Err(io::Error::other(needed));
     }

@@ -4,60 +4,92 @@
 //! starts at the request's scheduled send time. A request fails immediately if all connections are at their limit of
 //! requests in flight.
 
+use std::io;
+
 use comfy_table::Table;
 use serde::Serialize;
+use serde_json::json;
 
-use crate::limits::GOOD_SHARE_MIN;
-use crate::report;
-use crate::run::find_peak::{self, Trial};
-use crate::run::measure::Measured;
-use crate::run::watch::Result;
+use crate::cli::TimedArguments;
+use crate::report::{self, Findings};
+use crate::results::slo::Verdict;
+use crate::results::summary::Summary;
+use crate::run::find_peak;
+use crate::run::series::Series;
 
 /// The result at one offered rate.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Step {
+struct Step {
     /// The offered request rate, as a multiple of the peak rate.
-    pub(crate) factor: f64,
-    pub(crate) offered_per_second: f64,
-    pub(crate) good_per_second: f64,
-    pub(crate) failed_per_second: f64,
-    pub(crate) retries_per_second: f64,
-    pub(crate) p50_micros: Option<f64>,
-    pub(crate) p99_micros: Option<f64>,
+    factor: f64,
+    offered_per_second: f64,
+    good_per_second: f64,
+    failed_per_second: f64,
+    retries_per_second: f64,
+    p50_micros: Option<f64>,
+    p99_micros: Option<f64>,
     /// Why the load generator was the bottleneck, if it was.
-    pub(crate) was_the_limit: Option<String>,
+    was_the_limit: Option<String>,
+    objectives: Vec<Verdict>,
+    errors: Vec<String>,
+}
+
+/// The command `step`.
+pub(crate) fn perform(timed: &TimedArguments, factors: &[f64]) -> io::Result<Findings> {
+    let mut series = Series::new(timed, true)?;
+    let good = |summary: &Summary| summary.tally.latencies(None).count_within(timed.common.timeout);
+    let (mut peak, mut trials, mut steps) = (timed.run.rate, Vec::new(), Vec::new());
+    // Overload is expected to miss the objectives, and a peak that was searched for misses them half of the time.
+    let lowest = factors.iter().copied().fold(f64::INFINITY, f64::min);
+    let must_hold = |factor: f64| if timed.run.rate.is_some() { factor <= lowest.max(1.0) } else { factor < 1.0 };
+    if peak.is_none() {
+        eprintln!(
+            "searching for the peak rate first, with trials of {:?}; pass --rate to skip this",
+            timed.run.duration
+        );
+        let found = find_peak::find(&mut series, good)?;
+        (peak, trials) = (found.rate, found.trials);
+        series.problems.extend(peak.is_none().then(|| "cannot find the peak: every rate was missed".to_owned()));
+    }
+    for (factor, offered) in factors.iter().filter_map(|factor| Some((*factor, peak? * factor))) {
+        let Some(summary) = series.measure(Some(offered))? else { break };
+        let step = Step::of(factor, offered, good(&summary), &summary);
+        eprintln!("{offered:>10.0}/s asked, {:.0}/s answered in time", step.good_per_second);
+        let problems = summary.problems_with(|_| must_hold(factor));
+        series.problems.extend(problems.iter().map(|problem| format!("{problem} at {factor} x peak")));
+        steps.push(step);
+    }
+    let text = if steps.is_empty() { String::new() } else { as_text(&steps, series.is_through_client) };
+    let document = json!({
+        "peak_per_second": peak,
+        "trials": trials,
+        "steps": steps,
+        "through_client": series.is_through_client,
+    });
+    Ok(series.finish(text, document))
 }
 
 impl Step {
-    /// Summarises a run at `offered` requests per second. Only replies within `timeout` count as goodput.
-    pub(crate) fn of(factor: f64, offered: f64, timeout: core::time::Duration, result: &Result) -> Step {
-        let tally = &result.measured;
+    /// Summarises a run at `offered` requests per second, in which `good` replies came within the timeout.
+    fn of(factor: f64, offered: f64, good: u64, summary: &Summary) -> Step {
+        let tally = &summary.tally;
         let micros = |percent| tally.latency(None, percent).map(|latency| latency.as_secs_f64() * 1e6);
         Step {
             factor,
             offered_per_second: offered,
-            good_per_second: result.per_second(tally.done_within(timeout)),
-            failed_per_second: result.per_second(tally.failed_total()),
-            retries_per_second: result.per_second(tally.retries),
+            good_per_second: summary.per_second(good),
+            failed_per_second: summary.per_second(tally.failed_total()),
+            retries_per_second: summary.per_second(tally.retries),
             p50_micros: micros(50.0),
             p99_micros: micros(99.0),
-            was_the_limit: result.own_cost.limit(tally),
+            was_the_limit: summary.own_cost.limit(tally),
+            objectives: summary.verdicts(),
+            errors: report::failures(tally).collect(),
         }
     }
 }
 
-/// Decides whether a trial run at `rate` passed. Nearly all requests must be answered within the timeout, and any
-/// latency and error objectives must be met.
-pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
-    let (result, timeout) = (&measured.result, measured.plan.common.timeout);
-    let good = result.per_second(result.measured.done_within(timeout));
-    let mut trial = find_peak::judge(rate, measured);
-    trial.found.push(format!("{good:.0}/s answered in time"));
-    trial.is_held &= good >= rate * GOOD_SHARE_MIN;
-    trial
-}
-
-pub(crate) fn as_text(steps: &[Step], is_through_client: bool) -> String {
+fn as_text(steps: &[Step], is_through_client: bool) -> String {
     let mut table = Table::new();
     table.set_header([
         "x peak",
@@ -87,5 +119,10 @@ pub(crate) fn as_text(steps: &[Step], is_through_client: bool) -> String {
             if step.was_the_limit.is_some() { "LOAD GENERATOR WAS THE LIMIT" } else { "" }.to_owned(),
         ]);
     }
-    format!("{table}\n{}\n", report::sender(is_through_client))
+    let mut text = format!("{table}\n{}\n", report::sender(is_through_client));
+    for step in steps {
+        let lines = step.errors.iter().cloned().chain(step.objectives.iter().map(report::objective));
+        text.extend(lines.map(|line| format!("{} x peak: {line}\n", step.factor)));
+    }
+    text
 }

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::thread;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use core_affinity::CoreId;
 use rondo_client::Routing;
@@ -16,6 +16,7 @@ use rondo_client::Routing;
 use crate::limits::REPORTS_MAX;
 use crate::plan::Plan;
 use crate::results::own_cost::{OwnCost, ThreadClock};
+use crate::results::summary::Windows;
 use crate::results::tally::Tally;
 use crate::transport::library::LibraryLoop;
 use crate::transport::sockets::SocketLoop;
@@ -30,13 +31,34 @@ pub(crate) enum Report {
     Ready,
     /// The thread's results since its previous report, sent about once a second.
     Recent(Box<Recent>),
-    /// The last message of a thread, with its final results. `after` is the time since the start of the run.
-    Finished {
-        measured: Box<Tally>,
-        own_cost: OwnCost,
-        after: Duration,
-    },
+    /// The last message of a thread.
+    Finished(Box<Totals>),
     Failed(io::Error),
+}
+
+/// The final results of one thread, or of several.
+#[derive(Default, Debug)]
+pub(crate) struct Totals {
+    pub(crate) tally: Tally,
+    pub(crate) windows: Windows,
+    pub(crate) own_cost: OwnCost,
+    /// When the last operation succeeded, in nanoseconds since the start of the run.
+    pub(crate) last_done_at: u64,
+    /// When the last thread ended, likewise.
+    pub(crate) ended_at: u64,
+    /// The most keys that one thread has inserted.
+    pub(crate) inserts: u64,
+}
+
+impl Totals {
+    pub(crate) fn add(&mut self, other: Totals) {
+        self.tally.add(&other.tally);
+        self.windows.add(other.windows);
+        self.own_cost += other.own_cost;
+        self.last_done_at = self.last_done_at.max(other.last_done_at);
+        self.ended_at = self.ended_at.max(other.ended_at);
+        self.inserts = self.inserts.max(other.inserts);
+    }
 }
 
 /// A worker thread's results since its previous report.
@@ -51,6 +73,8 @@ pub(crate) struct Recent {
     pub(crate) connections: usize,
     pub(crate) backlog: u64,
     pub(crate) record_lines: Vec<u8>,
+    /// With `--resume`, the thread has finished all of its steps before this one.
+    pub(crate) finished_before: u64,
     /// The fraction of the time since the previous report in which the thread was busy.
     pub(crate) busy_share: f64,
 }
@@ -68,8 +92,8 @@ pub(crate) trait EventLoop {
     fn connections(&self) -> usize;
 }
 
-/// The common start time of all threads, set once all are ready.
-pub(crate) type Start = Arc<OnceLock<Instant>>;
+/// The common start time of all threads, also as the time since 1970. It is set once all are ready.
+pub(crate) type Start = Arc<OnceLock<(Instant, Duration)>>;
 
 #[derive(Debug)]
 pub(crate) struct Threads {
@@ -122,22 +146,30 @@ impl Thread<'_> {
             events.turn()?;
         }
         let _ = self.reports.send(Report::Ready);
-        let started_at = loop {
+        let (started_at, wall_clock) = loop {
             events.turn()?;
             if let Some(started_at) = start.get() {
                 break *started_at;
             }
         };
         let now = || nanos_since(Some(started_at));
-        let wall_clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        events.worker().set_wall_clock_at_start((wall_clock.as_nanos() as u64).saturating_sub(now()));
+        events.worker().set_wall_clock_at_start(wall_clock.as_nanos() as u64);
         events.start(started_at);
         let (mut clock, mut report_at) = (ThreadClock::default(), SECOND_NANOS);
         clock.busy_share_since_last(0);
+        let (mut tally, mut windows) = (Tally::default(), Windows::default());
+        let mut end_window = |window: Tally| {
+            windows.push(self.plan.objectives(), &window);
+            tally.add(&window);
+        };
+        let mut borders = self.plan.window_borders().peekable();
         while !events.worker().is_finished() {
             events.turn()?;
             let now = now();
             clock.look(self.plan.window(), now);
+            while borders.next_if(|border| *border <= now).is_some() {
+                end_window(events.worker().take_window());
+            }
             if report_at <= now {
                 report_at = (now / SECOND_NANOS + 1) * SECOND_NANOS;
                 events.worker().read_clocks(now);
@@ -147,8 +179,13 @@ impl Thread<'_> {
         let now = now();
         self.report_recent(&mut events, &mut clock, now, true);
         let own_cost = clock.finish(self.plan.window(), now);
-        let measured = Box::new(events.worker().sum_up(now));
-        Ok(Report::Finished { measured, own_cost, after: Duration::from_nanos(now) })
+        let worker = events.worker();
+        end_window(worker.sum_up());
+        if let Some(error) = worker.source.error.take() {
+            return Err(io::Error::new(error.kind(), format!("cannot read the sorted record: {error}")));
+        }
+        let (last_done_at, inserts) = (worker.last_done_at, worker.source.inserts);
+        Ok(Report::Finished(Box::new(Totals { tally, windows, own_cost, last_done_at, ended_at: now, inserts })))
     }
 
     fn report_recent(&self, events: &mut impl EventLoop, clock: &mut ThreadClock, now: u64, is_last: bool) {
@@ -160,6 +197,7 @@ impl Thread<'_> {
             connections: events.connections(),
             backlog: events.worker().backlog(now),
             record_lines: core::mem::take(&mut events.worker().record_lines),
+            finished_before: events.worker().source.finished_before(),
             busy_share: clock.busy_share_since_last(now),
         };
         let _ = self.reports.send(Report::Recent(Box::new(recent)));

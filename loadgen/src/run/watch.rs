@@ -3,52 +3,40 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufWriter, IsTerminal, Write};
-use std::time::{Instant, UNIX_EPOCH};
+use std::io::{self, IsTerminal};
+use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::interrupt;
 use crate::limits::{READY_WITHIN, SIGNAL_TICK, SILENCE_MAX};
 use crate::plan::{Plan, Work};
+use crate::record::file::RecordWriter;
 use crate::results::metrics::LoadMetrics;
-use crate::results::own_cost::OwnCost;
 use crate::results::server_cpu;
+use crate::results::stalls::StallProbes;
 use crate::results::steal;
-use crate::results::tally::{MISSES, Tally};
+use crate::results::summary::{Setup, Summary};
+use crate::results::tally::{Kind, MISSES, Tally};
 use crate::results::timeline::{Sample, Second, Timeline};
-use crate::run::threads::{Recent, Report, Threads};
-
-/// The combined result of all threads.
-#[derive(Debug)]
-pub(crate) struct Result {
-    pub(crate) measured: Tally,
-    /// The length of the measured window.
-    pub(crate) took: Duration,
-    /// The CPU time that the servers used during the measured window.
-    pub(crate) server_cpu: Option<Duration>,
-    /// The load generator's own CPU use.
-    pub(crate) own_cost: OwnCost,
-    pub(crate) timeline: Timeline,
-}
-
-impl Result {
-    /// Converts a count in the measured window to a rate per second.
-    pub(crate) fn per_second(&self, count: u64) -> f64 {
-        if self.took.is_zero() { 0.0 } else { count as f64 / self.took.as_secs_f64() }
-    }
-}
+use crate::run::progress::LoadProgress;
+use crate::run::threads::{Recent, Report, Threads, Totals};
+use crate::units::wall_clock;
+use crate::workload::value::Wrong;
 
 #[derive(Debug)]
 pub(crate) struct Watch<'a> {
     plan: &'a Plan,
-    record: Option<BufWriter<File>>,
+    record: Option<RecordWriter>,
+    progress: Option<LoadProgress>,
+    /// For each thread, the step of the load before which it has finished all of its own.
+    finished_before: Vec<u64>,
+    probes: StallProbes,
     bar: Option<ProgressBar>,
     metrics: Option<LoadMetrics>,
     started_at: Instant,
-    /// The servers' CPU time at the start and end of the measured window.
-    server_cpu: Vec<Duration>,
+    /// The servers' CPU time at the start and end of the measured window; `None` if a server has ended.
+    server_cpu: Vec<Option<Duration>>,
     /// The reports for the seconds that not all threads have reported yet.
     recent: BTreeMap<u64, Vec<Recent>>,
     /// For each thread, the last second that it has reported; `u64::MAX` once it has finished.
@@ -62,11 +50,14 @@ pub(crate) struct Watch<'a> {
 }
 
 impl<'a> Watch<'a> {
-    pub(crate) fn new(plan: &'a Plan, record: Option<BufWriter<File>>) -> Watch<'a> {
+    pub(super) fn new(plan: &'a Plan, record: Option<RecordWriter>, progress: Option<LoadProgress>) -> Watch<'a> {
         let bar = (!plan.common.quiet && io::stderr().is_terminal()).then(|| bar_of(plan));
         Watch {
             plan,
             record,
+            progress,
+            finished_before: vec![0; plan.threads()],
+            probes: StallProbes::default(),
             bar,
             metrics: plan.common.metrics_listen.map(|_| LoadMetrics::new()),
             started_at: Instant::now(),
@@ -74,14 +65,14 @@ impl<'a> Watch<'a> {
             recent: BTreeMap::new(),
             reported: vec![0; plan.threads()],
             stolen: None,
-            timeline: timeline_from_now(plan),
-            done: 0,
+            timeline: Timeline::new(Duration::ZERO, Duration::from_nanos(plan.window().0)),
+            done: plan.pass().map_or(0, |pass| pass.skipped),
             has_told_misses: false,
         }
     }
 
     /// Starts the run once all threads are ready, and collects their reports until all have finished.
-    pub(crate) fn follow(mut self, threads: &Threads) -> io::Result<Result> {
+    pub(crate) fn follow(mut self, threads: &Threads, setup: Setup) -> io::Result<Summary> {
         let (mut ready, asked_at) = (0, Instant::now());
         while ready < self.plan.threads() {
             match threads.reports.recv_timeout(SIGNAL_TICK) {
@@ -99,24 +90,27 @@ impl<'a> Watch<'a> {
                 }
             }
         }
-        (self.timeline, self.stolen) = (timeline_from_now(self.plan), steal::total());
-        self.started_at = Instant::now();
+        let start_at = self.plan.common.start_at;
+        start_at.map_or(Ok(()), interrupt::sleep_until)?;
+        self.stolen = steal::total();
+        let (now, wall_clock) = (Instant::now(), wall_clock());
+        // A part of a run that is late keeps the common schedule, and the delay counts as latency.
+        let late = self.plan.run().and(start_at).map_or(Duration::ZERO, |at| wall_clock.saturating_sub(at));
+        (self.started_at, self.timeline.started_at) = (now - late, wall_clock - late);
         // Ignore the result: `set` fails only on a second call, and this is the only call.
-        let _ = threads.start.set(self.started_at);
-        let (mut measured, mut took, mut own_cost) = (Tally::new(), Duration::ZERO, OwnCost::default());
+        let _ = threads.start.set((self.started_at, self.timeline.started_at));
+        let mut totals = Totals::default();
         let (mut finished, mut heard_at) = (0, Instant::now());
         while finished < self.plan.threads() {
             if interrupt::is_interrupted() && !self.plan.is_interrupted() {
                 // Ignore the result: `set` fails only on a second call, and it is called only here, once.
                 let _ = self.plan.interrupted_at.set(self.now());
             }
-            self.look_at_cpu(self.now())?;
+            self.on_border(self.now())?;
             match threads.reports.recv_timeout(self.until_next_look()) {
                 Ok(Report::Recent(recent)) => self.on_report(*recent)?,
-                Ok(Report::Finished { measured: tally, own_cost: cost, after }) => {
-                    measured.add(&tally);
-                    own_cost += cost;
-                    took = took.max(after);
+                Ok(Report::Finished(more)) => {
+                    totals.add(*more);
                     finished += 1;
                 }
                 Ok(Report::Failed(error)) => return Err(error),
@@ -130,7 +124,7 @@ impl<'a> Watch<'a> {
             }
             heard_at = Instant::now();
         }
-        self.end(measured, own_cost, took)
+        self.end(totals, setup)
     }
 
     /// Returns the nanoseconds since the start of the run.
@@ -145,9 +139,15 @@ impl<'a> Watch<'a> {
         [start, end].get(self.server_cpu.len()).copied()
     }
 
-    fn look_at_cpu(&mut self, now: u64) -> io::Result<()> {
+    /// Reads the servers' CPU time if the measurement period has begun or ended. Stalls count from its beginning.
+    fn on_border(&mut self, now: u64) -> io::Result<()> {
         if self.next_border().is_some_and(|border| border <= now) {
-            self.server_cpu.push(server_cpu::time_of(&self.plan.common.server_pid)?);
+            self.server_cpu.push(server_cpu::time_of(&self.plan.common.server_pid).ok());
+            if self.server_cpu.len() == 1 {
+                let rate =
+                    self.plan.run().and_then(|run| run.rate).map(|rate| rate / self.plan.common.part.count as f64);
+                self.probes.start(&self.plan.common.cpus, rate)?;
+            }
         }
         Ok(())
     }
@@ -162,8 +162,9 @@ impl<'a> Watch<'a> {
     /// Handles one thread's report for a second. Shows the progress once all threads have reported.
     fn on_report(&mut self, recent: Recent) -> io::Result<()> {
         if let Some(record) = &mut self.record {
-            record.write_all(&recent.record_lines)?;
+            record.append(&recent.record_lines)?;
         }
+        self.finished_before[recent.thread] = recent.finished_before;
         let second = recent.until.as_secs() + u64::from(recent.is_last);
         self.reported[recent.thread] = if recent.is_last { u64::MAX } else { second };
         self.recent.entry(second).or_default().push(recent);
@@ -171,6 +172,9 @@ impl<'a> Watch<'a> {
         while let Some(reports) = self.recent.first_entry().filter(|reports| *reports.key() <= complete) {
             let reports = reports.remove();
             self.end_second(&reports);
+            if let Some(progress) = &mut self.progress {
+                progress.save(self.finished_before.iter().copied().min().unwrap_or_default())?;
+            }
         }
         Ok(())
     }
@@ -179,7 +183,7 @@ impl<'a> Watch<'a> {
     fn end_second(&mut self, reports: &[Recent]) {
         let before = core::mem::replace(&mut self.stolen, steal::total());
         let stolen = self.stolen.zip(before).map(|(now, before)| now.saturating_sub(before));
-        let (mut tally, mut sample, mut busy_share) = (Tally::new(), Sample { stolen, ..Sample::default() }, 0f64);
+        let (mut tally, mut sample, mut busy_share) = (Tally::default(), Sample { stolen, ..Sample::default() }, 0f64);
         for recent in reports {
             tally.add(&recent.tally);
             sample.until = sample.until.max(recent.until);
@@ -210,7 +214,7 @@ impl<'a> Watch<'a> {
         );
         match &self.bar {
             Some(bar) => {
-                let position = if self.plan.operations().is_some() { self.done } else { *second };
+                let position = if self.plan.pass().is_some() { self.done } else { *second };
                 bar.set_position(position);
                 bar.set_message(line);
             }
@@ -226,38 +230,50 @@ impl<'a> Watch<'a> {
         }
     }
 
-    fn end(mut self, mut measured: Tally, own_cost: OwnCost, took: Duration) -> io::Result<Result> {
-        self.look_at_cpu(u64::MAX)?;
-        if let Some(record) = &mut self.record {
-            record.flush()?;
-        }
+    fn end(mut self, totals: Totals, setup: Setup) -> io::Result<Summary> {
+        self.on_border(u64::MAX)?;
+        self.record.map_or(Ok(()), RecordWriter::finish)?;
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
-        measured.wrong_keys.sort_unstable();
-        let took = match &self.plan.work {
-            Work::Run(..) => {
-                let (start, end) = self.plan.window();
-                Duration::from_nanos(end - start)
+        let Totals { mut tally, windows, own_cost, last_done_at, ended_at, inserts } = totals;
+        let (plan, (start, end)) = (self.plan, self.plan.window());
+        let pass = plan.pass().filter(|_| !plan.is_interrupted());
+        let left = pass.map_or(0, |pass| pass.steps - pass.skipped - tally.total());
+        match plan.work {
+            Work::Load { .. } => tally.record_unsent(Kind::Put, left),
+            Work::Verify { .. } if left != 0 => {
+                tally.record_unsent(Kind::Get, left);
+                *tally.wrong_keys.entry(Wrong::Unread.name().into()).or_default() += left;
             }
-            Work::Load | Work::Verify { .. } => took,
-        };
+            Work::Verify { .. } | Work::Run(..) => {}
+        }
         let server_cpu = match self.server_cpu[..] {
-            [before, after] if !self.plan.common.server_pid.is_empty() => Some(after.saturating_sub(before)),
+            [Some(before), Some(after)] if !plan.common.server_pid.is_empty() => Some(after.saturating_sub(before)),
             _ => None,
         };
-        Ok(Result { measured, took, server_cpu, own_cost, timeline: self.timeline })
+        Ok(Summary {
+            setup,
+            part: plan.common.part,
+            seed: Some(plan.seed),
+            is_interrupted: plan.is_interrupted(),
+            tally,
+            windows,
+            took: Duration::from_nanos(if plan.run().is_some() { end.max(last_done_at) - start } else { ended_at }),
+            server_cpu,
+            own_cost,
+            stalls: self.probes.finish(),
+            timeline: self.timeline,
+            skipped: plan.pass().map_or(0, |pass| pass.skipped),
+            inserts,
+        })
     }
 }
 
-fn timeline_from_now(plan: &Plan) -> Timeline {
-    Timeline::new(UNIX_EPOCH.elapsed().unwrap_or_default(), Duration::from_nanos(plan.window().0))
-}
-
 fn bar_of(plan: &Plan) -> ProgressBar {
-    let (length, unit) = match (&plan.work, plan.operations()) {
-        (Work::Run(run, _), _) => ((run.warmup + run.duration).as_secs(), "s"),
-        (_, operations) => (operations.unwrap_or(0), " keys"),
+    let (length, unit) = match &plan.work {
+        Work::Run(run, _) => ((run.warmup + run.duration).as_secs(), "s"),
+        Work::Load { pass, .. } | Work::Verify { pass, .. } => (pass.steps, " keys"),
     };
     let style = ProgressStyle::with_template(&format!("{{bar:30}} {{pos}}/{{len}}{unit}  {{msg}}"));
     ProgressBar::new(length).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))

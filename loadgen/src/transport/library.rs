@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
-use rondo_client::{Client, Error, Login, Outcome};
+use rondo_client::session::Answer;
+use rondo_client::{Client, Login, Outcome};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
@@ -21,7 +22,7 @@ use tokio::task::JoinSet;
 use crate::limits::{START_TICK, TICK};
 use crate::plan::Plan;
 use crate::run::threads::{EventLoop, nanos_since};
-use crate::worker::{Call, Worker};
+use crate::worker::{Call, CallKind, Worker};
 
 pub(crate) struct LibraryLoop {
     calls: Calls,
@@ -45,7 +46,7 @@ struct Calls {
 /// The result of a call.
 struct Returned {
     sequence: u64,
-    result: Result<Outcome, Error>,
+    result: Answer,
     at: Instant,
 }
 
@@ -143,10 +144,13 @@ impl Calls {
     }
 }
 
-async fn perform(client: Client, Call { sequence, key, value, options }: Call) -> Returned {
-    let result = match value {
-        Some(value) => client.put(key, value, &options).await.map(Outcome::Written),
-        None => client.get(key, &options).await.map(Outcome::Get),
+async fn perform(client: Client, Call { sequence, kind, options }: Call) -> Returned {
+    let result = match kind {
+        CallKind::Get(key) => Answer::Data(client.get(key, &options).await.map(Outcome::Get)),
+        CallKind::Put(key, value) => Answer::Data(client.put(key, value, &options).await.map(Outcome::Written)),
+        CallKind::Delete(key) => Answer::Data(client.delete(key, &options).await.map(Outcome::Written)),
+        // Boxed, so that the tasks of the other calls stay small.
+        CallKind::Batch(items) => Answer::Batch(Box::pin(client.batch(items, &options)).await),
     };
     Returned { sequence, result, at: Instant::now() }
 }

@@ -1,7 +1,8 @@
 //! The protocol state of one Redis connection, with the same methods as rondo's session. Both servers are therefore
 //! measured with the same schedule and the same histograms.
 //!
-//! Gets become `GET`, puts become `SET`. Redis replies in request order, so a queue matches replies to requests.
+//! Gets become `GET`, puts `SET`, and deletes `DEL`. Redis replies in request order, so a queue matches replies to
+//! requests.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -25,6 +26,8 @@ pub(crate) struct RedisSession<T> {
     unfinished: Vec<u8>,
     is_welcome: bool,
     late_answers: u64,
+    /// The text of the last error reply, which [`Error::Refused`] cannot carry.
+    pub(crate) last_error: String,
 }
 
 /// The RESP replies that the load generator's commands can get.
@@ -39,7 +42,13 @@ impl<T> RedisSession<T> {
     /// Creates a session and appends `PING` to `out` as its handshake.
     pub(crate) fn open(out: &mut Vec<u8>) -> RedisSession<T> {
         append_command(&[b"PING"], out);
-        RedisSession { unanswered: VecDeque::new(), unfinished: Vec::new(), is_welcome: false, late_answers: 0 }
+        RedisSession {
+            unanswered: VecDeque::new(),
+            unfinished: Vec::new(),
+            is_welcome: false,
+            late_answers: 0,
+            last_error: String::new(),
+        }
     }
 
     /// True once the initial `PING` was answered with `PONG`.
@@ -52,7 +61,12 @@ impl<T> RedisSession<T> {
         let key = request.key().key();
         match request {
             DataRequest::Get { .. } => append_command(&[b"GET", key], out),
-            DataRequest::Put { value, .. } => append_command(&[b"SET", key, value], out),
+            DataRequest::Put { value, options, .. } => {
+                match options.ttl.map(|ttl| ttl.as_millis().max(1).to_string()) {
+                    Some(millis) => append_command(&[b"SET", key, value, b"PX", millis.as_bytes()], out),
+                    None => append_command(&[b"SET", key, value], out),
+                }
+            }
             DataRequest::Delete { .. } => append_command(&[b"DEL", key], out),
             // No workload sends these request kinds to Redis.
             DataRequest::Change { .. }
@@ -116,6 +130,9 @@ impl<T> RedisSession<T> {
     }
 
     fn completed(&mut self, reply: Reply<'_>) -> io::Result<Option<Completed<T>>> {
+        if let Reply::Error(line) = reply {
+            self.last_error = String::from_utf8_lossy(line).into_owned();
+        }
         let requester = self.requester(reply)?;
         Ok(requester.map(|tag| Completed { tag, answer: Answer::Data(outcome_of(reply)) }))
     }

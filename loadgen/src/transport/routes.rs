@@ -51,7 +51,7 @@ impl Routes {
         };
         let vnodes = (0..bits.count()).map(|vnode| VNode(vnode as u16));
         let lists_of_vnodes = vnodes.clone().map(|vnode| list_of(&mut routing.targets(vnode))).collect();
-        let lists_of_gets = match routing.keyspace(&common.keyspace).zip(common.rack.as_deref()) {
+        let lists_of_gets = match routing.keyspace(common.keyspace()).zip(common.rack.as_deref()) {
             Some((keyspace, rack)) => {
                 vnodes.map(|vnode| list_of(&mut routing.targets_from_rack(vnode, keyspace, rack))).collect()
             }

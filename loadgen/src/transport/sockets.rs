@@ -63,14 +63,17 @@ impl EventLoop for SocketLoop {
             self.send_all();
         }
         let tick = if self.started_at.is_some() { TICK } else { START_TICK };
-        let due = self.worker.next_due().map_or(tick, |due| Duration::from_nanos(due.saturating_sub(now)));
+        let due = self
+            .started_at
+            .and(self.worker.next_due())
+            .map_or(tick, |due| Duration::from_nanos(due.saturating_sub(now)));
         let mut events =
             [epoll::Event { flags: epoll::EventFlags::empty(), data: epoll::EventData::new_u64(0) }; EVENTS_MAX];
         let count = self.wait(&mut events, due.min(tick))?;
         for event in &events[..count] {
             let lane = event.data.u64() as usize;
-            if self.serve(lane).is_err() {
-                self.lose(lane);
+            if let Err(error) = self.serve(lane) {
+                self.lose(lane, &error);
             }
             // At a fixed rate (open loop), send after each event to stay on schedule. Otherwise, batch the socket
             // writes until all events are handled.
@@ -171,10 +174,10 @@ impl SocketLoop {
         self.open_connections(Instant::now());
     }
 
-    fn lose(&mut self, lane: usize) {
+    fn lose(&mut self, lane: usize, error: &io::Error) {
         self.connections[lane] = Connection::apart(Instant::now());
         let now = nanos_since(self.started_at);
-        self.worker.closed(lane, now);
+        self.worker.closed(lane, error, now);
     }
 
     /// Opens the connections that this thread's `Worker` needs and that do not exist yet.
@@ -187,8 +190,10 @@ impl SocketLoop {
 
     fn open(&mut self, lane: usize, now: Instant) {
         let target = self.worker.target(lane);
-        self.connections[lane] = Connection::open(&target, self.plan.login.as_ref(), lane, &self.epoll, now)
-            .unwrap_or_else(|_| Connection::apart(now));
+        match Connection::open(&target, self.plan.login.as_ref(), lane, &self.epoll, now) {
+            Ok(connection) => self.connections[lane] = connection,
+            Err(error) => self.lose(lane, &error),
+        }
     }
 
     /// Reconnects lost connections after a delay, and aborts handshakes that have timed out.
@@ -201,7 +206,7 @@ impl SocketLoop {
         for lane in 0..self.connections.len() {
             match &self.connections[lane] {
                 Connection::Apart { again_at } if *again_at <= now => self.open(lane, now),
-                Connection::Greeting { until, .. } if *until <= now => self.lose(lane),
+                Connection::Greeting { until, .. } if *until <= now => self.lose(lane, &io::ErrorKind::TimedOut.into()),
                 Connection::Apart { .. } | Connection::Greeting { .. } | Connection::Open { .. } => {}
             }
         }
@@ -211,9 +216,9 @@ impl SocketLoop {
     fn send_all(&mut self) {
         while let Some(lane) = self.worker.to_send.pop() {
             if let Connection::Open { socket } = &mut self.connections[lane]
-                && socket.send(&mut self.worker.lanes[lane].out).is_err()
+                && let Err(error) = socket.send(&mut self.worker.lanes[lane].out)
             {
-                self.lose(lane);
+                self.lose(lane, &error);
             }
         }
     }

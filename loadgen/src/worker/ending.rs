@@ -8,12 +8,14 @@ use rand::RngExt;
 use rondo_client::retry::RetryPolicy;
 use rondo_client::session::{Answer, Completed};
 use rondo_client::{Changed, Error, Outcome};
+use rondo_protocol::ring::Token;
 
 use super::{Operation, Worker};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::plan::Work;
-use crate::record::append_line;
-use crate::results::tally::{Kind, Tally};
+use crate::record::expected::{Expected, time_of_context};
+use crate::record::file::RecordedWrite;
+use crate::results::tally::{DAMAGED_VALUE, Kind, NOT_SENT, Tally};
 use crate::transport::dialogue::Found;
 use crate::workload::value::{Stamp, Wrong, read_value};
 
@@ -22,24 +24,24 @@ use crate::workload::value::{Stamp, Wrong, read_value};
 const POLICY: RetryPolicy =
     RetryPolicy { backoff_first: BACKOFF_FIRST, backoff_max: BACKOFF_MAX, attempts_max: usize::MAX };
 
-/// The error for requests that were in flight on a lost connection.
-pub(super) fn connection_lost() -> Error {
-    Error::ConnectionLost { address: "".into(), reason: "".into() }
-}
-
 impl Worker {
+    /// The error for requests that were in flight on a lost connection.
+    pub(super) fn connection_lost(&self, lane: usize, cause: &io::Error) -> Error {
+        Error::ConnectionLost { address: self.target(lane).address, reason: cause.to_string().into() }
+    }
+
     /// Handles a get reply with one value. The reply frame's checksum is usually not verified, because the value has
     /// its own checksum over its bytes and its key. The frame is verified only if the value's checksum is wrong or
     /// missing, or if a write will use the reply's causal context.
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
-    pub(super) fn found(&mut self, operation: Operation, found: &Found<'_>, now: u64) -> io::Result<()> {
+    pub(super) fn found(&mut self, lane: usize, operation: Operation, found: &Found<'_>, now: u64) -> io::Result<()> {
         let value = read_value(found.value(), operation.stamp.key_index);
         if (!matches!(value, Ok(Some(_))) || operation.kind == Kind::Modify)
             && let Err(error) = found.verify()
         {
-            self.failed(operation, &connection_lost(), now);
+            self.failed(operation, &self.connection_lost(lane, &error), now);
             return Err(error);
         }
         self.got(operation, &[value], found.context(), now);
@@ -55,34 +57,66 @@ impl Worker {
                 self.got(operation, &values, get.context.as_bytes(), now);
             }
             Answer::Data(Ok(Outcome::Written(_) | Outcome::Change(_))) => {
-                if self.plan.is_recording() {
-                    append_line(true, operation.stamp, &mut self.record_lines);
-                }
+                self.record(&operation, operation.stamp.key_index, Some(now));
                 self.done(operation, now);
             }
             Answer::Data(Err(error)) => self.failed(operation, &error, now),
-            // Only `NotUnderstood` can occur here. The other variants are never the reply to a single-key request.
-            Answer::NotUnderstood(_) | Answer::Batch(_) | Answer::Pong | Answer::Topology(_) => {
-                let error = Error::Rejected { address: "".into(), reason: "not understood".into() };
-                self.failed(operation, &error, now);
+            Answer::Batch(results) => self.on_batch(operation, &results, now),
+            Answer::NotUnderstood(reply) => self.rejected(operation, &reply.message, now),
+            Answer::Pong | Answer::Topology(_) => self.rejected(operation, "the reply does not match the request", now),
+        }
+    }
+
+    fn rejected(&mut self, operation: Operation, reason: &str, now: u64) {
+        let error = Error::Rejected { address: "".into(), reason: reason.into() };
+        self.recent.record_message(error.kind(), &reason);
+        self.failed(operation, &error, now);
+    }
+
+    /// Checks and records each key of a batch. The batch fails with any of them.
+    fn on_batch(&mut self, operation: Operation, results: &[Result<Outcome, Error>], now: u64) {
+        let (mut failure, mut has_miss) = (None, false);
+        for (key_index, result) in self.batches.remove(&operation.stamp.sequence).into_iter().flatten().zip(results) {
+            match result {
+                Ok(Outcome::Get(get)) => {
+                    has_miss |= get.values.is_empty();
+                    let wrong = get.values.iter().find_map(|value| read_value(value, key_index).err());
+                    failure = wrong.map(failure_of).filter(|_| failure != Some(DAMAGED_VALUE)).or(failure);
+                }
+                Ok(Outcome::Written(_) | Outcome::Change(_)) => self.record(&operation, key_index, Some(now)),
+                Err(error) => {
+                    if operation.kind.writes() && error.changed() == Changed::Perhaps {
+                        self.record(&operation, key_index, None);
+                    }
+                    self.recent.record_message(error.kind(), error);
+                    failure = failure.or(Some(error.kind()));
+                }
             }
+        }
+        if let Some(failure) = failure {
+            return self.end_failed(operation, failure, now);
+        }
+        self.tally_of(&operation).not_found += u64::from(has_miss);
+        self.done(operation, now);
+    }
+
+    /// Appends a write to the record. Its outcome is unknown without `acknowledged_at`.
+    fn record(&mut self, operation: &Operation, key_index: u64, acknowledged_at: Option<u64>) {
+        if self.plan.is_recording() {
+            let (sequence, is_delete) = (operation.stamp.sequence, operation.kind == Kind::Delete);
+            let took = acknowledged_at.map_or(0, |now| (self.wall_clock_at_start + now).saturating_sub(sequence));
+            let is_acknowledged = acknowledged_at.is_some();
+            RecordedWrite { key_index, sequence, took, is_acknowledged, is_delete }.append_line(&mut self.record_lines);
         }
     }
 
     /// Verifies the values that a get returned. For a read-modify-write, then sends the write; otherwise completes the
     /// operation.
     fn got(&mut self, operation: Operation, values: &[Result<Option<Stamp>, Wrong>], context: &[u8], now: u64) {
-        let key_index = operation.stamp.key_index;
-        if let Work::Verify { record, .. } = &self.plan.work {
-            let verdict = match record {
-                Some(record) => record.judge(key_index, values),
-                None if values.is_empty() => Err(Wrong::Missing),
-                None => values.iter().try_for_each(|value| value.map(|_| ())),
-            };
-            self.measured.wrong_keys.extend(verdict.err().map(|wrong| (key_index, wrong.name())));
+        if let Work::Verify { .. } = &self.plan.work {
+            self.verify(operation.stamp.key_index, values, context);
         } else if let Some(wrong) = values.iter().find_map(|value| value.err()) {
-            let is_foreign = wrong == Wrong::Overwritten;
-            return self.end_failed(operation, if is_foreign { "overwritten_value" } else { "damaged_value" });
+            return self.end_failed(operation, failure_of(wrong), now);
         }
         if values.is_empty() {
             self.tally_of(&operation).not_found += 1;
@@ -94,55 +128,98 @@ impl Worker {
         self.done(operation, now);
     }
 
+    fn verify(&mut self, key_index: u64, values: &[Result<Option<Stamp>, Wrong>], context: &[u8]) {
+        let expected = if self.source.expected.is_empty() { None } else { self.source.expected.remove(&key_index) };
+        self.measured.expected_values += u64::from(expected.as_ref().is_none_or(Expected::needs_value));
+        let verdict = match expected {
+            Some(expected) => expected.judge(values, || {
+                let mut routed = Vec::new();
+                self.plan.keys.write(key_index, &mut routed);
+                time_of_context(context, Token::of_routed(&routed))
+            }),
+            None if values.is_empty() => Err(Wrong::Missing),
+            None => values.iter().try_for_each(|value| value.map(|_| ())),
+        };
+        match verdict {
+            Ok(()) => self.measured.unchecked += u64::from(matches!(values, [Ok(None)])),
+            Err(wrong) => self.measured.record_wrong(wrong.name(), || self.plan.keys.name(key_index)),
+        }
+    }
+
     fn done(&mut self, operation: Operation, now: u64) {
         let latency = Duration::from_nanos(now.saturating_sub(operation.intended));
         self.tally_of(&operation).record_done(operation.kind, latency);
-        self.end(operation);
+        self.last_done_at = now;
+        if operation.kind == Kind::Put {
+            self.source.on_stored(operation.stamp.key_index);
+        }
+        self.end(operation, now);
     }
 
     /// Handles a failed attempt: schedules a retry if one is allowed and time remains, and otherwise fails the
     /// operation.
     pub(super) fn failed(&mut self, mut operation: Operation, error: &Error, now: u64) {
+        self.recent.record_message(error.kind(), error);
         let is_writing = self.is_writing(&operation);
         if is_writing && error.changed() == Changed::Perhaps && !operation.is_suspect {
             operation.is_suspect = true;
-            if self.plan.is_recording() {
-                append_line(false, operation.stamp, &mut self.record_lines);
-            }
+            let keys =
+                self.batches.remove(&operation.stamp.sequence).unwrap_or_else(|| vec![operation.stamp.key_index]);
+            keys.into_iter().for_each(|key_index| self.record(&operation, key_index, None));
         }
         if self.plan.common.client {
-            return self.end_failed(operation, error.kind());
+            return self.end_failed(operation, error.kind(), now);
         }
         let is_repeatable = !is_writing || !self.plan.common.no_retry_unknown;
-        let random = self.source.random().random();
-        let after = POLICY.retry_after(error, is_repeatable, operation.attempt, random);
+        let random = self.jitter.random();
+        let after = POLICY.retry_after(error, is_repeatable, operation.attempt as usize, random);
         match after.map(|after| now + after.as_nanos() as u64) {
-            Some(at) if at < operation.retry_until && !self.plan.is_interrupted() => {
+            Some(at) if at < operation.retry_until && !self.is_over && !self.plan.is_interrupted() => {
                 operation.attempt += 1;
                 self.tally_of(&operation).record_repeated(operation.kind, error.kind());
-                self.retry(operation, at);
+                self.retry(operation, error.kind(), at);
             }
-            Some(_) | None => self.end_failed(operation, error.kind()),
+            Some(_) | None => self.end_failed(operation, error.kind(), now),
         }
     }
 
-    pub(super) fn retry(&mut self, operation: Operation, at: u64) {
-        self.retries.insert((at, operation.stamp.sequence), operation);
+    /// Sends the operation at `at`. If the time is over before, it ends with `failure`.
+    pub(super) fn retry(&mut self, operation: Operation, failure: &'static str, at: u64) {
+        self.retries.insert((at, operation.stamp.sequence), (operation, failure));
     }
 
-    pub(super) fn end_failed(&mut self, operation: Operation, failure: &'static str) {
-        self.tally_of(&operation).record_failed(operation.kind, failure);
-        if matches!(self.plan.work, Work::Verify { .. }) && !self.plan.is_interrupted() {
-            self.measured.wrong_keys.push((operation.stamp.key_index, "unread"));
+    pub(super) fn end_failed(&mut self, mut operation: Operation, failure: &'static str, now: u64) {
+        let (key_index, (start, _)) = (operation.stamp.key_index, self.plan.window());
+        if !self.is_open_loop() && start <= now {
+            // An operation of the warm-up has kept the closed loop from sending others.
+            operation.intended = operation.intended.max(start);
         }
-        self.end(operation);
+        let took = Duration::from_nanos(now.saturating_sub(operation.intended));
+        self.tally_of(&operation).record_failed(operation.kind, failure, took);
+        self.last_failed_at = now;
+        match &self.plan.work {
+            Work::Verify { .. } if !self.plan.is_interrupted() => {
+                self.source.expected.remove(&key_index);
+                self.measured.record_wrong(Wrong::Unread.name(), || self.plan.keys.name(key_index));
+            }
+            // The next process would write all later keys again.
+            Work::Load { pass, resume: Some(_) } => pass.stop(),
+            Work::Run(..) | Work::Load { .. } | Work::Verify { .. } => {}
+        }
+        self.batches.remove(&operation.stamp.sequence);
+        self.end(operation, now);
     }
 
-    fn end(&mut self, operation: Operation) {
+    fn end(&mut self, operation: Operation, now: u64) {
         self.active -= 1;
-        if operation.kind != Kind::Get {
+        if operation.kind == Kind::Modify {
             self.seen.remove(&operation.stamp.sequence);
-            self.source.written(operation.stamp.key_index);
+        }
+        if self.is_queued_by_key(operation.kind) {
+            match self.queued.get_mut(&operation.stamp.key_index).and_then(|queue| queue.pop_front()) {
+                Some(next) => self.retry(next, NOT_SENT, now),
+                None => _ = self.queued.remove(&operation.stamp.key_index),
+            }
         }
     }
 
@@ -152,4 +229,8 @@ impl Worker {
         let (start, end) = self.plan.window();
         if (start..end).contains(&operation.intended) { &mut self.recent } else { &mut self.recent_beside }
     }
+}
+
+fn failure_of(wrong: Wrong) -> &'static str {
+    if wrong == Wrong::Overwritten { "overwritten_value" } else { DAMAGED_VALUE }
 }

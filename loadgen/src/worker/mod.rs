@@ -16,30 +16,34 @@
 
 mod calls;
 mod ending;
+mod overdue;
 mod sending;
 mod source;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
 use ahash::AHashMap;
 use bytes::Bytes;
+use rand::rngs::SmallRng;
+use rondo_client::Routing;
 use rondo_client::routing::Target;
-use rondo_client::{Error, Routing};
+use rondo_client::session::Answer;
 use rondo_protocol::now::Instant;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
-use crate::limits::{ANSWERS_AFTER_INTERRUPT, OUT_BYTES_MAX, TICK, TOGETHER_MAX};
-use crate::plan::{Plan, Work};
-use crate::results::tally::{Kind, Tally};
+use crate::limits::{OUT_BYTES_MAX, TOGETHER_MAX};
+use crate::plan::Plan;
+use crate::random;
+use crate::results::tally::{Kind, NOT_SENT, Tally, UNREACHABLE};
 use crate::transport::dialogue::Dialogue;
 use crate::transport::routes::Routes;
 use crate::workload::pacing::Pacing;
 use crate::workload::value::Stamp;
-pub(crate) use calls::Call;
-use ending::connection_lost;
+pub(crate) use calls::{Call, CallKind};
 use source::OperationSource;
 
 /// The state of one operation, such as a get or a put. It lasts from the scheduled start to the final result, across
@@ -50,6 +54,8 @@ pub(crate) struct Operation {
     /// The operation's key index and sequence number. A write stores both in its value's header, for later
     /// verification.
     stamp: Stamp,
+    /// The seed of the value that is written.
+    content: u64,
     /// When the first attempt was scheduled to be sent, in nanoseconds since the start of the run. Latency is measured
     /// from this time.
     intended: u64,
@@ -58,7 +64,7 @@ pub(crate) struct Operation {
     /// When the current attempt times out, in nanoseconds since the start.
     overdue_at: u64,
     /// The number of the current attempt, counted from 1.
-    attempt: usize,
+    attempt: u32,
     /// Whether an earlier attempt of this write ended with an unknown outcome.
     is_suspect: bool,
 }
@@ -110,15 +116,24 @@ pub(crate) struct Worker {
     /// For each node shard, the index of the connection that currently gets new requests. It advances when that
     /// connection is full. Used only without a fixed rate (closed loop).
     filled_lanes: Vec<usize>,
-    source: OperationSource,
+    pub(crate) source: OperationSource,
+    /// The random numbers for arrivals, which a seed repeats.
+    arrivals: SmallRng,
+    /// The random numbers whose use depends on timing.
+    jitter: SmallRng,
     pacing: Option<Pacing>,
     /// Whether backpressure is blocking new requests: too many are in flight, or no connection is open.
     is_held: bool,
     /// When backpressure last stopped blocking new requests, in nanoseconds since the start of the run.
     held_until: u64,
     expiry_at: u64,
-    /// Operations waiting for a retry, keyed by retry time and sequence number.
-    retries: BTreeMap<(u64, u64), Operation>,
+    /// Operations waiting for a retry, keyed by retry time and sequence number, each with its last failure.
+    retries: BTreeMap<(u64, u64), (Operation, &'static str)>,
+    /// For each register with a write in progress, the writes that wait for it. A register refuses the changes of a
+    /// client that arrive out of order.
+    queued: AHashMap<u64, VecDeque<Operation>>,
+    /// The key indices of the batches in progress, by sequence number.
+    batches: AHashMap<u64, Vec<u64>>,
     /// The causal context that each read-modify-write operation has read and will send with its write. Keyed by the
     /// operation's sequence number.
     seen: AHashMap<u64, Bytes>,
@@ -128,6 +143,11 @@ pub(crate) struct Worker {
     /// The sequence number of the latest operation.
     sequence: u64,
     is_done: bool,
+    /// Whether the time is over, so that nothing is sent or retried.
+    is_over: bool,
+    /// When an operation last succeeded, in nanoseconds since the start of the run.
+    pub(crate) last_done_at: u64,
+    last_failed_at: u64,
     /// Whether the measurement period has ended.
     is_past_end: bool,
     /// The start time of the run, on the clock used for the connections' request deadlines.
@@ -137,10 +157,10 @@ pub(crate) struct Worker {
     /// Statistics collected since the last progress report. Counts only operations scheduled within the measurement
     /// period.
     recent: Tally,
-    /// Statistics collected since the last progress report. Counts only operations scheduled outside the measurement
-    /// period, such as during warm-up.
+    /// Statistics collected since the last progress report. Counts the operations of the warm-up, and those that
+    /// `measured` already has.
     recent_beside: Tally,
-    /// Cumulative statistics for the measurement period. Each progress report adds `recent` to them.
+    /// Cumulative statistics for the current window. Each progress report adds `recent` to them.
     measured: Tally,
     pub(crate) record_lines: Vec<u8>,
     /// Reusable buffer for the key of the request being sent, prefixed with its keyspace.
@@ -151,14 +171,12 @@ impl Worker {
     pub(crate) fn new(plan: Arc<Plan>, thread: usize, routing: Arc<Routing>) -> Worker {
         let mut targets = Vec::new();
         let routes = Routes::new(&routing, &plan.common, &mut targets);
-        let pacing = match &plan.work {
-            Work::Run(run, _) => {
-                run.rate.map(|rate| Pacing::new(run.arrivals, rate / plan.threads() as f64, thread, plan.threads()))
-            }
-            Work::Load | Work::Verify { .. } => None,
-        };
+        let own = plan.part_of_thread(thread);
+        let pacing = plan.run().and_then(|run| {
+            Some(Pacing::new(run.arrivals, run.rate? / own.count as f64, own.index as usize, own.count as usize))
+        });
         let is_register =
-            |known: &Keyspace| known.name == plan.common.keyspace && known.policy == ConflictPolicy::Register;
+            |known: &Keyspace| known.name == plan.common.keyspace() && known.policy == ConflictPolicy::Register;
         // Use the thread index as the client id, so that every run reuses the same ids. A register can track only a few
         // clients for duplicate detection. Reuse is safe because later runs have higher sequence numbers.
         let changer = routing.keyspaces().iter().any(is_register).then_some(thread as u64);
@@ -177,21 +195,28 @@ impl Worker {
             filled_lanes: Vec::new(),
             source: OperationSource::new(plan.clone(), thread, changer.is_some()),
             pacing,
+            arrivals: random::stream(plan.seed, !own.index),
+            jitter: random::stream(!plan.seed, own.index),
             is_held: false,
             held_until: 0,
             expiry_at: 0,
             retries: BTreeMap::new(),
+            queued: AHashMap::new(),
+            batches: AHashMap::new(),
             seen: AHashMap::new(),
             active: 0,
             begun: 0,
             sequence: 0,
             is_done: false,
+            is_over: false,
+            last_done_at: 0,
+            last_failed_at: 0,
             is_past_end: false,
             clock_at_start: Instant::default(),
             wall_clock_at_start: 0,
-            recent: Tally::new(),
-            recent_beside: Tally::new(),
-            measured: Tally::new(),
+            recent: Tally::default(),
+            recent_beside: Tally::default(),
+            measured: Tally::default(),
             routed: Vec::new(),
             record_lines: Vec::new(),
             plan,
@@ -234,23 +259,30 @@ impl Worker {
     }
 
     /// Handles a lost connection: retries or fails its operations in flight.
-    pub(crate) fn closed(&mut self, lane: usize, now: u64) {
-        let Some(mut dialogue) = self.lanes[lane].dialogue.take() else { return };
+    pub(crate) fn closed(&mut self, lane: usize, cause: &io::Error, now: u64) {
+        let Some(mut dialogue) = self.lanes[lane].dialogue.take() else {
+            return self.recent.record_message(UNREACHABLE, &format!("{}: {cause}", self.target(lane).address));
+        };
         self.lanes[lane].out.clear();
         self.measured.connections_lost += 1;
         self.measured.late_answers += dialogue.late_answers();
-        let error = connection_lost();
+        let error = self.connection_lost(lane, cause);
         for operation in dialogue.close() {
             self.failed(operation, &error, now);
         }
     }
 
-    /// Returns this thread's final statistics for the measurement period. Call it after the last call of `take_recent`.
-    pub(crate) fn sum_up(&mut self, now: u64) -> Tally {
+    /// Returns the results of the window that ends now.
+    pub(crate) fn take_window(&mut self) -> Tally {
+        self.count_recent();
+        core::mem::take(&mut self.measured)
+    }
+
+    /// Returns the results of the last window.
+    pub(crate) fn sum_up(&mut self) -> Tally {
         let open = self.lanes.iter().filter_map(|lane| lane.dialogue.as_ref());
         self.measured.late_answers += open.map(Dialogue::late_answers).sum::<u64>();
-        self.measured.unsent = self.backlog(now);
-        core::mem::replace(&mut self.measured, Tally::new())
+        self.take_window()
     }
 
     /// True if requests start on a schedule, not in response to replies.
@@ -266,7 +298,7 @@ impl Worker {
     /// The number of requests whose scheduled time has passed but that are still unsent. Only requests scheduled before
     /// the end of the measurement period count.
     pub(crate) fn backlog(&self, now: u64) -> u64 {
-        let (_, end) = self.plan.window();
+        let end = self.plan.schedule_end();
         self.pacing.as_ref().map_or(0, |pacing| pacing.backlog(now.min(end.saturating_sub(1))))
     }
 
@@ -285,10 +317,14 @@ impl Worker {
 
     /// Returns this thread's results since the previous call, and resets them.
     pub(crate) fn take_recent(&mut self) -> Tally {
-        let mut tally = core::mem::replace(&mut self.recent, Tally::new());
-        self.measured.add(&tally);
-        tally.add(&core::mem::replace(&mut self.recent_beside, Tally::new()));
-        tally
+        self.count_recent();
+        core::mem::take(&mut self.recent_beside)
+    }
+
+    fn count_recent(&mut self) {
+        let recent = core::mem::take(&mut self.recent);
+        self.measured.add(&recent);
+        self.recent_beside.add(&recent);
     }
 
     /// Does the timed work of one event loop iteration: handles attempts that have timed out, and sends the retries and
@@ -299,14 +335,17 @@ impl Worker {
             self.measured.behind = self.backlog(now);
         }
         self.expire(now);
-        let is_interrupted = self.plan.is_interrupted();
-        while let Some(retry) = self.retries.first_entry().filter(|retry| retry.key().0 <= now || is_interrupted) {
-            let operation = retry.remove();
-            if is_interrupted {
-                self.end_failed(operation, "interrupted");
-            } else {
-                self.send(operation, None, now);
+        while let Some(retry) = self.retries.first_entry().filter(|retry| retry.key().0 <= now || self.is_over) {
+            let (mut operation, failure) = retry.remove();
+            if self.is_over {
+                self.end_failed(operation, failure, now);
+                continue;
             }
+            if failure == NOT_SENT {
+                // The write has waited for its register, and begins only now.
+                operation.stamp.sequence = self.next_sequence(now);
+            }
+            self.send(operation, None, now);
         }
         self.begin_more(None, now);
     }
@@ -319,8 +358,11 @@ impl Worker {
     pub(crate) fn receive(&mut self, lane: usize, mut bytes: &[u8], now: u64, clock: Instant) -> io::Result<()> {
         while let Some(dialogue) = &mut self.lanes[lane].dialogue {
             if let Some((operation, found)) = dialogue.next_found(&mut bytes)? {
-                self.found(operation, &found, now)?;
+                self.found(lane, operation, &found, now)?;
             } else if let Some(completed) = dialogue.next_completed(&mut bytes, clock)? {
+                if let (Dialogue::Redis(session), Answer::Data(Err(error))) = (dialogue, &completed.answer) {
+                    self.recent.record_message(error.kind(), &session.last_error);
+                }
                 self.completed(completed, now);
             } else {
                 break;
@@ -336,23 +378,28 @@ impl Worker {
     /// Starts new operations until the limit on requests in flight is reached or no connection is open. In an open
     /// loop, only operations whose scheduled time has come are started.
     fn begin_more(&mut self, lane: Option<usize>, now: u64) {
-        let (_, end) = self.plan.window();
+        let end = self.plan.schedule_end();
         let room = self.lanes.len() * self.plan.depth();
         let mut together = 0;
         while !self.is_done {
-            if self.plan.is_interrupted() || self.pacing.as_ref().map_or(now, Pacing::next_due) >= end {
+            if self.pacing.as_ref().map_or(now, Pacing::next_due) >= end {
                 self.is_done = true;
                 return;
             }
-            if self.active >= room || !self.is_connected() {
+            // A closed loop begins its operations without a connection too, so that an outage fails them.
+            if self.active >= room || (self.is_open_loop() && !self.is_connected()) {
                 self.is_held = true;
                 return;
             }
             if core::mem::take(&mut self.is_held) {
                 self.held_until = now;
+                if self.plan.callers_leave {
+                    self.drop_due_before(now);
+                    continue;
+                }
             }
             let intended = match &mut self.pacing {
-                Some(pacing) => pacing.take_due(now, self.source.random()),
+                Some(pacing) => pacing.take_due(now, &mut self.arrivals),
                 None => Some(now),
             };
             let Some(intended) = intended else { return };
@@ -369,15 +416,15 @@ impl Worker {
     }
 
     fn begin(&mut self, kind: Kind, key_index: u64, intended: u64, lane: Option<usize>, now: u64) {
-        // Derive the sequence number from the wall clock, so that later writes have higher numbers even across runs.
-        self.sequence = (self.sequence + 1).max(self.wall_clock_at_start + now);
+        let sequence = self.next_sequence(now);
         self.begun += 1;
         self.active += 1;
         let nanos = &self.plan.nanos;
         let leaves_at = intended + nanos.timeout;
         let operation = Operation {
             kind,
-            stamp: Stamp { key_index, sequence: self.sequence },
+            stamp: Stamp { key_index, sequence },
+            content: if kind.writes() { self.source.draw_content() } else { 0 },
             intended,
             retry_until: if self.plan.callers_leave { leaves_at } else { now.saturating_add(nanos.retry_for) },
             overdue_at: 0,
@@ -386,36 +433,28 @@ impl Worker {
         };
         if self.is_open_loop() {
             let lag = Duration::from_nanos(now.saturating_sub(intended.max(self.held_until)));
-            self.tally_of(&operation).record_lag(lag);
+            self.tally_of(&operation).lags.record(lag);
         }
-        if self.plan.callers_leave && intended < self.held_until {
-            return self.end_failed(operation, "not_sent");
+        if matches!(kind, Kind::BatchGet | Kind::BatchPut) {
+            let more = (1..self.plan.workload.batch_size).map(|_| self.source.draw_key(kind));
+            self.batches.insert(sequence, core::iter::once(key_index).chain(more).collect());
+        } else if self.is_queued_by_key(kind) {
+            match self.queued.entry(key_index) {
+                Entry::Occupied(mut queue) => return queue.get_mut().push_back(operation),
+                Entry::Vacant(free) => free.insert(VecDeque::new()),
+            };
         }
         self.send(operation, lane, now);
     }
 
-    /// Handles timed-out requests: retries or fails each one. Any reply that arrives for them later is dropped.
-    fn expire(&mut self, now: u64) {
-        if now < self.expiry_at {
-            return;
-        }
-        self.expiry_at = now + TICK.as_nanos() as u64;
-        let patience = ANSWERS_AFTER_INTERRUPT.as_nanos() as u64;
-        let is_over = self.plan.interrupted_at.get().is_some_and(|at| at + patience <= now);
-        for lane in 0..self.lanes.len() {
-            let Some(dialogue) = &mut self.lanes[lane].dialogue else { continue };
-            for operation in dialogue.give_up_where(|operation| operation.overdue_at <= now || is_over) {
-                self.time_out(operation, now);
-            }
-        }
-        if is_over {
-            self.abandon_calls(now);
-        }
+    fn is_queued_by_key(&self, kind: Kind) -> bool {
+        self.changer.is_some() && matches!(kind, Kind::Put | Kind::Modify | Kind::Delete)
     }
 
-    fn time_out(&mut self, operation: Operation, now: u64) {
-        let waited = Duration::from_nanos(now.saturating_sub(operation.intended));
-        self.failed(operation, &Error::NoAnswer { address: "".into(), waited }, now);
+    /// Derives a sequence number from the wall clock, so that later writes have higher numbers even across runs.
+    fn next_sequence(&mut self, now: u64) -> u64 {
+        self.sequence = (self.sequence + 1).max(self.wall_clock_at_start + now);
+        self.sequence
     }
 
     /// Refreshes the estimates of the servers' clocks.

@@ -6,11 +6,10 @@ use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 
 use super::{Lane, Operation, Worker};
-use crate::limits::BACKOFF_FIRST;
-use crate::results::tally::Kind;
+use crate::limits::{BACKOFF_FIRST, TICK};
+use crate::results::tally::{Kind, UNREACHABLE};
 use crate::transport::dialogue::Dialogue;
 use crate::workload::keys;
-use crate::workload::value::value_of;
 
 const ANSWER_GRACE_NANOS: u64 = ANSWER_GRACE.as_nanos() as u64;
 
@@ -46,10 +45,12 @@ impl Worker {
         if is_sent {
             return;
         }
-        if now >= operation.retry_until {
-            return self.end_failed(operation, "unreachable");
+        // Even with `--retry-for 0s` a new operation waits once, or a closed loop would fail new ones without end.
+        if now > operation.retry_until {
+            return self.end_failed(operation, UNREACHABLE, now);
         }
-        self.retry(operation, now + BACKOFF_FIRST.as_nanos() as u64);
+        let delay = if self.is_connected() { BACKOFF_FIRST } else { TICK };
+        self.retry(operation, UNREACHABLE, now + delay.as_nanos() as u64);
     }
 
     /// Tries to queue a request for the key with this `token`. Calls `encode` on each suitable connection, best first,
@@ -68,7 +69,7 @@ impl Worker {
         let room = if is_open_loop { self.plan.depth() } else { IN_FLIGHT_MAX };
         // Rotate the list of targets, so that each retry starts at a different one. With `--unrouted`, rotate for every
         // request, to spread the load.
-        let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt - 1 };
+        let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt as usize - 1 };
         let skipped = if turn == 0 { 0 } else { turn % groups.len().max(1) };
         for (choice, group) in groups.iter().cycle().skip(skipped).take(groups.len()).enumerate() {
             let first = group * self.lanes_per_target;
@@ -101,19 +102,24 @@ impl Worker {
 
     fn write_request(&self, operation: &Operation, key: ObjectKey, options: RequestOptions) -> DataRequest {
         let context = self.seen.get(&operation.stamp.sequence).cloned().unwrap_or_default();
-        let value = value_of(operation.stamp, &self.plan.workload.value_size, self.plan.workload.values).into();
-        let Some(client) = self.changer else { return DataRequest::Put { key, options, context, value } };
+        let written = (operation.kind != Kind::Delete).then(|| self.plan.value(operation.stamp, operation.content));
+        let options = RequestOptions { ttl: written.as_ref().and_then(|(_, ttl)| *ttl), ..options };
+        let (client, action) = match (self.changer, written) {
+            (None, Some((value, _))) => return DataRequest::Put { key, options, context, value: value.into() },
+            (None, None) => return DataRequest::Delete { key, options, context },
+            (Some(client), Some((value, _))) => (client, Action::Put(value.into())),
+            (Some(client), None) => (client, Action::Delete),
+        };
         let (number, since) = (operation.stamp.sequence, self.routing.epoch());
-        let (condition, action) = (Condition::Always, Action::Put(value));
-        let change = Box::new(Change { client, number, since, context, condition, action });
+        let change = Box::new(Change { client, number, since, context, condition: Condition::Always, action });
         DataRequest::Change { key, options, change }
     }
 
-    /// True for a put, and for a read-modify-write whose read has completed.
+    /// True for a write, and for a read-modify-write whose read has completed.
     pub(super) fn is_writing(&self, operation: &Operation) -> bool {
         match operation.kind {
-            Kind::Get => false,
-            Kind::Put => true,
+            Kind::Get | Kind::BatchGet => false,
+            Kind::Put | Kind::Delete | Kind::BatchPut => true,
             Kind::Modify => self.seen.contains_key(&operation.stamp.sequence),
         }
     }

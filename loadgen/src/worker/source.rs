@@ -1,139 +1,137 @@
 //! Chooses the next operation of one thread, and its key.
 
-use std::sync::Arc;
+use core::ops::Range;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, PoisonError};
 
-use ahash::AHashSet;
+use ahash::AHashMap;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+use crate::limits::KEYS_TAKEN;
 use crate::plan::{Plan, Work};
+use crate::random;
+use crate::record::expected::Expected;
 use crate::results::tally::Kind;
+use crate::workload::part::Part;
 
 #[derive(Debug)]
-pub(super) struct OperationSource {
+pub(crate) struct OperationSource {
     plan: Arc<Plan>,
-    thread: u64,
+    /// Used for nothing that depends on timing, so that a seed repeats the operations.
     random: SmallRng,
-    /// This thread's position in the list of keys. Used by the commands `load` and `verify`, which visit every key
-    /// once.
-    cursor: u64,
+    /// This thread inserts these keys.
+    own: Part,
+    /// This thread overwrites and deletes these keys. It reads all.
+    written: Part,
     /// The number of inserts that this thread has started.
-    inserts: u64,
-    /// The high-water mark of this thread's finished inserts: the highest finished insert number plus one. Inserts are
-    /// numbered from 0.
+    pub(crate) inserts: u64,
+    /// The highest number of a finished insert, plus one.
     inserted: u64,
-    /// Whether each key may have only one write in flight. This is required if writes are logged for verification
-    /// (`--record`), or if the keyspace holds registers.
-    has_exclusive_writes: bool,
-    /// The indices of the keys with a write in progress. Used only if `has_exclusive_writes` is true.
-    written: AHashSet<u64>,
+    /// The steps of `load` or `verify` that this thread has taken and not begun.
+    steps: Range<u64>,
+    /// With `--resume`, the steps that have begun and not succeeded.
+    unfinished: BTreeSet<u64>,
+    /// What the keys that are being verified may hold.
+    pub(super) expected: AHashMap<u64, Expected>,
+    /// The error that has ended the reading of the record.
+    pub(crate) error: Option<io::Error>,
 }
-
-/// Maximum number of attempts to draw a key that has no write in progress. If all fail, the operation becomes a get.
-const DRAWS_MAX: usize = 16;
 
 impl OperationSource {
     pub(super) fn new(plan: Arc<Plan>, thread: usize, has_registers: bool) -> OperationSource {
-        let (random, thread, has_exclusive_writes) =
-            (plan.random(thread), thread as u64, has_registers || plan.is_recording());
+        let own = plan.part_of_thread(thread);
+        // Threads that shared a register would measure their conflicts.
+        let has_own_keys = has_registers && own.among(plan.workload.keys.get()) != 0;
+        let first = plan.pass().map_or(0, |pass| pass.skipped);
         OperationSource {
+            random: random::stream(plan.seed, own.index),
+            own,
+            written: if has_own_keys { own } else { plan.common.part },
+            inserts: plan.earlier_inserts,
+            inserted: plan.earlier_inserts,
+            steps: first..first,
+            unfinished: BTreeSet::new(),
+            expected: AHashMap::new(),
+            error: None,
             plan,
-            thread,
-            random,
-            cursor: thread,
-            inserts: 0,
-            inserted: 0,
-            has_exclusive_writes,
-            written: AHashSet::new(),
         }
     }
 
-    /// Returns the next operation's kind and key index. Returns `None` once the `load` or `verify` command has visited
-    /// all keys.
+    /// Returns the next operation's kind and key index, or `None` once `load` or `verify` has no more keys.
     pub(super) fn next(&mut self) -> Option<(Kind, u64)> {
-        let places = match &self.plan.work {
+        let (kind, pass) = match &self.plan.work {
             Work::Run(..) => return Some(self.draw_operation()),
-            Work::Load => self.plan.workload.keys.get(),
-            Work::Verify { keys, .. } => keys.len() as u64,
+            Work::Load { pass, .. } => (Kind::Put, pass),
+            Work::Verify { pass, record: None, .. } => (Kind::Get, pass),
+            Work::Verify { pass, record: Some(record), .. } => {
+                // The step is taken under the lock, because the record is read in order.
+                let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
+                let taken = record.take(pass.position(pass.take(1).next()?, self.plan.seed));
+                let (key_index, expected) = taken.map_err(|error| self.error = Some(error)).ok()?;
+                self.expected.insert(key_index, expected);
+                return Some((Kind::Get, key_index));
+            }
         };
-        let place = self.visit(places)?;
-        Some(match &self.plan.work {
-            Work::Run(..) | Work::Load => (Kind::Put, place),
-            Work::Verify { keys, .. } => (Kind::Get, keys[place as usize]),
-        })
+        if self.steps.is_empty() {
+            self.steps = pass.take(KEYS_TAKEN);
+        }
+        let step = self.steps.next()?;
+        if self.plan.resume().is_some() {
+            self.unfinished.insert(step);
+        }
+        Some((kind, self.plan.common.part.key(pass.position(step, self.plan.seed))))
     }
 
     fn draw_operation(&mut self) -> (Kind, u64) {
-        let shares = self.plan.workload.operations.0;
+        let shares = &self.plan.workload.operations.0;
         let mut dice: f64 = self.random.random();
-        for (kind, share) in [(Kind::Get, shares.get), (Kind::Put, shares.put), (Kind::Modify, shares.modify)] {
-            if dice < share {
-                let is_exclusive = kind != Kind::Get && self.has_exclusive_writes;
-                let key_index = if is_exclusive { self.own_key() } else { Some(self.draw()) };
-                return key_index.map_or_else(|| (Kind::Get, self.draw()), |key_index| (kind, key_index));
-            }
-            dice -= share;
+        if dice < shares.insert {
+            self.inserts += 1;
+            return (Kind::Put, self.new_key(self.inserts - 1));
         }
-        if shares.insert == 0.0 {
-            // Only floating-point rounding can lead here: the workload has no inserts, so the other fractions should
-            // add up to 1. Fall back to a get.
-            return (Kind::Get, self.draw());
-        }
-        self.inserts += 1;
-        (Kind::Put, self.new_key(self.inserts - 1))
+        dice -= shares.insert;
+        let kind = Kind::ALL.into_iter().find(|kind| {
+            dice -= shares.of_existing_keys(*kind);
+            dice < 0.0
+        });
+        // The shares may add up to a little less than 1.
+        let kind = kind.unwrap_or(Kind::Get);
+        (kind, self.draw_key(kind))
     }
 
-    fn draw(&mut self) -> u64 {
+    pub(super) fn draw_key(&mut self, kind: Kind) -> u64 {
         let Work::Run(_, keys) = &self.plan.work else { unreachable!("only runs draw keys") };
-        let (count, place) = (self.plan.workload.keys.get(), keys.draw(self.inserted, &mut self.random));
-        if place < count { place } else { self.new_key(place - count) }
+        let (count, drawn) = (self.plan.workload.keys.get(), keys.draw(self.inserted, &mut self.random));
+        match drawn.checked_sub(count) {
+            Some(insert) => self.new_key(insert),
+            None if kind.writes() => self.written.neighbour(drawn, count),
+            None => drawn,
+        }
     }
 
-    /// Returns the index of the new key for this thread's `insert`-th insert. Each thread inserts different keys, so
-    /// the threads need no coordination.
+    /// The seed for the value of the next write. In a load it does not depend on the thread that gets the key.
+    pub(super) fn draw_content(&mut self) -> u64 {
+        if self.plan.run().is_some() { self.random.random() } else { self.plan.seed }
+    }
+
+    /// Returns the index of the key of this thread's `insert`-th insert.
     fn new_key(&self, insert: u64) -> u64 {
-        let threads = self.plan.threads() as u64;
-        (self.plan.workload.keys.get().div_ceil(threads) + insert) * threads + self.thread
+        self.own.key(self.own.among(self.plan.workload.keys.get()) + insert)
     }
 
-    /// Picks a random key for an exclusive write, and marks it as being written. The key belongs to this thread and has
-    /// no other write in progress. Returns `None` if several tries find no such key.
-    fn own_key(&mut self) -> Option<u64> {
-        let (threads, count) = (self.plan.threads() as u64, self.plan.workload.keys.get());
-        for _ in 0..DRAWS_MAX {
-            let drawn = self.draw();
-            // Replace the random key with a neighbouring one that this thread owns. Keys inserted during the run
-            // (`drawn >= count`) already belong to this thread.
-            let key_index = if drawn < count { drawn - drawn % threads + self.thread } else { drawn };
-            let is_there = key_index < count || key_index == drawn;
-            if is_there && self.written.insert(key_index) {
-                return Some(key_index);
-            }
-        }
-        None
-    }
-
-    /// Records that a write has ended. The key can then be written again, and a newly inserted key becomes eligible for
-    /// reads.
-    pub(super) fn written(&mut self, key_index: u64) {
-        self.written.remove(&key_index);
-        if let Some(later) = key_index.checked_sub(self.new_key(0)) {
-            self.inserted = self.inserted.max(later / self.plan.threads() as u64 + 1);
+    /// Notes that a put has succeeded. An inserted key can then be read.
+    pub(super) fn on_stored(&mut self, key_index: u64) {
+        if self.plan.workload.keys.get() <= key_index {
+            self.inserted = self.inserted.max((key_index - self.new_key(0)) / self.own.count + 1);
+        } else if !self.unfinished.is_empty() {
+            self.unfinished.remove(&(key_index / self.plan.common.part.count));
         }
     }
 
-    /// Returns this thread's next position in a list of `count` keys, or `None` at the end. The threads divide the
-    /// list: with n threads, each takes every n-th key.
-    fn visit(&mut self, count: u64) -> Option<u64> {
-        let place = self.cursor;
-        if place >= count {
-            return None;
-        }
-        self.cursor += self.plan.threads() as u64;
-        Some(place)
-    }
-
-    pub(super) fn random(&mut self) -> &mut SmallRng {
-        &mut self.random
+    /// With `--resume`, this thread has finished all of its steps before this one.
+    pub(crate) fn finished_before(&self) -> u64 {
+        self.unfinished.first().copied().unwrap_or(self.steps.start)
     }
 }

@@ -5,14 +5,16 @@
 use core::fmt;
 use core::num::NonZeroU64;
 use core::str::FromStr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rondo_command_line::{TextFileError, expand_home, name_odd_character, read_text_file};
+use rondo_protocol::limits::BATCH_ITEMS_MAX;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
-use super::{KeyChoice, ValueSizes};
+use super::{KeyChoice, Ttl, ValueSizes, Weighted};
 use crate::limits::WORKLOAD_BYTES_MAX;
+use crate::results::tally::Kind;
 
 /// The built-in workloads by name. YCSB workload E is missing, because it needs range scans, which rondo does not
 /// support.
@@ -29,10 +31,16 @@ const PRESETS: [(&str, &str); 5] = [
 pub(crate) struct WorkloadFile {
     /// The number of keys before any inserts.
     pub(crate) keys: NonZeroU64,
+    pub(crate) keys_file: Option<PathBuf>,
     #[serde(deserialize_with = "from_text")]
     pub(crate) distribution: KeyChoice,
     #[serde(deserialize_with = "from_text")]
-    pub(crate) value_size: ValueSizes,
+    pub(crate) value_size: Weighted<ValueSizes>,
+    #[serde(deserialize_with = "from_text")]
+    pub(crate) ttl: Weighted<Ttl>,
+    /// The number of keys in a batch.
+    #[serde(deserialize_with = "batch_size")]
+    pub(crate) batch_size: usize,
     pub(crate) values: ValueKind,
     pub(crate) operations: Mix,
 }
@@ -55,7 +63,7 @@ pub(crate) struct Mix(pub(crate) Shares);
 /// The operation mix as written in a workload file, not yet validated. Each field is the fraction of operations of one
 /// kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct Shares {
     pub(crate) get: f64,
     /// The fraction of operations that write a key without reading it first.
@@ -63,6 +71,36 @@ pub(crate) struct Shares {
     pub(crate) insert: f64,
     /// Read-modify-write: a get, then a put with its context. Counts as one operation.
     pub(crate) modify: f64,
+    pub(crate) delete: f64,
+    pub(crate) batch_get: f64,
+    pub(crate) batch_put: f64,
+}
+
+impl Shares {
+    /// The share of a kind without the inserts, which results count as puts.
+    pub(crate) fn of_existing_keys(&self, kind: Kind) -> f64 {
+        match kind {
+            Kind::Get => self.get,
+            Kind::Put => self.put,
+            Kind::Modify => self.modify,
+            Kind::Delete => self.delete,
+            Kind::BatchGet => self.batch_get,
+            Kind::BatchPut => self.batch_put,
+        }
+    }
+
+    fn named(self) -> [(&'static str, f64); 7] {
+        let Shares { get, put, insert, modify, delete, batch_get, batch_put } = self;
+        [
+            ("get", get),
+            ("put", put),
+            ("insert", insert),
+            ("modify", modify),
+            ("delete", delete),
+            ("batch-get", batch_get),
+            ("batch-put", batch_put),
+        ]
+    }
 }
 
 impl Default for WorkloadFile {
@@ -70,7 +108,10 @@ impl Default for WorkloadFile {
         WorkloadFile {
             keys: NonZeroU64::new(100_000).expect("not 0"),
             distribution: KeyChoice::Uniform,
-            value_size: ValueSizes::Fixed(1024),
+            value_size: Weighted::one(ValueSizes::Fixed(1024)),
+            keys_file: None,
+            ttl: Weighted::one(Ttl(None)),
+            batch_size: 10,
             values: ValueKind::Random,
             operations: Mix::of_reads(0.9),
         }
@@ -88,13 +129,11 @@ impl TryFrom<Shares> for Mix {
     type Error = String;
 
     fn try_from(shares: Shares) -> Result<Mix, String> {
-        let Shares { get, put, insert, modify } = shares;
-        let all = [get, put, insert, modify];
+        let all = shares.named().map(|(_, share)| share);
         let sum: f64 = all.iter().sum();
         if all.iter().any(|share| !(0.0..=1.0).contains(share)) || (sum - 1.0).abs() > 1e-6 {
             return Err(format!(
-                "the shares of `get`, `put`, `insert` and `modify` must be from 0 to 1 and add up to 1; these add up \
-                 to {}",
+                "the shares of the operations must be from 0 to 1 and add up to 1; these add up to {}",
                 (sum * 1e6).round() / 1e6
             ));
         }
@@ -105,8 +144,7 @@ impl TryFrom<Shares> for Mix {
 /// Formats the mix like `get 50%, put 50%`.
 impl fmt::Display for Mix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Shares { get, put, insert, modify } = self.0;
-        let named = [("get", get), ("put", put), ("insert", insert), ("modify", modify)];
+        let named = self.0.named();
         let present = named.iter().filter(|(_, share)| *share > 0.0);
         let words: Vec<String> =
             present.map(|(name, share)| format!("{name} {}%", (share * 1e6).round() / 1e4)).collect();
@@ -123,6 +161,13 @@ fn from_text<'de, T: FromStr<Err = String>, D: Deserializer<'de>>(deserializer: 
     text.parse().map_err(D::Error::custom)
 }
 
+fn batch_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
+    match usize::deserialize(deserializer)? {
+        size @ 1..=BATCH_ITEMS_MAX => Ok(size),
+        _ => Err(D::Error::custom(format!("a batch has 1 to {BATCH_ITEMS_MAX} keys"))),
+    }
+}
+
 impl FromStr for WorkloadFile {
     type Err = String;
 
@@ -131,7 +176,8 @@ impl FromStr for WorkloadFile {
         if let Some((_, text)) = PRESETS.iter().find(|(preset, _)| *preset == name) {
             return toml::from_str(text).map_err(|error| error.to_string());
         }
-        let text = read_text_file(&expand_home(Path::new(name))?, WORKLOAD_BYTES_MAX).map_err(|error| match error {
+        let path = expand_home(Path::new(name))?;
+        let text = read_text_file(&path, WORKLOAD_BYTES_MAX).map_err(|error| match error {
             TextFileError::Io(error) => {
                 let presets = PRESETS.map(|(preset, _)| preset).join(", ");
                 format!(
@@ -141,11 +187,22 @@ impl FromStr for WorkloadFile {
             }
             error => error.to_string(),
         })?;
-        toml::from_str(&text).map_err(|error| {
+        let mut workload: WorkloadFile = toml::from_str(&text).map_err(|error| {
             let place = error.span().and_then(|span| text.get(span));
             let hint = place.or(Some(&text)).and_then(name_odd_character);
             format!("{error}{}", hint.unwrap_or_default())
-        })
+        })?;
+        let settings: toml::Table = toml::from_str(&text).map_err(|error| error.to_string())?;
+        if settings.is_empty() {
+            return Err("the file has no settings; omit --workload for the default workload".to_owned());
+        }
+        if let Some(keys_file) = &mut workload.keys_file {
+            if settings.contains_key("keys") {
+                return Err("`keys-file` gives the number of keys: remove `keys`".to_owned());
+            }
+            *keys_file = path.parent().unwrap_or(&path).join(expand_home(keys_file)?);
+        }
+        Ok(workload)
     }
 }
 
@@ -171,7 +228,7 @@ mod tests {
         let workload: WorkloadFile = toml::from_str("keys = 7\nvalue-size = \"10-20\"").expect("valid");
         let wanted = WorkloadFile {
             keys: NonZeroU64::new(7).expect("not 0"),
-            value_size: ValueSizes::Between(10, 20),
+            value_size: Weighted::one(ValueSizes::Between(10, 20)),
             ..WorkloadFile::default()
         };
         assert_eq!(workload, wanted);
@@ -188,6 +245,8 @@ mod tests {
         check("[operations]\nget = 1.5\nput = -0.5", "from 0 to 1");
         check("[operations]\nscan = 1.0", "unknown field `scan`");
         check("values = \"xml\"", "expected `random` or `json`");
+        check("batch-size = 0", "1 to 1024");
+        check("ttl = 60", "a number and a unit");
         check("keys = ", "line 1");
     }
 

@@ -1,7 +1,10 @@
 //! The names of the keys: a prefix, a number of twelve digits, and with `--ring-share` three letters.
+//! The keys of `--keys-file` take the first numbers.
 
 use bytes::Bytes;
 use rondo_protocol::ring::{ObjectKey, Token};
+
+use super::key_file::KeyFile;
 
 /// Minimum number of digits in a key's number.
 const DIGITS: usize = 12;
@@ -17,6 +20,8 @@ pub(crate) struct Keys {
     start: Vec<u8>,
     /// With `--ring-share`, the last token that a key may have.
     last_token: Option<Token>,
+    prefix_bytes: usize,
+    pub(crate) file: KeyFile,
 }
 
 impl Keys {
@@ -29,13 +34,18 @@ impl Keys {
         }
         let length = (keyspace.len() as u16).to_le_bytes();
         let last_token = ring_share.map(|share| Token((share * u128::MAX as f64) as u128 - 1));
-        Ok(Keys { start: [&length, keyspace.as_bytes(), prefix.as_bytes()].concat(), last_token })
+        let start = [&length, keyspace.as_bytes(), prefix.as_bytes()].concat();
+        Ok(Keys { start, last_token, prefix_bytes: prefix.len(), file: KeyFile::default() })
     }
 
     /// Overwrites `routed` with key number `index`, prefixed with its keyspace as in `ObjectKey`.
     pub(crate) fn write(&self, index: u64, routed: &mut Vec<u8>) {
         routed.clear();
         routed.extend_from_slice(&self.start);
+        if let Some(name) = self.file.name(index) {
+            routed.truncate(self.start.len() - self.prefix_bytes);
+            return routed.extend_from_slice(name.as_bytes());
+        }
         if index < 10u64.pow(DIGITS as u32) {
             let (mut digits, mut rest) = ([b'0'; DIGITS], index);
             for digit in digits.iter_mut().rev() {

@@ -1,8 +1,8 @@
 //! Schedules the send times of requests for a run at a fixed rate (open loop).
 //!
 //! Send times are fixed in advance, regardless of the server's speed. Latency is measured from the scheduled time.
-//! Overdue requests are sent in order and never skipped. This avoids coordinated omission, where a load generator hides
-//! delays by waiting for slow replies before it sends more.
+//! Overdue requests are sent in order, or counted as failed. This avoids coordinated omission, where a load generator
+//! hides delays by waiting for slow replies before it sends more.
 //!
 //! This module is pure: callers pass in the time and the random number generator. Times are in nanoseconds since the
 //! start of the run.
@@ -62,6 +62,14 @@ impl Pacing {
             Arrivals::Poisson => self.due + random.sample::<f64, _>(Exp1) * self.interval,
         };
         Some(intended)
+    }
+
+    /// Drops the requests that are due before `until`, and returns their number. For random arrivals it is an estimate.
+    pub(crate) fn skip_before(&mut self, until: u64) -> u64 {
+        let count = until.checked_sub(1).map_or(0, |last| self.backlog(last));
+        self.taken += count;
+        self.due += count as f64 * self.interval;
+        count
     }
 
     /// Estimates the number of requests that are due but not yet taken.

@@ -2,26 +2,29 @@
 //!
 //! A value starts with three little-endian `u64` fields: the XXH3-64 checksum of the rest of the value, the key index,
 //! and the write's sequence number. Filler bytes follow. They are pseudo-random, so that no layer can compress them.
-//! They are derived from the key and the sequence number, so that a value can be generated again. Values that
+//! They are derived from the seed, so that a value can be generated again. Values that
 //! compress have another form: see [`json`].
 
 mod json;
 
 use rand::RngExt;
+use rand::rngs::SmallRng;
 use twox_hash::XxHash3_64;
 
 use crate::limits::STAMP_BYTES;
-use crate::random;
-use crate::workload::{ValueKind, ValueSizes};
+use crate::workload::ValueKind;
 
 /// The header of a value, which identifies its write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Stamp {
     /// The index of the key under which the value was written.
     pub(crate) key_index: u64,
-    /// The write's sequence number, which increases with each write of a key.
+    /// The write's sequence number, which is its start in nanoseconds since 1970, or [`UNDATED`].
     pub(crate) sequence: u64,
 }
+
+/// The sequence number in values that `--seed` repeats byte for byte.
+pub(crate) const UNDATED: u64 = 0;
 
 /// Why a key failed verification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,6 +40,8 @@ pub(crate) enum Wrong {
     Overwritten,
     /// The value is intact, but was written for another key.
     OfOtherKey,
+    /// The get failed, or was not sent.
+    Unread,
 }
 
 impl Wrong {
@@ -48,16 +53,14 @@ impl Wrong {
             Wrong::Damaged => "damaged",
             Wrong::Overwritten => "overwritten",
             Wrong::OfOtherKey => "of_other_key",
+            Wrong::Unread => "unread",
         }
     }
 }
 
-/// Generates the value for one write, identified by the key index and sequence number in `stamp`. Its size is drawn
-/// from `sizes`. A value too short for the verification header holds only random bytes, and one too short for a JSON
-/// document is of the random kind.
-pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes, kind: ValueKind) -> Vec<u8> {
-    let mut random = random::stream(stamp.key_index, stamp.sequence);
-    let bytes = sizes.draw(&mut random);
+/// Generates the value of one write. A value too short for the stamp holds only random bytes, and one too short for a
+/// JSON document is of the random kind.
+pub(crate) fn value_of(stamp: Stamp, bytes: usize, kind: ValueKind, mut random: SmallRng) -> Vec<u8> {
     if kind == ValueKind::Json && json::BYTES_MIN <= bytes {
         return json::document(stamp, bytes, &mut random);
     }
@@ -110,11 +113,11 @@ mod tests {
     const STAMP: Stamp = Stamp { key_index: 7, sequence: 9 };
 
     fn value(bytes: usize) -> Vec<u8> {
-        value_of(STAMP, &ValueSizes::Fixed(bytes), ValueKind::Random)
+        value_of(STAMP, bytes, ValueKind::Random, crate::random::stream(7, 9))
     }
 
     fn document(bytes: usize) -> Vec<u8> {
-        value_of(STAMP, &ValueSizes::Fixed(bytes), ValueKind::Json)
+        value_of(STAMP, bytes, ValueKind::Json, crate::random::stream(7, 9))
     }
 
     #[test]

@@ -1,0 +1,183 @@
+//! The result of one measurement, and its verdict.
+//!
+//! A result file carries the summary without loss. The sum of the summaries of several machines is therefore judged and
+//! printed by the same code as that of one.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::results::own_cost::OwnCost;
+use crate::results::slo::{Period, Score, Slo, Verdict};
+use crate::results::stalls::Stalls;
+use crate::results::tally::Tally;
+use crate::results::timeline::Timeline;
+use crate::workload::part::Part;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    pub(crate) setup: Setup,
+    pub(crate) part: Part,
+    /// `None` for merged parts with different seeds.
+    pub(crate) seed: Option<u64>,
+    pub(crate) is_interrupted: bool,
+    pub(crate) tally: Tally,
+    pub(crate) windows: Windows,
+    /// The measured period, extended to the last operation that succeeded.
+    pub(crate) took: Duration,
+    /// The CPU time that the servers used during the measured period.
+    pub(crate) server_cpu: Option<Duration>,
+    pub(crate) own_cost: OwnCost,
+    pub(crate) stalls: Stalls,
+    pub(crate) timeline: Timeline,
+    /// The keys that `load --resume` had written before this process.
+    pub(crate) skipped: u64,
+    /// The most keys that a thread has inserted, in this trial and those before it.
+    #[serde(skip)]
+    pub(crate) inserts: u64,
+}
+
+/// The description of a measurement. It is the same for all parts.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Setup {
+    pub(crate) verb: Verb,
+    pub(crate) title: String,
+    /// Further options that change the meaning of a result, by name.
+    pub(crate) options: BTreeMap<String, String>,
+    pub(crate) objectives: Vec<Slo>,
+    pub(crate) window: Option<Duration>,
+    /// The offered rate of all parts together; `None` for a closed loop.
+    pub(crate) rate: Option<f64>,
+    pub(crate) through_client: bool,
+    pub(crate) is_redis: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Verb {
+    Run,
+    Load,
+    Verify,
+}
+
+/// For each window of `--slo-window`, the number of operations that ended in it and the score of each objective.
+#[derive(Default, Debug, Serialize, Deserialize)]
+pub(crate) struct Windows(Vec<(u64, Vec<Score>)>);
+
+impl Windows {
+    pub(crate) fn push(&mut self, objectives: &[Slo], tally: &Tally) {
+        self.0.push((tally.total(), objectives.iter().map(|slo| slo.score(tally)).collect()));
+    }
+
+    pub(crate) fn add(&mut self, other: Windows) {
+        let mut more = other.0.into_iter();
+        for ((total, scores), (more_total, more_scores)) in self.0.iter_mut().zip(&mut more) {
+            *total += more_total;
+            scores.iter_mut().zip(more_scores).for_each(|(sum, score)| *sum += score);
+        }
+        self.0.extend(more);
+    }
+}
+
+impl Setup {
+    /// Describes each way in which `other` differs.
+    pub(crate) fn differences(&self, other: &Setup) -> Vec<String> {
+        let [ours, theirs] = [self, other].map(|setup| {
+            let objectives = Vec::from_iter(setup.objectives.iter().map(|slo| &*slo.text)).join(",");
+            let window = setup.window.map(|window| format!("{window:?}")).unwrap_or_default();
+            let client = setup.through_client.to_string();
+            let more = [
+                ("the load", setup.title.clone()),
+                ("--slo", objectives),
+                ("--slo-window", window),
+                ("--client", client),
+            ];
+            let mut options = setup.options.clone();
+            options.extend(more.map(|(name, value)| (name.to_owned(), value)));
+            options
+        });
+        let pairs = ours.iter().map(|(name, ours)| (name, ours, theirs.get(name).map_or("", String::as_str)));
+        pairs
+            .filter(|(_, ours, theirs)| ours != theirs)
+            .map(|(name, ours, theirs)| format!("{name} is {ours:?} and {theirs:?}"))
+            .collect()
+    }
+}
+
+impl Summary {
+    /// Adds another part, which must not have started before this one.
+    pub(crate) fn add(&mut self, other: Summary) {
+        let later = other.timeline.started_at.saturating_sub(self.timeline.started_at);
+        self.took = self.took.max(later.saturating_add(other.took));
+        self.seed = self.seed.filter(|_| self.seed == other.seed);
+        self.is_interrupted |= other.is_interrupted;
+        self.tally.add(&other.tally);
+        self.windows.add(other.windows);
+        // The parts may have watched the same processes, or different ones.
+        self.server_cpu = None;
+        self.own_cost += other.own_cost;
+        self.stalls.add(&other.stalls);
+        self.timeline.add(other.timeline);
+        self.skipped += other.skipped;
+    }
+
+    /// Converts a count to a rate per second.
+    pub(crate) fn per_second(&self, count: u64) -> f64 {
+        if self.took.is_zero() { 0.0 } else { count as f64 / self.took.as_secs_f64() }
+    }
+
+    /// The reasons for which the measurement is missed; none if it is met.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.problems_with(|_| true)
+    }
+
+    /// Like [`Summary::problems`], with only the objectives that `counts` selects.
+    pub(crate) fn problems_with(&self, counts: impl Fn(&Slo) -> bool) -> Vec<String> {
+        let (tally, verb) = (&self.tally, self.setup.verb);
+        let (failed, wrong, damaged) = (tally.failed_total(), tally.wrong_total(), tally.damaged());
+        // One part of a small load may have nothing to do.
+        let had_work = self.part == Part::WHOLE || failed != 0;
+        let problems = [
+            (self.is_interrupted, "it was interrupted".to_owned()),
+            (had_work && tally.done_total() + self.skipped == 0, "no operation succeeded".to_owned()),
+            (damaged != 0, format!("{damaged} values were damaged")),
+            (verb == Verb::Load && failed != 0, format!("{failed} keys were not written")),
+            (wrong != 0, format!("{wrong} keys are wrong or were not read")),
+        ];
+        let verdicts = self.verdicts().into_iter().zip(self.setup.objectives.iter().cycle());
+        let objectives = verdicts.map(|(verdict, slo)| (!verdict.is_met && counts(slo), verdict.slo));
+        problems.into_iter().chain(objectives).filter_map(|(applies, problem)| applies.then_some(problem)).collect()
+    }
+
+    /// The verdict on each objective for the whole run, and then for its windows.
+    pub(crate) fn verdicts(&self) -> Vec<Verdict> {
+        let objectives = self.setup.objectives.iter();
+        let whole =
+            objectives.clone().map(|slo| slo.judge(slo.score(&self.tally), self.period(self.took), Some(&self.tally)));
+        let windows =
+            objectives.enumerate().filter_map(|(index, slo)| Some(self.judge_windows(index, slo, self.setup.window?)));
+        whole.chain(windows).collect()
+    }
+
+    fn judge_windows(&self, index: usize, slo: &Slo, length: Duration) -> Verdict {
+        let count = self.windows.0.len();
+        let mut missed = self.windows.0.iter().enumerate().filter_map(|(number, (total, scores))| {
+            let (from, score) = (length.saturating_mul(number as u32), scores.get(index).copied().unwrap_or_default());
+            let length = if number + 1 == count { self.took.saturating_sub(from) } else { length };
+            let verdict = slo.judge(score, self.period(length), None);
+            let is_met = verdict.is_met || (*total != 0 && slo.is_idle(score));
+            (!is_met).then_some((from, verdict.found))
+        });
+        let first = missed.next();
+        let found = match &first {
+            Some((from, found)) => format!("missed in {} of {count}, first from {from:?}: {found}", 1 + missed.count()),
+            None => format!("in all {count}"),
+        };
+        Verdict { slo: format!("{} in each {length:?}", slo.text), found, is_met: first.is_none() }
+    }
+
+    fn period(&self, length: Duration) -> Period {
+        Period { length, offered: self.setup.rate, parts: self.part.count }
+    }
+}
