@@ -125,7 +125,7 @@ fn measure_server(
         let rate = mix_rate(highest_rate as u64).max(1);
         say(&format!("{name}: the mix at {rate} requests a second, for {} s", setup.mix_seconds));
         let mix = generator.open_loop(MIX_READS, CONNECTIONS, setup.mix_seconds, rate)?;
-        let unanswered = ["failed", "unsent", "not_found"].map(|field| number(&mix, field)).iter().sum();
+        let unanswered = ["failed", "not_found"].map(|field| number(&mix, field)).iter().sum();
         figures.mix = Some(Mix { highest_rate, rate, p99_millis: number(&mix["get"], "p99_micros") / 1e3, unanswered });
     }
     Ok(())

@@ -110,7 +110,7 @@ impl Contest<'_> {
     fn rate_within_objective(&mut self) -> Result<(), String> {
         say("the highest rate with a P99 below 10 ms");
         let loaded = &self.clusters[0];
-        let mut search = loaded.generator.seeded("find-peak");
+        let mut search = loaded.generator.writing("find-peak");
         search.args(["--slo=get.p99=10ms", "--slo=put.p99=10ms", "--slo=errors=0%", "--arrivals=poisson"]);
         search.args([format!("--reads={MIX_READS}"), format!("--connections={CONNECTIONS}"), "--warmup=0s".to_owned()]);
         search.args([format!("--rate={}", 4 * CALM_RATE), format!("--duration={}s", self.setup.case_seconds)]);

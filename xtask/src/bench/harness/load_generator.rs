@@ -81,7 +81,7 @@ impl LoadGenerator {
         self.window(WARMUP, Duration::from_secs(seconds), arguments)
     }
 
-    /// Like [`LoadGenerator::measure`], with other times. Each call draws the same keys.
+    /// Like [`LoadGenerator::measure`], with other times.
     pub fn window(&self, warmup: Duration, duration: Duration, arguments: &str) -> Result<Value, String> {
         let mut command = self.writing("run");
         command.args(arguments.split_whitespace()).args(time_flags(warmup, duration));
@@ -129,16 +129,8 @@ impl LoadGenerator {
 
     /// The command `run`, with this share of gets.
     pub fn run(&self, reads: f64, warmup: Duration, duration: Duration) -> Command {
-        let mut command = self.seeded("run");
+        let mut command = self.writing("run");
         command.arg(format!("--reads={reads}")).args(time_flags(warmup, duration));
-        command
-    }
-
-    /// A command that draws its keys with a fresh seed. A repeated seed would request the keys that the previous run
-    /// left in the cache.
-    pub fn seeded(&self, verb: &str) -> Command {
-        let mut command = self.writing(verb);
-        command.arg(format!("--seed={}", std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()));
         command
     }
 

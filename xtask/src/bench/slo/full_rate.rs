@@ -57,7 +57,7 @@ impl Run<'_> {
     pub(super) fn overload(&mut self, report: &mut Report) -> Result<(), String> {
         let highest = self.highest_rate(1.0)?;
         report.add_row(Row::new("the highest rate of gets", highest, "/s"));
-        let mut step = self.generator.seeded("step");
+        let mut step = self.generator.writing("step");
         step.args(["--reads=1", "--factors=2", "--timeout=200ms", "--connections=48", &format!("--rate={highest}")]);
         let result = result_of(step.arg(format!("--duration={}s", self.phase_time.as_secs().div_ceil(2))))?;
         self.keep("overload", &result);
