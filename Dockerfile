@@ -9,7 +9,9 @@ ARG RONDO_REVISION
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --profile dist --locked -p rondo && strip --strip-debug -o /tmp/rondo target/dist/rondo && \
+    cargo build --profile dist --locked -p rondo -p rondo-loadgen && \
+    strip --strip-debug -o /tmp/rondo target/dist/rondo && \
+    strip --strip-debug -o /tmp/rondo-loadgen target/dist/rondo-loadgen && \
     sh packaging/lay-out-image.sh /tmp/rondo /
 
 # `cargo xtask dist` builds this stage on an empty base, with a static program. So it must not run anything.

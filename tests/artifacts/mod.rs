@@ -98,7 +98,13 @@ fn the_wheel_passes_its_tests_against_the_archive() {
 
 #[test]
 fn everything_that_names_the_version_agrees() {
-    for file in ["client/python/Cargo.toml", "packaging/kubernetes.yaml", "CHANGELOG.md", "README.md"] {
+    for file in [
+        "client/python/Cargo.toml",
+        "packaging/kubernetes.yaml",
+        "packaging/kubernetes-loadgen.yaml",
+        "CHANGELOG.md",
+        "README.md",
+    ] {
         let text = std::fs::read_to_string(file).expect("it is there");
         assert!(text.contains(env!("CARGO_PKG_VERSION")), "{file}");
     }

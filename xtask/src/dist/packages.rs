@@ -61,7 +61,9 @@ pub(super) fn deb(places: &Places) -> Result<(), String> {
 /// `rondo-VERSION-ARCH-image.tar`, for `docker load`: the last stage of the `Dockerfile`, on an empty base.
 pub(super) fn image(places: &Places) -> Result<(), String> {
     let context = places.scratch.join("image");
-    copy(places.programs.join("rondo"), context.join("rondo"), 0o755)?;
+    for program in PROGRAMS {
+        copy(places.programs.join(program), context.join(program), 0o755)?;
+    }
     let mut lay_out = Command::new("sh");
     output(lay_out.arg("packaging/lay-out-image.sh").arg(context.join("rondo")).arg(&context))?;
     let dockerfile = read("Dockerfile")?;
