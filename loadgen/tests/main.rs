@@ -5,4 +5,8 @@ extern crate rondo_time_limit;
 
 mod commands;
 mod dashboard;
+mod parts;
+mod released;
 mod support;
+mod verdicts;
+mod workloads;
