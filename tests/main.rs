@@ -3,6 +3,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod acceptance;
 mod admin_api;
 mod artifacts;
 mod backup;
