@@ -70,6 +70,24 @@ tests:
         exp_samples:
           - { labels: '{alertname="RondoBudgetBurnsSlowly", slo="latency"}', value: 1 }
 
+  - name: nine of ten requests fail slowly, in a new cluster and in a quiet one
+    interval: 1m
+    input_series:
+      - { series: 'rondo_requests_total{job="new", outcome="done"}', values: "0 1x70" }
+      - { series: 'rondo_requests_total{job="new", outcome="unknown"}', values: "0 9x70" }
+      - { series: 'rondo_request_latency_seconds_count{job="quiet"}', values: "0x59 10x10" }
+      - { series: 'rondo_request_latency_seconds_bucket{job="quiet", le="0.01"}', values: "0x59 1x10" }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{severity="page"}[70m])', eval_time: 70m, exp_samples: [] }
+
+  - name: all five requests a minute of a quiet cluster fail
+    interval: 1m
+    input_series:
+      - { series: 'rondo_requests_total{job="rondo", outcome="refused"}', values: "0+5x30" }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{severity="page"})', eval_time: 18m, exp_samples: [] }
+      - { expr: 'count(ALERTS{severity="page"})', eval_time: 24m, exp_samples: [{ labels: "{}", value: 1 }] }
+
   - name: a program sends only batches, and half of them are slow
     interval: 15s
     input_series:

@@ -36,6 +36,9 @@ groups:
         expr: >-
           (sum by (job, namespace) (rate(rondo_request_latency_seconds_count[3m]))
           - sum by (job, namespace) (rate(rondo_request_latency_seconds_bucket{le="0.01"}[3m]))) / 0.01
+      # The requests a second that miss the objective.
+      - record: rondo:missed_requests:rate3m
+        expr: rondo:budget_spent:rate3m{slo="errors"} * 0.0001 or rondo:budget_spent:rate3m{slo="latency"} * 0.01
       - record: rondo:budget_burn:5m
         expr: sum_over_time(rondo:budget_spent:rate3m[5m]) / sum_over_time(rondo:requests:rate3m[5m])
       - record: rondo:budget_burn:30m
@@ -70,10 +73,13 @@ groups:
   - name: rondo
     rules:
       # The long window shows that the burn is significant, and the short one that it is still going on.
+      # With little traffic a few requests are a high rate, so more than 100 must have missed the objective.
       - alert: RondoBudgetBurnsFast
         expr: >-
-          (rondo:budget_burn:1h > 14.4 and rondo:budget_burn:5m > 14.4)
-          or (rondo:budget_burn:6h > 6 and rondo:budget_burn:30m > 6)
+          (rondo:budget_burn:1h > 14.4 and rondo:budget_burn:5m > 14.4
+          and 60 * sum_over_time(rondo:missed_requests:rate3m[1h:1m]) > 100)
+          or (rondo:budget_burn:6h > 6 and rondo:budget_burn:30m > 6
+          and 60 * sum_over_time(rondo:missed_requests:rate3m[6h:1m]) > 100)
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: the error budget is burning fast ({{ $labels.slo }})"
