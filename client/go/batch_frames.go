@@ -86,7 +86,7 @@ func (c *call) sendFrame(ctx context.Context, f *frame) {
 		c.client.sleep(ctx, delay)
 	}
 	first, count := f.operations[0], len(f.operations)
-	pass, err := c.client.passGate(ctx, count, f.rank, c.deadline)
+	pass, err := c.client.passGate(ctx, count, f.rank, c.began, c.deadline)
 	if 0 < pass.counted && pass.counted < count {
 		f.operations, f.unsent, count = f.operations[:pass.counted], f.operations[pass.counted:], pass.counted
 	}

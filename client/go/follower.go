@@ -329,7 +329,7 @@ func (f *follower) ask(p *peer, shard uint16, name string, rank priority, r requ
 		answer := f.client.exchange(f.ctx, r, to)
 		return answer, answer.refusal()
 	}
-	return f.client.askPaced(f.ctx, rank, r, func() aim { return to })
+	return f.client.askPaced(f.ctx, rank, time.Now(), r, func() aim { return to })
 }
 
 // wait handles the requests that end next, or returns when something else is due. All earlier events must have been

@@ -69,8 +69,10 @@ type gateOutcome struct {
 
 // askPaced makes one attempt of a request that has a reply opcode of its own, and returns the reply and its error. The
 // nodes are chosen after the wait at the gate.
-func (c *Client) askPaced(ctx context.Context, rank priority, request request, to func() aim) (reply, *Error) {
-	pass, err := c.passGate(ctx, 1, rank, request.deadline)
+func (c *Client) askPaced(
+	ctx context.Context, rank priority, began time.Time, request request, to func() aim,
+) (reply, *Error) {
+	pass, err := c.passGate(ctx, 1, rank, began, request.deadline)
 	if err != nil {
 		return reply{err: err}, err
 	}
@@ -80,8 +82,10 @@ func (c *Client) askPaced(ctx context.Context, rank priority, request request, t
 	return r, err
 }
 
-// passGate waits until a frame with that many items may be sent, or else until the deadline.
-func (c *Client) passGate(ctx context.Context, items int, rank priority, deadline time.Time) (gatePass, *Error) {
+// passGate waits until a frame with that many items may be sent, or else until the deadline of its call.
+func (c *Client) passGate(
+	ctx context.Context, items int, rank priority, began, deadline time.Time,
+) (gatePass, *Error) {
 	g := &c.gate
 	if rank == exempt || !g.isActive.Load() {
 		return gatePass{generation: g.generation.Load()}, nil
@@ -91,13 +95,17 @@ func (c *Client) passGate(ctx context.Context, items int, rank priority, deadlin
 	}
 	w := gateWaiter{items, make(chan gatePass, 1)}
 	element := g.enqueue(w, rank, time.Now())
-	// In a long queue every request would be sent just before its deadline, and would spend quota in vain.
-	left := time.Until(deadline)
-	timer := time.NewTimer(left - min(lastRetryTimeMin, left/2))
+	// In a long queue every request would be sent just before its deadline, and a write would end as unknown.
+	// The reserve follows from the whole timeout, because a share of the time left would shrink with each refusal.
+	passBy := deadline.Add(-min(gateReserveMax, deadline.Sub(began)/2))
+	timer := time.NewTimer(time.Until(passBy))
 	defer timer.Stop()
 	select {
 	case pass := <-w.passes:
-		return pass, nil
+		if time.Now().Before(passBy) {
+			return pass, nil
+		}
+		g.leave(pass, gateOutcome{})
 	case <-timer.C:
 	case <-ctx.Done():
 	case <-c.life.Done():

@@ -44,7 +44,7 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 	var r reply
 	for t := (turn{1, fresh}); ; t = t.after(err) {
 		failedAt := r.peer()
-		r, err = c.client.askPaced(ctx, t.rank, request, func() aim {
+		r, err = c.client.askPaced(ctx, t.rank, c.began, request, func() aim {
 			// A cursor is the top 63 bits of a token.
 			return c.client.aimAt(cursor<<1, preference{failedAt: failedAt})
 		})

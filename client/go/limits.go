@@ -88,6 +88,8 @@ const (
 const (
 	// Longest pause after a rate refusal. It is shorter than the time for which a node saves unused quota.
 	gatePauseMax = 100 * time.Millisecond
+	// The gate passes no request in this last part of its timeout, at most half. It outlasts a slow sync.
+	gateReserveMax = time.Second
 	// The gate opens this long after the last rate refusal, which is more than the longest delay of one.
 	gateOpenAfter = 1500 * time.Millisecond
 	// A frame is cut to the window, but not below this many items. One such frame is refused in each pause, which is

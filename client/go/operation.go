@@ -82,7 +82,7 @@ func (c *call) perform(ctx context.Context, o operation) answer {
 // repeat makes the attempts of an operation. It returns the buffer, which may have grown.
 func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 	for t := (turn{1, c.rank}); ; {
-		pass, err := c.client.passGate(ctx, 1, t.rank, c.deadline)
+		pass, err := c.client.passGate(ctx, 1, t.rank, c.began, c.deadline)
 		r := reply{err: err}
 		if err == nil {
 			buffer = o.appendItem(c.appendTo(buffer[:0], o.op, c.needsTTL(o)), c.keyspace)

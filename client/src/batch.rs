@@ -119,8 +119,9 @@ async fn attempt_all(
         _ => None,
     };
     let changers: Vec<(u64, u64)> = open.iter().filter_map(changer).collect();
+    let (lane, timeout) = (options.lane, options.timeout);
     // Rounds take operations from the end of `open`. So those below the index `tried_from` have not been tried.
-    let (lane, mut attempt, mut tried_from, mut was_refused) = (options.lane, 1, usize::MAX, false);
+    let (mut attempt, mut tried_from, mut was_refused) = (1, usize::MAX, false);
     while !open.is_empty() {
         pool.refresh_if_wanted();
         let rank = match (lane, core::mem::take(&mut was_refused)) {
@@ -138,12 +139,12 @@ async fn attempt_all(
         let mut only = if chunks.len() == 1 { chunks.pop() } else { None };
         for chunk in chunks {
             let pool = pool.clone();
-            sent.spawn(async move { chunk.send(&pool, lane, rank, deadline).await });
+            sent.spawn(async move { chunk.send(&pool, lane, rank, timeout, deadline).await });
         }
         let (mut longest, mut forgotten, mut is_paid) = (Duration::ZERO, Vec::new(), None);
         loop {
             let (chunk, Attempt { answer, address, .. }) = match only.take() {
-                Some(chunk) => chunk.send(pool, lane, rank, deadline).await,
+                Some(chunk) => chunk.send(pool, lane, rank, timeout, deadline).await,
                 None => match sent.join_next().await {
                     Some(Ok(ended)) => ended,
                     Some(Err(_)) => continue,
@@ -225,8 +226,15 @@ fn take_round(open: &mut Vec<Open>, count: usize) -> Vec<Open> {
 }
 
 impl Chunk {
-    async fn send(mut self, pool: &Arc<Pool>, lane: Lane, rank: Rank, deadline: Instant) -> (Chunk, Attempt) {
-        let pass = match pool.gate.enter(self.items.len(), rank, deadline).await {
+    async fn send(
+        mut self,
+        pool: &Arc<Pool>,
+        lane: Lane,
+        rank: Rank,
+        timeout: Duration,
+        deadline: Instant,
+    ) -> (Chunk, Attempt) {
+        let pass = match pool.gate.enter(self.items.len(), rank, timeout, deadline).await {
             Ok(pass) => pass,
             Err(refusal) => return (self, Attempt::unsent(refusal)),
         };

@@ -15,6 +15,9 @@
 //! 2. Only the first waiter may pass, and each change that could let it pass wakes it.
 //! 3. Each waiter also wakes when the gate is due to open. So a call that is not polled delays the others only so long.
 //! 4. The queue has one entry for each frame whose caller is waiting, and no request data.
+//! 5. No request passes in the last part of its call's timeout, the *reserve*. In an overload the first waiter is always
+//!    the oldest that may pass, so the reserve is all the time that a node gets. It follows from the whole timeout: a
+//!    share of the time left would shrink with each refusal, until writes end as unknown.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -26,7 +29,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::error::Error;
-use crate::limits::{GATE_BATCH_ITEMS_MIN, GATE_OPENS_AFTER, GATE_PAUSE_MAX, LAST_RETRY_TIME_MIN};
+use crate::limits::{GATE_BATCH_ITEMS_MIN, GATE_OPENS_AFTER, GATE_PAUSE_MAX, GATE_RESERVE_MAX};
 use crate::mutex::lock;
 
 #[derive(Debug)]
@@ -106,20 +109,32 @@ impl Gate {
         if self.is_open() { usize::MAX } else { (lock(&self.state).half_window / 2).max(GATE_BATCH_ITEMS_MIN) }
     }
 
-    /// Waits until a frame of `items` may be sent. At `deadline` it fails with a rate refusal.
-    pub(crate) async fn enter(&self, items: usize, rank: Rank, deadline: Instant) -> Result<Pass<'_>, Error> {
+    /// Waits until a frame of `items` may be sent. Otherwise it fails with a rate refusal at `deadline`, the end of
+    /// the call's `timeout`.
+    pub(crate) async fn enter(
+        &self,
+        items: usize,
+        rank: Rank,
+        timeout: Duration,
+        deadline: Instant,
+    ) -> Result<Pass<'_>, Error> {
         let (generation, is_open) = self.phase();
         if is_open || rank == Rank::Exempt {
             return Ok(Pass { gate: self, generation, items: 0 });
         }
-        Box::pin(self.wait_until(items, rank, deadline)).await
+        Box::pin(self.wait_until(items, rank, timeout, deadline)).await
     }
 
-    async fn wait_until(&self, items: usize, rank: Rank, deadline: Instant) -> Result<Pass<'_>, Error> {
-        // In an overload the first waiter is near its deadline. A write that is sent then would end as unknown.
-        let reserve = LAST_RETRY_TIME_MIN.min(deadline.saturating_duration_since(Instant::now()) / 4);
-        match timeout_at(deadline - reserve, self.wait(items, rank)).await {
-            Ok(pass) if Instant::now() < deadline => return Ok(pass),
+    async fn wait_until(
+        &self,
+        items: usize,
+        rank: Rank,
+        timeout: Duration,
+        deadline: Instant,
+    ) -> Result<Pass<'_>, Error> {
+        let pass_by = deadline - GATE_RESERVE_MAX.min(timeout / 2);
+        match timeout_at(pass_by, self.wait(items, rank)).await {
+            Ok(pass) if Instant::now() < pass_by => return Ok(pass),
             Ok(_) | Err(_) => {}
         }
         sleep_until(deadline).await;
@@ -310,6 +325,14 @@ mod tests {
         let opens_at = pass(&gate, 1, now).expect_err("it is not the first");
         assert_eq!(opens_at, now - millis(50) + GATE_OPENS_AFTER);
         assert!(pass(&gate, 1, opens_at).is_ok() && gate.is_open());
+    }
+
+    #[test]
+    async fn a_request_does_not_pass_in_the_reserve_of_its_call() {
+        let (gate, _) = paused();
+        let enter = |left| gate.enter(1, Rank::Refused, millis(60_000), Instant::now() + millis(left));
+        assert!(enter(200).await.is_err_and(|error| error.rate_delay() == DELAY));
+        assert!(enter(25_000).await.is_ok(), "most of a long timeout can be used");
     }
 
     #[test]

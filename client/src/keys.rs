@@ -81,7 +81,7 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
     pool.deposit();
     let (ask, mut attempt, mut failed_at, mut rank) = (Ask::Keys(query), 1, None, Rank::New);
     loop {
-        let pass = pool.gate.enter(1, rank, deadline).await?;
+        let pass = pool.gate.enter(1, rank, options.timeout, deadline).await?;
         pool.refresh_if_wanted();
         let mut targets = pool.targets(cursor.token());
         pool.order(&mut targets, Preference { failed_at: failed_at.as_ref(), ..Preference::default() });

@@ -90,7 +90,7 @@ pub(super) async fn ask(
         return send(pool, target, query, deadline).await;
     }
     loop {
-        let pass = pool.gate.enter(1, rank, deadline).await?;
+        let pass = pool.gate.enter(1, rank, timeout, deadline).await?;
         let outcome = send(pool, target, query.clone(), deadline).await;
         let error = outcome.as_ref().err();
         pass.answered(matches!(error, None | Some(Error::Refused { .. })).then_some(error));

@@ -232,7 +232,7 @@ final class Call {
         if (isUrgent || cluster.gate.isOpenFor(frame.operations.size())) {
             send(frame);
         } else {
-            cluster.gate.hold(new Held(frame.operations), deadline, false);
+            cluster.gate.hold(new Held(frame.operations), began, deadline, false);
         }
     }
 
@@ -269,7 +269,7 @@ final class Call {
     private void onReply(List<Operation> sent, long generation, Reply<List<Answer>> reply, int copies) {
         informGate(sent.size(), generation, reply);
         if (reply.error() == QuotaGate.RECALLED) {
-            cluster.gate.hold(new Held(sent), deadline, false);
+            cluster.gate.hold(new Held(sent), began, deadline, false);
             return;
         }
         Retries retries = null;
@@ -373,7 +373,7 @@ final class Call {
             }
             if (!overQuota.isEmpty()) {
                 Held held = new Held(overQuota);
-                cluster.loop.schedule(now() + quotaDelay, () -> cluster.gate.hold(held, deadline, true));
+                cluster.loop.schedule(now() + quotaDelay, () -> cluster.gate.hold(held, began, deadline, true));
             }
             if (!failed.isEmpty()) {
                 cluster.loop.schedule(now() + backoff, () -> attempt(failed));

@@ -12,6 +12,7 @@ final class PacedRead<T> extends QuotaGate.Waiter {
     private final Supplier<Aim> aim;
     private final BooleanSupplier isCancelled;
     private final Consumer<Reply<T>> caller;
+    private final long began = EventLoop.now();
     /** The latest rate refusal, or null. */
     private Reply<T> refusal;
 
@@ -28,8 +29,12 @@ final class PacedRead<T> extends QuotaGate.Waiter {
         if (cluster.gate.isOpenFor(1)) {
             pass(1);
         } else {
-            cluster.gate.hold(this, request.deadline(), false);
+            hold();
         }
+    }
+
+    private void hold() {
+        cluster.gate.hold(this, began, request.deadline(), refusal != null);
     }
 
     @Override
@@ -53,9 +58,9 @@ final class PacedRead<T> extends QuotaGate.Waiter {
                 ? cluster.retryDelay(error, true, 1, request.deadline(), false)
                 : RetryPolicy.NEVER;
         if (error == QuotaGate.RECALLED) {
-            cluster.gate.hold(this, request.deadline(), refusal != null);
+            hold();
         } else if (delay != RetryPolicy.NEVER) {
-            cluster.loop.schedule(EventLoop.now() + delay, () -> cluster.gate.hold(this, request.deadline(), true));
+            cluster.loop.schedule(EventLoop.now() + delay, this::hold);
         } else {
             caller.accept(refusal != null && error != null && error.isOutOfTime() ? refusal : reply);
         }

@@ -41,10 +41,11 @@ final class QuotaGate {
         return !hasWaiters() && items <= frameItems(now());
     }
 
-    void hold(Waiter waiter, long deadline, boolean wasRefused) {
+    void hold(Waiter waiter, long began, long deadline, boolean wasRefused) {
         Set<Waiter> queue = wasRefused ? refused : fresh;
         // Under overload each waiter is near its deadline, and a write that is sent then would end as unknown.
-        waiter.passBy = deadline - Math.min(Limits.LAST_RETRY_TIME_MIN, Math.max(deadline - now(), 0) / 4);
+        // The reserve follows from the whole timeout, because a share of the time left would shrink with each refusal.
+        waiter.passBy = deadline - Math.min(Limits.QUOTA_RESERVE_MAX, Math.max(deadline - began, 0) / 2);
         waiter.expiry = loop.schedule(deadline, () -> {
             queue.remove(waiter);
             waiter.expire(lastRefusal);
