@@ -217,6 +217,16 @@ fn ask(node: SocketAddr, lines: &str) -> String {
 }
 
 #[test]
+fn a_renamed_session_keeps_its_fields_and_its_own_expiry() {
+    let cluster = TestCluster::start(1, 2);
+    let words = |lines| ask(cluster.nodes()[0].redis, lines).split_whitespace().collect::<Vec<_>>().join(" ");
+    let login = "HSET old user ada\nEXPIREAT old 4102444800\nRENAME old new\nEXISTS old\nHGET new user\nEXPIRETIME new";
+    assert_eq!(words(login), ":1 :1 +OK :0 $3 ada :4102444800 +OK");
+    let back = "RENAMENX new old\nSET plain 1\nRENAME plain old\nTTL old\nRENAME plain old";
+    assert_eq!(words(back), ":1 +OK +OK :-1 -ERR no such key +OK");
+}
+
+#[test]
 fn a_node_is_the_master_of_all_configured_names_until_it_lacks_a_majority() {
     let mut cluster = TestCluster::start_with(3, 1, "redis-master-names = [\"shop\", \"carts\"]\n");
     let node = cluster.nodes()[0].redis;

@@ -52,8 +52,19 @@ const ONE_KEY: &[&str] = &[
     "HSTRLEN K F",
     "HKEYS K",
 ];
-const OTHERS: &[&str] =
-    &["DEL K K", "EXISTS K K K", "MGET K K", "MSET K V K N", "TOUCH K K", "PING", "ECHO V", "SELECT D", "DBSIZE"];
+const OTHERS: &[&str] = &[
+    "DEL K K",
+    "EXISTS K K K",
+    "MGET K K",
+    "MSET K V K N",
+    "TOUCH K K",
+    "RENAME K K",
+    "RENAMENX K K",
+    "PING",
+    "ECHO V",
+    "SELECT D",
+    "DBSIZE",
+];
 const SCRIPTS: &[&str] =
     &["return(redis.call('EXISTS',KEYS[1]))", "redis.call('DEL',KEYS[1]);return(redis.call('APPEND',KEYS[1],'s'))"];
 const BAD_WORDS: &[&str] =

@@ -47,6 +47,8 @@ impl CommandError {
     pub const NOT_IN_MULTI: CommandError = fixed("ERR Command not allowed inside a transaction");
     pub const ABORTED: CommandError = fixed("EXECABORT Transaction discarded because of previous errors.");
     pub(crate) const NOT_IN_SCRIPT: CommandError = fixed("ERR This Redis command is not allowed from script");
+    pub(crate) const RENAME_NOT_ATOMIC: CommandError =
+        fixed("CROSSSLOT a rename uses two keys, but the setting redis-multi = \"one-key\" allows only one");
     pub const READ_ONLY_SCRIPT: CommandError = fixed("ERR Write commands are not allowed from read-only scripts.");
     pub const TRANSACTION_TOO_LONG: CommandError = fixed("ERR transaction exceeds the limit of 8388608 bytes");
 

@@ -51,7 +51,8 @@ pub use arguments::Arguments;
 pub use cluster::{ClusterNode, ClusterNodes};
 pub use command_stats::{CommandIndex, CommandStats};
 pub use commands::{
-    Flushed, Hello, InquiryTopic, KeyList, ListReply, RedisCredentials, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS,
+    Flushed, Hello, InquiryTopic, KeyList, KeyRename, ListReply, RedisCredentials, SLOWLOG_ENTRIES_MAX,
+    SLOWLOG_FROM_MICROS,
 };
 pub use error::CommandError;
 pub use expiry::{Lifetimes, Moment, TimeUnit};

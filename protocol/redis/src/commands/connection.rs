@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Flushed, InquiryTopic, KeyList, Request, inquiries};
+use super::{Flushed, InquiryTopic, KeyList, KeyRename, Request, inquiries};
 use crate::arguments::Arguments;
 use crate::commands::keys::key_of;
 use crate::decimal::integer;
@@ -12,7 +12,7 @@ use crate::reply::Protocol;
 use crate::script::ScriptTask;
 use crate::subscriptions::Subscription;
 
-/// A command that names no key, or that changes the state of the connection.
+/// A command that names no key, takes several steps, or changes the state of the connection.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ConnectionCommand {
     Ping(Option<Bytes>),
@@ -43,6 +43,7 @@ pub enum ConnectionCommand {
     /// Lists keys of the selected keyspace.
     List(KeyList),
     Flush(Flushed),
+    Rename(Box<KeyRename>),
     Script(ScriptTask),
     Wait,
     Multi,

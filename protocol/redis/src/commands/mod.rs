@@ -7,6 +7,7 @@ mod keys;
 mod lists;
 mod options;
 mod refused;
+mod rename;
 mod scripts;
 mod table;
 
@@ -19,6 +20,7 @@ pub(crate) use connection::ClientCommand;
 pub use connection::{ConnectionCommand, Hello, RedisCredentials};
 pub use inquiries::{InquiryTopic, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS};
 pub use lists::{Flushed, KeyList, ListReply};
+pub use rename::KeyRename;
 pub(crate) use scripts::parse_in_script;
 pub(crate) use table::{COMMANDS, CommandInfo, CommandKind, find, index_of};
 

@@ -141,10 +141,7 @@ const LACKING: &[(&str, &[&str])] = &[
     ("rondo has no per-value encodings", &["object"]),
     ("rondo has no HyperLogLog", &["pfadd", "pfcount", "pfdebug", "pfmerge", "pfselftest"]),
     ("rondo has scripts, but no functions", &["fcall", "fcall_ro", "function"]),
-    (
-        "it would change two keys at once, and rondo changes one at a time",
-        &["copy", "move", "msetnx", "rename", "renamenx", "swapdb"],
-    ),
+    ("it would change two keys at once, and rondo changes one at a time", &["copy", "move", "msetnx", "swapdb"]),
     (
         "rondo is administered with its own command line; see `rondo --help`",
         &[
@@ -202,7 +199,7 @@ mod tests {
     #[test]
     fn what_is_lacking_is_refused_by_name() {
         assert_eq!(told(&["XADD", "a", "*"]), "ERR unknown command 'xadd': rondo has no streams");
-        assert!(told(&["rename", "a", "b"]).starts_with("ERR unknown command 'rename': it would change two keys"));
+        assert!(told(&["copy", "a", "b"]).starts_with("ERR unknown command 'copy': it would change two keys"));
         assert_eq!(told(&["nonsense", "a", "b"]), "ERR unknown command 'nonsense', with args beginning with: 'a' 'b' ");
     }
 

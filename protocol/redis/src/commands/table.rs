@@ -1,6 +1,6 @@
 //! The table of all commands.
 
-use super::{Request, connection, hashes, inquiries, keys, lists, scripts};
+use super::{Request, connection, hashes, inquiries, keys, lists, rename, scripts};
 use crate::arguments::Arguments;
 use crate::error::CommandError;
 use crate::expiry::Moment;
@@ -157,6 +157,8 @@ pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "randomkey" 1 Read NO_KEYS, lists::random, "Returns any key.";
     "readonly" 1 Connection NO_KEYS, connection::no_arguments, "Has one copy answer reads where the last write wins.";
     "readwrite" 1 Connection NO_KEYS, connection::no_arguments, "Has reads answered as the keyspace says.";
+    "rename" 3 Write (1, 2, 1), rename::rename, "Copies a value to another key, and then deletes its key.";
+    "renamenx" 3 Write (1, 2, 1), rename::rename, "Renames a key if the new one does not exist.";
     "reset" 1 Connection NO_KEYS, connection::no_arguments, "Makes the connection as new.";
     "role" 1 Connection NO_KEYS, connection::no_arguments, "Says that this node takes writes.";
     "scan" -2 Read NO_KEYS, lists::scan, "Returns a page of keys.";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Transaction;
-use crate::commands::{Flushed, Hello, InquiryTopic, KeyList, RedisCredentials};
+use crate::commands::{Flushed, Hello, InquiryTopic, KeyList, KeyRename, RedisCredentials};
 use crate::key_request::KeyRequest;
 use crate::script::ScriptTask;
 
@@ -34,6 +34,8 @@ pub enum Step {
     Inquire(InquiryTopic),
     /// Delete all keys of these databases, and reply `OK`. Later commands must not start until that is done.
     Flush(Flushed),
+    /// Move a value to another key, after all earlier commands and before all later ones.
+    Rename(Box<KeyRename>),
     /// Pass this request to the script interpreter, and reply with the result.
     Script(Arc<ScriptTask>),
     /// `WAIT`: reply with the number of other replicas that have the last write.
@@ -47,6 +49,7 @@ impl Step {
             Step::Keys(request) => request.size(),
             Step::Execute(transaction) => transaction.size(),
             Step::Watch(keys) => keys.iter().map(Bytes::len).sum(),
+            Step::Rename(rename) => rename.source.len() + rename.target.len(),
             Step::Script(task) => task.size(),
             Step::Inquire(InquiryTopic::Clients { ids: Some(ids) }) => size_of_val(&ids[..]),
             Step::Inquire(_)

@@ -171,6 +171,10 @@ impl Transaction {
             | ConnectionCommand::Inquire(_) => {
                 self.scope = TransactionScope::SeveralKeys;
             }
+            ConnectionCommand::Rename(_) => {
+                self.scope = TransactionScope::SeveralKeys;
+                return Ok(Some(KeyAccess::Write));
+            }
             ConnectionCommand::Script(task) => {
                 self.has_scripts = true;
                 task.key().into_iter().for_each(|key| self.scope.add(&self.keyspace, key));

@@ -161,7 +161,7 @@ impl RedisClient<'_> {
         if self.must_wait(&step) {
             return self.hold(Held::Step(step));
         }
-        if matches!(step, Step::Keys(_) | Step::Watch(_) | Step::Script(_) | Step::Execute(_)) {
+        if matches!(step, Step::Keys(_) | Step::Watch(_) | Step::Script(_) | Step::Execute(_) | Step::Rename(_)) {
             match self.ask_quota() {
                 QuotaDecision::Admitted => {}
                 QuotaDecision::Waits => return self.hold(Held::Step(step)),
@@ -187,7 +187,10 @@ impl RedisClient<'_> {
             (Step::Keys(request), Some(keyspace)) => return self.begin_keys(request, keyspace),
             (Step::Watch(keys), Some(keyspace)) => self.begin_watch(&keys, keyspace, view.epoch),
             (Step::List(list), Some(keyspace)) => self.begin_listing(list, keyspace, now),
-            (Step::Keys(_) | Step::Watch(_) | Step::List(_), None) => unreachable!("these steps need a keyspace"),
+            (Step::Rename(rename), Some(keyspace)) => self.begin_rename(&rename, keyspace),
+            (Step::Keys(_) | Step::Watch(_) | Step::List(_) | Step::Rename(_), None) => {
+                unreachable!("these steps need a keyspace")
+            }
             (Step::Flush(flushed), keyspace) => self.begin_flush(flushed, keyspace, view),
             (Step::Script(task), keyspace) => return self.begin_script(task, keyspace),
             (Step::Inquire(topic), _) => return self.begin_inquiry(topic),
@@ -220,7 +223,7 @@ impl RedisClient<'_> {
         match step {
             // Wait for an earlier script command, which may still be loading the script that an `EVALSHA` refers to.
             Step::Script(_) => state.task.is_some() || state.transaction.is_some() && !state.lanes.is_empty(),
-            Step::List(_) | Step::Flush(_) | Step::Inquire(_) => !state.replies.is_empty(),
+            Step::List(_) | Step::Flush(_) | Step::Rename(_) | Step::Inquire(_) => !state.replies.is_empty(),
             // The transaction may contain scripts. So, like a script, it waits for any running script, key listing or
             // flush.
             Step::Execute(_) => state.task.is_some(),

@@ -50,7 +50,7 @@ impl RedisClient<'_> {
             Step::Keys(request) => (selected, request.access()),
             Step::Watch(_) | Step::List(_) => (selected, KeyAccess::Read),
             Step::Script(task) if task.key().is_some() => (selected, KeyAccess::Read),
-            Step::Flush(Flushed::Selected) => (selected, KeyAccess::Write),
+            Step::Flush(Flushed::Selected) | Step::Rename(_) => (selected, KeyAccess::Write),
             // The permissions for the transaction's commands were already checked when they were queued.
             Step::Execute(transaction) => {
                 let TransactionScope::OneKey { keyspace, .. } = transaction.scope() else {
@@ -123,7 +123,7 @@ fn is_refused(step: &Step, read_only: &ReadOnly) -> bool {
         Step::Watch(_) | Step::List(_) => read_only.refuses_reads,
         Step::Script(task) => task.key().is_some(),
         Step::Execute(transaction) => matches!(transaction.scope(), TransactionScope::OneKey { .. }),
-        Step::Flush(_) => true,
+        Step::Flush(_) | Step::Rename(_) => true,
         _ => false,
     }
 }

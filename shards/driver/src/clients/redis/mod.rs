@@ -3,7 +3,7 @@
 //! ```text
 //! bytes ─► Parser ─► Session ─┬─► a reply ───────────────────────────────────────┬─► ReplyQueue ─► outgoing
 //!                             ├─► operations ─► lane of the key ─► one request ──┤
-//!                             ├─► a task: a script, a list of keys, a flush ─────╯
+//!                             ├─► a task: script, listing, flush or rename ──────╯
 //!                             ╰─► held: waits for earlier commands, a keyspace, or its quota
 //! ```
 //! # The rule of order
@@ -45,6 +45,7 @@ mod lists;
 mod login;
 mod monitoring;
 mod quota;
+mod rename;
 mod replies;
 mod script_call;
 mod scripts;
@@ -185,7 +186,7 @@ impl RedisConnection {
         let (follow_up, has_input) =
             (self.task.as_ref().and_then(|task| task.next.as_ref()), self.input.has_more(connection));
         let wish = match (follow_up, &self.held) {
-            (Some(FollowUp::Script(_)), _) => Wish::UrgentTurn,
+            (Some(FollowUp::Script(_) | FollowUp::Rename(_)), _) => Wish::UrgentTurn,
             _ if self.input.is_refused() && has_input => Wish::UrgentTurn,
             (Some(FollowUp::Requests(_)), _) if self.quota_since.is_none() || self.is_woken => Wish::Turn,
             _ if self.may_send(connection) && (self.room_until.is_none() || self.is_woken) => Wish::Turn,
@@ -209,6 +210,7 @@ impl RedisConnection {
             wish,
             bytes: self.input.bytes()
                 + held_bytes
+                + self.task.as_ref().map_or(0, Task::bytes)
                 + transaction_bytes
                 + self.lanes.unsent_bytes()
                 + self.replies.bytes(),

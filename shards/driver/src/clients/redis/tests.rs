@@ -6,6 +6,7 @@ mod lists;
 mod order;
 mod pipelines;
 mod quotas;
+mod rename;
 mod scripts;
 mod transactions;
 mod turns;
