@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{BackupAge, BackupSchedule};
-use rondo_shards::{Node, NodeStatus, PeriodicThread};
+use rondo_shards::{Node, NodeStatus, PeriodicThread, Phase};
 use serde_json::{Value, json};
 
 use super::record::believed;
@@ -118,6 +118,10 @@ impl Scheduler {
     }
 
     fn may_begin(&mut self, schedule: &BackupSchedule, status: &NodeStatus) -> bool {
+        // A backup ends with the node that coordinates it.
+        if status.phase != Phase::Serving {
+            return false;
+        }
         // Just after startup, wait until the node knows which members are reachable. That determines which member
         // starts the backup.
         let knows_others = BACKUP_TURN <= status.uptime || status.peers.iter().all(|peer| peer.is_up);
