@@ -5,7 +5,7 @@
 //!
 //! A node loads its settings, starts logging, opens the admin port, runs its startup checks and recovers its shards. On
 //! a signal it reports "not ready", and serves on until load balancers have noticed that. Then it finishes the requests
-//! in flight, stops the shards and exits.
+//! in flight, stops the shards and exits. For a [restart](crate::restart) it executes its program instead of exiting.
 //!
 //! This module orders the steps; other modules implement them. The admin port opens early, so that probes see a live
 //! node during recovery.
@@ -33,6 +33,9 @@ use crate::key_watch::KeyWatch;
 use crate::limits::REST_PORT;
 use crate::live_settings::LiveSettings;
 use crate::logging;
+use crate::restart::limits::RESTART_UNREADY_MIN;
+use crate::restart::member::{RESTART, Restarter};
+use crate::restart::program::InstalledProgram;
 use crate::service_manager;
 use crate::signals::{self, Hangup};
 use crate::standby::StandbyHost;
@@ -56,9 +59,19 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let lifecycle = Arc::new(Lifecycle::starting());
     let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));
     let rest_totals = Arc::new(RestTotals::default());
-    let insight = Arc::new(Insight::new(Arc::clone(&jobs), Arc::clone(&rest_totals), Some(Arc::clone(&live))));
+    // One slot is for a signal, and one for a restart.
+    let (stopper, stop) = flume::bounded(2);
+    let at_start = toml::Table::try_from(&settings.keys).expect("they are plain values");
+    let program = InstalledProgram::of_process(flags.config.clone(), at_start);
+    let restarter = Arc::new(Restarter::new(program, stopper.clone()));
+    let insight = Arc::new(Insight::new(
+        Arc::clone(&jobs),
+        Arc::clone(&rest_totals),
+        Some(Arc::clone(&live)),
+        Some(Arc::clone(&restarter)),
+    ));
     let reloaded = (Arc::clone(&lifecycle), Arc::clone(&live), Arc::clone(&insight));
-    let stop = signals::listen(Hangup::Reloads(Box::new(move || reload(&reloaded.0, &reloaded.1, &reloaded.2))))?;
+    signals::forward(Hangup::Reloads(Box::new(move || reload(&reloaded.0, &reloaded.1, &reloaded.2))), stopper)?;
 
     let names = OwnNames(settings.keys.http_hosts.clone());
     let entrance = Arc::new(HttpEntrance::new(Arc::clone(&lifecycle), names, &settings.node));
@@ -130,21 +143,51 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     announce_stop(&lifecycle, &settings, signal);
     tracing::info!(signal, limit = ?settings.drain_limit, "draining requests before shutdown; a second signal exits \
         immediately");
-    Ok(end(&lifecycle, rest, settings.drain_limit))
+    let Ending { exit, has_running_shards } = end(&lifecycle, rest, settings.drain_limit);
+    // A signal that arrives during a restart ends the process.
+    if signal == RESTART && stop.is_empty() {
+        tracing::info!("restarting with the installed program");
+        logging::flush();
+        let error = restarter.program.execute();
+        tracing::error!("{error}");
+        exit_at_once(Exit::Failed);
+    }
+    if has_running_shards {
+        exit_at_once(exit);
+    }
+    Ok(exit)
 }
 
 /// Reports that the node is not ready, and returns when load balancers have had the time to notice.
 fn announce_stop(lifecycle: &Lifecycle, settings: &Settings, signal: &str) {
     lifecycle.with_node(Node::announce_stop);
-    service_manager::notify_stop(settings.unready_period + settings.drain_limit);
-    if !settings.unready_period.is_zero() {
-        tracing::info!(signal, period = ?settings.unready_period, "not ready, but serving until load balancers have \
-            noticed; a second signal exits immediately");
-        std::thread::sleep(settings.unready_period);
+    let period = if signal == RESTART {
+        // After `STOPPING=1`, systemd would kill the restarted process at its stop timeout.
+        service_manager::notify("STATUS=restarting");
+        settings.unready_period.max(RESTART_UNREADY_MIN)
+    } else {
+        service_manager::notify_stop(settings.unready_period + settings.drain_limit);
+        settings.unready_period
+    };
+    if !period.is_zero() {
+        tracing::info!(
+            signal,
+            ?period,
+            "not ready, but serving until load balancers have \
+            noticed; a second signal exits immediately"
+        );
+        std::thread::sleep(period);
     }
 }
 
-fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
+/// The outcome of stopping the node.
+struct Ending {
+    exit: Exit,
+    has_running_shards: bool,
+}
+
+fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Ending {
+    let ended = |exit| Ending { exit, has_running_shards: false };
     let until = Instant::now() + limit;
     let rest = rest.map(RestPort::close);
     let left = lifecycle.with_node(|node| node.drain(limit)).unwrap_or(0);
@@ -155,7 +198,7 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     if left > 0 {
         tracing::warn!(left, "shutting down: the drain timeout expired with requests unanswered");
     }
-    let LifecycleStage::Serving(node) = lifecycle.enter(LifecycleStage::Stopped) else { return Exit::Failed };
+    let LifecycleStage::Serving(node) = lifecycle.enter(LifecycleStage::Stopped) else { return ended(Exit::Failed) };
     let stopped = node.stop(Duration::ZERO);
     let cut_short = left.max(stopped.cut_short);
     if cut_short > 0 {
@@ -166,16 +209,20 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
             shards = stopped.left,
             "stopped without waiting for all shards; the next start treats this shutdown as a crash"
         );
-        // Exit without running exit handlers. Shard threads are still running, and a library's cleanup code could block
-        // on them or race with them.
-        logging::flush();
-        signal_hook::low_level::exit(Exit::CutShort as i32);
+        return Ending { exit: Exit::CutShort, has_running_shards: true };
     }
     if cut_short > 0 {
-        return Exit::CutShort;
+        return ended(Exit::CutShort);
     }
     tracing::info!(clean = stopped.is_clean, "stopped");
-    Exit::Done
+    ended(Exit::Done)
+}
+
+/// Exits without running exit handlers. Shard threads may still be running, and a library's cleanup code could block on
+/// them or race with them.
+fn exit_at_once(exit: Exit) -> ! {
+    logging::flush();
+    signal_hook::low_level::exit(exit as i32)
 }
 
 /// Handles SIGHUP, and puts it on record if it changes a setting.

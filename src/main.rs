@@ -32,6 +32,7 @@ mod move_progress;
 mod operations;
 mod page;
 mod quorums;
+mod restart;
 mod service_manager;
 mod signals;
 mod standby;

@@ -17,14 +17,19 @@ pub(crate) enum Hangup {
 /// Installs the handlers for termination signals. The first signal is sent to the returned receiver; a second one
 /// terminates the process immediately.
 pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Failure> {
+    // Only one signal is ever sent, so one slot is enough.
+    let (sender, receiver) = flume::bounded(1);
+    forward(hangup, sender).map(|()| receiver)
+}
+
+/// Like [`listen`], for a channel that has other senders too. It must have a free slot for the signal.
+pub(crate) fn forward(hangup: Hangup, sender: flume::Sender<&'static str>) -> Result<(), Failure> {
     let failed = |error| Failure::new(Exit::Failed, format!("cannot listen for signals: {error}"));
     let mut signals = Signals::new(termination_signals()).map_err(failed)?;
     // `nohup` only asks that SIGHUP does not end the process.
     if matches!(hangup, Hangup::Reloads(_)) {
         signals.add_signal(SIGHUP).map_err(failed)?;
     }
-    // Only one signal is ever sent, so one slot is enough.
-    let (sender, receiver) = flume::bounded(1);
     let pass_on = move || {
         let mut ends = signals.forever().filter(|&signal| match &hangup {
             Hangup::Reloads(reload) if signal == SIGHUP => {
@@ -43,8 +48,7 @@ pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Fa
             signal_hook::low_level::exit(Exit::Interrupted as i32);
         }
     };
-    std::thread::Builder::new().name("signals".to_owned()).spawn(pass_on).map_err(failed)?;
-    Ok(receiver)
+    std::thread::Builder::new().name("signals".to_owned()).spawn(pass_on).map(drop).map_err(failed)
 }
 
 /// The signals that ask this process to stop. If SIGHUP was ignored at startup, as under `nohup`, it stays ignored.

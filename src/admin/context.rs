@@ -50,7 +50,7 @@ impl Admin {
         let lifecycle = Arc::new(Lifecycle::starting());
         let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));
         Admin {
-            insight: Arc::new(Insight::new(Arc::clone(&jobs), Arc::default(), None)),
+            insight: Arc::new(Insight::new(Arc::clone(&jobs), Arc::default(), None, None)),
             jobs,
             lifecycle,
             log_levels: crate::logging::start("off", crate::logging::LogFormat::Text),

@@ -24,6 +24,7 @@ mod order;
 mod quotas;
 pub(crate) mod refusals;
 mod replicas;
+mod restart;
 mod restore;
 mod rights;
 mod ring;
@@ -55,6 +56,7 @@ use crate::admin_api::keys::{HOT_KEYS, KEY, KEYS, VALUES};
 use crate::admin_api::log_levels::LOG_LEVELS;
 use crate::admin_api::overview::OVERVIEW;
 use crate::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
+use crate::admin_api::restart::{END_RESTART, RESTART_STATE, RESTART_STEP};
 use crate::admin_api::ring::RING;
 use crate::admin_api::space::SPACE;
 use crate::admin_api::standby::SITE;
@@ -164,6 +166,9 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         (SPACE.path, get(cluster::show_space)),
         (COMMANDS.path, get(insight::commands)),
         (RELOAD.path, post(insight::reload)),
+        (RESTART_STATE.path, get(restart::state).post(restart::plan)),
+        (RESTART_STEP.path, post(restart::step)),
+        (END_RESTART.path, post(restart::end)),
         (QUOTAS.path, get(quotas::list)),
         (LIMIT_USER.path, post(quotas::limit_user)),
         (LIMIT_KEYSPACE.path, post(quotas::limit_keyspace)),

@@ -27,6 +27,7 @@ pub(crate) mod keyspaces;
 pub(crate) mod log_levels;
 pub(crate) mod overview;
 pub(crate) mod quotas;
+pub(crate) mod restart;
 pub(crate) mod ring;
 mod route;
 pub(crate) mod space;

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::{HttpRequest, Route, backups, cluster, damage, decode, jobs, json_of, keys, keyspaces, log_levels};
-use super::{insight, overview, quotas, ring, standby, status, users};
+use super::{insight, overview, quotas, restart, ring, standby, status, users};
 use spec::{RELEASES, SPEC, fields_of, golden, resolved, schemas_of};
 
 /// Parses JSON into a type, and serializes it again.
@@ -55,6 +55,10 @@ fn checks() -> Vec<Check> {
         check("GET /cluster/space", super::space::SPACE, nothing),
         check("GET /cluster/commands", insight::COMMANDS, nothing),
         check("POST /cluster/reload", insight::RELOAD, nothing),
+        check("GET /cluster/restart", restart::RESTART_STATE, nothing),
+        check("POST /cluster/restart", restart::PLAN_RESTART, whole),
+        check("POST /cluster/restart/step", restart::RESTART_STEP, whole),
+        check("POST /cluster/restart/end", restart::END_RESTART, nothing),
         check("GET /admin/quotas", quotas::QUOTAS, nothing),
         check("POST /admin/quotas/user", quotas::LIMIT_USER, whole),
         check("POST /admin/quotas/keyspace", quotas::LIMIT_KEYSPACE, whole),

@@ -28,7 +28,7 @@ use clap_complete::Shell;
 use crate::config::ServeFlags;
 use crate::dev::DevArguments;
 pub(crate) use crate::exit::{Exit, Failure, Outcome};
-use cluster::{audit, keyspaces, members, quotas, reload, users};
+use cluster::{audit, keyspaces, quotas, reload, users};
 use connection::admin_port::AdminTarget;
 use connection::target::Target;
 use data::{batch, keys, single_key, watch};
@@ -192,9 +192,9 @@ enum Command {
     /// Check that the node on this machine answers clients, whatever its address; for health checks
     #[command(after_help = health::HELP)]
     Health(health::HealthArguments),
-    /// Show the members of the cluster, move keys to new members, or let members leave
+    /// Show the members of the cluster, move keys to new members, let members leave, or restart them
     #[command(subcommand)]
-    Cluster(members::ClusterCommand),
+    Cluster(cluster::ClusterSubcommand),
     /// List, create and change keyspaces
     #[command(subcommand)]
     Keyspace(keyspaces::KeyspaceCommand),
@@ -288,7 +288,7 @@ fn perform(command: Command) -> Outcome {
         Command::Import(arguments) => import::import(&arguments),
         Command::Export(arguments) => export::export(&arguments),
         Command::Status(arguments) => status::cluster::status(&arguments),
-        Command::Cluster(command) => members::cluster(command),
+        Command::Cluster(command) => cluster::run(command),
         Command::Keyspace(command) => keyspaces::keyspace(command),
         Command::User(command) => users::user(command),
         Command::Top(arguments) => top::top(&arguments),

@@ -14,6 +14,7 @@ mod evidence;
 pub(crate) mod hot_keys;
 pub(crate) mod load;
 mod questions;
+pub(crate) mod restart;
 mod shown_key;
 pub(crate) mod slow;
 pub(crate) mod space;
@@ -32,6 +33,7 @@ use crate::api::RestTotals;
 use crate::jobs::Jobs;
 use crate::limits::TREND_INTERVAL;
 use crate::live_settings::LiveSettings;
+use crate::restart::member::Restarter;
 use crate::supervisor::Lifecycle;
 use commands::CommandRecord;
 use questions::{Answers, Question};
@@ -43,6 +45,8 @@ pub(crate) struct Insight {
     rest: Arc<RestTotals>,
     /// `None` in tests without a node.
     settings: Option<Arc<LiveSettings>>,
+    /// `None` in tests without a node.
+    restarter: Option<Arc<Restarter>>,
     pub(crate) commands: CommandRecord,
     history: Mutex<LoadHistory>,
     trend: Mutex<trend::Trend>,
@@ -50,9 +54,14 @@ pub(crate) struct Insight {
 }
 
 impl Insight {
-    pub(crate) fn new(jobs: Arc<Jobs>, rest: Arc<RestTotals>, settings: Option<Arc<LiveSettings>>) -> Insight {
+    pub(crate) fn new(
+        jobs: Arc<Jobs>,
+        rest: Arc<RestTotals>,
+        settings: Option<Arc<LiveSettings>>,
+        restarter: Option<Arc<Restarter>>,
+    ) -> Insight {
         let (commands, history, trend, search) = Default::default();
-        Insight { jobs, rest, settings, commands, history, trend, search }
+        Insight { jobs, rest, settings, restarter, commands, history, trend, search }
     }
 
     /// Replaces the history that this node contributes to that of the cluster.

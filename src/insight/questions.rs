@@ -13,6 +13,7 @@ use crate::admin_api::insight::{RecordedCommand, SlowQuery, Unanswered};
 use crate::admin_api::json_of;
 use crate::jobs::calls::{CallKind, ask_meanwhile};
 use crate::limits::{INSIGHT_COMMAND_WITHIN, INSIGHT_WITHIN};
+use crate::restart::member::RestartCall;
 
 /// The names and fields are part of the wire format.
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -39,6 +40,7 @@ pub(super) enum Question {
         digest: Option<u64>,
     },
     Reload,
+    Restart(RestartCall),
 }
 
 pub(super) struct Answers<A> {
@@ -72,6 +74,10 @@ impl Insight {
             Question::Space => json_of(&space::of_node(node)),
             Question::Commands { news, digest } => json_of(&self.commands.exchange(news, *digest)),
             Question::Reload => json_of(&self.settings.as_ref().ok_or("the node has no settings")?.reload(Some(node))),
+            Question::Restart(call) => {
+                let restarter = self.restarter.as_ref().ok_or("the node has no program")?;
+                restarter.answer(*call, &node.status(), self.jobs.is_backing_up())?
+            }
         })
     }
 
@@ -87,7 +93,8 @@ impl Insight {
         is_asked: impl Fn(&str) -> bool,
     ) -> Answers<A> {
         // A command is worth a longer wait than a report, because its outcome is unknown otherwise.
-        let is_command = matches!(question, Question::Close { .. } | Question::Reload);
+        let is_command = matches!(question, Question::Close { .. } | Question::Reload)
+            || matches!(question, Question::Restart(call) if *call != RestartCall::State);
         self.ask_within(node, (question, if is_command { INSIGHT_COMMAND_WITHIN } else { INSIGHT_WITHIN }), is_asked)
     }
 

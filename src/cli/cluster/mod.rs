@@ -8,4 +8,24 @@ pub(super) mod members;
 pub(super) mod quotas;
 mod recovery;
 pub(super) mod reload;
+mod restart;
 pub(super) mod users;
+
+use crate::exit::Outcome;
+
+/// The subcommands of `rondo cluster`.
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum ClusterSubcommand {
+    #[command(flatten)]
+    Members(members::ClusterCommand),
+    /// Restart all members in turn with their installed programs, while the cluster serves
+    #[command(after_help = restart::HELP)]
+    Restart(restart::RestartArguments),
+}
+
+pub(super) fn run(command: ClusterSubcommand) -> Outcome {
+    match command {
+        ClusterSubcommand::Members(command) => members::cluster(command),
+        ClusterSubcommand::Restart(arguments) => restart::restart(&arguments),
+    }
+}

@@ -1,0 +1,38 @@
+//! The routes under `/cluster/restart`.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{conflict, refusal};
+use crate::admin_api::restart::{END_RESTART, PLAN_RESTART, RESTART_STATE, RESTART_STEP, RestartOrder, RestartStep};
+use crate::insight::restart::{self, NotRestarted};
+
+pub(super) async fn state(State(admin): State<Admin>) -> Response {
+    admin.ask_insight(|it, node| RESTART_STATE.respond(&restart::state(it, node))).await
+}
+
+pub(super) async fn plan(State(admin): State<Admin>, Order(order): Order<RestartOrder>) -> Response {
+    admin.ask_insight(move |it, node| restart::plan(it, node, order).map(|plan| PLAN_RESTART.respond(&plan))).await
+}
+
+pub(super) async fn step(State(admin): State<Admin>, Order(step): Order<RestartStep>) -> Response {
+    admin.ask_insight(move |it, node| restart::take_step(it, node, &step).map(|()| RESTART_STEP.respond(&step))).await
+}
+
+pub(super) async fn end(State(admin): State<Admin>) -> Response {
+    admin.ask_insight(|it, node| restart::set_unfinished(it, node, false).map(|all| END_RESTART.respond(&all))).await
+}
+
+impl IntoResponse for NotRestarted {
+    fn into_response(self) -> Response {
+        let refusal = match self {
+            NotRestarted::Refused(why) => conflict(why),
+            NotRestarted::Waits(why) => refusal(StatusCode::SERVICE_UNAVAILABLE, why),
+            NotRestarted::Unknown(why) => refusal(StatusCode::GATEWAY_TIMEOUT, why),
+        };
+        refusal.into_response()
+    }
+}
