@@ -55,6 +55,7 @@ mod redis_suites;
 mod registers;
 mod released;
 mod rest;
+mod restart;
 mod restore;
 mod scripts;
 mod self_signed;

@@ -1,0 +1,211 @@
+//! `rondo cluster restart` with real nodes.
+
+use std::fs;
+use std::net::TcpListener;
+use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use rustix::process::Signal;
+
+use crate::released::{released, unpack_program};
+use crate::support::account::{Account, Load, patient};
+use crate::support::{SOON, TestCluster, TestNode, eventually, http_json, json_of, spawn};
+
+const RONDO: &str = env!("CARGO_BIN_EXE_rondo");
+const REFUSED: i32 = 3;
+const STOPPED: i32 = 6;
+
+fn restart(cluster: &TestCluster, flags: &[&str]) -> Output {
+    cluster.nodes()[0].order(&[&["cluster", "restart"], flags].concat())
+}
+
+#[track_caller]
+fn expect(output: Output, exit: i32, words: &str) {
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.code() == Some(exit) && said.contains(words), "{}: {said}", output.status);
+}
+
+/// How often each node has executed its program again.
+fn restarts(cluster: &TestCluster) -> Vec<usize> {
+    cluster.nodes().iter().map(|node| node.log().matches("restarting with the installed program").count()).collect()
+}
+
+/// Points the cluster's link at `program`, and returns the link.
+fn install(cluster: &TestCluster, program: impl AsRef<Path>) -> PathBuf {
+    let [link, new] = ["rondo", "rondo.new"].map(|name| cluster.directory.path().join(name));
+    symlink(program, &new).and_then(|()| fs::rename(&new, &link)).expect("the directory is ours");
+    link
+}
+
+/// Gives a node a file of settings of its own. Returns a function that puts lines before the common ones.
+fn own_settings(cluster: &mut TestCluster, index: usize) -> impl Fn(&str) + use<> {
+    let [common, own] = ["keyspaces.toml", "own.toml"].map(|name| cluster.directory.path().join(name));
+    cluster.node(index).set("--config", own.to_str().expect("the path is text"));
+    let common = fs::read_to_string(common).expect("it was written");
+    move |lines| fs::write(&own, format!("{lines}\n{common}")).expect("the directory is ours")
+}
+
+/// Runs `work` beside gets and puts, none of which may fail. A put with an unknown outcome is not repeated.
+fn under_load(cluster: &TestCluster, work: impl FnOnce()) {
+    let (account, options) = (Account::open("busy", 100, 100), patient().repeatable(false));
+    let load = Load::start(&account, || cluster.connect(), &options);
+    load.wait_for_more(20);
+    work();
+    load.wait_for_more(20);
+    load.finish_well();
+    account.check_all(&cluster.connect(), &options);
+}
+
+/// The descriptors that a program would inherit from the node, beside the standard ones.
+fn inheritable(node: &TestNode) -> usize {
+    let flags = |text: String| u32::from_str_radix(text.split_once("flags:")?.1.split_whitespace().next()?, 8).ok();
+    let all = fs::read_dir(format!("/proc/{}/fdinfo", node.pid())).expect("it runs").flatten();
+    let all = all.filter_map(|entry| flags(fs::read_to_string(entry.path()).ok()?));
+    all.filter(|flags| flags & rustix::fs::OFlags::CLOEXEC.bits() == 0).count() - 3
+}
+
+#[test]
+fn a_node_checks_the_installed_program_and_starts_it_unnoticed_by_its_supervisor() {
+    let mut cluster = TestCluster::lay_out(1, 2);
+    let notify = cluster.directory.path().join("notify");
+    let supervisor = UnixDatagram::bind(&notify).expect("a socket");
+    let configure = own_settings(&mut cluster, 0);
+    configure("unready-seconds = 0");
+    cluster.node(0).program = install(&cluster, RONDO);
+    cluster.node(0).launch_under(&["env", &format!("NOTIFY_SOCKET={}", notify.display())]);
+    cluster.init();
+    cluster.put("kept", "1");
+    let (flags, descriptors) = (["--yes", "--allow-downtime"], inheritable(&cluster.nodes()[0]));
+    expect(restart(&cluster, &[]), 0, "pass --yes --allow-downtime");
+    expect(restart(&cluster, &["--yes"]), REFUSED, "lack a majority");
+    for (lines, words) in
+        [("shard = 1", "does not accept the settings"), ("cluster = 'other'", "`cluster` has changed")]
+    {
+        configure(lines);
+        expect(restart(&cluster, &flags), REFUSED, words);
+    }
+    configure("");
+    for (program, words) in [("missing", "n0: cannot run"), ("/bin/true", "is not rondo")] {
+        install(&cluster, program);
+        expect(restart(&cluster, &flags), REFUSED, words);
+    }
+
+    let beside = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let newer = beside.path().join("newer");
+    fs::hard_link(RONDO, &newer).expect("it is the same file system");
+    install(&cluster, &newer);
+    expect(restart(&cluster, &flags), 0, "All members have restarted");
+    let node = &cluster.nodes()[0];
+    assert!(fs::read_link(format!("/proc/{}/exe", node.pid())).expect("it runs").ends_with("newer"));
+    assert_eq!((restarts(&cluster), inheritable(node)), (vec![1], descriptors));
+    assert_eq!(cluster.rondo(&["get", "kept"]).stdout, b"1");
+    expect(node.order(&["audit", "--json"]), 0, "cluster restart allow_downtime=true commit=true");
+    supervisor.set_read_timeout(Some(SOON)).expect("a socket");
+    for state in ["READY=1", "STATUS=restarting", "READY=1"] {
+        let mut message = [0; 200];
+        supervisor.recv(&mut message).expect("it is notified");
+        assert!(message.starts_with(state.as_bytes()), "{}", message.escape_ascii());
+    }
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_signal_during_a_restart_ends_the_node() {
+    let mut cluster = TestCluster::lay_out(1, 1);
+    cluster.node(0).set("--unready-seconds", "8");
+    cluster.found();
+    expect(restart(&cluster, &["--yes", "--allow-downtime", "--timeout", "1s"]), STOPPED, "n0 is stopping");
+    cluster.node(0).signal(Signal::TERM);
+    assert!(cluster.node(0).wait().success());
+    assert_eq!(restarts(&cluster), [0]);
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn racks_restart_under_load_and_a_second_command_fails_no_request_either() {
+    let mut cluster = TestCluster::lay_out(4, 1);
+    cluster.node(3).set("--rack", "r2");
+    cluster.found();
+    let plan = json_of(&restart(&cluster, &["--json"]));
+    assert_eq!([0, 1, 2].map(|step| plan["steps"][step].as_array().map_or(0, Vec::len)), [1, 2, 1]);
+    under_load(&cluster, || {
+        // This plan has another order, because another node is asked.
+        let other = spawn(&["cluster", "restart", "--yes", "--admin", &cluster.nodes()[1].admin.to_string()]);
+        let outputs = [restart(&cluster, &["--yes"]), other.wait_with_output().expect("it ends")];
+        assert!(outputs.iter().any(|output| output.status.success()), "{outputs:?}");
+    });
+    assert_eq!(restarts(&cluster), [1; 4]);
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn it_stops_at_a_node_that_does_not_return_and_continues_from_there() {
+    let mut cluster = TestCluster::lay_out(3, 1);
+    let (configure, http) = (own_settings(&mut cluster, 1), cluster.nodes()[1].http);
+    cluster.node(1).unset("--http-listen");
+    configure(&format!("http-listen = '{http}'"));
+    cluster.found();
+    let taken = TcpListener::bind((http.ip(), 0)).expect("a port");
+    configure(&format!("http-listen = '{}'", taken.local_addr().expect("it is bound")));
+    expect(restart(&cluster, &["--yes", "--timeout", "8s"]), STOPPED, "n1 does not answer");
+    assert_eq!(cluster.node(1).wait().code(), Some(69));
+    expect(restart(&cluster, &["--yes"]), REFUSED, "n1: it is unreachable");
+    assert_eq!(restarts(&cluster), [0, 1, 0]);
+
+    drop(taken);
+    cluster.node(1).restart();
+    cluster.wait_until_in_sync();
+    let steps = |flags| json_of(&restart(&cluster, flags))["steps"].as_array().map_or(0, Vec::len);
+    assert_eq!((steps(&["--json"]), steps(&["--json", "--from-start"])), (2, 3));
+    expect(cluster.nodes()[1].order(&["cluster", "restart", "--yes"]), 0, "Already restarted: n1.");
+    assert_eq!((restarts(&cluster), steps(&["--json"])), (vec![1; 3], 3));
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_restart_does_not_wait_for_a_move() {
+    let mut cluster = TestCluster::lay_out(4, 1);
+    cluster.configure("fill-mib-per-second = 1\nrepair-mib-per-second = 1\n");
+    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
+    (0..4).for_each(|index| cluster.node(index).set("--join", &founders));
+    (0..3).for_each(|index| cluster.node(index).launch());
+    cluster.init();
+    let client = cluster.connect();
+    for key in 0..120 {
+        client.put(format!("large{key}"), vec![7; 1_000_000], &patient()).expect("it is stored");
+    }
+    cluster.node(3).restart();
+    expect(cluster.nodes()[0].order(&["cluster", "add", "--yes"]), 0, "has started");
+    under_load(&cluster, || {
+        let command = spawn(&["cluster", "restart", "--yes", "--admin", &cluster.nodes()[0].admin.to_string()]);
+        assert!(eventually(|| restarts(&cluster)[1] == 1));
+        expect(cluster.nodes()[0].order(&["cluster", "status"]), 6, "Keys are moving");
+        expect(command.wait_with_output().expect("it ends"), 0, "All members have restarted");
+    });
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn members_and_installed_programs_that_are_too_old_are_named() {
+    for commit in ["6621e0e", "a295e246", "ed1d7901"] {
+        let Some(folder) = released(commit) else { return };
+        let mut cluster = TestCluster::lay_out(2, 1);
+        let old = unpack_program(&folder, cluster.directory.path());
+        for index in 0..2 {
+            cluster.node(index).program = install(&cluster, &old);
+            cluster.node(index).unset("--redis-listen");
+        }
+        cluster.found();
+        expect(restart(&cluster, &["--yes"]), REFUSED, "its version is too old");
+        cluster.node(0).stop();
+        install(&cluster, RONDO);
+        cluster.node(0).restart();
+        let is_named = |state: serde_json::Value| state["unanswered"][0]["why"].to_string().contains("upgrade");
+        assert!(eventually(|| http_json(cluster.nodes()[0].admin, "/cluster/restart").is_some_and(is_named)));
+        expect(restart(&cluster, &["--yes"]), REFUSED, "n1: its version is too old");
+        install(&cluster, &old);
+        expect(restart(&cluster, &["--yes"]), REFUSED, "downgrade by hand");
+    }
+}
