@@ -1,4 +1,4 @@
-# Three nodes as a StatefulSet, each on a machine of its own. docs/install.md, "Kubernetes", says what it needs. First the cluster key:
+# Three nodes as a StatefulSet, each on a machine and in a zone of its own. docs/install.md, "Kubernetes", says what it needs. First the cluster key:
 #   (umask 077; openssl rand -hex 32 > cluster.key)
 #   kubectl create secret generic rondo --from-file=cluster.key
 # Once, when all pods run:
@@ -48,6 +48,9 @@ spec:
       ports: [{ port: clients }, { port: http }, { port: redis }]
     - from: [{ namespaceSelector: {}, podSelector: { matchLabels: { app.kubernetes.io/name: prometheus } } }]
       ports: [{ port: admin }]
+    # For the nodes of a standby or a primary at another site: docs/install.md, "A standby".
+    # - from: [{ ipBlock: { cidr: 10.1.0.0/16 } }]
+    #   ports: [{ port: clients }]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -92,12 +95,21 @@ spec:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: rondo } } }
+      # A volume keeps its pod in its first zone, so a pod waits rather than start in the wrong one.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          minDomains: 3
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector: { matchLabels: { app: rondo } }
       containers:
         - name: rondo
           image: rondo:0.4.0
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            # Kubernetes 1.35 copies this label from the machine. For earlier versions see docs/install.md, "Zones".
+            - { name: ZONE, valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
             - { name: CORES, valueFrom: { resourceFieldRef: { resource: limits.cpu } } }
             - { name: RONDO_CLUSTER_KEY_FILE, value: /run/secrets/rondo/cluster.key }
             # For commands in the pod, which need no login here.
@@ -106,6 +118,7 @@ spec:
             - serve
             - --data=/var/lib/rondo/node
             - --name=$(POD)
+            - --rack=$(ZONE)
             - --join=rondo-0.rondo:7601,rondo-1.rondo:7601,rondo-2.rondo:7601
             - --peer-listen=0.0.0.0:7601
             - --peer-advertise=$(POD).rondo:7601

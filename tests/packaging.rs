@@ -110,7 +110,7 @@ fn the_debian_package_depends_on_the_programs_that_its_unit_calls() {
 fn the_node_understands_the_flags_that_the_manifests_give_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let kubernetes = read("packaging/kubernetes.yaml").replace("$(POD)", "rondo-1").replace("$(NAMESPACE)", "shop");
-    let kubernetes = kubernetes.replace("$(CORES)", "1");
+    let kubernetes = kubernetes.replace("$(CORES)", "1").replace("$(ZONE)", "eu-west-1a");
     let kubernetes =
         kubernetes.lines().filter_map(|line| line.trim().strip_prefix("- ")).filter(|it| it.starts_with("--"));
     let key = write(directory.path(), "cluster.key", &"ab".repeat(32));
@@ -133,6 +133,17 @@ fn the_node_understands_the_flags_that_the_manifests_give_it() {
         }
     }
     assert!(rondo(&["config", "check", "packaging/rondo.toml"]).status.success());
+}
+
+#[test]
+fn a_pod_takes_its_rack_from_the_label_that_spreads_it_and_does_not_start_without_one() {
+    let manifests = read("packaging/kubernetes.yaml");
+    let label =
+        manifests.lines().find_map(|line| line.trim().strip_prefix("- topologyKey: ")).expect("pods are spread");
+    let variable = manifests.lines().find(|line| line.contains("name: ZONE,")).expect("it is defined");
+    assert!(variable.contains(&format!("metadata.labels['{label}']")) && manifests.contains("- --rack=$(ZONE)"));
+    let refused = rondo(&["serve", "--print-config", "--data=unused", "--rack="]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains(r#"the rack "" is not allowed"#), "{refused:?}");
 }
 
 #[test]
