@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use super::{FOURTH, released, unpack_program};
+use super::{FIFTH, FOURTH, THIRD, released, unpack_program};
 use crate::growing::settled;
 use crate::support::TestCluster;
 use crate::support::account::{Account, patient};
 use crate::support::backup::{create, name_of, restore};
+use crate::support::follower::WatchProcess;
 use crate::support::shell::Shell;
 
 #[test]
@@ -72,4 +73,36 @@ fn released_nodes_fill_and_are_filled_and_their_backups_and_programs_outlast_a_s
             kept.check_all(&target.connect(), &patient());
         }
     }
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn running_watches_and_feeds_of_released_programs_outlast_a_split() {
+    let mut cluster = TestCluster::lay_out(4, 2);
+    cluster.configure("vnode-bits = 3\n");
+    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
+    (0..4).for_each(|index| cluster.node(index).set("--join", &founders));
+    (0..3).for_each(|index| cluster.node(index).launch());
+    cluster.init();
+    let keys: Vec<String> = (0..40).map(|number| format!("k{number}")).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    let mut followers = Vec::new();
+    for commit in [THIRD, FOURTH, FIFTH] {
+        let Some(folder) = released(commit) else { return };
+        let directory = cluster.directory.path().join(commit);
+        std::fs::create_dir(&directory).expect("it is new");
+        let program = unpack_program(&folder, &directory);
+        followers.extend([&keys[..], &["--all"]].map(|what| WatchProcess::start(&program, &cluster, what)));
+    }
+    let (client, shell) = (cluster.connect(), Shell::beside(&cluster));
+    let mut write = |value: &'static str| {
+        keys.iter().for_each(|key| drop(client.put(key, value, &patient()).expect("stored")));
+        followers.iter_mut().for_each(|follower| follower.await_value(&keys, value));
+    };
+    write("unsplit");
+    cluster.node(3).restart();
+    shell.wait_for("rondo cluster add", 0, "first split");
+    shell.expect("rondo cluster add --yes", 0, "first split");
+    settled(&cluster);
+    write("split");
 }

@@ -13,6 +13,7 @@ mod cluster;
 mod command;
 pub mod dev;
 pub mod faulty_s3;
+pub mod follower;
 mod frozen_thread;
 pub mod grpc;
 pub mod http;

@@ -9,6 +9,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::watch::{ChangesFilter, ChangesOutcome, ChangesQuery, ChangesRequest};
+use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, Opcode, ShardAliases, WATCH_SINCE_VERSION};
 
 use super::binary::Reply;
@@ -52,9 +53,10 @@ impl Connections {
             return None;
         }
         if !self.resolve_aliases(client, &mut query) {
-            let message = "the ring was split, so this connection leads to another shard: open a new one".to_owned();
-            let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: true, message };
-            self.end_with(client, &error, now);
+            // Released clients end a watch at any error frame. After this refusal they fetch the topology and try again.
+            self.reply(client, request_id, &Reply::Data(&refused(Refusal::EpochTooOld)), now);
+            self.send_last(client, now, |_| {});
+            self.list(client);
             return None;
         }
         if let Err(refusal) = self.admit_other(client, now) {
