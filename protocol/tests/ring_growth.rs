@@ -143,3 +143,19 @@ fn small_steps_move_the_same_copies_and_each_can_be_the_last() {
         assert_eq!((&aborted.owners, &aborted.next), (&small.steps[0], &None));
     }
 }
+
+#[test]
+fn a_split_joins_the_steps_of_a_long_move_and_a_topology_that_cannot_be_sent_is_refused() {
+    let founded = three_nodes(1);
+    let step = |number: usize| [&vec![0; number][..], &founded.owners[number..]].concat();
+    let goal = Goal { steps: (1..=64).map(|number| step(4 * number)).collect(), ..founded.goal() };
+    let moving = changed(&founded, TopologyChange::Begin { epoch: founded.epoch, goal: goal.clone() });
+    let split = changed(&moving, TopologyChange::Split { epoch: moving.epoch, bits: 6 });
+    let steps: Vec<Vec<u16>> =
+        split.goal().steps.iter().map(|step| step.iter().step_by(64).copied().collect()).collect();
+    assert_eq!((steps.len(), steps.first(), steps.last()), (8, goal.steps.first(), goal.steps.last()));
+
+    let goal = Goal { steps: vec![split.owners.clone(); 64], ..split.goal() };
+    let refused = split.amended(&TopologyChange::Begin { epoch: split.epoch, goal }).err();
+    assert!(matches!(refused, Some(ChangeError::TooLarge { .. })), "{refused:?}");
+}

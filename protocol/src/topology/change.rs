@@ -15,10 +15,14 @@ use super::site::{PrimaryLink, SiteChange, SiteError};
 use super::{BackupSchedule, Goal, LostDisk, Member, QuotaChange, Topology};
 use crate::access::{Access, AccessError, NodeKey};
 use crate::causality::Hlc;
-use crate::limits::{KEYSPACES_MAX, NODES_MAX, RECOVERY_EPOCHS, REPLICAS_MAX};
+use crate::encoding::Field;
+use crate::limits::{KEYSPACES_MAX, NODES_MAX, PEER_BODY_BYTES_MAX, RECOVERY_EPOCHS, REPLICAS_MAX};
 use crate::ring::RingError;
 use crate::view::Keyspace;
 use crate::wire::request::Level;
+
+/// The largest encoded topology, in bytes. It travels in one message, whose other fields get the rest.
+const TOPOLOGY_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 1024 * 1024;
 
 /// A topology change that an operator or a member requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -248,6 +252,11 @@ pub enum ChangeError {
         /// The maximum allowed number of items; `what` names their kind.
         max: usize,
     },
+    #[error(
+        "nothing was changed, because the topology would take {bytes} bytes, and the limit is {TOPOLOGY_BYTES_MAX}: \
+         change fewer members at once, or wait until the move in progress has ended"
+    )]
+    TooLarge { bytes: usize },
     /// The members and vnode owners do not form a valid ring.
     #[error(transparent)]
     Ring(#[from] RingError),
@@ -347,7 +356,17 @@ impl Topology {
         );
         // The members must not agree on a topology without a valid ring.
         topology.view(topology.members[0].id())?;
-        Ok(topology)
+        // An older version may have accepted a larger topology, whose move must still be able to end.
+        match topology.encoded_bytes() {
+            bytes if TOPOLOGY_BYTES_MAX < bytes && self.encoded_bytes() < bytes => Err(ChangeError::TooLarge { bytes }),
+            _ => Ok(topology),
+        }
+    }
+
+    fn encoded_bytes(&self) -> usize {
+        let mut encoded = Vec::new();
+        self.append(&mut encoded);
+        encoded.len()
     }
 
     fn amended_for_checked(&self, disks: &[u64], change: &TopologyChange) -> Result<Topology, ChangeError> {

@@ -10,7 +10,8 @@ use crate::limits::{GOAL_BYTES_MAX, RING_STEPS_MAX, SHARD_UNEVEN_PERMILLE, SHARD
 use crate::ring::{RingPlan, small_steps};
 
 impl Topology {
-    /// Divides each vnode into 2^`split` parts.
+    /// Divides each vnode into 2^`split` parts. Each step of a move in progress grows with the ring, so later steps are
+    /// joined until they fit.
     pub(super) fn split(&mut self, split: u8) -> Result<(), ChangeError> {
         let too_many = ChangeError::TooMany { what: "virtual nodes", max: self.vnode_bits.most_split().count() };
         self.vnode_bits = self.vnode_bits.split_by(split).filter(|_| 0 < split).ok_or(too_many)?;
@@ -18,7 +19,14 @@ impl Topology {
             *owners = owners.iter().flat_map(|owner| core::iter::repeat_n(*owner, 1 << split)).collect();
         };
         repeat(&mut self.owners);
-        self.next.iter_mut().flat_map(|goal| &mut goal.steps).for_each(repeat);
+        let steps_max = GOAL_BYTES_MAX / size_of_val(self.owners.as_slice());
+        if let Some(Goal { steps, .. }) = &mut self.next {
+            if steps_max < steps.len() {
+                let kept = (0..steps_max).map(|index| index * (steps.len() - 1) / (steps_max - 1));
+                *steps = kept.map(|index| steps[index].clone()).collect();
+            }
+            steps.iter_mut().for_each(repeat);
+        }
         Ok(())
     }
 
