@@ -255,9 +255,16 @@ pub(crate) const JOBS_REMEMBERED: usize = 32;
 /// Maximum number of attempts to snapshot the shards for a backup. An attempt is repeated if the cluster topology
 /// changed during it. Each attempt is quick.
 pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
-/// Maximum number of rounds in a cluster backup. A topology change causes another round, in which members with an
-/// outdated backup are backed up again.
+/// Maximum number of rounds in a cluster backup. A topology change between the snapshots of two members causes another
+/// round, in which members with an outdated backup are backed up again.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
+/// How long one round of a cluster backup delays a move at most. Before its snapshot, a member verifies a part of its
+/// earlier backups and writes a checkpoint.
+pub(crate) const MOVE_HOLD_MAX: Duration = Duration::from_secs(10 * 60);
+/// How long a member delays a move after one request, in case the coordinator dies. It outlasts a call that times out.
+pub(crate) const MOVE_HOLD_LEASE: Duration = CALL_WITHIN.saturating_add(Duration::from_secs(10));
+/// How long the coordinator waits for the answers to such a request.
+pub(crate) const MOVE_HOLD_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A cluster backup gives up on a member that reports no progress for this long. The longest step without a report is a
 /// checkpoint, or reading one finished file again for its checksum.
 pub(crate) const BACKUP_STALL_MAX: Duration = Duration::from_secs(30 * 60);

@@ -276,3 +276,36 @@ fn the_slices_of_a_restore_together_have_each_key_once() {
     let keys = [1, 2, 3].map(|slice| serde_json::from_str::<Value>(&restore(slice)).expect("JSON")["already"].as_u64());
     assert!(keys.iter().all(|keys| Some(0) < *keys) && keys.into_iter().sum::<Option<u64>>() == Some(KEYS), "{keys:?}");
 }
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_move_waits_for_the_snapshots_of_a_backup_and_ends_during_its_uploads() {
+    let (cluster, shell, s3) = cluster_with_s3(2, 1);
+    put_all(&cluster, "value");
+    let (refused, slow_down) = (Arc::new(AtomicUsize::new(0)), S3Fault::Error(503, "SlowDown"));
+    let counted = Arc::clone(&refused);
+    s3.set_rule(move |_| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        Some(slow_down)
+    });
+    let await_retries = |count: usize| {
+        refused.store(0, Ordering::Relaxed);
+        assert!(eventually(|| count <= refused.load(Ordering::Relaxed)));
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| shell.run(CREATE));
+        await_retries(1);
+        shell.run("rondo keyspace alter default --replicas 1");
+        shell.wait_for("rondo cluster status", 6, "the ring is about to change");
+        await_retries(3);
+        shell.expect("rondo cluster status", 6, "the ring is about to change");
+        s3.set_rule(move |request| (request.method == "PUT" && request.key.contains("Z-n")).then_some(slow_down));
+        shell.wait_for("rondo cluster status", 0, "No keys are moving");
+        s3.set_rule(|_| None);
+    });
+    let objects = s3.objects();
+    let parts: BTreeSet<&str> =
+        objects.keys().filter_map(|key| key.split('/').find(|name| name.contains("Z-n"))).collect();
+    assert_eq!(parts.len(), 2, "{parts:?}");
+    assert!(restores(&shell, "latest", "after the move"));
+}

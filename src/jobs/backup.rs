@@ -267,6 +267,7 @@ fn look(
             let settings = Some(STANDARD.encode(settings_of(topology, &plan.order).encode()));
             let (order, disk) = (Some(order), Some(plan.disk));
             manifest.cover = Some(BackupCoverage { settings, order, disk, ..cover_of(&after, plan.common.clone()) });
+            job.has_snapshot.store(true, Ordering::Release);
             return Ok(stores);
         }
     }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{Jobs, NotBegun, check_target, unix_millis};
 use crate::key_watch::KeyReport;
-use crate::limits::CALL_WITHIN;
+use crate::limits::{CALL_WITHIN, MOVE_HOLD_LEASE};
 use crate::supervisor::Lifecycle;
 
 /// The kinds of remote call that a job can make to another node. The numbers are part of the wire format, and
@@ -47,6 +47,9 @@ pub(crate) enum CallKind {
     CheckVersion = 8,
     /// Asks for the called node's part of a report ([`crate::insight`]).
     Insight = 9,
+    /// Delays the next step of a move while the request's field `is_held` is true. The response's field `lacks_snapshot`
+    /// is true if a backup runs on the called node and has not taken its snapshot.
+    HoldMove = 14,
 }
 
 /// The error of a failed call.
@@ -66,7 +69,7 @@ type InsightService = dyn Fn(&Node, &Value) -> Result<Value, String> + Send;
 type Answered = Result<Value, (StatusCode, String)>;
 
 impl CallKind {
-    const ALL: [CallKind; 9] = [
+    const ALL: [CallKind; 10] = [
         CallKind::Backup,
         CallKind::ShowJob,
         CallKind::CancelJob,
@@ -76,6 +79,7 @@ impl CallKind {
         CallKind::Prune,
         CallKind::CheckVersion,
         CallKind::Insight,
+        CallKind::HoldMove,
     ];
 
     fn answer(self, question: &Value, jobs: &Jobs, insight: &InsightService) -> Answered {
@@ -101,6 +105,11 @@ impl CallKind {
                 answer
                     .unwrap_or_else(|| Err("the node is stopping".to_owned()))
                     .map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why))
+            }
+            CallKind::HoldMove => {
+                let time = if parse(&question["is_held"])? { MOVE_HOLD_LEASE } else { Duration::ZERO };
+                jobs.lifecycle.with_node(|node| node.hold_move(time));
+                Ok(json!({ "lacks_snapshot": jobs.lacks_snapshot() }))
             }
             CallKind::ShowJob => jobs.find(id).map(|job| json!(job.report())).ok_or_else(no_job),
             CallKind::CancelJob => jobs.cancel(id).then(|| json!({})).ok_or_else(no_job),

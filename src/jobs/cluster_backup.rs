@@ -1,8 +1,8 @@
 //! Backs up the whole cluster: every member makes its own backup, and these backups share a name.
 //!
-//! Keys move between nodes only when the epoch changes. The members' backups are therefore complete if they were all
-//! made in the same epoch. If the epoch changes during the job, members with a backup from an older epoch add an
-//! incremental backup.
+//! Keys move between nodes only when the epoch changes. The members' backups are therefore complete if their snapshots
+//! were all taken in the same epoch, however long the copying takes. A [`MoveHold`] keeps a move from changing the epoch
+//! between them. If they differ all the same, members with a backup from an older epoch add an incremental backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use super::calls::{CallError, CallKind, ask};
 use super::coverage::{cover_of, judge};
+use super::move_hold::MoveHold;
 use super::{Ended, Job, JobState, NotBegun, backup, unix_millis};
 use crate::admin_api::decode;
 use crate::admin_api::jobs::{
@@ -59,7 +60,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
         parts.retain(|node, _| members.contains(node));
         let is_old = |part: &Part| epoch_of(part).is_some_and(|of_part| of_part < epoch);
         let is_due = |node: &NodeId| parts.get(node).is_none_or(is_old);
-        let due: Vec<NodeId> = members.into_iter().filter(is_due).collect();
+        let due: Vec<NodeId> = members.iter().copied().filter(is_due).collect();
         if due.is_empty() && view.epoch == epoch {
             return conclude(plan, &view, &parts);
         }
@@ -68,11 +69,16 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
             // catch up.
             std::thread::sleep(JOB_LOOK_INTERVAL);
         }
-        parts.extend(make(lifecycle, plan, due, job));
+        let mut hold = MoveHold::begin(lifecycle, members.into_iter().collect());
+        parts.extend(make(lifecycle, plan, due, &mut hold, job));
+        let held = hold.end();
         if job.is_cancelled() {
             let message =
                 "the cluster backup was cancelled; the backups of the members that had finished are kept".to_owned();
             return Ended { state: JobState::Cancelled, message, result: None };
+        }
+        if let Some(view) = held.iter().chain([&view]).find(|view| are_all_of(view, &parts)) {
+            return conclude(plan, view, &parts);
         }
     }
     Ended::failed("the cluster kept changing during the backup; retry when the changes are complete")
@@ -82,8 +88,19 @@ fn members(view: &ClusterView) -> BTreeSet<NodeId> {
     view.ring.nodes().iter().map(|node| node.id).filter(|node| !view.written_off.contains(node)).collect()
 }
 
+/// True if exactly the members of `view` were asked, and all their backups are of its epoch.
+fn are_all_of(view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> bool {
+    parts.keys().eq(&members(view)) && parts.values().filter_map(epoch_of).all(|epoch| epoch == view.epoch)
+}
+
 /// Starts a backup on each of `members`, and polls the jobs until they end.
-fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> Vec<(NodeId, Part)> {
+fn make(
+    lifecycle: &Lifecycle,
+    plan: &Plan,
+    members: Vec<NodeId>,
+    hold: &mut MoveHold<'_>,
+    job: &Job,
+) -> Vec<(NodeId, Part)> {
     let shown = job.follow(members.len());
     let question = json!({ "order": plan.order, "common": plan.common });
     let begun = ask(lifecycle, CallKind::Backup, members.iter().map(|node| (*node, question.clone())));
@@ -100,6 +117,7 @@ fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> 
     let mut is_told = false;
     while !running.is_empty() {
         std::thread::sleep(JOB_LOOK_INTERVAL);
+        hold.renew(|node| running.iter().any(|running| running.node == node));
         let questions = |running: &[Running]| -> Vec<_> {
             running.iter().map(|running| (running.node, json!({ "job": running.job }))).collect()
         };

@@ -39,6 +39,8 @@ pub(crate) struct Job {
     /// Set to stop the job's work on the shards.
     pub(crate) stop: Arc<AtomicBool>,
     is_cancelled: AtomicBool,
+    /// Set by a backup once later changes of the topology cannot affect it.
+    pub(super) has_snapshot: AtomicBool,
     /// The progress of each shard; empty until the number of shards is known.
     progress: Mutex<Vec<Arc<JobProgress>>>,
     end: Mutex<Option<(u64, Ended)>>,
@@ -52,6 +54,7 @@ impl Job {
             began_unix: unix_millis() / 1000,
             stop: Arc::default(),
             is_cancelled: AtomicBool::new(false),
+            has_snapshot: AtomicBool::new(false),
             progress: Mutex::default(),
             end: Mutex::default(),
         }

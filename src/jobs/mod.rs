@@ -10,6 +10,7 @@ mod clock;
 mod cluster_backup;
 pub(crate) mod coverage;
 mod job;
+mod move_hold;
 mod prune;
 mod repair;
 mod schedule;
@@ -134,6 +135,13 @@ impl Jobs {
     pub(crate) fn is_backing_up(&self) -> bool {
         let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         recent.jobs.iter().any(|job| job.kind == JobKind::ClusterBackup && job.is_running())
+    }
+
+    /// True if a backup of this node runs, and has not taken its snapshot yet.
+    fn lacks_snapshot(&self) -> bool {
+        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut backups = recent.jobs.iter().filter(|job| job.kind == JobKind::Backup && job.is_running());
+        backups.any(|job| !job.has_snapshot.load(Ordering::Acquire))
     }
 
     pub(crate) fn scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {

@@ -28,6 +28,11 @@ impl Node {
         topology.recv_timeout(TELL_LIMIT).ok()?
     }
 
+    /// See [`rondo_driver::Shard::hold_move`]. Does not wait for the shard.
+    pub fn hold_move(&self, time: Duration) {
+        drop(self.ask(FIRST_SHARD, move |reactor| reactor.hold_move(time)));
+    }
+
     /// Proposes a topology change to the members and waits for the result. Returns `None` if the first shard does not
     /// answer; the change may still take effect.
     pub fn change(&self, change: TopologyChange) -> Option<ChangeOutcome> {

@@ -2,6 +2,7 @@
 //!
 //! The methods of [`crate::Node`] choose the shard and the time to wait. A `thread` receives a later outcome.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use flume::Sender;
@@ -30,6 +31,10 @@ impl Reactor {
     pub(crate) fn propose(&mut self, change: TopologyChange, thread: Sender<ChangeOutcome>) {
         let id = self.waiting_threads.add_change(thread);
         self.drive(|driver, now, out| driver.request(now, id, change, out));
+    }
+
+    pub(crate) fn hold_move(&mut self, time: Duration) {
+        self.drive(|driver, now, _| driver.hold_move(now, time));
     }
 
     pub(crate) fn adopt(&mut self, view: &Arc<ClusterView>) {

@@ -160,6 +160,10 @@ impl Control {
         self.agree(cx, |agreement, now, actions| agreement.request(id, change, now, actions));
     }
 
+    pub(crate) fn hold_move(&mut self, until: Instant) {
+        self.proposals.hold_move(until);
+    }
+
     /// Proposes the wish of a standby, unless this node is busy with another change.
     ///
     /// # Errors

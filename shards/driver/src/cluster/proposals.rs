@@ -30,13 +30,28 @@ pub(crate) struct Proposals {
     sweep_due_since: Option<Instant>,
     /// When the move in progress began to rest between two steps.
     resting_since: Option<Instant>,
+    /// Until then this node proposes the end of no step and of no rest.
+    held_until: Instant,
     site: SiteDuties,
 }
 
 impl Proposals {
     pub(crate) fn new(sweep_interval: Duration, now: Instant) -> Proposals {
         let site = SiteDuties::default();
-        Proposals { looked: now, ready_since: None, sweep_interval, sweep_due_since: None, resting_since: None, site }
+        Proposals {
+            looked: now,
+            ready_since: None,
+            sweep_interval,
+            sweep_due_since: None,
+            resting_since: None,
+            held_until: now,
+            site,
+        }
+    }
+
+    /// See [`Shard::hold_move`](crate::Shard::hold_move).
+    pub(crate) fn hold_move(&mut self, until: Instant) {
+        self.held_until = until;
     }
 
     /// Returns the next topology change that is due, which is one of these:
@@ -98,7 +113,7 @@ impl Proposals {
         let is_confirmed = topology.site.unconfirmed(topology.sweeps.latest.epoch).next().is_none();
         let awaits_sweep = || is_sweep_due && is_confirmed && gossip.members(now.instant).all(is_alive);
         let rests = |since| now.instant - since < if awaits_sweep() { MOVE_REST_MAX } else { MOVE_REST_MIN };
-        let may_finish = !self.resting_since.is_some_and(rests);
+        let may_finish = self.held_until <= now.instant && !self.resting_since.is_some_and(rests);
         self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
         let rank = topology.keepers().iter().position(|keeper| *keeper == view.me)?;
         let has_left = |place: usize| {

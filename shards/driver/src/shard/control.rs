@@ -70,6 +70,14 @@ impl Shard {
         self.with_control(now, out, |control, cx| control.request(cx, id, change));
     }
 
+    /// Keeps this node from proposing the next step of a move for `time`, which replaces that of an earlier call. Keys
+    /// are still copied. Other keepers may propose the step, so no guarantee may depend on this.
+    pub fn hold_move(&mut self, now: Now, time: Duration) {
+        if let Some(control) = &mut self.control {
+            control.hold_move(now.instant + time);
+        }
+    }
+
     /// Receives the result of [`Output::Keep`](crate::Output::Keep): whether the consensus state was saved durably.
     pub fn kept(&mut self, now: Now, is_durable: bool, out: &mut Outputs) {
         self.with_control(now, out, |control, cx| control.on_saved(cx, is_durable));
