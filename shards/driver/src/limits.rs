@@ -64,8 +64,13 @@ pub const CALL_WITHIN_MAX: Duration = Duration::from_secs(30);
 pub const CONCLUDE_AFTER: Duration = Duration::from_millis(1000);
 /// How long a move rests between two steps while there are tombstones or feeds. The cursors of feeds advance meanwhile.
 pub const MOVE_REST_MIN: Duration = Duration::from_secs(2);
-/// How long it rests if a sweep is due, which waits until the former replicas have dropped their copies.
+/// How long it rests after a short step if a sweep is due or a name was dropped. Both wait until the former replicas have
+/// dropped their copies.
 pub const MOVE_REST_MAX: Duration = Duration::from_secs(30);
+/// A long step leaves more to drop, so that rest may take one part in so many of its time.
+pub const MOVE_REST_PART: u32 = 4;
+/// The limit of that part, for a step that was long because it was blocked.
+pub const MOVE_LONG_REST_MAX: Duration = Duration::from_secs(10 * 60);
 /// Delay before proposing to restore the voting rights of members that run on copies of their data directories. The set
 /// of these members must stay unchanged for this long. That is enough to detect a second node with the same name.
 pub const READMIT_AFTER: Duration = Duration::from_secs(5);

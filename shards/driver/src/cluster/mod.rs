@@ -11,5 +11,6 @@ pub(crate) mod proposals;
 pub(crate) mod quotas;
 pub(crate) mod readmission;
 pub(crate) mod redis_cluster;
+mod rest_timer;
 pub(crate) mod send_delay;
 mod site_duties;

@@ -15,8 +15,9 @@ use rondo_protocol::topology::{Agreement, Member, Topology, TopologyChange};
 use rondo_protocol::view::ClusterView;
 
 use super::introduction::Introduction;
+use super::rest_timer::RestTimer;
 use super::site_duties::SiteDuties;
-use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, MOVE_REST_MAX, MOVE_REST_MIN, SWEEP_INTERVAL_FULL};
+use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, SWEEP_INTERVAL_FULL};
 
 /// Tracks which topology change is due, and since when.
 #[derive(Debug)]
@@ -28,8 +29,7 @@ pub(crate) struct Proposals {
     /// The time since which a tombstone sweep has been due. The sweep starts once all members report that they are
     /// ready for it.
     sweep_due_since: Option<Instant>,
-    /// When the move in progress began to rest between two steps.
-    resting_since: Option<Instant>,
+    rest: RestTimer,
     /// Until then this node proposes the end of no step and of no rest.
     held_until: Instant,
     site: SiteDuties,
@@ -43,7 +43,7 @@ impl Proposals {
             ready_since: None,
             sweep_interval,
             sweep_due_since: None,
-            resting_since: None,
+            rest: RestTimer::default(),
             held_until: now,
             site,
         }
@@ -107,13 +107,13 @@ impl Proposals {
         };
         let is_resting = topology.is_resting();
         let is_sweep_due = has_dead && is_time && (topology.next.is_none() || is_resting);
-        self.resting_since = is_resting.then(|| self.resting_since.unwrap_or(now.instant));
-        // A member that is away blocks the sweep, so the move does not wait for it.
+        self.rest.observe(topology.steps_left(), is_resting, now.instant);
+        let has_dropped = !topology.dropped.is_empty();
+        // A member that is away blocks sweeps and dropped names, so the move does not wait for them.
         let is_alive = |member: MemberView| member.node == view.me || !is_away(&member);
         let is_confirmed = topology.site.unconfirmed(topology.sweeps.latest.epoch).next().is_none();
-        let awaits_sweep = || is_sweep_due && is_confirmed && gossip.members(now.instant).all(is_alive);
-        let rests = |since| now.instant - since < if awaits_sweep() { MOVE_REST_MAX } else { MOVE_REST_MIN };
-        let may_finish = self.held_until <= now.instant && !self.resting_since.is_some_and(rests);
+        let is_awaited = || (is_sweep_due && is_confirmed || has_dropped) && gossip.members(now.instant).all(is_alive);
+        let may_finish = self.held_until <= now.instant && !self.rest.lasts(now.instant, is_awaited);
         self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
         let rank = topology.keepers().iter().position(|keeper| *keeper == view.me)?;
         let has_left = |place: usize| {
@@ -139,12 +139,12 @@ impl Proposals {
         {
             // A node that serves a feed reports dead objects too.
             let epoch = view.epoch;
-            Some(if has_dead && !is_resting {
+            Some(if (has_dead || has_dropped) && !is_resting {
                 TopologyChange::FinishAndRest { epoch }
             } else {
                 TopologyChange::Finish { epoch }
             })
-        } else if !topology.dropped.is_empty() && topology.members.iter().all(is_settled) {
+        } else if has_dropped && topology.members.iter().all(is_settled) {
             Some(TopologyChange::FreeNames { epoch: view.epoch })
         } else {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
