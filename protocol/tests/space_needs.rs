@@ -23,6 +23,7 @@ fn founded() -> Topology {
 fn disk(usable: u64) -> MemberDisk {
     MemberDisk {
         space: Some(MemberSpace { free_bytes: GB + usable, reserve_bytes: GB }),
+        file_system: None,
         keyspace_bytes: Some([("large".to_owned(), 300 * GB), ("small".to_owned(), 3 * GB)].into()),
     }
 }
@@ -58,5 +59,14 @@ fn only_the_disk_of_a_new_member_can_block_its_join() {
         let mut found = verdicts(&joined, |_| {}, &[disk(0), disk(0), disk(0), disk(0), disk(usable)]);
         assert_eq!(found.pop(), Some(expected));
         assert!(!found.contains(&SpaceVerdict::Lacks), "{found:?}");
+    }
+}
+
+#[test]
+fn members_on_one_file_system_count_its_space_once() {
+    use SpaceVerdict::{Fits, Lacks};
+    for (usable, expected) in [(150 * GB, [Lacks, Lacks, Fits]), (300 * GB, [Fits; 3])] {
+        let disks = ["a", "a", "b", "b"].map(|name| MemberDisk { file_system: Some(name.to_owned()), ..disk(usable) });
+        assert_eq!(verdicts(&founded(), |goal| goal.weights[3] = 0, &disks), expected);
     }
 }

@@ -18,6 +18,9 @@ pub(crate) struct ReportedDisk {
     pub(crate) free_bytes: Option<u64>,
     #[serde(deserialize_with = "nullable")]
     pub(crate) reserve_bytes: Option<u64>,
+    /// Equal for members that share their free space. Version 0.4.0 omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) file_system: Option<String>,
     /// The keyspaces of which the member is a replica once all moves have ended.
     pub(crate) keyspaces: Vec<HeldKeyspace>,
 }

@@ -17,6 +17,8 @@ use crate::keyspace_sizes::{compressed_here, stored_here};
 pub(crate) struct SpaceAnswer {
     free_bytes: Option<u64>,
     reserve_bytes: Option<u64>,
+    /// See [`Node::file_system`]. Version 0.4.0 omits it.
+    pub(crate) file_system: Option<String>,
     /// The disk space of each keyspace. `None` while the member lacks keys.
     pub(crate) stored_bytes: Option<BTreeMap<String, u64>>,
     /// The disk space that compression saves, for each keyspace with compressed values.
@@ -58,6 +60,7 @@ pub(super) fn of_node(node: &Node) -> SpaceAnswer {
         copy_rate: (copy_rates.iter().sum::<u64>() * status.shards.len() as u64).checked_div(copy_rates.len() as u64),
         free_bytes: space.map(|space| space.free_bytes),
         reserve_bytes: space.map(|space| space.reserve_bytes),
+        file_system: node.file_system(),
         stored_bytes: (status.sync.wounded_vnodes == 0).then(|| stored_bytes(&status)),
         saved_bytes: status.view.keyspaces.iter().filter_map(saved).collect(),
     }

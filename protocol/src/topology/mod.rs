@@ -34,7 +34,7 @@ pub use goal::Goal;
 pub use move_progress::MoveProgress;
 pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
 pub use site::Site;
-pub use space::{MemberDisk, MemberSpace, MemberTraffic, SpaceNeed, SpaceVerdict};
+pub use space::{MemberDisk, MemberSpace, MemberTraffic, SpaceDemand, SpaceNeed, SpaceVerdict};
 pub use sweeps::{Sweep, Sweeps};
 
 use crate::access::{Access, NodeKey};

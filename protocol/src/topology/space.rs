@@ -2,7 +2,7 @@
 //!
 //! A member needs space for all that it receives: it deletes the copies that it gives up only after a step has ended,
 //! and compaction frees their space later still. Sizes are estimates, which assume that the vnodes of a keyspace are
-//! equally large.
+//! equally large. Members on one file system need space for all that they receive together.
 
 use super::{Goal, Topology, ring_nodes};
 use crate::ring::{Ring, RingError};
@@ -23,6 +23,8 @@ pub struct MemberSpace {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberDisk {
     pub space: Option<MemberSpace>,
+    /// Equal for members that share their free space.
+    pub file_system: Option<String>,
     /// The disk space that a new copy of the member's keys would take, by keyspace. `None` if the member lacks keys.
     pub keyspace_bytes: Option<BTreeMap<String, u64>>,
 }
@@ -46,22 +48,40 @@ pub struct SpaceNeed {
     /// The index of the member in [`Topology::members`].
     pub member: usize,
     pub needed_bytes: Option<u64>,
+    /// The need of the other members on the same file system.
+    pub shared_bytes: u64,
     pub space: Option<MemberSpace>,
     pub verdict: SpaceVerdict,
 }
 
+/// A [`SpaceNeed`] before it is compared with the disk.
+#[derive(Clone, Copy, Debug)]
+pub struct SpaceDemand {
+    pub member: usize,
+    pub needed_bytes: Option<u64>,
+    /// True if the change may start even if it does not fit.
+    pub is_safe: bool,
+}
+
 impl SpaceNeed {
-    /// Compares the need with the space. `is_safe` is true if the change may start even if it does not fit.
-    pub fn judged(member: usize, needed_bytes: Option<u64>, space: Option<MemberSpace>, is_safe: bool) -> SpaceNeed {
-        let verdict = match needed_bytes.zip(space) {
-            None => SpaceVerdict::Unknown,
-            Some((needed, space)) if needed <= space.free_bytes.saturating_sub(space.reserve_bytes) => {
-                SpaceVerdict::Fits
-            }
-            Some(_) if is_safe => SpaceVerdict::Tight,
-            Some(_) => SpaceVerdict::Lacks,
+    /// Compares the `demands` of one change with the `disks` of all members.
+    pub fn judged(demands: &[SpaceDemand], disks: &[MemberDisk]) -> Vec<SpaceNeed> {
+        let judge = |&SpaceDemand { member, needed_bytes, is_safe }: &SpaceDemand| {
+            let MemberDisk { space, ref file_system, .. } = disks[member];
+            let others = demands.iter().filter(|other| {
+                other.member != member && file_system.is_some() && disks[other.member].file_system == *file_system
+            });
+            let shared_bytes = others.filter_map(|other| other.needed_bytes).fold(0, u64::saturating_add);
+            let usable = space.map(|space| space.free_bytes.saturating_sub(space.reserve_bytes));
+            let verdict = match needed_bytes.zip(usable) {
+                None => SpaceVerdict::Unknown,
+                Some((needed, usable)) if needed.saturating_add(shared_bytes) <= usable => SpaceVerdict::Fits,
+                Some(_) if is_safe => SpaceVerdict::Tight,
+                Some(_) => SpaceVerdict::Lacks,
+            };
+            SpaceNeed { member, needed_bytes, shared_bytes, space, verdict }
         };
-        SpaceNeed { member, needed_bytes, space, verdict }
+        demands.iter().map(judge).collect()
     }
 }
 
@@ -91,14 +111,14 @@ impl Topology {
         let only_adds = roles().any(|role| role == (false, true))
             && roles().all(|role| role != (true, false))
             && self.keyspaces.iter().zip(&goal.replicas).all(|(keyspace, then)| *then <= keyspace.replicas);
-        let receivers = traffic.iter().zip(disks).enumerate().filter(|(_, (traffic, _))| 0 < traffic.copies);
-        let needs = receivers.map(|(member, (traffic, disk))| {
+        let receivers = traffic.iter().enumerate().filter(|(_, traffic)| 0 < traffic.copies);
+        let demands = receivers.map(|(member, traffic)| {
             let needed = traffic.received_bytes.saturating_add(traffic.received_bytes / MARGIN_PART);
             let is_relieved =
                 traffic.received_bytes < traffic.released_bytes || only_adds && owns(&self.owners, member);
-            SpaceNeed::judged(member, (!traffic.is_unknown).then_some(needed), disk.space, is_relieved)
+            SpaceDemand { member, needed_bytes: (!traffic.is_unknown).then_some(needed), is_safe: is_relieved }
         });
-        Ok(needs.collect())
+        Ok(SpaceNeed::judged(&demands.collect::<Vec<_>>(), disks))
     }
 
     /// Returns the traffic of each member on the way to `goal`.

@@ -105,6 +105,11 @@ impl Node {
         SpaceWatch::of_node(&self.spaces)
     }
 
+    /// A name that is equal for nodes that share their [space](Node::space).
+    pub fn file_system(&self) -> Option<String> {
+        SpaceWatch::file_system_of(&self.spaces)
+    }
+
     /// Sets or clears the health warning that this node has no cluster key in common with other members.
     pub fn set_key_apart(&self, is_apart: bool) {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);

@@ -210,6 +210,17 @@ impl SpaceWatch {
         spaces.into_iter().min_by_key(|space| space.free_bytes.saturating_sub(space.reserve_bytes))
     }
 
+    /// Names the file systems of a node whose shards have these watches. A device number is unique within one running
+    /// kernel, also across containers, and the boot ID names that kernel.
+    pub(crate) fn file_system_of(watches: &[SpaceWatch]) -> Option<String> {
+        let mut devices: Vec<String> =
+            watches.iter().map(|watch| Some(watch.device?.to_string())).collect::<Option<_>>()?;
+        devices.sort();
+        devices.dedup();
+        let kernel = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        Some(format!("{}:{}", kernel.trim(), devices.join(",")))
+    }
+
     fn with_interval(
         shard: usize,
         directory: PathBuf,

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use indicatif::HumanBytes;
 use rondo_protocol::limits::NODE_FILL_BYTES_A_SECOND;
-use rondo_protocol::topology::{Goal, Member, MemberDisk, MemberTraffic, SpaceNeed, SpaceVerdict, Topology};
+use rondo_protocol::topology::{
+    Goal, Member, MemberDisk, MemberTraffic, SpaceDemand, SpaceNeed, SpaceVerdict, Topology,
+};
 use rondo_shards::Node;
 
 use super::moves::last_ring;
@@ -57,6 +59,7 @@ impl<'a> ClusterSpace<'a> {
                 name: member.name.clone(),
                 free_bytes: space.map(|space| space.free_bytes),
                 reserve_bytes: space.map(|space| space.reserve_bytes),
+                file_system: answer.and_then(|answer| answer.file_system.clone()),
                 keyspaces: held.collect(),
             }
         };
@@ -115,7 +118,7 @@ impl<'a> ClusterSpace<'a> {
                     *bytes = bytes.saturating_add(answer.saved_bytes.get(name).copied().unwrap_or(0));
                 }
             }
-            MemberDisk { space: answer.space(), keyspace_bytes }
+            MemberDisk { space: answer.space(), file_system: answer.file_system.clone(), keyspace_bytes }
         };
         self.topology.members.iter().map(disk).collect()
     }
@@ -130,18 +133,20 @@ impl<'a> ClusterSpace<'a> {
 
     /// Describes the need of each member that may have compressed values of `keyspace`, once they are plain.
     pub(super) fn for_expansion(&self, keyspace: &str) -> Vec<PlannedSpace> {
-        let need = |(index, member): (usize, &Member)| match self.answers.get(&member.name) {
-            Some(answer) => {
-                Some(SpaceNeed::judged(index, Some(*answer.saved_bytes.get(keyspace)?), answer.space(), true))
-            }
-            None => Some(SpaceNeed::judged(index, None, None, true)),
+        let demand = |(member, Member { name, .. }): (usize, &Member)| {
+            let needed_bytes = match self.answers.get(name) {
+                Some(answer) => Some(*answer.saved_bytes.get(keyspace)?),
+                None => None,
+            };
+            Some(SpaceDemand { member, needed_bytes, is_safe: true })
         };
-        let needs = self.topology.members.iter().enumerate().filter_map(need);
+        let demands: Vec<SpaceDemand> = self.topology.members.iter().enumerate().filter_map(demand).collect();
+        let needs = SpaceNeed::judged(&demands, &self.disks(None)).into_iter();
         needs.map(|need| self.describe(need, "the plain values", "the rewrite pauses until there is space")).collect()
     }
 
     fn describe(&self, need: SpaceNeed, purpose: &str, if_tight: &str) -> PlannedSpace {
-        let SpaceNeed { member, needed_bytes, space, verdict } = need;
+        let SpaceNeed { member, needed_bytes, shared_bytes, space, verdict } = need;
         let name = self.topology.members[member].name.clone();
         let needed =
             needed_bytes.map_or("an unknown amount".to_owned(), |bytes| format!("about {}", HumanBytes(bytes)));
@@ -156,6 +161,10 @@ impl<'a> ClusterSpace<'a> {
             (None, Some(Unanswered { why, .. })) => format!("its free space is unknown ({why})"),
             (None, None) => "its free space is unknown".to_owned(),
         };
+        let others = match shared_bytes {
+            0 => String::new(),
+            bytes => format!(", and other members on its file system need {}", HumanBytes(bytes)),
+        };
         let (word, conclusion) = match verdict {
             SpaceVerdict::Fits => ("fits", "That fits.".to_owned()),
             SpaceVerdict::Unknown => ("unknown", "That may not fit: check its disk.".to_owned()),
@@ -163,7 +172,7 @@ impl<'a> ClusterSpace<'a> {
             SpaceVerdict::Lacks => (LACKS_SPACE, "That does not fit.".to_owned()),
         };
         PlannedSpace {
-            text: format!("{name} needs {needed} of disk space for {purpose}; {free}. {conclusion}"),
+            text: format!("{name} needs {needed} of disk space for {purpose}{others}; {free}. {conclusion}"),
             name,
             needed_bytes,
             free_bytes: space.map(|space| space.free_bytes),

@@ -39,8 +39,8 @@ struct WriteBudget {
 }
 
 /// The disk space that a restore takes in one place.
-struct RestoreNeed<'a> {
-    place: &'a str,
+struct RestoreNeed {
+    place: String,
     needed_bytes: u64,
     free_bytes: u64,
     reserve_bytes: u64,
@@ -109,18 +109,20 @@ impl SpaceGuard {
     fn spare_bytes(&self) -> Result<u64, Failure> {
         // A restore outlasts the restart of the node that it asks.
         let members = call(&self.admin, &SPACE, ()).map(|answer| answer.value.members).unwrap_or_default();
-        let spare = |ReportedDisk { name, free_bytes, .. }: &ReportedDisk| {
+        let spare = |member @ ReportedDisk { name, free_bytes, .. }: &ReportedDisk| {
             let (free, floor) = free_bytes.zip(self.floors.get(name).copied())?;
-            Some(free.checked_sub(floor).ok_or_else(|| {
-                let text = format!(
-                    "the restore has stopped, because {name} has {} of disk space left, and {} must stay free for \
+            Some(free.checked_sub(floor).map(|spare| spare / sharing(member, &members).count() as u64).ok_or_else(
+                || {
+                    let text = format!(
+                        "the restore has stopped, because {name} has {} of disk space left, and {} must stay free for \
                      puts. Add nodes, enlarge the disks or delete data, and repeat the command: it skips the keys that \
                      are restored",
-                    HumanBytes(free),
-                    HumanBytes(floor)
-                );
-                Failure::new(Exit::Refused, text)
-            }))
+                        HumanBytes(free),
+                        HumanBytes(floor)
+                    );
+                    Failure::new(Exit::Refused, text)
+                },
+            ))
         };
         members.iter().filter_map(spare).try_fold(u64::MAX, |least, spare| Ok(least.min(spare?)))
     }
@@ -159,12 +161,29 @@ fn check_members(
     need.map_or(Ok(()), |need| need.conclude("about", arguments))
 }
 
-fn tightest(members: &[ReportedDisk], needed_bytes: impl Fn(&ReportedDisk) -> u64) -> Option<RestoreNeed<'_>> {
+fn tightest(members: &[ReportedDisk], needed_bytes: impl Fn(&ReportedDisk) -> u64) -> Option<RestoreNeed> {
     let needs = members.iter().filter_map(|member| {
         let (free_bytes, reserve_bytes) = member.free_bytes.zip(member.reserve_bytes)?;
-        Some(RestoreNeed { place: &member.name, needed_bytes: needed_bytes(member), free_bytes, reserve_bytes })
+        let place = match sharing(member, members).count() {
+            1 => member.name.clone(),
+            count => format!("the file system of {}, which {count} members share,", member.name),
+        };
+        Some(RestoreNeed {
+            place,
+            needed_bytes: sharing(member, members).map(&needed_bytes).sum(),
+            free_bytes,
+            reserve_bytes,
+        })
     });
     needs.min_by_key(RestoreNeed::spare_bytes)
+}
+
+/// The members on the file system of `member`, including itself.
+fn sharing<'a>(member: &'a ReportedDisk, members: &'a [ReportedDisk]) -> impl Iterator<Item = &'a ReportedDisk> {
+    let ReportedDisk { name, file_system, .. } = member;
+    members
+        .iter()
+        .filter(move |other| other.name == *name || file_system.is_some() && other.file_system == *file_system)
 }
 
 /// The disk space of one copy of a key.
@@ -203,11 +222,11 @@ pub(super) fn check_directory(chain: &Chain, data: &Path, arguments: &RestoreArg
     // Another number of shards needs a second copy until it is complete.
     let is_resharded = arguments.shards.is_some_and(|shards| usize::from(shards) != chain.newest().shards.len());
     let needed_bytes = chain.links().iter().map(BackupManifest::bytes).sum::<u64>() * (1 + u64::from(is_resharded));
-    RestoreNeed { place: &data.display().to_string(), needed_bytes, free_bytes, reserve_bytes }
+    RestoreNeed { place: data.display().to_string(), needed_bytes, free_bytes, reserve_bytes }
         .conclude("about", arguments)
 }
 
-impl RestoreNeed<'_> {
+impl RestoreNeed {
     fn spare_bytes(&self) -> i128 {
         i128::from(self.free_bytes) - i128::from(self.reserve_bytes) - i128::from(self.needed_bytes)
     }
@@ -229,5 +248,24 @@ impl RestoreNeed<'_> {
         }
         let text = format!("no key was restored, because {figures}. Provide more space, or add --even-if-full");
         Err(Failure::new(Exit::Refused, text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_on_one_file_system_need_its_space_together() {
+        for (file_systems, fits) in [([None, None], true), ([Some("a"), Some("b")], true), ([Some("a"); 2], false)] {
+            let members = [0, 1].map(|index| ReportedDisk {
+                name: format!("n{index}"),
+                free_bytes: Some(100),
+                reserve_bytes: Some(10),
+                file_system: file_systems[index].map(str::to_owned),
+                keyspaces: Vec::new(),
+            });
+            assert_eq!(tightest(&members, |_| 60).map(|need| need.fits()), Some(fits));
+        }
     }
 }
