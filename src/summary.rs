@@ -21,6 +21,8 @@ use crate::move_progress::MoveReport;
 /// Maximum number of node names listed in the summary. A longer list is shortened to its first name and a count.
 const NAMES_MAX: usize = 4;
 
+const BLOCKED_MOVE_HINT: &str = " Keys are moving: `rondo cluster status` says whether that can end.";
+
 const PARTITION_REMEDY: &str =
     "Check the network and the firewall between their peer ports, and do not restart any node meanwhile.";
 
@@ -156,6 +158,9 @@ impl Summary {
         // A quota that does its work needs no operator, so it does not count as a problem.
         let mut throttled = throttled.map(|ids| describe(Trouble::Throttled, &names(&ids), &facts));
         let (text, remedy) = match (said.next(), moving) {
+            (Some((text, remedy)), Some(_)) if !absent.0.is_empty() => {
+                (text + &count, Some(remedy + BLOCKED_MOVE_HINT))
+            }
             (Some((text, remedy)), _) => (text + &count, Some(remedy)),
             (None, Some(moving)) => (format!("Keys are moving: {}.", moving.in_words()), Some(MOVE_REMEDY.to_owned())),
             (None, None) => match throttled.take() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use rondo_protocol::access::Access;
 use rondo_protocol::ring::{Token, VNodeBits};
-use rondo_protocol::topology::{ChangeError, Goal, Member, Topology, TopologyChange};
+use rondo_protocol::topology::{ChangeError, Goal, Member, Topology, TopologyChange, Voters};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
 const SHARDS: NonZeroU16 = NonZeroU16::new(16).expect("not 0");
@@ -158,4 +158,24 @@ fn a_split_joins_the_steps_of_a_long_move_and_a_topology_that_cannot_be_sent_is_
     let goal = Goal { steps: vec![split.owners.clone(); 64], ..split.goal() };
     let refused = split.amended(&TopologyChange::Begin { epoch: split.epoch, goal }).err();
     assert!(matches!(refused, Some(ChangeError::TooLarge { .. })), "{refused:?}");
+}
+
+#[test]
+fn a_dead_member_blocks_its_replacement_only_for_keyspaces_without_another_majority() {
+    let joined = changed(&three_nodes(3), TopologyChange::Join(member(5, 3)));
+    let blockers = |topology: &Topology, absent: u64| {
+        let (goal, absent) = (topology.replaced("n002", "n005").expect("possible"), [member(absent, 3).id()].into());
+        let found = topology.blockers(&goal, &absent).expect("valid rings")?;
+        assert_eq!(found.members, absent);
+        Some(Vec::from_iter(found.keyspaces).join(" "))
+    };
+    assert_eq!([blockers(&joined, 2), blockers(&joined, 5)], [None, Some("default".to_owned())]);
+    for copies in [1, 2] {
+        let scarce =
+            changed(&joined, TopologyChange::CreateKeyspace(Keyspace::new("few", copies, ConflictPolicy::Lww)));
+        assert_eq!(blockers(&scarce, 2).as_deref(), Some("few"));
+        let write_off =
+            TopologyChange::GiveUp { disks: vec![member(2, 3).disk], writes_off: true, by: Voters::Keepers };
+        assert_eq!(blockers(&changed(&scarce, write_off), 2), None);
+    }
 }

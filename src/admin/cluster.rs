@@ -4,6 +4,7 @@
 //! whole cluster.
 
 mod advice;
+mod blocked;
 mod keyspaces;
 mod moves;
 mod pace;
@@ -59,6 +60,7 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
         let mut report = cluster_report(&topology, &status);
         if let Some(goal) = &topology.next {
             report.bytes_left = Some(MovePace::of(&ClusterSpace::ask(insight, node, &topology), goal)?.bytes());
+            report.waits_for = blocked::waits_for(&topology, goal, &status)?;
         }
         Ok(CLUSTER.respond(&report))
     };
@@ -234,6 +236,7 @@ fn move_keys(
     }
     let change = TopologyChange::Begin { epoch: topology.epoch, goal: goal.clone() };
     plan.can_lose = Some(tolerance_after(node, topology, &change)?);
+    blocked::check_can_end(topology, &goal, &node.status())?;
     plan.space = space.for_move(&goal, None)?;
     if commit && !even_if_full {
         check_fits(&plan.space)?;
@@ -377,6 +380,7 @@ fn cluster_report(topology: &Topology, status: &NodeStatus) -> ClusterReport {
         steps_left: topology.steps_left(),
         moving: status.moving.filter(|_| topology.next.is_some()).map(MoveReport::from),
         bytes_left: None,
+        waits_for: None,
         members: members.collect(),
         sweeps: sweeps(status),
         keyspaces: keyspace_settings(topology),

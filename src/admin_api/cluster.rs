@@ -141,6 +141,9 @@ pub(crate) struct ClusterReport {
     /// The estimated bytes of the steps that are left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) bytes_left: Option<u64>,
+    /// Names the unreachable members without which the move cannot end, and the remedy. Nodes up to 0.4.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waits_for: Option<String>,
     pub(crate) members: Vec<ClusterMember>,
     pub(crate) sweeps: Sweeps,
     pub(crate) keyspaces: Vec<KeyspaceSettings>,
@@ -213,6 +216,9 @@ pub(crate) struct MovePlan {
     pub(crate) moves: Vec<PlannedMove>,
     pub(crate) members: Vec<MemberShares>,
     pub(crate) uneven_racks: Vec<String>,
+    /// Names the unreachable members without which the move cannot end, and the remedy. Nodes up to 0.4.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waits_for: Option<String>,
     /// Since the second release. A plan that changes nothing omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) can_lose: Option<FaultTolerance>,

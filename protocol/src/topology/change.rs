@@ -291,9 +291,8 @@ impl Topology {
             TopologyChange::Finish { epoch } | TopologyChange::FinishAndRest { epoch } => {
                 check_plan(*epoch, self.epoch)?;
                 let mut goal = topology.next.take().ok_or(ChangeError::NothingMoves)?;
-                topology.owners = goal.steps.remove(0);
-                topology.members.iter_mut().zip(&goal.racks).for_each(|(member, rack)| member.rack.clone_from(rack));
-                topology.keyspaces.iter_mut().zip(&goal.replicas).for_each(|(known, copies)| known.replicas = *copies);
+                let step = goal.steps.remove(0);
+                topology.take_step(&goal, step);
                 if goal.steps.is_empty() {
                     topology.members.iter_mut().zip(goal.weights).for_each(|(member, weight)| member.weight = weight);
                 } else {

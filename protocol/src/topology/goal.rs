@@ -113,6 +113,13 @@ impl Topology {
         Ok(all.max_by_key(Vec::len).unwrap_or_default())
     }
 
+    /// Makes `step` the current ring, with the racks and replication factors of `goal`.
+    pub(super) fn take_step(&mut self, goal: &Goal, step: Vec<u16>) {
+        self.owners = step;
+        self.members.iter_mut().zip(&goal.racks).for_each(|(member, rack)| member.rack.clone_from(rack));
+        self.keyspaces.iter_mut().zip(&goal.replicas).for_each(|(known, copies)| known.replicas = *copies);
+    }
+
     /// Builds the next ring from the first step of `goal`.
     pub(super) fn next_ring(&self, ring: &Ring, goal: &Goal) -> Result<NextRing, RingError> {
         let owners = goal.steps.first().map_or(&[][..], Vec::as_slice);

@@ -6,6 +6,7 @@
 pub mod agreement;
 pub mod availability;
 mod backups;
+mod blocked;
 pub mod change;
 mod compression;
 mod features;
@@ -27,6 +28,7 @@ pub use agreement::{
 };
 pub use availability::{Availability, RefusedDefault};
 pub use backups::{BackupAge, BackupSchedule, ClusterSettings};
+pub use blocked::MoveBlockers;
 pub use change::{ChangeError, TopologyChange, Voters};
 pub use compression::CompressedKeyspace;
 pub use features::UsedFeatures;

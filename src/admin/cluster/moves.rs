@@ -8,6 +8,7 @@ use rondo_protocol::topology::{Availability, Goal, RefusedDefault, Topology, Top
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 
+use super::blocked::waits_for;
 use super::pace::{MovePace, member_shards};
 use super::space::ClusterSpace;
 use crate::admin::refusals::{Refusal, conflict};
@@ -101,6 +102,7 @@ pub(super) fn move_plan(space: &ClusterSpace<'_>, goal: &Goal, status: &NodeStat
         moves: flows.iter().map(planned_move).collect(),
         members: members.collect(),
         uneven_racks: plan.uneven_racks.iter().map(|rack| rack.rack.clone()).collect(),
+        waits_for: waits_for(topology, goal, status)?,
         can_lose: None,
         space: Vec::new(),
     })

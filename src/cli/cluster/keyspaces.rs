@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 
-use super::members::{print_can_lose, print_space};
+use super::members::{print_can_lose, print_needs};
 use crate::admin_api::cluster::{CLUSTER, MovePlan};
 use crate::admin_api::json_of;
 use crate::admin_api::keyspaces::{
@@ -85,7 +85,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
                 if let Some(replicas) = replicas.filter(|_| answer.steps != 0) {
                     print_replicas(out, answer, replicas)?;
                 }
-                print_space(out, answer)?;
+                print_needs(out, answer)?;
                 print_can_lose(out, answer.can_lose.as_ref())
             })
         }

@@ -185,9 +185,9 @@ pub(super) fn print_can_lose(out: &mut dyn Write, can_lose: Option<&FaultToleran
     writeln!(out, "Afterwards: {text}")
 }
 
-/// Prints the disk space that a change takes on each member.
-pub(super) fn print_space(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
-    plan.space.iter().try_for_each(|member| writeln!(out, "{}", member.text))
+/// Prints the disk space that a change takes on each member, and the members for which it waits.
+pub(super) fn print_needs(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
+    plan.space.iter().map(|member| &member.text).chain(&plan.waits_for).try_for_each(|text| writeln!(out, "{text}"))
 }
 
 fn init(target: &AdminTarget) -> Outcome {
@@ -220,6 +220,7 @@ fn print_status(out: &mut dyn Write, cluster: &ClusterReport) -> io::Result<()> 
         let bytes = cluster.bytes_left.map(|bytes| format!("; the steps left move about {}", HumanBytes(bytes)));
         writeln!(out, "{} {}{}", moving.bar(), moving.in_words(), bytes.unwrap_or_default())?;
     }
+    cluster.waits_for.iter().try_for_each(|text| writeln!(out, "{text}"))?;
     let paused = names_where(|member| member.waits_for_space);
     if !paused.is_empty() {
         writeln!(
@@ -296,7 +297,7 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
         _ => "All keys stay fully replicated during the move.".to_owned(),
     };
     writeln!(out, "{bytes} in {steps}, which takes about {time} {rate}. {copies}")?;
-    print_space(out, plan)?;
+    print_needs(out, plan)?;
     print_can_lose(out, plan.can_lose.as_ref())?;
     for rack in &plan.uneven_racks {
         writeln!(
