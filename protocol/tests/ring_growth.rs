@@ -179,3 +179,49 @@ fn a_dead_member_blocks_its_replacement_only_for_keyspaces_without_another_major
         assert_eq!(blockers(&changed(&scarce, write_off), 2), None);
     }
 }
+
+fn begun_in_small_steps(topology: &Topology, goal: Goal) -> Topology {
+    let goal = topology.in_small_steps(goal, &vec![SHARDS; topology.members.len()], 2);
+    changed(topology, TopologyChange::Begin { epoch: topology.epoch, goal })
+}
+
+fn six_nodes(racks: u64) -> Topology {
+    let (joined, goal) = planned(three_nodes(racks), 6, racks);
+    finished(&joined, goal)
+}
+
+#[test]
+fn a_replacement_can_be_repeated_during_and_after_an_abort_of_any_step() {
+    for base in [three_nodes(3), six_nodes(3)] {
+        let joined = changed(&base, TopologyChange::Join(member(8, 3)));
+        let goal = joined.replaced("n002", "n008").expect("possible");
+        let mut moving = begun_in_small_steps(&joined, goal.clone());
+        assert!(5 < moving.steps_left());
+        while moving.next.is_some() {
+            assert_eq!(moving.replaced("n002", "n008"), Ok(moving.goal()));
+            assert_eq!(changed(&moving, TopologyChange::Abort).replaced("n002", "n008").as_ref(), Ok(&goal));
+            moving = changed(&moving, TopologyChange::Finish { epoch: moving.epoch });
+        }
+        assert!(matches!(moving.replaced("n002", "n008"), Err(ChangeError::OwnsNothing { .. })));
+        for old in ["n001", "n008"] {
+            assert!(matches!(moving.replaced(old, "n008"), Err(ChangeError::KeepsKeys { .. })));
+        }
+    }
+}
+
+#[test]
+fn the_copies_of_a_dead_member_are_restored_before_the_cluster_grows() {
+    for racks in [1, 3] {
+        let ((joined, mut goal), shards) = (planned(six_nodes(racks), 12, racks), [SHARDS; 12]);
+        goal.weights[1] = 0;
+        goal.steps = joined.plan(&goal, &shards).steps;
+        assert_eq!(joined.restoring_step(&goal, &BTreeSet::new()), None);
+        let first = joined.restoring_step(&goal, &[member(1, racks).id()].into()).expect("most of the move is growth");
+        let ordered = joined.beginning_with(first, goal.clone(), &shards);
+        let moves =
+            |steps: &[Vec<u16>]| joined.moves(&Goal { steps: steps.to_vec(), ..goal.clone() }).expect("valid").len();
+        let [direct, restoring, all] = [&goal.steps[..], &ordered.steps[..1], &ordered.steps[..]].map(moves);
+        println!("{racks} racks: {restoring} copies first, {all} instead of {direct} in all");
+        assert!(ordered.steps.iter().all(|step| !step.contains(&1)) && 2 * restoring < direct && 4 * all < 5 * direct);
+    }
+}

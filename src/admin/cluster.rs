@@ -116,7 +116,10 @@ fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response,
             }
             place_of(&topology, &old)?;
             place_of(&topology, &new)?;
-            let goal = topology.replaced(&old, &new).map_err(conflict)?;
+            let mut goal = topology.replaced(&old, &new).map_err(conflict)?;
+            if topology.next.as_ref().is_some_and(|current| *current != goal) {
+                goal = topology.beginning_with(goal.steps[0].clone(), goal, &member_shards(&topology, &node.status()));
+            }
             REPLACE.respond(&move_keys(&space(), node, goal, commit, even_if_full)?)
         }
         ClusterOrder::Recover(order) => {
@@ -202,7 +205,15 @@ fn rebalance(
     let topology = space.topology();
     let shards = member_shards(topology, &node.status());
     let (split, goal) = balanced_with_split(space, aim, &shards)?;
-    let Some(split) = split else { return move_keys(space, node, goal, commit, even_if_full) };
+    let gone = blocked::gone(topology, &goal, &node.status());
+    // A split needs all members, so none is gone then.
+    let Some(split) = split else {
+        let goal = match topology.restoring_step(&goal, &gone) {
+            Some(first) => topology.beginning_with(first, goal, &shards),
+            None => goal,
+        };
+        return move_keys(space, node, goal, commit, even_if_full);
+    };
     let finer = topology.amended(&split).map_err(conflict)?;
     // A split cannot be undone, so it waits until the move has passed its checks.
     let mut plan = move_keys(&space.in_topology(&finer), node, goal.clone(), false, even_if_full)?;

@@ -180,7 +180,10 @@ pub enum ChangeError {
     #[error("there is no member {name}; `rondo status` lists the members")]
     UnknownMember { name: String },
     /// The member still owns keys, which would be lost.
-    #[error("{name} still owns or is about to own a part of the ring; run `rondo cluster leave` for it first")]
+    #[error(
+        "{name} still owns or is about to own a part of the ring; run `rondo cluster leave` for it first, \
+         and wait until its keys have moved"
+    )]
     OwnsKeys { name: String },
     /// The member cannot replace another member, because it already owns keys or is about to.
     #[error(
@@ -188,6 +191,8 @@ pub enum ChangeError {
          --join as the replacement"
     )]
     KeepsKeys { name: String },
+    #[error("{name} owns no part of the ring, so there is nothing to replace; `rondo cluster remove` removes it")]
+    OwnsNothing { name: String },
     /// The topology has changed since the change was planned.
     #[error("the topology has changed from version {planned} to {found} since this change was planned; plan it again")]
     OldPlan {

@@ -48,10 +48,10 @@ impl Topology {
     }
 
     /// Returns the ring change in which the member `new` takes over the vnodes and weight of `old`. If both are in the
-    /// same rack, no other data move.
+    /// same rack, no other data move. The steps of a move in progress follow, because `old` is usually dead.
     ///
     /// # Errors
-    /// `old` or `new` is not a member, `old` owns nothing, or `new` owns vnodes or is planned to.
+    /// `old` or `new` is not a member, `old` owns nothing, or `new` has a share of its own or is planned to.
     pub fn replaced(&self, old: &str, new: &str) -> Result<Goal, ChangeError> {
         let place = |name: &str| {
             let place = self.members.iter().position(|member| member.name == name);
@@ -63,18 +63,63 @@ impl Topology {
             let owners = self.owners.iter().chain(goal.steps.iter().flatten());
             owners.into_iter().any(|owner| usize::from(*owner) == place)
         };
-        if owns(&goal, to) {
+        if !owns(&goal, from) {
+            return Err(ChangeError::OwnsNothing { name: old.to_owned() });
+        }
+        if self.is_replacing(&goal, from as u16, to as u16) {
+            return Ok(goal);
+        }
+        if owns(&goal, to) && !self.have_one_share(&goal, from, to) {
             return Err(ChangeError::KeepsKeys { name: new.to_owned() });
         }
-        if !owns(&goal, from) {
-            return Err(ChangeError::NothingMoves);
-        }
+        goal.steps.insert(0, self.owners.clone());
         for owner in goal.steps.iter_mut().flatten().filter(|owner| usize::from(**owner) == from) {
             *owner = to as u16;
         }
-        goal.weights[to] = self.members[from].weight.max(1);
-        goal.weights[from] = 0;
+        goal.steps.dedup();
+        goal.weights[to] = match core::mem::take(&mut goal.weights[from]) {
+            0 => self.members[from].weight.max(1),
+            weight => weight,
+        };
         Ok(goal)
+    }
+
+    /// True if `goal` already gives all vnodes of the member `from` to the member `to`.
+    fn is_replacing(&self, goal: &Goal, from: u16, to: u16) -> bool {
+        let heir = |vnode: usize| goal.steps.iter().map(|step| step[vnode]).find(|owner| *owner != from);
+        let mut owned = (0..self.owners.len()).filter(|vnode| self.owners[*vnode] == from).peekable();
+        owned.peek().is_some() && owned.all(|vnode| heir(vnode) == Some(to))
+    }
+
+    /// True if the members `from` and `to` together own about the share of one, as an aborted replacement leaves them.
+    /// The topology does not record that command. The limit is half-way between one share and two.
+    fn have_one_share(&self, goal: &Goal, from: usize, to: usize) -> bool {
+        let mut owned = vec![0_u64; self.members.len()];
+        goal.steps.last().into_iter().flatten().for_each(|owner| owned[usize::from(*owner)] += 1);
+        let weight = |member: usize| u64::from(goal.weights[member]);
+        let is_alike = |other: usize| 2 * (owned[from] + owned[to]) * weight(other) < 3 * owned[other] * weight(from);
+        let mut others = (0..owned.len()).filter(|other| ![from, to].contains(other) && 0 < owned[*other]).peekable();
+        from != to && 0 < self.members[to].since && (others.peek().is_none() || others.any(is_alike))
+    }
+
+    /// Returns a first step for `goal` that only takes the members `gone` out of the ring, which restores their copies.
+    /// Returns `None` if that is most of the move anyway, or would leave fewer owners than copies.
+    pub fn restoring_step(&self, goal: &Goal, gone: &BTreeSet<NodeId>) -> Option<Vec<u16>> {
+        let last = goal.steps.last()?;
+        let is_gone: Vec<bool> = self.members.iter().map(|member| gone.contains(&member.id())).collect();
+        let owner = |(now, then): (&u16, &u16)| if is_gone[usize::from(*now)] { *then } else { *now };
+        let step: Vec<u16> = self.owners.iter().zip(last).map(owner).collect();
+        let changes = |step: &[u16]| self.owners.iter().zip(step).filter(|(now, then)| now != then).count();
+        let most = usize::from(*goal.replicas.iter().max()?);
+        let copies = |step: &[u16]| step.iter().collect::<BTreeSet<_>>().len().min(most);
+        ((1..changes(last) * 2 / 3).contains(&changes(&step)) && copies(last) <= copies(&step)).then_some(step)
+    }
+
+    /// Returns `goal` with the step `first`, followed by a new plan from there.
+    pub fn beginning_with(&self, first: Vec<u16>, goal: Goal, shards: &[NonZeroU16]) -> Goal {
+        let mut steps = Topology { owners: first.clone(), ..self.clone() }.plan(&goal, shards).steps;
+        steps.insert(0, first);
+        Goal { steps, ..goal }
     }
 
     /// Returns the data transfers needed to reach `goal`, one per vnode copy. If keyspaces differ, the result is for

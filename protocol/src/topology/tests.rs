@@ -461,7 +461,8 @@ fn a_replacement_gets_the_vnodes_of_its_predecessor_and_no_others() {
     let kept = topology.view(member(1).id()).expect("a view").ring.shares(3)[3].held;
     assert!(moves.iter().all(|moved| (moved.from, moved.to) == (Some(3), 4)), "{moves:?}");
     assert_eq!((moves.len(), &goal.weights), (kept, &vec![1, 1, 1, 0, 1]));
-    assert!(matches!(topology.replaced("n5", "n4"), Err(ChangeError::KeepsKeys { .. })));
+    assert!(matches!(topology.replaced("n5", "n4"), Err(ChangeError::OwnsNothing { .. })));
+    assert!(matches!(topology.replaced("n3", "n4"), Err(ChangeError::KeepsKeys { .. })));
     assert!(matches!(topology.replaced("n4", "n9"), Err(ChangeError::UnknownMember { .. })));
     let goal = Goal { weights: vec![0; 5], ..topology.goal() };
     let nobody = TopologyChange::Begin { epoch: topology.epoch, goal };
