@@ -3,6 +3,7 @@
 //! A command that moves keys returns its plan, and is executed only with `commit`. Any member accepts commands for the
 //! whole cluster.
 
+mod abort;
 mod advice;
 mod blocked;
 mod keyspaces;
@@ -30,8 +31,8 @@ use super::refusals::{Refusal, conflict, refusal, silent};
 use super::replicas::Answering;
 use super::status::sweeps;
 use crate::admin_api::cluster::{
-    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance, MovePlan,
-    REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,
+    ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance,
+    MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,
 };
 use crate::admin_api::keyspaces::{
     ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
@@ -43,12 +44,14 @@ use crate::jobs::calls::{CallKind, ask_from};
 use crate::keyspace_sizes::keyspace_sizes;
 use crate::move_progress::MoveReport;
 use keyspaces::{keyspace_of, keyspace_settings};
-use moves::{balanced_with_split, fault_tolerance, judge, move_plan};
+use moves::{balanced_with_split, fault_tolerance, is_in_progress, judge, move_plan};
 use pace::{MovePace, member_shards};
 use space::{ClusterSpace, check_fits};
 
 /// How long an admin command waits for members to become reachable, or to report that they know the new topology epoch.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
+/// How long a command makes outdated plans again. The last one must end before the command line stops waiting.
+const PLAN_AGAIN_WITHIN: Duration = Duration::from_secs(5);
 const KNOWN_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// How often an admin command repeats its availability check while some nodes are unreachable.
 const ANSWER_LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -89,11 +92,26 @@ pub(super) fn check_space(
 
 /// Handles `POST /admin/cluster`: plans or executes a cluster-wide command.
 pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ClusterOrder>) -> Response {
-    admin.ask_insight(move |insight, node| obey(insight, node, order)).await
+    admin.ask_insight(move |insight, node| obey_with_retries(insight, node, &order)).await
 }
 
-fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
-    let topology = node.topology().ok_or_else(silent)?;
+/// A plan is valid only in its epoch, and each step of a move in progress begins another one. So a plan that is refused
+/// after a change of the epoch is made again.
+fn obey_with_retries(insight: &Insight, node: &Node, order: &ClusterOrder) -> Result<Response, Refusal> {
+    let is_plan = matches!(order, ClusterOrder::Rebalance(_) | ClusterOrder::SetRack(_) | ClusterOrder::Replace(_));
+    let began = Instant::now();
+    loop {
+        let topology = node.topology().ok_or_else(silent)?;
+        let epoch = topology.epoch;
+        let is_outdated = || node.topology().is_some_and(|current| epoch < current.epoch);
+        match obey(insight, node, topology, order.clone()) {
+            Err((StatusCode::CONFLICT, _)) if is_plan && began.elapsed() < PLAN_AGAIN_WITHIN && is_outdated() => {}
+            answer => return answer,
+        }
+    }
+}
+
+fn obey(insight: &Insight, node: &Node, topology: Topology, order: ClusterOrder) -> Result<Response, Refusal> {
     let users_of = |keyspace: &str| topology.access.users_of(keyspace).into_iter().map(str::to_owned).collect();
     let space = || ClusterSpace::ask(insight, node, &topology);
     Ok(match order {
@@ -132,7 +150,12 @@ fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response,
         ClusterOrder::Advise => {
             ADVISE.respond(&advice::advise(&space(), &node.status(), trend::of_all(insight, node))?)
         }
-        ClusterOrder::Abort => ABORT.respond(&commit_change(node, &topology, TopologyChange::Abort)?),
+        ClusterOrder::Abort => {
+            let CommittedChange { epoch, can_lose } = commit_change(node, &topology, TopologyChange::Abort)?;
+            // A step may have ended since `topology` was read.
+            let left_behind = abort::left_behind(&topology, node.topology().as_ref().unwrap_or(&topology))?;
+            ABORT.respond(&AbortedMove { epoch, can_lose, left_behind })
+        }
         ClusterOrder::Remove { name } if is_there(node, &name) => {
             return Err(conflict(format!(
                 "{name} is still running: use `rondo cluster leave`, which moves its keys to the other nodes and then \
@@ -204,6 +227,9 @@ fn rebalance(
 ) -> Result<MovePlan, Refusal> {
     let topology = space.topology();
     let shards = member_shards(topology, &node.status());
+    if is_in_progress(topology, &aim, &shards) {
+        return move_keys(space, node, aim, commit, even_if_full);
+    }
     let (split, goal) = balanced_with_split(space, aim, &shards)?;
     let gone = blocked::gone(topology, &goal, &node.status());
     // A split needs all members, so none is gone then.
@@ -224,7 +250,12 @@ fn rebalance(
         decide(node, split)?;
         plan = move_keys(&space.in_topology(&finer), node, goal, true, even_if_full)?;
     }
-    Ok(MovePlan { planned_in_epoch: topology.epoch, split_to_vnodes: Some(finer.vnode_bits.count()), ..plan })
+    Ok(MovePlan {
+        planned_in_epoch: topology.epoch,
+        steps_in_progress: topology.steps_left(),
+        split_to_vnodes: Some(finer.vnode_bits.count()),
+        ..plan
+    })
 }
 
 /// Plans the key moves that lead to the ring layout `goal`, and starts them if `commit` is set. Moves that do not

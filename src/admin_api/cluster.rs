@@ -23,7 +23,7 @@ pub(crate) const RECOVER: Route<RecoveryOrder, RecoveryPlan> =
     Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::Recover(order)));
 pub(crate) const ADVISE: Route<(), AdviceReport> =
     Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterOrder::Advise));
-pub(crate) const ABORT: Route<(), CommittedChange> =
+pub(crate) const ABORT: Route<(), AbortedMove> =
     Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterOrder::Abort));
 pub(crate) const REMOVE_MEMBER: Route<String, CommittedChange> =
     Route::new(CLUSTER.path, |path, name| HttpRequest::post(path, &ClusterOrder::Remove { name }));
@@ -185,6 +185,16 @@ pub(crate) struct CommittedChange {
     pub(crate) can_lose: Option<FaultTolerance>,
 }
 
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct AbortedMove {
+    pub(crate) epoch: u64,
+    /// Since the second release.
+    pub(crate) can_lose: Option<FaultTolerance>,
+    /// A sentence for each part of the goal that was not reached. Nodes up to 0.4.0 omit it.
+    #[serde(default)]
+    pub(crate) left_behind: Vec<String>,
+}
+
 /// The failures that the cluster tolerates after a change.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub(crate) struct FaultTolerance {
@@ -202,6 +212,9 @@ pub(crate) struct MovePlan {
     #[serde(deserialize_with = "nullable")]
     pub(crate) epoch: Option<u64>,
     pub(crate) steps: usize,
+    /// The steps that a move in progress had left. The plan replaces them, unless it has none. Nodes up to 0.4.0 omit it.
+    #[serde(default)]
+    pub(crate) steps_in_progress: usize,
     pub(crate) bytes: u64,
     pub(crate) seconds: u64,
     /// False if `seconds` rests on the configured limit alone. Nodes up to 0.3.0 omit it.

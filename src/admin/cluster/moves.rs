@@ -22,6 +22,13 @@ pub(super) fn balanced(topology: &Topology, aim: Goal, shards: &[NonZeroU16]) ->
     with_steps(topology, topology.plan(&aim, shards).steps, aim)
 }
 
+/// True if `aim` is the move in progress, and that ends in a balanced ring. A new plan would discard its current step.
+pub(super) fn is_in_progress(topology: &Topology, aim: &Goal, shards: &[NonZeroU16]) -> bool {
+    let is_balanced =
+        |last: &Vec<u16>| Topology { owners: last.clone(), ..topology.clone() }.plan(aim, shards).steps.is_empty();
+    topology.next.as_ref() == Some(aim) && aim.steps.last().is_some_and(is_balanced)
+}
+
 fn with_steps(topology: &Topology, steps: Vec<Vec<u16>>, aim: Goal) -> Goal {
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
 }
@@ -93,6 +100,7 @@ pub(super) fn move_plan(space: &ClusterSpace<'_>, goal: &Goal, status: &NodeStat
         planned_in_epoch: topology.epoch,
         epoch: None,
         steps,
+        steps_in_progress: topology.steps_left(),
         bytes: pace.bytes(),
         seconds: pace.time(steps).as_secs(),
         is_rate_measured: pace.is_measured,
@@ -113,7 +121,7 @@ pub(super) fn move_plan(space: &ClusterSpace<'_>, goal: &Goal, status: &NodeStat
 ///
 /// # Errors
 /// Fails if any step of the change would leave more keys without a quorum. Also fails if, after any step, requests at
-/// the default consistency level would stop succeeding.
+/// the default consistency level would stop succeeding. The steps of a move in progress are not held against the change.
 pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -> Result<Availability, Refusal> {
     let answering = Answering::of(status);
     // Evaluate quorums on the target ring, because requests must reach a quorum there both during and after a move.
@@ -121,11 +129,22 @@ pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -
         let (ring, keyspaces) = last_ring(topology, goal)?;
         Ok(Availability::of(&ring, &keyspaces, |vnode, node| answering.has(vnode, node)))
     };
-    let now = judge(topology, &topology.standing())?;
+    let mut now = judge(topology, &topology.standing())?;
+    let mut in_progress = topology
+        .next
+        .iter()
+        .flat_map(|goal| goal.steps.iter().map(|step| Goal { steps: vec![step.clone()], ..goal.clone() }));
     let goal = then.goal();
     let mut found = now.clone();
     for step in &goal.steps {
         found = judge(then, &Goal { steps: vec![step.clone()], ..goal.clone() })?;
+        while (now.vnodes_below_quorum < found.vnodes_below_quorum || !found.refused.is_subset(&now.refused))
+            && let Some(step) = in_progress.next()
+        {
+            let anyway = judge(topology, &step)?;
+            now.vnodes_below_quorum = now.vnodes_below_quorum.max(anyway.vnodes_below_quorum);
+            now.refused.extend(anyway.refused);
+        }
         let absent: Vec<&str> = answering.absent.iter().map(|peer| peer.name.as_str()).collect();
         if now.vnodes_below_quorum < found.vnodes_below_quorum {
             let (lost, all) = (found.vnodes_below_quorum - now.vnodes_below_quorum, topology.vnode_bits.count());
@@ -159,7 +178,7 @@ pub(super) fn fault_tolerance(found: &Availability) -> FaultTolerance {
 
 /// Computes each member's share of the ring once all steps of `goal` are complete. A share counts the virtual nodes
 /// that the member owns, and those for which it holds a replica.
-fn shares(topology: &Topology, goal: &Goal) -> Result<Vec<RingShare>, Refusal> {
+pub(super) fn shares(topology: &Topology, goal: &Goal) -> Result<Vec<RingShare>, Refusal> {
     let (ring, keyspaces) = last_ring(topology, goal)?;
     let copies = keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
     Ok(ring.shares(copies.into()))

@@ -7,9 +7,9 @@ use indicatif::{HumanBytes, HumanDuration};
 
 use super::{advice, authorities, recovery};
 use crate::admin_api::cluster::{
-    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT, LACKS_SPACE,
-    MemberShares, MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, RecoveryOrder,
-    ReplaceOrder, SET_RACK, SPACE_REMEDY,
+    ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT,
+    LACKS_SPACE, MemberShares, MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder,
+    RecoveryOrder, ReplaceOrder, SET_RACK, SPACE_REMEDY,
 };
 use crate::cli::connection::admin_port::{AdminTarget, NodeOrder};
 use crate::cli::output::report::completeness;
@@ -70,7 +70,7 @@ pub(crate) enum ClusterCommand {
     /// Stop moving keys, and keep the current ring
     #[command(
         after_help = "Example:\n  rondo cluster abort\n\nThe current step is rolled back automatically; completed \
-            steps are kept. `rondo cluster add` distributes the keys\nevenly again."
+            steps are kept. Give the aborted command again to\ncontinue, or `rondo cluster add` to distribute the keys evenly."
     )]
     Abort(AdminTarget),
     /// Remove a member that stores no keys and will not return
@@ -154,9 +154,7 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
             Ok(completeness(&answer.value.unanswered))
         }
         ClusterCommand::Ca(arguments) => authorities::ca(&arguments),
-        ClusterCommand::Abort(target) => {
-            target.order(&ABORT, (), |out, change| print_change(out, "the ring is unchanged", change))
-        }
+        ClusterCommand::Abort(target) => target.order(&ABORT, (), print_abort),
         ClusterCommand::Remove { name, target } => {
             let done = format!("{name} is no longer a member");
             target.order(&REMOVE_MEMBER, name, |out, change| print_change(out, &done, change))
@@ -176,6 +174,17 @@ fn rebalance(
 fn print_change(out: &mut dyn Write, done: &str, change: &CommittedChange) -> io::Result<()> {
     writeln!(out, "{done} (epoch {})", change.epoch)?;
     print_can_lose(out, change.can_lose.as_ref())
+}
+
+fn print_abort(out: &mut dyn Write, aborted: &AbortedMove) -> io::Result<()> {
+    writeln!(
+        out,
+        "The move is aborted (epoch {}). Its current step is undone; earlier steps and a split stay.",
+        aborted.epoch
+    )?;
+    aborted.left_behind.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    print_can_lose(out, aborted.can_lose.as_ref())?;
+    writeln!(out, "Give the aborted command again to continue, or `rondo cluster add` to distribute the keys evenly.")
 }
 
 /// Prints how many nodes the cluster can lose once an admin command has taken effect, if the node has reported it.
@@ -252,8 +261,14 @@ fn print_status(out: &mut dyn Write, cluster: &ClusterReport) -> io::Result<()> 
 /// Prints the data movements that a cluster command causes. `plan` is the node's response. If it has an `epoch`, the
 /// movements have started; otherwise this is only a preview.
 fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
-    if plan.steps == 0 {
-        return writeln!(out, "Nothing to do: the keys are already distributed according to the weights.");
+    match (plan.steps, plan.steps_in_progress) {
+        (0, 0) => return writeln!(out, "Nothing to do: the keys are already distributed according to the weights."),
+        (0, left) => {
+            writeln!(out, "Nothing to do: the move in progress already does that; steps left: {left}.")?;
+            return print_needs(out, plan);
+        }
+        (_, 0) => {}
+        (_, _) => writeln!(out, "Keys are already moving. This plan includes the rest of that move, and replaces it.")?,
     }
     let moves = Table::of(["from", "to", "vnodes", "bytes"], &plan.moves, |one| {
         cells![or_unknown(one.from.as_ref()), one.to, one.vnodes, one.bytes]
@@ -294,7 +309,7 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
     };
     let copies = match (plan.copies, plan.copies_then) {
         (Some(now), Some(then)) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
-        _ => "All keys stay fully replicated during the move.".to_owned(),
+        _ => "No key loses a copy during the move.".to_owned(),
     };
     writeln!(out, "{bytes} in {steps}, which takes about {time} {rate}. {copies}")?;
     print_needs(out, plan)?;
