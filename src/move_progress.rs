@@ -2,6 +2,8 @@
 //!
 //! The topology only lists the steps that are left, so a node counts from the time when it first saw the move.
 
+mod detours;
+
 use std::time::{Duration, Instant};
 
 use indicatif::HumanDuration;
@@ -47,7 +49,10 @@ impl MoveReport {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct MoveWatch(Option<WatchedMove>);
+pub(crate) struct MoveWatch {
+    watched: Option<WatchedMove>,
+    detours: detours::Detours,
+}
 
 /// The copies of virtual nodes that a move has to make in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,22 +74,24 @@ struct WatchedMove {
 }
 
 impl MoveWatch {
-    /// Updates the estimate, and hands it to `node` for its status and its clients.
+    /// Updates the estimate, and hands it to `node` for its status and its clients. Reorders a move that is blocked.
     pub(crate) fn look(&mut self, node: &Node, status: &NodeStatus) {
-        let known = self.0.as_ref().map(|watched| watched.left).filter(|left| left.epoch == status.view.epoch);
+        let known = self.watched.as_ref().map(|watched| watched.left).filter(|left| left.epoch == status.view.epoch);
         let left = status.view.next.as_ref().and_then(|_| known.or_else(|| CopiesLeft::of(&node.topology()?)));
         let of_peers = status.peers.iter().filter_map(|peer| Some(peer.said?.pairs_behind));
         let pulls = of_peers.chain([status.sync.comparisons_left]).map(u64::from).sum();
         node.set_move_progress(self.observe(left, pulls, Instant::now()));
+        self.detours.look(node, status);
     }
 
     /// `pulls` is the number of pulls that all members have left.
     fn observe(&mut self, left: Option<CopiesLeft>, pulls: u64, now: Instant) -> MoveProgress {
         let Some(left) = left else {
-            self.0 = None;
+            self.watched = None;
             return MoveProgress::default();
         };
-        let watched = self.0.get_or_insert(WatchedMove { since: now, left, done: 0, pulls_max: 0, step_share: 0.0 });
+        let watched =
+            self.watched.get_or_insert(WatchedMove { since: now, left, done: 0, pulls_max: 0, step_share: 0.0 });
         if (watched.left.in_all, watched.left.in_step) != (left.in_all, left.in_step) {
             watched.done += watched.left.in_all.saturating_sub(left.in_all);
             (watched.pulls_max, watched.step_share) = (0, 0.0);

@@ -303,7 +303,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
         Trouble::MovePaused => (
             format!("The move of keys to {list} is paused, because it would leave too little disk space for puts."),
             "Requests are served. Delete data or enlarge the disk, and it continues by itself. Or cancel it with `rondo \
-             cluster abort`, and add nodes: other members free no space while it waits."
+             cluster abort`, and add nodes."
                 .into(),
         ),
         Trouble::RepairUnanswered => (

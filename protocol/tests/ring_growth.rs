@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use rondo_protocol::access::Access;
 use rondo_protocol::ring::{Token, VNodeBits};
+use rondo_protocol::topology::detour::MoveObstacles;
 use rondo_protocol::topology::{ChangeError, Goal, Member, Topology, TopologyChange, Voters};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
@@ -223,5 +224,38 @@ fn the_copies_of_a_dead_member_are_restored_before_the_cluster_grows() {
         let [direct, restoring, all] = [&goal.steps[..], &ordered.steps[..1], &ordered.steps[..]].map(moves);
         println!("{racks} racks: {restoring} copies first, {all} instead of {direct} in all");
         assert!(ordered.steps.iter().all(|step| !step.contains(&1)) && 2 * restoring < direct && 4 * all < 5 * direct);
+    }
+}
+
+#[test]
+fn detours_move_most_copies_that_a_blocked_receiver_does_not_get_and_end_in_the_same_ring() {
+    for (racks, nodes, is_full) in [(3, 9, false), (1, 8, true), (1, 12, false)] {
+        let (joined, goal) = planned(six_nodes(racks), nodes, racks);
+        let mut moving = begun_in_small_steps(&joined, goal.clone());
+        let (blocking, steps) = (BTreeSet::from([member(6, racks).id()]), moving.steps_left());
+        let mut obstacles = MoveObstacles::default();
+        assert_eq!(moving.detour(&obstacles), None);
+        *if is_full { &mut obstacles.full } else { &mut obstacles.absent } = blocking.clone();
+        let (mut moved, mut detours) = (0, 0);
+        loop {
+            if let Some(goal) = moving.detour(&obstacles) {
+                (moving, detours) =
+                    (changed(&moving, TopologyChange::Begin { epoch: moving.epoch, goal }), detours + 1);
+                assert!(moving.detour(&obstacles).is_none() && moving.steps_left() <= steps + 1 && detours < 200);
+            }
+            let step = Goal { steps: moving.goal().steps[..1].to_vec(), ..goal.clone() };
+            if moving.blockers(&step, &blocking).expect("valid").is_some() {
+                break;
+            }
+            moved += moving.moves(&step).expect("valid").len();
+            moving = changed(&moving, TopologyChange::Finish { epoch: moving.epoch });
+        }
+        let (direct, left) = (joined.moves(&goal).expect("valid"), moving.moves(&moving.goal()).expect("valid").len());
+        let (free, direct) = (direct.iter().filter(|one| one.to != 6).count(), direct.len());
+        println!(
+            "{nodes} in {racks} racks, {steps} steps: {detours} detours move {moved} of {free}; {left} of {direct} left"
+        );
+        assert!(3 * free < 4 * moved && 10 * (moved + left) < 11 * direct);
+        assert_eq!(moving.goal().steps.last(), goal.steps.last());
     }
 }

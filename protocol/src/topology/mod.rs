@@ -9,6 +9,7 @@ mod backups;
 mod blocked;
 pub mod change;
 mod compression;
+pub mod detour;
 mod features;
 mod goal;
 mod growth;
