@@ -1,5 +1,7 @@
 //! A cluster that grows and shrinks while a client tracks and verifies its writes.
 
+mod long_moves;
+
 use rondo_client::Options;
 use rondo_client::blocking::Client;
 use rondo_protocol::wire::request::Level;
