@@ -200,7 +200,10 @@ fn write(world: &mut World, keys: &[Key]) {
         return;
     }
     let key = *world.random.pick(keys);
-    let seat = *world.random.pick(&world.cluster.replicas(key));
+    // The replicas take turns. By chance, most of a few puts could go to one that refuses them for its clock.
+    let mut replicas = world.cluster.replicas(key);
+    replicas.sort_unstable();
+    let seat = replicas[world.history.iter().count() % replicas.len()];
     let (items, shard) =
         (vec![(key, Kind::Put { value_bytes: 16 })], world.cluster.owning_shard(seat, &key.object_key()));
     let (level, timeout, target) = (Level::Default, WRITE_TIMEOUT, (seat, shard.0));
