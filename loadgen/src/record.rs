@@ -1,7 +1,7 @@
 //! The record: a log of acknowledged writes, with which `verify` detects lost ones.
 //!
-//! [`file`] writes and parses the log, [`sort`] orders it by key on disk, and [`expected`] decides what a key may hold.
-//! This module joins them into a stream of keys, whose memory does not depend on their number.
+//! [`mod@file`] writes and parses the log, [`sort`] orders it by key on disk, and [`expected`] decides what a key may
+//! hold. This module joins them into a stream of keys, whose memory does not depend on their number.
 
 pub(crate) mod expected;
 pub(crate) mod file;

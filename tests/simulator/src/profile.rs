@@ -82,7 +82,7 @@ pub struct Profile {
     pub pull_gap: Option<Duration>,
     /// Whether the script begins with extra steps of the enabled faults that seldom have an effect.
     pub has_early_steps: bool,
-    /// Whether the faults leave gaps in which the steps of moves can end: see [`Profile::move_between_faults`].
+    /// Whether the faults leave gaps in which the steps of moves can end.
     pub moves_between_faults: bool,
 }
 
