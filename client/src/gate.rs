@@ -122,23 +122,16 @@ impl Gate {
         if is_open || rank == Rank::Exempt {
             return Ok(Pass { gate: self, generation, items: 0 });
         }
-        Box::pin(self.wait_until(items, rank, timeout, deadline)).await
-    }
-
-    async fn wait_until(
-        &self,
-        items: usize,
-        rank: Rank,
-        timeout: Duration,
-        deadline: Instant,
-    ) -> Result<Pass<'_>, Error> {
-        let pass_by = deadline - GATE_RESERVE_MAX.min(timeout / 2);
-        match timeout_at(pass_by, self.wait(items, rank)).await {
-            Ok(pass) if Instant::now() < pass_by => return Ok(pass),
-            Ok(_) | Err(_) => {}
-        }
-        sleep_until(deadline).await;
-        Err(self.refusal())
+        Box::pin(async move {
+            let pass_by = deadline - GATE_RESERVE_MAX.min(timeout / 2);
+            match timeout_at(pass_by, self.wait(items, rank)).await {
+                Ok(pass) if Instant::now() < pass_by => return Ok(pass),
+                Ok(_) | Err(_) => {}
+            }
+            sleep_until(deadline).await;
+            Err(self.refusal())
+        })
+        .await
     }
 
     /// The error of a request that the gate has held back until its deadline.
