@@ -135,10 +135,12 @@ fn one_bad_window_misses_although_the_whole_run_meets() {
 
 #[test]
 fn a_stall_of_the_machine_is_reported_and_not_excused() {
+    /// The length of the injected fault, ten times the objective. A longer one gives the same verdict.
+    const STALL: Duration = Duration::from_secs(1);
     let lab = Lab::new();
     let process = lab.start_until("run --rate 100 --duration 3s --warmup 0s --slo p99=100ms --json a.json", 50);
     process.signal(Signal::STOP).expect("it runs");
-    thread::sleep(Duration::from_secs(1));
+    thread::sleep(STALL);
     process.signal(Signal::CONT).expect("it runs");
     ends(process, 1, "the host stopped a core");
     let stalls = &lab.read("a.json")["host_stalls"];
