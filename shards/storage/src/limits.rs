@@ -184,9 +184,13 @@ pub const CHECKPOINT_AGAIN_MAX: Duration = Duration::from_secs(2);
 pub const WOUNDS_MAX: usize = 1024;
 /// The maximum length of the description of a wound, in bytes. Longer descriptions are truncated.
 pub const WOUND_TEXT_BYTES_MAX: usize = 512;
-/// The maximum size of a mirrored metadata file, in bytes. It is enough for all of a shard's wounds with their
+/// The size of the first read of a mirrored metadata file, in bytes. It is enough for all of a shard's wounds with their
 /// descriptions.
-pub const MIRRORED_BYTES_MAX: usize = 4 << 20;
+pub const MIRRORED_READ_BYTES: usize = 4 << 20;
+/// The maximum size of such a file, in bytes. During a vote the topology file holds two topologies, each as large as a
+/// message between nodes, in two digits for each byte.
+pub const MIRRORED_BYTES_MAX: usize = 32 << 20;
+const _: () = assert!(4 * rondo_protocol::limits::PEER_BODY_BYTES_MAX < MIRRORED_BYTES_MAX);
 /// The most failed page reads in one log segment; each may take seconds. Beyond that, the rest of the segment counts as
 /// unreadable.
 pub const READ_ERRORS_MAX: usize = 64;
@@ -299,7 +303,7 @@ pub const RECENT_KEYS_MAX: usize = 2 * RECENT_KEYSPACE_KEYS_MAX;
 const _: () = assert!(BATCH_BYTES_WANTED <= BATCH_BYTES_SOFT);
 // The file that lists the lost ranges must fit its size limit. In JSON, each range takes half a kilobyte for field
 // names and numbers, plus up to six bytes per byte of its description.
-const _: () = assert!(WOUNDS_MAX * (512 + 6 * WOUND_TEXT_BYTES_MAX) < MIRRORED_BYTES_MAX);
+const _: () = assert!(WOUNDS_MAX * (512 + 6 * WOUND_TEXT_BYTES_MAX) < MIRRORED_READ_BYTES);
 const _: () = assert!(BATCH_BYTES_MAX as u64 + (PAGE_BYTES as u64) < SEGMENT_BYTES / 4);
 
 /// Memory limits of one shard.

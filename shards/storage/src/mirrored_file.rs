@@ -8,7 +8,7 @@ use crate::checked_json::{CheckedJson, Fault};
 use crate::cluster_keys::Keyring;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError, is_unreadable};
-use crate::limits::{MIRRORED_BYTES_MAX, PAGE_BYTES};
+use crate::limits::{MIRRORED_BYTES_MAX, MIRRORED_READ_BYTES, PAGE_BYTES};
 use crate::planted::{StorageBug, is_planted};
 use crate::set_aside::set_aside;
 use crate::wal::create_anew;
@@ -166,7 +166,11 @@ impl MirroredFile {
 /// Reads a file. Returns its bytes, and a flag that is true if the file still has to be encrypted.
 async fn read_one<D: Disk>(disk: &D, path: &str) -> io::Result<(Vec<u8>, bool)> {
     let file = disk.open(path).await?;
-    let (bytes, awaits_encryption) = (file.read_at(0, MIRRORED_BYTES_MAX).await, file.awaits_encryption());
+    let bytes = match file.read_at(0, MIRRORED_READ_BYTES).await {
+        Ok(start) if start.len() == MIRRORED_READ_BYTES => file.read_at(0, MIRRORED_BYTES_MAX).await,
+        whole => whole,
+    };
+    let awaits_encryption = file.awaits_encryption();
     file.close().await?;
     Ok((bytes?, awaits_encryption))
 }

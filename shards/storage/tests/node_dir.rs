@@ -403,3 +403,12 @@ fn on_a_full_disk_identity_and_topology_are_written_over_in_place() {
     assert!(mount(&["umount", "-l"]), "unmounted");
     tried.expect("the story holds");
 }
+
+#[test]
+fn a_vote_on_a_large_topology_is_read_back() {
+    let dir = private_dir();
+    // The current and the accepted topology of 65,536 virtual nodes, each with a move of eight steps.
+    let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(2 * 9 * 2 * 65_536).collect();
+    write_topology(dir.path(), &keyring(), &bytes).expect("written");
+    assert!(read_topology(dir.path(), &keyring()).expect("readable") == Some(bytes));
+}
