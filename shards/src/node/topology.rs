@@ -84,14 +84,21 @@ pub(crate) fn keep(
     mesh: Mesh,
     tasks: &Receiver<TopologyTask>,
 ) {
+    // A proposer repeats its request until it is answered. Comparing each repetition with the files would delay the
+    // next vote by seconds if the topology is large.
+    let mut saved = None;
     for task in tasks {
         match task {
             TopologyTask::Keep(durable_state) => {
-                let written = write_topology(&directory, &keyring, &durable_state.encode());
+                let written = match saved.as_ref() == Some(&durable_state) {
+                    true => Ok(()),
+                    false => write_topology(&directory, &keyring, &durable_state.encode()),
+                };
                 if let Err(error) = &written {
                     tracing::error!(%error, "cannot save the cluster topology in the data directory; retrying");
                 }
                 let is_durable = written.is_ok();
+                saved = is_durable.then_some(durable_state);
                 mesh.run(FIRST_SHARD, WaitForRoom::Always, move |reactor| {
                     reactor.drive(|driver, now, out| driver.kept(now, is_durable, out));
                 });

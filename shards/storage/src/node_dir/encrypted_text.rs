@@ -31,8 +31,14 @@ pub(super) fn is_plain(text: &str) -> bool {
     !text.is_empty() && !text.starts_with(SEALED)
 }
 
+/// A topology has up to some megabytes, and each vote on it waits for this.
 fn to_digits(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = vec![0; 2 * bytes.len()];
+    for (pair, byte) in text.as_chunks_mut().0.iter_mut().zip(bytes) {
+        *pair = [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]];
+    }
+    String::from_utf8(text).expect("digits are ASCII")
 }
 
 fn from_digits(text: &str) -> Vec<u8> {
