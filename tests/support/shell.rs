@@ -37,20 +37,31 @@ impl Shell {
 
     /// Runs a shell command line. Returns its exit code, and its standard output followed by its standard error.
     pub fn try_run(&self, line: &str) -> (i32, String) {
+        let output = self.command(line).output().expect("bash starts");
+        (
+            output.status.code().unwrap_or(-1),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
+    }
+
+    /// Runs a program, and kills it as soon as `is_due` holds. It must still be running then.
+    #[track_caller]
+    pub fn kill_when(&self, line: &str, mut is_due: impl FnMut() -> bool) {
+        let mut child = self.command(&format!("exec {line}")).spawn().expect("bash starts");
+        let was_due = eventually(|| is_due() || child.try_wait().expect("it is a child").is_some());
+        child.kill().expect("it is a child");
+        assert_eq!((was_due, child.wait().expect("it is a child").code()), (true, None), "{line}");
+    }
+
+    fn command(&self, line: &str) -> Command {
         let line = self
             .placeholders
             .iter()
             .fold(line.to_owned(), |line, (placeholder, value)| line.replace(placeholder, value));
         let mut command = Command::new("bash");
         command.arg("-c").arg(format!("{PRELUDE}\n{line}")).current_dir(&self.directory).stdin(Stdio::null());
-        let output = command
-            .envs(self.environment.iter().filter_map(|pair| pair.split_once('=')))
-            .output()
-            .expect("bash starts");
-        (
-            output.status.code().unwrap_or(-1),
-            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
-        )
+        command.envs(self.environment.iter().filter_map(|pair| pair.split_once('=')));
+        command
     }
 
     /// Runs a command that must succeed, and returns what it printed.
