@@ -450,6 +450,8 @@ pub(crate) const RESTORE_SAMPLE_BYTES: u64 = 64 << 20;
 pub(crate) const RESTORE_VALUE_OVERHEAD_BYTES: u64 = 64;
 /// The limit for puts that a restore assumes for a data directory: the default of `disk-free-min-mib`.
 pub(crate) const RESTORE_FREE_MIN_BYTES: u64 = 256 << 20;
+/// The shortest time between two saves of the progress of a restore.
+pub(crate) const RESTORE_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of groups of keys that a restore writes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
 /// A restore treats two expiry times as equal if they differ by at most this much. The tolerance covers the clock skew
@@ -484,6 +486,8 @@ pub(crate) const MEMBER_LINK_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) const STANDBY_ORDER_WITHIN: Duration = Duration::from_secs(180);
 /// The parts of the ring that a comparison of two clusters reads at a time. Each holds a page of every shard.
 pub(crate) const COMPARED_PARTS: u16 = 8;
+/// The time after which the parts of a comparison end their current step, so that its progress can be saved.
+pub(crate) const COMPARISON_ROUND_MAX: Duration = Duration::from_secs(60);
 /// How long a comparison that has begun waits for a member. It outlasts a restart, because it may hold hours of work.
 pub(crate) const COMPARISON_STALL_MAX: Duration = Duration::from_secs(300);
 /// The bytes of pages that one part of a comparison asks a cluster for.

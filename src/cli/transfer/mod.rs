@@ -9,6 +9,7 @@ pub(super) mod retry;
 use std::borrow::Cow;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use base64::Engine;
@@ -21,7 +22,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::output::refusal::explain;
-use super::{Exit, Failure};
+use super::{Exit, Failure, eprint_line};
 use crate::text::{parse_base64, unix_millis_of};
 
 /// A key with its values.
@@ -145,11 +146,12 @@ pub(super) fn find_keyspace(client: &Client, name: &str) -> Result<Keyspace, Fai
     })
 }
 
-/// The file in which an import or export saves its progress for `--resume`. It is removed on completion.
+/// The file in which a long command saves its progress for `--resume`. It is removed on completion.
 pub(super) struct ProgressFile {
     path: PathBuf,
-    /// Identifies the cluster, keyspace and options of the import or export. A resumed run must use the same ones.
+    /// Identifies the cluster, keyspace and options of the command. A resumed run must use the same ones.
     job: String,
+    has_warned: AtomicBool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -160,14 +162,14 @@ struct Saved<T> {
 
 impl ProgressFile {
     pub(super) fn new(path: impl Into<PathBuf>, job: String) -> ProgressFile {
-        ProgressFile { path: path.into(), job }
+        ProgressFile { path: path.into(), job, has_warned: AtomicBool::new(false) }
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Reads the saved progress of an interrupted import or export. Returns `None` if there is no progress file.
+    /// Reads the saved progress of an interrupted command. Returns `None` if there is no progress file.
     pub(super) fn load<T: DeserializeOwned>(&self) -> Result<Option<T>, Failure> {
         let unusable = |why: &dyn std::fmt::Display| {
             bad_input(format!("cannot resume from {}: {why}; omit --resume to start again", self.path.display()))
@@ -185,15 +187,24 @@ impl ProgressFile {
         Ok(Some(position))
     }
 
-    /// Saves `position` as the progress of the import or export, replacing the progress file atomically.
+    /// Saves `position` as the progress of the command, replacing the progress file atomically.
     pub(super) fn save(&self, position: impl Serialize) -> io::Result<()> {
         let next = self.path.with_added_extension("next");
         std::fs::write(&next, serde_json::to_vec(&Saved { job: self.job.clone(), position })?)?;
         std::fs::rename(next, &self.path)
     }
 
+    /// Like [`ProgressFile::save`], for a command that must also run in a read-only directory. It warns once.
+    pub(super) fn save_or_warn(&self, position: impl Serialize) {
+        if let Err(error) = self.save(position)
+            && !self.has_warned.swap(true, Ordering::Relaxed)
+        {
+            eprint_line(format!("rondo: cannot save the progress for --resume in {}: {error}", self.path.display()));
+        }
+    }
+
     pub(super) fn remove(&self) {
-        // Ignore errors: a short import or export may never have created the progress file.
+        // Ignore errors: a short command may never have created the progress file.
         let _ = std::fs::remove_file(&self.path);
     }
 }
