@@ -2,6 +2,8 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,6 +12,7 @@ use rondo_protocol::standby::limits::PULL_WITHIN;
 
 use super::{await_copy, shell_of};
 use crate::support::TestCluster;
+use crate::support::account::patient;
 
 /// Writes a value of 60,000 random bytes, which no compression shrinks.
 const PUT_LARGE: &str = "rondo put large \"x$(head -c 60000 /dev/urandom | base64 -w0)\"";
@@ -78,4 +81,56 @@ fn a_comparison_that_has_begun_outlasts_an_outage() {
     shell.define("@INTERRUPTED", interrupted);
     shell.expect("rondo standby rejoin @INTERRUPTED --save unsent", 0, "unsent/missing/default.jsonl: 1 key");
     assert!(outage.get().is_some());
+}
+
+#[test]
+fn a_killed_verification_continues_with_the_keys_that_it_has_not_judged() {
+    let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let (mut shell, is_open) = (shell_of(&primary, &standby), Arc::new(AtomicBool::new(false)));
+    let passes = Arc::clone(&is_open);
+    shell.define("@NARROW", relay(primary.nodes()[0].client, move |sent| sent < 50_000 || passes.load(Relaxed)));
+    shell.run("rondo standby follow @NARROW --addr @B");
+    await_copy(&shell);
+    shell.run(PUT_LARGE);
+    shell.kill_when("rondo standby verify --addr @B", || shell.try_run("ls verify-*.progress").0 == 0);
+    is_open.store(true, Relaxed);
+    shell.run("for key in $(seq 9); do rondo put $key later; done");
+    let said = shell.expect("rondo standby verify --resume --addr @B", 0, "deleted ones: 1.");
+    assert!(said.contains("continues after 1 keys"), "{said}");
+    shell.expect("! ls verify-*.progress && rondo standby verify --resume --addr @B", 0, "deleted ones: 10.");
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_killed_rejoin_continues_and_saves_each_key_once_unless_the_cluster_has_taken_writes() {
+    let (mut former, promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let mut shell = shell_of(&former, &promoted);
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    shell.run("rondo standby promote --even-if-alive --addr @B");
+    shell.wait_for("rondo put k0 old", 0, "");
+    // A page holds one of the new values, so that the comparison has several rounds.
+    for (cluster, value) in [(&former, "old".to_owned()), (&promoted, "new".repeat(200_000))] {
+        let client = cluster.connect();
+        (0..40).for_each(|key| drop(client.put(format!("k{key}"), value.clone(), &patient()).expect("stored")));
+    }
+    for name in ["outdated", "unsent"] {
+        let progress = former.directory.path().join(name).join("rejoin.progress");
+        let has_saved = move || std::fs::read_to_string(&progress).is_ok_and(|text| text.contains("Replaced"));
+        let is_cut = has_saved.clone();
+        shell.define("@CUT", relay(promoted.nodes()[0].client, move |_| !is_cut()));
+        shell.kill_when(&format!("rondo standby rejoin @CUT --save {name}"), has_saved);
+        if name == "outdated" {
+            shell.run("rondo standby promote");
+            shell.wait_for("rondo put late value", 0, "");
+            shell.expect("rondo standby rejoin @B --save outdated --resume", 2, "has changed since the interruption");
+        }
+    }
+    former.node(0).kill();
+    former.node(0).restart();
+    shell.expect("rondo standby rejoin @B --save unsent", 2, "--resume continues");
+    shell.run("echo torn >> unsent/replaced/default.jsonl");
+    let said = shell.expect("rondo standby rejoin @B --save unsent --resume", 0, "replaced/default.jsonl: 40 keys");
+    assert!(said.contains("continues after") && said.contains("missing/default.jsonl: 1 key"), "{said}");
+    assert_eq!(shell.run("cd unsent; ls; cat */* | wc -l; sort -u */* | wc -l"), "missing\nreplaced\n41\n41\n");
 }

@@ -7,6 +7,7 @@ mod reader;
 mod rejoin;
 mod stall;
 mod unsent;
+mod unsent_files;
 mod verify;
 
 use std::io::{self, Read, Write};
@@ -40,7 +41,7 @@ pub(crate) enum StandbyCommand {
     Status(AdminTarget),
     /// Compare this standby with its primary while both serve
     #[command(after_help = verify::HELP)]
-    Verify(AdminTarget),
+    Verify(NodeOrder<verify::VerifyArguments>),
     /// Exchange the roles of this standby and its primary, and lose nothing
     #[command(after_help = SWITCH_HELP)]
     Switch(NodeOrder<SwitchArguments>),
@@ -145,7 +146,7 @@ pub(crate) fn run(command: StandbyCommand) -> Outcome {
             site.show(target.json, print_site)?;
             Ok(if site.value.is_well { Exit::Done } else { Exit::Unwell })
         }
-        StandbyCommand::Verify(target) => verify::verify(&target),
+        StandbyCommand::Verify(NodeOrder { order, target }) => verify::verify(&order, &target),
         StandbyCommand::Switch(NodeOrder { order, target }) => switch(order, &target),
         StandbyCommand::Promote(NodeOrder { order, target }) => promote(&order, &target),
         StandbyCommand::Rejoin(NodeOrder { order, target }) => rejoin::rejoin(&order, &target),

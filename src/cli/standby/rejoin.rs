@@ -1,35 +1,39 @@
 //! `rondo standby rejoin`: fences a former primary, saves the writes that only it has, and makes it a standby.
 //!
 //! Its keys are dropped only when the files are durable. After a failure it stays fenced, and the command can be repeated.
+//! It continues an interrupted comparison only in the same epoch of this cluster: in a later one, the cluster may have
+//! taken writes to keys that are compared already.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{DirBuilder, File};
-use std::io::{self, BufWriter, Write};
+use std::collections::BTreeSet;
+use std::fs::DirBuilder;
+use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use indicatif::HumanCount;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::live_values;
 use rondo_protocol::topology::Topology;
 use rondo_protocol::topology::site::LinkLogin;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::comparison::{KeyJudge, block_on, compare};
+use super::comparison::{ComparisonProgress, KeyJudge, block_on};
 use super::reader::SiteReader;
 use super::unsent::{UnsentKind, UnsentRules};
+use super::unsent_files::{SavedFile, UnsentFiles};
 use super::{PrimaryArguments, print_site};
 use crate::admin_api::standby::{FENCE, FOLLOW, FollowOrder, SITE};
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client;
 use crate::cli::connection::target::node_addresses;
-use crate::cli::transfer::{ExpiringValue, Record, bad_input};
-use crate::cli::{Exit, Failure, Outcome, show};
+use crate::cli::transfer::{ExpiringValue, ProgressFile, Record, bad_input};
+use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
 use crate::standby::link::link_login;
 use crate::text::set_bytes;
 
@@ -43,6 +47,8 @@ The directory gets up to five files for each keyspace. Nothing of them is applie
   doubtful-deletes/KEYSPACE.jsonl   deletes of keys that it has, and that this cluster may have deleted long ago
 Then this cluster drops its keys, and copies those of the new primary.";
 
+const PROGRESS: &str = "rejoin.progress";
+
 #[derive(clap::Args, Debug)]
 pub(crate) struct RejoinArguments {
     #[command(flatten)]
@@ -50,22 +56,29 @@ pub(crate) struct RejoinArguments {
     /// A new or empty directory for the writes that only this cluster has
     #[arg(long, value_name = "DIR")]
     save: PathBuf,
+    /// Continue an interrupted command with the same directory
+    #[arg(long)]
+    resume: bool,
 }
 
 struct UnsentWrites {
     former: SiteReader,
     primary: SiteReader,
     directory: PathBuf,
-    files: Mutex<BTreeMap<PathBuf, OpenFile>>,
+    files: Mutex<UnsentFiles>,
 }
 
-/// A file, its kind, and the number of its lines.
-type OpenFile = (BufWriter<File>, UnsentKind, u64);
+#[derive(Serialize, Deserialize)]
+struct RejoinProgress<C> {
+    /// The epoch of the former primary.
+    epoch: u64,
+    comparison: C,
+    files: Vec<SavedFile>,
+}
 
-struct SavedFile {
-    path: PathBuf,
-    kind: UnsentKind,
-    keys: u64,
+struct UnsentOutcome {
+    files: Vec<SavedFile>,
+    lost_users: Vec<String>,
 }
 
 pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outcome {
@@ -84,25 +97,20 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
     block_on(async {
         open().await.and_then(|(former, primary)| check_roles(&former.layout().topology, &primary.layout().topology))
     })?;
-    let directory = prepare(&arguments.save)?;
+    let directory = prepare(&arguments.save, arguments.resume)?;
     if site.role == "primary" || site.role == "paused" {
         call(&admin, &FENCE, ())?;
     }
-    let stays = |failure: Failure| Failure {
-        message: format!(
-            "{}\n  this cluster keeps its keys, and takes no writes: repeat the command with an empty directory",
-            failure.message
-        ),
-        ..failure
+    let stays = |failure: Failure| {
+        let remedy = if failure.exit == Exit::BadInput { "an empty directory" } else { "--resume" };
+        let state = "this cluster keeps its keys, and takes no writes";
+        Failure { message: format!("{}\n  {state}: repeat the command with {remedy}", failure.message), ..failure }
     };
-    let (files, lost_users) = block_on(async {
-        let (mut former, primary) = open().await?;
-        former.reads_twice = true;
-        let unsent = Arc::new(UnsentWrites { former, primary, directory, files: Mutex::default() });
-        compare(&unsent).await?;
-        Ok((unsent.finish().map_err(|error| unsent.unwritable(&error))?, unsent.lost_users()))
-    })
-    .map_err(stays)?;
+    let saved = block_on(async {
+        let (former, primary) = open().await?;
+        Ok(save_unsent(former, primary, &directory).await)
+    });
+    let (UnsentOutcome { files, lost_users }, progress) = saved.flatten().map_err(stays)?;
     let site = call(&admin, &FOLLOW, FollowOrder { discard: true, ..order }).map_err(|failure| match failure.exit {
         Exit::Unknown => Failure {
             message: format!("{}\n  keep {}: it is complete", failure.message, arguments.save.display()),
@@ -110,11 +118,13 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         },
         _ => stays(failure),
     })?;
-    let json_of = |SavedFile { path, kind, keys }: &SavedFile| json!({ "file": path.display().to_string(), "kind": kind.directory(), "keys": keys });
+    progress.remove();
+    let path_of = |file: &SavedFile| file.path_in(&directory).display().to_string();
+    let json_of = |file: &SavedFile| json!({ "file": path_of(file), "kind": file.kind.directory(), "keys": file.keys });
     let saved: Vec<Value> = files.iter().map(json_of).collect();
     show(target.json, &json!({ "saved": saved, "lost_users": lost_users, "site": site.json }), |out| {
-        for SavedFile { path, kind, keys } in &files {
-            writeln!(out, "{}: {keys} key{}", path.display(), if *keys == 1 { "" } else { "s" })?;
+        for file @ SavedFile { kind, keys, .. } in &files {
+            writeln!(out, "{}: {keys} key{}", path_of(file), if *keys == 1 { "" } else { "s" })?;
             kind.warning().map_or(Ok(()), |warning| writeln!(out, "  {warning}"))?;
         }
         if files.is_empty() {
@@ -134,14 +144,50 @@ fn check_roles(own: &Topology, primary: &Topology) -> Result<(), String> {
     }
 }
 
-fn prepare(directory: &Path) -> Result<PathBuf, Failure> {
+fn prepare(directory: &Path, resumes: bool) -> Result<PathBuf, Failure> {
     let directory = rondo_command_line::expand_home(directory).map_err(bad_input)?;
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot save to {}: {why}", directory.display()));
     DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(|error| unusable(&error))?;
     match std::fs::read_dir(&directory).map_err(|error| unusable(&error))?.next() {
-        Some(_) => Err(unusable(&"it is not empty")),
-        None => Ok(directory),
+        Some(_) if !directory.join(PROGRESS).exists() => Err(unusable(&"it is not empty")),
+        Some(_) if !resumes => Err(unusable(&"it is not empty; --resume continues the command that has written it")),
+        Some(_) | None => Ok(directory),
     }
+}
+
+/// Saves the unsent writes, or the rest of them if `directory` has a progress file.
+async fn save_unsent(
+    mut former: SiteReader,
+    primary: SiteReader,
+    directory: &Path,
+) -> Result<(UnsentOutcome, ProgressFile), Failure> {
+    let (own, other) = (former.layout(), primary.layout());
+    let (Topology { cluster_id, site, .. }, epoch) = (&other.topology, own.topology.epoch);
+    let job = format!("{:x} {cluster_id:x} {} {:?}", own.topology.cluster_id, site.term, site.births);
+    let file = ProgressFile::new(directory.join(PROGRESS), job);
+    let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot resume in {}: {why}", directory.display()));
+    let changed = || unusable(&"a cluster has changed since the interruption, or the progress file is damaged");
+    let (comparison, saved) = match file.load::<RejoinProgress<ComparisonProgress>>().map_err(|_| changed())? {
+        Some(progress) if progress.epoch != epoch => return Err(changed()),
+        Some(RejoinProgress { comparison, files, .. }) => {
+            eprint_line(format!("rondo: the comparison continues after {} keys", HumanCount(comparison.keys())));
+            (comparison, files)
+        }
+        None => (ComparisonProgress::at_start(), Vec::new()),
+    };
+    let files = Mutex::new(UnsentFiles::open(directory, saved).map_err(|error| unusable(&error))?);
+    former.reads_twice = true;
+    let unsent = Arc::new(UnsentWrites { former, primary, directory: directory.to_owned(), files });
+    let save = |comparison: &ComparisonProgress| {
+        let files = unsent.files().sync().map_err(|error| unsent.unwritable(&error))?;
+        let progress = RejoinProgress { epoch: unsent.former.layout().topology.epoch, comparison, files };
+        file.save(&progress).map(|()| progress.files).map_err(|error| unsent.unwritable(&error))
+    };
+    let refused = |why| Failure::new(Exit::Refused, why);
+    save(&comparison).map_err(refused)?;
+    let comparison = comparison.compare(&unsent, |comparison| save(comparison).map(drop)).await.map_err(refused)?;
+    let files = save(&comparison).map_err(refused)?;
+    Ok((UnsentOutcome { files, lost_users: unsent.lost_users() }, file))
 }
 
 impl KeyJudge for UnsentWrites {
@@ -184,19 +230,8 @@ impl UnsentWrites {
         object: Option<&EncodedObject>,
         now: Hlc,
     ) -> io::Result<()> {
-        let folder = self.directory.join(kind.directory());
-        // The name comes from the network.
-        let name: String = keyspace.chars().map(|letter| if letter == '/' { '_' } else { letter }).collect();
-        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
-        let (file, _, lines) = match files.entry(folder.join(format!("{name}.jsonl"))) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-                let file = BufWriter::new(File::create_new(new.key())?);
-                new.insert((file, kind, 0))
-            }
-        };
-        *lines += 1;
+        let mut files = self.files();
+        let file = files.for_key(kind, keyspace)?;
         let Some(object) = object.filter(|_| !kind.is_delete()) else {
             return writeln!(file, "{}", set_bytes(json!({ "op": "delete", "keyspace": keyspace }), "key", key.key()));
         };
@@ -207,21 +242,8 @@ impl UnsentWrites {
         Record { key: Bytes::copy_from_slice(key.key()), values: values.collect() }.write_line(file)
     }
 
-    /// Makes the files durable, and returns them.
-    fn finish(&self) -> io::Result<Vec<SavedFile>> {
-        let mut saved = Vec::new();
-        for (path, (file, kind, keys)) in
-            std::mem::take(&mut *self.files.lock().unwrap_or_else(PoisonError::into_inner))
-        {
-            file.into_inner()?.sync_all()?;
-            std::path::absolute(&path)?
-                .ancestors()
-                .skip(1)
-                .take(3)
-                .try_for_each(|folder| File::open(folder)?.sync_all())?;
-            saved.push(SavedFile { path, kind, keys });
-        }
-        Ok(saved)
+    fn files(&self) -> MutexGuard<'_, UnsentFiles> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lost_users(&self) -> Vec<String> {

@@ -7,9 +7,10 @@
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::{ConflictPolicy, EncodedObject};
 use rondo_protocol::standby::compare::{lacks, live_values};
+use serde::{Deserialize, Serialize};
 
 /// The state, at the new primary, of a write that the former one has.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum UnsentKind {
     /// The new primary lacks the value, and cannot have deleted it.
     Missing,
@@ -39,6 +40,14 @@ pub(super) struct UnsentRules {
 }
 
 impl UnsentKind {
+    pub(super) const ALL: [UnsentKind; 5] = [
+        UnsentKind::Missing,
+        UnsentKind::Doubtful,
+        UnsentKind::Replaced,
+        UnsentKind::Deleted,
+        UnsentKind::DoubtfulDelete,
+    ];
+
     pub(super) fn directory(self) -> &'static str {
         match self {
             UnsentKind::Missing => "missing",

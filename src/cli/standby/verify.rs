@@ -4,7 +4,7 @@
 //! the primary again. The standby's object must lie between the two.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use indicatif::HumanCount;
@@ -13,15 +13,17 @@ use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::lacks;
 use rondo_protocol::standby::limits::REPORT_INTERVAL;
 use rondo_protocol::topology::site::SiteError;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::comparison::{KeyJudge, block_on, compare};
+use super::comparison::{ComparisonProgress, KeyJudge, block_on};
 use super::reader::{HeldObjects, SiteReader};
 use super::stall::StallTimer;
 use crate::admin_api::standby::SITE;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client;
-use crate::cli::{Exit, Outcome, show};
+use crate::cli::transfer::ProgressFile;
+use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
 use crate::limits::{COMPARISON_STALL_MAX, DIFFERENCES_SHOWN_MAX};
 use crate::text::{key_text, set_bytes};
 
@@ -30,22 +32,37 @@ pub(super) const HELP: &str = "Example, at the standby:
 Reads a digest of every key from every member of both clusters, so the user needs the rights --standby and --monitor. Exits with 6
 if a key differs.";
 
+#[derive(clap::Args, Debug)]
+pub(crate) struct VerifyArguments {
+    /// Continue an interrupted comparison, from its progress file in the current directory
+    #[arg(long)]
+    resume: bool,
+}
+
 struct Verification {
     primary: SiteReader,
     standby: SiteReader,
     found: Mutex<Differences>,
 }
 
-#[derive(Default)]
+#[derive(Serialize, Deserialize, Default)]
 struct Differences {
     count: u64,
-    /// The first ones, each with the site that lacks a write.
-    shown: Vec<(ObjectKey, &'static str)>,
+    /// The first ones.
+    shown: Vec<DifferingKey>,
 }
 
-pub(super) fn verify(target: &AdminTarget) -> Outcome {
+#[derive(Serialize, Deserialize)]
+struct DifferingKey {
+    keyspace: String,
+    key: Vec<u8>,
+    /// The site that lacks a write.
+    lacking: String,
+}
+
+pub(super) fn verify(arguments: &VerifyArguments, target: &AdminTarget) -> Outcome {
     let (site, login) = (target.call(&SITE, ())?.value, http_client::login()?.request_cluster_certificate());
-    let (keys, Differences { count, shown }) = block_on(async {
+    let outcome = block_on(async {
         let standby = SiteReader::open(login.clone(), &[site.address]).await?;
         let own = standby.layout();
         let link =
@@ -61,19 +78,20 @@ pub(super) fn verify(target: &AdminTarget) -> Outcome {
             return Err(format!("another cluster answers at {}", link.name()));
         }
         primary.keyspaces.clone_from(&link.keyspaces);
-        let verification = Arc::new(Verification { primary, standby, found: Mutex::default() });
-        let keys = compare(&verification).await?;
-        Ok((keys, std::mem::take(&mut *verification.found.lock().unwrap_or_else(PoisonError::into_inner))))
-    })?;
-    let keyspace_of = |key: &ObjectKey| String::from_utf8_lossy(key.keyspace()).into_owned();
-    let json_of = |(key, site): &(ObjectKey, &str)| {
-        set_bytes(json!({ "keyspace": keyspace_of(key), "lacking": site }), "key", key.key())
+        // A new link begins a new copy.
+        let name = format!("verify-{:016x}.progress", own.topology.cluster_id);
+        let file = ProgressFile::new(name, format!("{:x} {}", link.cluster_id, link.since));
+        Ok(compare(Verification { primary, standby, found: Mutex::default() }, &file, arguments.resume).await)
+    });
+    let (keys, Differences { count, shown }) = outcome??;
+    let json_of = |DifferingKey { keyspace, key, lacking }: &DifferingKey| {
+        set_bytes(json!({ "keyspace": keyspace, "lacking": lacking }), "key", key)
     };
     let object =
         json!({ "keys": keys, "differing": count, "first": shown.iter().map(json_of).collect::<Vec<Value>>() });
     show(target.json, &object, |out| {
-        for (key, site) in &shown {
-            writeln!(out, "the {site} lacks a write of {} in {}", key_text(key.key()), keyspace_of(key))?;
+        for DifferingKey { keyspace, key, lacking } in &shown {
+            writeln!(out, "the {lacking} lacks a write of {} in {keyspace}", key_text(key))?;
         }
         match count {
             0 => writeln!(out, "The clusters agree. Keys compared, including deleted ones: {}.", HumanCount(keys)),
@@ -86,6 +104,30 @@ pub(super) fn verify(target: &AdminTarget) -> Outcome {
         }
     })?;
     Ok(if count == 0 { Exit::Done } else { Exit::Unwell })
+}
+
+/// Returns the number of the primary's keys, and the differences.
+async fn compare(
+    verification: Verification,
+    file: &ProgressFile,
+    resumes: bool,
+) -> Result<(u64, Differences), Failure> {
+    let (verification, mut progress) = (Arc::new(verification), ComparisonProgress::at_start());
+    if !resumes {
+        file.remove();
+    } else if let Some(saved) = file.load()? {
+        (progress, *verification.found()) = saved;
+        eprint_line(format!("rondo: the comparison continues after {} keys", HumanCount(progress.keys())));
+    }
+    let save = |progress: &ComparisonProgress| {
+        file.save_or_warn((progress, &*verification.found()));
+        Ok(())
+    };
+    let stopped = |why| Failure::new(Exit::Refused, format!("{why}\n  then repeat the command with --resume"));
+    let keys = progress.compare(&verification, save).await.map_err(stopped)?.keys();
+    file.remove();
+    let found = std::mem::take(&mut *verification.found());
+    Ok((keys, found))
 }
 
 impl KeyJudge for Verification {
@@ -103,7 +145,7 @@ impl KeyJudge for Verification {
         let held = self.standby.objects(TokenRange { last: held.upto, ..tokens }, prefixes).await?;
         let after = self.primary.objects(TokenRange { last: held.upto, ..tokens }, prefixes).await?;
         let differences = self.differences([&before, &held, &after], after.upto);
-        let found = &mut *self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = &mut *self.found();
         found.count += differences.len() as u64;
         found.shown.extend(differences.into_iter().take(DIFFERENCES_SHOWN_MAX - found.shown.len()));
         Ok(after.upto)
@@ -111,7 +153,11 @@ impl KeyJudge for Verification {
 }
 
 impl Verification {
-    fn differences(&self, [before, held, after]: [&HeldObjects; 3], upto: Token) -> Vec<(ObjectKey, &'static str)> {
+    fn found(&self) -> MutexGuard<'_, Differences> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn differences(&self, [before, held, after]: [&HeldObjects; 3], upto: Token) -> Vec<DifferingKey> {
         let (layout, now) = (self.primary.layout(), after.wall.max(held.wall));
         let keys: BTreeSet<&ObjectKey> = before.objects.keys().chain(held.objects.keys()).collect();
         let lacking_site = |key: &ObjectKey| {
@@ -122,10 +168,11 @@ impl Verification {
             let standby = (lacks(held, before) && lacks(held, after)).then_some("standby");
             standby.or(lacks(after, held).then_some("primary"))
         };
-        keys.into_iter()
-            .filter(|key| key.token() <= upto)
-            .filter_map(|key| Some((key.clone(), lacking_site(key)?)))
-            .collect()
+        let differing = |key: &ObjectKey| {
+            let (lacking, keyspace) = (lacking_site(key)?.to_owned(), String::from_utf8_lossy(key.keyspace()).into());
+            Some(DifferingKey { keyspace, key: key.key().to_vec(), lacking })
+        };
+        keys.into_iter().filter(|key| key.token() <= upto).filter_map(differing).collect()
     }
 
     /// Waits until the standby has come as far as `time`, for as long as it advances.
