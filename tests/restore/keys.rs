@@ -7,6 +7,7 @@ use rondo_client::Operation;
 use rondo_storage::backup::millis_of;
 use serde_json::Value;
 
+use crate::support::account::{Account, patient};
 use crate::support::backup::options;
 use crate::support::faulty_s3::FaultyS3;
 use crate::support::shell::{Shell, first_word};
@@ -221,4 +222,30 @@ fn a_restore_reads_only_the_parts_of_the_files_that_it_needs() {
     }
     let requests = download("--prefix k", &format!("; {KEYS} already"));
     assert!(requests.len() < 60, "dense keys are read ahead in large requests: {requests:?}");
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_killed_restore_continues_unless_its_keys_are_gone() {
+    let (cluster, kept) = (TestCluster::start(1, 1), Account::open("kept", 6000, 10));
+    let mut shell = shell_of(&cluster);
+    kept.write_all(&cluster.connect(), &patient());
+    shell.define("COPY", "latest --keyspace default --as copy");
+    shell.run(&format!("{CREATE} && rondo quota set --user anonymous --requests 500"));
+    shell.kill_when("RESTORE COPY", || shell.try_run("cp restore-*.progress saved").0 == 0);
+    shell.run("rondo quota set --user anonymous --requests none");
+    let name = shell.run("ls restore-*.progress");
+    let saved = shell.run(&format!("cp saved {name} grep -o '\"copy\":[^}}]*' saved | cut -d: -f2"));
+    let sample = String::from_utf8(serde_json::from_str(&saved).expect("bytes")).expect("text");
+
+    // A restore that read this key again would count it as one with a different value.
+    shell.run(&format!("rondo put {sample} changed --keyspace copy"));
+    shell.expect("RESTORE COPY --resume --existing overwrite", 2, "with other options");
+    let said = shell.expect("RESTORE COPY --resume", 0, "0 have a different value");
+    let counts = said.split_whitespace().filter_map(|word| word.parse::<usize>().ok());
+    assert_eq!(counts.take(2).sum::<usize>(), kept.len(), "{said}");
+
+    shell.run(&format!("! ls {} && cp saved {name} rondo delete {sample} --keyspace copy", name.trim()));
+    shell.expect("RESTORE COPY --resume", 0, "1 keys restored; 5999 already existed");
+    kept.check_all(&cluster.connect(), &patient().keyspace("copy"));
 }

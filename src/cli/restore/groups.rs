@@ -3,6 +3,7 @@
 use indicatif::ProgressBar;
 
 use super::merged::{Merged, Restored};
+use super::progress::{GroupEnd, RestoreProgress};
 use super::tally::Tally;
 use crate::cli::Failure;
 use crate::limits::{RESTORE_GROUP_BYTES, RESTORE_GROUP_KEYS};
@@ -16,22 +17,28 @@ pub(super) struct Groups {
     /// Set to stop the restore early: no more groups of keys are handed out, even if keys remain.
     pub(super) is_over: bool,
     pub(super) tally: Tally,
+    pub(super) progress: RestoreProgress,
+    handed_out: u64,
 }
 
 impl Groups {
-    pub(super) fn new(merged: Merged, bar: ProgressBar) -> Groups {
-        Groups { merged, held: None, bar, is_over: false, tally: Tally::default() }
+    pub(super) fn new(merged: Merged, bar: ProgressBar, progress: RestoreProgress) -> Groups {
+        Groups { merged, held: None, bar, is_over: false, tally: progress.tally().clone(), progress, handed_out: 0 }
     }
 
     /// Returns the next group of keys to restore, all from one keyspace. The group is empty when no keys remain.
     /// Deleted and expired keys are counted and skipped.
-    pub(super) fn next(&mut self) -> Result<Vec<Restored>, Failure> {
+    pub(super) fn next(&mut self) -> Result<(Vec<Restored>, GroupEnd), Failure> {
+        // A group that cannot be read keeps its number, so that the progress does not pass it.
+        let number = self.handed_out;
+        self.handed_out += 1;
+        let (mut tally, mut next) = (Tally::default(), self.merged.resume_token());
         let (mut keys, mut bytes) = (Vec::from_iter(self.held.take()), 0);
         while !self.is_over && keys.len() < RESTORE_GROUP_KEYS && bytes < RESTORE_GROUP_BYTES {
             match self.merged.next()? {
                 Some(Ok(restored)) if restored.values.is_empty() => {
-                    self.tally.deleted += 1;
-                    self.tally.expired += u64::from(restored.has_expired_value);
+                    tally.deleted += 1;
+                    tally.expired += u64::from(restored.has_expired_value);
                 }
                 Some(Ok(restored)) => {
                     if keys.first().is_some_and(|first| first.key.keyspace() != restored.key.keyspace()) {
@@ -42,16 +49,25 @@ impl Groups {
                     keys.push(restored);
                 }
                 Some(Err(name)) => {
-                    self.tally.undecodable += 1;
-                    self.tally.name(format!("{name}: the backup record is corrupt and cannot be decoded"));
+                    tally.undecodable += 1;
+                    tally.name(format!("{name}: the backup record is corrupt and cannot be decoded"));
                 }
                 None => {
                     self.is_over = true;
                     self.tally.lost = self.merged.losses();
                 }
             }
+            next = self.merged.resume_token();
             self.bar.set_position(self.merged.position());
         }
-        Ok(keys)
+        // If a key is held over, `next` is still the token from before it was read.
+        let end = GroupEnd::new(number, &keys, next, tally);
+        Ok((keys, end))
+    }
+
+    /// Counts a group whose keys have all had their outcome.
+    pub(super) fn finish(&mut self, end: GroupEnd) {
+        self.tally.add(end.tally.clone());
+        self.progress.finish(end);
     }
 }

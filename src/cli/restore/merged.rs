@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::view::ConflictPolicy;
 use rondo_storage::backup::{BackupManifest, Chain, ChainReader, Losses};
 use rondo_storage::sorted_store::ScanEntry;
@@ -52,6 +52,7 @@ impl Merged {
                 format!("{} belongs to cluster {}, but the first backup belongs to {cluster}", other.id, other.cluster);
             return Err(Failure::new(Exit::BadInput, text));
         }
+        let records: u64 = chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum();
         let mut merged = Merged {
             sources: Vec::new(),
             policies: policies_of(chains),
@@ -59,8 +60,7 @@ impl Merged {
                 Selection::All => None,
                 Selection::One { new_name, keys, .. } => Some(((*new_name).to_owned(), keys.clone())),
             },
-            records: chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum::<u64>()
-                / u64::from(slice.count),
+            records: (records as f64 * slice.share()) as u64,
             read: 0,
             arena: BytesMut::new(),
         };
@@ -75,6 +75,13 @@ impl Merged {
     /// The number of records that were read or skipped so far.
     pub(super) fn position(&self) -> u64 {
         self.read + self.sources.iter().map(|(reader, _)| reader.skipped()).sum::<u64>()
+    }
+
+    /// The token that the next key has in the backups. `None` after the last key, and once data was found to be
+    /// unreadable: a restore that began there would not report that loss.
+    pub(super) fn resume_token(&self) -> Option<Token> {
+        let is_intact = self.sources.iter().all(|(reader, _)| reader.losses().is_empty());
+        self.sources.iter().filter_map(|(_, head)| Some(head.as_ref()?.token)).min().filter(|_| is_intact)
     }
 
     /// The data found to be unreadable in the backups so far. The result is complete once the last key has been read.

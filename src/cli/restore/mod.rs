@@ -7,6 +7,7 @@ mod groups;
 mod lost;
 mod merged;
 mod moment;
+mod progress;
 mod put;
 mod selection;
 mod settings;
@@ -53,8 +54,8 @@ kept and the command exits with 3, unless --existing says what to do. A restore 
 Through the ring (all but the last): every value is put as a client would put it, so the cluster may have any number of nodes. A
 backup is of one node; list those of all nodes with --with, and each key is merged from all of them before it is put. If they do not
 hold every key, the command warns first and exits with 5. It may be interrupted and repeated: existing values are not put
-again. Values expire when they would have, or never. If the cluster's keyspaces do not allow that, the command says so before it puts
-anything.
+again, and with --resume not read again. Values expire when they would have, or never. If the cluster's keyspaces do not allow that,
+the command says so before it puts anything.
 
 With --cluster the keyspaces, the users and the CA are restored too, so existing logins keep working. Users that exist keep
 their passwords and rights.
@@ -107,6 +108,9 @@ pub(crate) struct RestoreArguments {
     /// Restore only slice I of N equal slices of the keys, so that N machines can share a restore
     #[arg(long, value_name = "I/N", conflicts_with = "to_data")]
     slice: Option<Slice>,
+    /// Continue an interrupted restore, from its progress file in the current directory
+    #[arg(long, conflicts_with_all = ["to_data", "key"])]
+    resume: bool,
     /// The admin port or socket, for keyspaces, users and the free disk space [env: RONDO_ADMIN] [default: that of the
     /// node at --addr]
     #[arg(long, value_name = "ADDR", value_parser = parse_address)]

@@ -24,6 +24,7 @@ use rondo_storage::backup::Chain;
 use super::fit::{Keyspaces, check, left};
 use super::groups::Groups;
 use super::merged::{Merged, Restored, now};
+use super::progress::RestoreProgress;
 use super::selection::Selection;
 use super::slice::Slice;
 use super::source::RestoreSource;
@@ -49,7 +50,8 @@ pub(super) fn restore(
     let routing = client.refresh().map_err(|error| Failure::of_read(&error))?;
     let named = |keyspace: &Keyspace| (keyspace.name.clone().into_bytes(), keyspace.clone());
     let keyspaces: Keyspaces = routing.keyspaces().iter().map(named).collect();
-    let slice = arguments.slice.unwrap_or(Slice::WHOLE);
+    let progress = RestoreProgress::begin(&client, source, arguments)?;
+    let slice = Slice { from: progress.next(), ..arguments.slice.unwrap_or(Slice::WHOLE) };
     check(&keyspaces, chains, selection, slice, fit)?;
     let space = SpaceGuard::begin(chains, selection, arguments)?;
     let mut coverage = judge(chains.iter().map(Chain::newest));
@@ -57,16 +59,23 @@ pub(super) fn restore(
     coverage.lines().iter().for_each(|line| eprint_line(format!("rondo: {line}")));
     let merged = Merged::open(chains, selection, slice)?;
     let bar = bar_of(merged.records, "{bar:40} {pos}/{len} records {per_sec} {eta} left");
-    let groups = Mutex::new(Groups::new(merged, bar.clone()));
+    let groups = Mutex::new(Groups::new(merged, bar.clone(), progress));
     let worker = Worker { client, keyspaces, groups, space, existing, timeout: target.timeout };
-    std::thread::scope(|scope| {
+    let ended = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..RESTORE_GROUPS_AT_ONCE).map(|_| scope.spawn(|| worker.work())).collect();
         let panicked =
             |_| Err(Failure::new(Exit::Failed, "internal error: a restore thread panicked; the restore is incomplete"));
         workers.into_iter().try_for_each(|worker| worker.join().unwrap_or_else(panicked))
-    })?;
+    });
     bar.finish_and_clear();
-    report(&worker.groups().tally, &coverage, &source.name, selection.keys(), arguments)
+    let mut groups = worker.groups();
+    if ended.is_ok() && groups.tally.refused == 0 {
+        groups.progress.remove();
+    } else {
+        groups.progress.save();
+    }
+    ended?;
+    report(&groups.tally, &coverage, &source.name, selection.keys(), arguments)
 }
 
 /// A restore worker, which writes groups of backed-up keys to the cluster. Several workers run concurrently.
@@ -150,13 +159,20 @@ impl Worker {
     /// workers.
     fn work(&self) -> Result<(), Failure> {
         loop {
-            let keys = self.groups().next();
-            let done = keys.and_then(|keys| if keys.is_empty() { Ok(None) } else { self.restore(keys).map(Some) });
+            let group = self.groups().next();
+            let done = group.and_then(|(keys, mut end)| {
+                let is_last = keys.is_empty();
+                if !is_last {
+                    end.count(self.restore(keys)?);
+                }
+                Ok((is_last, end))
+            });
             let mut groups = self.groups();
             groups.is_over |= done.is_err();
-            match done? {
-                Some(tally) => groups.tally.add(tally),
-                None => return Ok(()),
+            let (is_last, end) = done?;
+            groups.finish(end);
+            if is_last {
+                return Ok(());
             }
         }
     }

@@ -115,7 +115,7 @@ impl SpaceGuard {
                 || {
                     let text = format!(
                         "the restore has stopped, because {name} has {} of disk space left, and {} must stay free for \
-                     puts. Add nodes, enlarge the disks or delete data, and repeat the command: it skips the keys that \
+                     puts. Add nodes, enlarge the disks or delete data, and repeat the command with --resume: it skips the keys that \
                      are restored",
                         HumanBytes(free),
                         HumanBytes(floor)

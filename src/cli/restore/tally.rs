@@ -1,6 +1,7 @@
 //! Counts and reports the results of restoring keys into a running cluster.
 
 use rondo_storage::backup::Losses;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::RestoreArguments;
@@ -12,7 +13,7 @@ use crate::limits::RESTORE_TROUBLES_NAMED;
 use crate::text::key_text;
 
 /// The results of a restore: the number of keys with each outcome.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tally {
     /// The number of keys that were written successfully, with the durability that their keyspace requires.
     pub(super) restored: u64,
@@ -31,10 +32,16 @@ pub(super) struct Tally {
     /// Descriptions of the first few keys that the restore could not write or decode.
     pub(super) troubles: Vec<String>,
     /// The data that could not be read because the backup itself is damaged.
+    #[serde(skip)]
     pub(super) lost: Losses,
 }
 
 impl Tally {
+    /// The number of keys with any outcome.
+    pub(super) fn keys(&self) -> u64 {
+        self.restored + self.already + self.left_alone + self.deleted + self.refused + self.undecodable
+    }
+
     /// Records a message about a key that could not be restored, for the final report. Only the first few messages are
     /// kept.
     pub(super) fn name(&mut self, trouble: String) {
@@ -86,7 +93,9 @@ pub(super) fn report(
     troubles.iter().for_each(|trouble| eprint_line(format!("rondo: {trouble}")));
     print_losses(lost);
     if *refused > 0 {
-        eprint_line("rondo: run the same command again to retry the refused keys; restored keys are not written twice");
+        eprint_line(
+            "rondo: run the same command again, with --resume, to retry the refused keys; restored keys are not written twice",
+        );
     }
     let is_undecided = *left_alone > 0 && arguments.existing.is_none();
     if is_undecided {
