@@ -369,6 +369,37 @@ fn ctrl_c_ends_the_job_of_a_backup_or_scrub_and_leaves_nothing_that_counts() {
 
 #[test]
 #[ignore = "second tier: slow"]
+fn a_manual_scrub_continues_after_a_killed_command_and_a_restart_only_on_request() {
+    let mut cluster = TestCluster::start(1, 1);
+    fill_much(&cluster);
+    let (admin, shell) = (cluster.node(0).admin, support::shell::Shell::beside(&cluster));
+    let last = || jobs(admin)["jobs"][0].clone();
+    let objects = || last()["result"]["objects"].as_u64();
+    let interrupt = || {
+        let is_under_way = |job: Value| job["state"] == "running" && Some(0) < job["progress"]["keys"].as_u64();
+        shell.kill_when("rondo scrub --share 1", || is_under_way(last()));
+        let (id, json) = (last()["id"].clone(), "content-type: application/json\r\n");
+        assert_eq!((post(admin, "/admin/scrub", json, "{\"resume\":true}"), &last()["id"]), (202, &id));
+        post(admin, &format!("/admin/jobs/{id}/cancel"), "", "");
+        assert!(support::eventually(|| last()["state"] == "cancelled"));
+        objects().expect("a count")
+    };
+    let checked = interrupt();
+    cluster.node(0).kill();
+    cluster.node(0).restart();
+    shell.run("rondo scrub --share 100 --resume");
+    assert_eq!(objects(), Some(150 - checked));
+    interrupt();
+    shell.run("rondo scrub --share 100");
+    assert_eq!(objects(), Some(150));
+    interrupt();
+    shell.run("echo 1000 > n0/last-scrub");
+    assert!(support::eventually(|| last()["state"] == "done"));
+    assert_eq!(objects(), Some(150), "the scheduled scrub begins at the start");
+}
+
+#[test]
+#[ignore = "second tier: slow"]
 fn a_node_that_is_killed_amid_a_backup_leaves_none_and_makes_the_next_one() {
     let mut cluster = TestCluster::start(1, 1);
     fill_much(&cluster);

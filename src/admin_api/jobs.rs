@@ -50,6 +50,9 @@ pub(crate) struct ScrubOrder {
     /// The percentage of time that each shard's scrub thread may work, 1 to 100. The default is the same as for
     /// scheduled scrubs.
     pub(crate) share_percent: Option<u8>,
+    /// Answers with the scrub that runs, or continues an interrupted one. Versions up to 0.4.0 refuse the field.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) resume: bool,
 }
 
 /// The parameters of a repair request.

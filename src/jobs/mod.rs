@@ -145,14 +145,17 @@ impl Jobs {
     }
 
     pub(crate) fn scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {
-        let plan = scrub::plan(&self.lifecycle, order)?;
-        self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job))
+        let (resumes, plan) = (order.resume, scrub::plan(&self.lifecycle, order)?);
+        match self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job)) {
+            Err(NotBegun::Running { id, .. }) if resumes => Ok(id),
+            begun => begun,
+        }
     }
 
-    /// Starts a scrub that saves its position, and continues where an interrupted one of its kind has stopped.
+    /// Starts a scrub that continues where an interrupted scheduled one has stopped.
     fn scheduled_scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {
         let mut plan = scrub::plan(&self.lifecycle, order)?;
-        plan.resumes = true;
+        plan.origin = scrub::ScrubOrigin::Schedule;
         self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job))
     }
 

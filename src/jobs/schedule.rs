@@ -57,7 +57,7 @@ pub(crate) fn start(
 }
 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
-    match jobs.scheduled_scrub(ScrubOrder { share_percent: Some(schedule.share_percent) }) {
+    match jobs.scheduled_scrub(ScrubOrder { share_percent: Some(schedule.share_percent), resume: true }) {
         Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "scheduled scrub started"),
         // A scrub is already running, or the node is not serving; try again at the next check.
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}

@@ -1,6 +1,7 @@
 //! The scrub job: verifies the checksums of this node's files, with one thread per shard.
 
 use std::path::PathBuf;
+use std::{fs, io};
 
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::trouble::Trouble;
@@ -17,11 +18,20 @@ use crate::admin_api::jobs::{DamagedPlace, JobResult, ScrubOrder, ScrubResult};
 use crate::limits::SCRUB_SHARE_PERCENT;
 use crate::supervisor::Lifecycle;
 
+/// A file in the data directory. While it exists, the saved positions may be those of a manual scrub. The schedule does
+/// not continue there, because that scrub may be days old and would leave out all later runs.
+const MANUAL: &str = "manual-scrub";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ScrubOrigin {
+    Schedule,
+    Command { resumes: bool },
+}
+
 /// A validated scrub request.
 pub(super) struct Plan {
     rest_times: u32,
-    /// True if the scrub continues where an interrupted one has stopped.
-    pub(super) resumes: bool,
+    pub(super) origin: ScrubOrigin,
     shards: usize,
     data: PathBuf,
     keyring: Keyring,
@@ -35,7 +45,8 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
     }
     let seen = lifecycle.with_node(|node| (node.lineages().len(), node.data().to_owned(), node.keyring().clone()));
     let (shards, data, keyring) = seen.ok_or(NotBegun::NotServing)?;
-    Ok(Plan { rest_times: rest_times(share), resumes: false, shards, data, keyring })
+    let origin = ScrubOrigin::Command { resumes: order.resume };
+    Ok(Plan { rest_times: rest_times(share), origin, shards, data, keyring })
 }
 
 /// Runs a scrub, which verifies the checksums of the node's data. It first takes a checkpoint, so that almost all
@@ -45,12 +56,17 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     check_directory(&plan, &mut found);
     let starts = after_checkpoint(lifecycle, job);
     let directories: Vec<PathBuf> = starts.iter().map(|start| start.directory.clone()).collect();
+    // A scrub must also run on a disk that takes no writes. It then reads everything.
+    let resumes = directories.len() == plan.shards
+        && prepare_positions(&plan, &directories)
+            .inspect_err(|error| tracing::warn!(%error, "this scrub cannot be resumed after an interruption"))
+            .is_ok();
     let of_shards = on_each_shard(job, starts, |start, progress| {
         let JobStart { shard, directory, wounds, .. } = start;
         let report = |wounds: &[Wound]| {
             lifecycle.with_node(|node| node.add_wounds(shard, wounds.to_vec()));
         };
-        let options = ScrubOptions { rest_times: plan.rest_times, resumes: plan.resumes, on_wounds: Some(&report) };
+        let options = ScrubOptions { rest_times: plan.rest_times, resumes, on_wounds: Some(&report) };
         let mut found = check_shard_store(&directory, &plan.keyring, &wounds, options, progress, &job.stop);
         if found.damaged != 0 {
             lifecycle.with_node(|node| node.check_dictionaries(shard));
@@ -85,6 +101,18 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         return Ended { state: JobState::Failed, message, ..ended };
     }
     ended
+}
+
+/// Removes the saved positions of the `shards`, unless this scrub continues there.
+fn prepare_positions(plan: &Plan, shards: &[PathBuf]) -> io::Result<()> {
+    let marker = plan.data.join(MANUAL);
+    let forget = || shards.iter().try_for_each(|shard| forget_scrub_position(shard, &plan.keyring));
+    match plan.origin {
+        ScrubOrigin::Schedule if marker.try_exists()? => forget().and_then(|()| fs::remove_file(&marker)),
+        ScrubOrigin::Schedule => Ok(()),
+        ScrubOrigin::Command { resumes: true } => fs::write(&marker, ""),
+        ScrubOrigin::Command { resumes: false } => forget().and_then(|()| fs::write(&marker, "")),
+    }
 }
 
 fn check_directory(plan: &Plan, found: &mut Scrubbed) {

@@ -23,7 +23,8 @@ use crate::signals::{self, Hangup};
 pub(in crate::cli) const SCRUB_HELP: &str = "Example:
   rondo scrub --admin 127.0.0.1:7602 --share 100
 
-Exits with 0 if all data is intact, with 5 if not: the damaged places are listed.";
+Exits with 0 if all data is intact, with 5 if not: the damaged places are listed.
+After Ctrl-C, a lost connection or a restart of the node, --resume continues.";
 
 pub(in crate::cli) const REPAIR_HELP: &str = "Examples:
   rondo repair
@@ -44,6 +45,9 @@ pub(crate) struct ScrubArguments {
     /// Maximum percentage of time that the scrub may work on each shard
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100), default_value_t = 50)]
     share: u8,
+    /// Wait for the scrub that runs, or continue an interrupted one
+    #[arg(long)]
+    resume: bool,
     #[command(flatten)]
     job: AdminTarget,
 }
@@ -63,7 +67,7 @@ pub(crate) struct RepairArguments {
 
 /// Runs a scrub, in which a node verifies all its stored data.
 pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
-    let order = ScrubOrder { share_percent: Some(arguments.share) };
+    let order = ScrubOrder { share_percent: Some(arguments.share), resume: arguments.resume };
     arguments.job.perform(&SCRUB, order, "state", |out, result: &ScrubResult| {
         let ScrubResult { objects, files, bytes, damaged, damage } = result;
         writeln!(out, "{objects} objects and {files} files, {}: {damaged} damaged places", HumanBytes(*bytes))?;
@@ -127,13 +131,13 @@ fn follow<Q>(admin: &AdminAddress, route: &Route<Q, AcceptedJob>, order: Q) -> R
     let id = call(admin, route, order)?.value.job;
     let bar = bar_of(BAR_STEPS, "{bar:40} {percent} % {msg}, {elapsed}");
     bar.enable_steady_tick(JOB_LOOK_INTERVAL);
-    let mut heard_at = Instant::now();
+    let (mut heard_at, mut identity) = (Instant::now(), None);
     loop {
         if stop.recv_timeout(JOB_LOOK_INTERVAL).is_ok() {
             eprint_line("cancelling the job; press Ctrl-C again to exit without waiting for it");
             send(admin, &CANCEL_JOB, id)?;
         }
-        match look(admin, id) {
+        match look(admin, id, &mut identity) {
             Ok(job) => {
                 heard_at = Instant::now();
                 let progress = &job.progress;
@@ -150,7 +154,11 @@ fn follow<Q>(admin: &AdminAddress, route: &Route<Q, AcceptedJob>, order: Q) -> R
     }
 }
 
-fn look(admin: &AdminAddress, id: u64) -> Result<JobReport, Failure> {
-    let job = call(admin, &JOBS, ())?.value.jobs.into_iter().find(|job| job.id == id);
+/// A restarted node uses the IDs again, so `identity` keeps the kind and the start time of the job at the first look.
+fn look(admin: &AdminAddress, id: u64, identity: &mut Option<(String, u64)>) -> Result<JobReport, Failure> {
+    let job = call(admin, &JOBS, ())?.value.jobs.into_iter().find(|job| job.id == id).filter(|job| {
+        let found = (job.kind.clone(), job.began_unix);
+        *identity.get_or_insert_with(|| found.clone()) == found
+    });
     job.ok_or_else(|| Failure::new(Exit::Refused, format!("{admin} has no job {id}: was the node restarted?")))
 }
