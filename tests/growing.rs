@@ -1,5 +1,7 @@
 //! A cluster that grows and shrinks while a client tracks and verifies its writes.
 
+mod detours;
+mod life_cycle;
 mod long_moves;
 
 use rondo_client::Options;

@@ -27,16 +27,24 @@ impl WatchProcess {
     /// Waits until the last line about each of `keys` has `value`. The program must keep running.
     #[track_caller]
     pub fn await_value(&mut self, keys: &[&str], value: &str) {
-        let (mut text, quoted) = (String::new(), format!("{value:?}"));
+        self.await_values(&keys.iter().map(|key| ((*key).to_owned(), value.to_owned())).collect());
+    }
+
+    /// Like `await_value`, with a value for each key.
+    #[track_caller]
+    pub fn await_values(&mut self, values: &BTreeMap<String, String>) {
+        let (mut text, mut missing) = (String::new(), None);
         let has_all = eventually(|| {
             let ended = self.process.try_wait().expect("it is a child");
             text = std::fs::read_to_string(self.output.path()).expect("text");
             assert_eq!(ended, None, "{:?}", text.lines().last());
             let key_of = |line| Some(serde_json::from_str::<Value>(line).ok()?["key"].as_str()?.to_owned());
             let last: BTreeMap<String, &str> = text.lines().filter_map(|line| Some((key_of(line)?, line))).collect();
-            keys.iter().all(|key| last.get(*key).is_some_and(|line| line.contains(&quoted)))
+            let has = |key, value: &String| last.get(key).is_some_and(|line| line.contains(&format!("{value:?}")));
+            missing = values.iter().find(|(key, value)| !has(*key, value));
+            missing.is_none()
         });
-        assert!(has_all, "{value} is missing; the last line is {:?}", text.lines().last());
+        assert!(has_all, "{missing:?} is missing; the last line is {:?}", text.lines().last());
     }
 }
 
