@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use rondo_protocol::wire::SyncState;
 
+use crate::admin_api::status::SyncReport;
+
 /// Describes the repair work that is left; `None` if the node is in sync.
 pub(crate) fn behind(sync: SyncState) -> Option<String> {
     let SyncState { wounded_vnodes, comparisons_left, comparisons, time_left } = sync;
@@ -12,6 +14,17 @@ pub(crate) fn behind(sync: SyncState) -> Option<String> {
     let time = (Duration::ZERO < time_left).then(|| format!("about {} s", time_left.as_secs() + 1));
     let said: Vec<String> = [lacks, left, time].into_iter().flatten().collect();
     (!sync.is_in_sync()).then(|| said.join(", "))
+}
+
+pub(crate) fn sync_report(sync: SyncState) -> SyncReport {
+    SyncReport {
+        is_in_sync: sync.is_in_sync(),
+        behind: behind(sync),
+        wounded_vnodes: sync.wounded_vnodes,
+        comparisons: sync.comparisons,
+        comparisons_left: sync.comparisons_left,
+        seconds_left: (!sync.time_left.is_zero()).then(|| sync.time_left.as_secs() + 1),
+    }
 }
 
 #[cfg(test)]

@@ -494,3 +494,8 @@ pub(crate) const COMPARISON_STALL_MAX: Duration = Duration::from_secs(300);
 pub(crate) const COMPARED_BYTES: usize = 8 * 1024 * 1024;
 /// The differing keys that `rondo standby verify` names.
 pub(crate) const DIFFERENCES_SHOWN_MAX: usize = 20;
+
+/// How long a command waits for a plan or a step of a restart. It covers the six rounds of calls of a step that fails.
+pub(crate) const RESTART_ORDER_WITHIN: Duration = Duration::from_secs(50);
+/// How often `rondo cluster restart` asks for the members' state. It is short beside a restart, which takes seconds.
+pub(crate) const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(250);

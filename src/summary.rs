@@ -16,7 +16,7 @@ use rondo_protocol::verdict::{MemberReport, Verdict};
 use rondo_protocol::wire::ClockReport;
 use serde::{Deserialize, Serialize};
 
-use crate::move_progress::MoveReport;
+use crate::admin_api::move_report::MoveReport;
 
 /// Maximum number of node names listed in the summary. A longer list is shortened to its first name and a count.
 const NAMES_MAX: usize = 4;

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use chrono::DateTime;
 use rondo_client::{Context, Receipt};
 use serde_json::{Value, json};
 
@@ -133,6 +134,12 @@ pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
         "answered": receipt.answered,
         "strict": receipt.strict,
     })
+}
+
+/// Formats a time in UTC, rounded down to a tenth of a second.
+pub(crate) fn time_text(unix_ms: u64) -> String {
+    let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();
+    format!("{}.{} UTC", time.format("%Y-%m-%d %H:%M:%S"), unix_ms % 1000 / 100)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::context::Admin;
 use super::refusals::refusal;
-use crate::http_server::pem_of_all;
+use crate::pem::pem_of_all;
 
 /// Handles `GET /admin/ca`: returns the cluster's CA certificates in PEM format.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {

@@ -14,8 +14,9 @@ use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport, ScheduleSettings};
 use crate::backups::schedule::as_of;
 use crate::backups::{BackupRecord, Location, last_backup};
+use crate::clock::unix_millis;
 use crate::jobs::calls::{CallError, CallKind, ask};
-use crate::jobs::{check_target, unix_millis};
+use crate::jobs::check_target;
 use crate::limits::{BACKUP_FULL_EVERY, BACKUP_SCHEDULE_TIME_MAX};
 use crate::supervisor::Lifecycle;
 

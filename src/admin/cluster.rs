@@ -37,12 +37,12 @@ use crate::admin_api::cluster::{
 use crate::admin_api::keyspaces::{
     ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
 };
+use crate::admin_api::move_report::MoveReport;
 use crate::admin_api::space::SPACE;
 use crate::config::keyspaces::policy_word;
 use crate::insight::{Insight, trend};
 use crate::jobs::calls::{CallKind, ask_from};
 use crate::keyspace_sizes::keyspace_sizes;
-use crate::move_progress::MoveReport;
 use keyspaces::{keyspace_of, keyspace_settings};
 use moves::{balanced_with_split, fault_tolerance, is_in_progress, judge, move_plan};
 use pace::{MovePace, member_shards};

@@ -14,7 +14,7 @@ use rondo_shards::{DiskCondition, MemberSaid, NodeStatus, PeerStatus, Phase, Sha
 
 use super::replicas::MissingReplicas;
 use crate::behind::behind;
-use crate::jobs::unix_millis;
+use crate::clock::unix_millis;
 use crate::limits::TICK_AGE_UNREADY;
 use crate::quorums::keyless;
 use crate::summary::{Member, RingFacts, Summary};

@@ -9,8 +9,8 @@ use rondo_shards::Node;
 
 use super::context::Admin;
 use super::refusals::{Refusal, silent};
+use crate::admin_api::insight::rounded;
 use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
-use crate::insight::rounded;
 
 /// Handles `GET /hotkeys`: lists the keys that receive the most requests on this node.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {

@@ -23,9 +23,9 @@ use super::order::UnderstoodOrder;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::standby::{FollowOrder, PromoteOrder, SITE, StandbyOrder, SwitchOrder};
 use crate::limits::{LINK_CONNECT_WITHIN, SITE_CHANGE_WITHIN};
+use crate::site_connections::SiteConnections;
 use crate::standby::calls::StandbyCall;
 use crate::standby::cluster_name;
-use crate::standby::link::SiteConnections;
 
 /// Handles `GET /admin/standby`.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {

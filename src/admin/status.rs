@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use rondo_protocol::trouble::Trouble;
-use rondo_protocol::wire::SyncState;
 use rondo_shards::{
     AnonymousClient, LinkStatus, MemberSaid, Node, NodeStatus, PeerStatus, Phase, ShardStatus, StoreStatus,
 };
@@ -14,10 +13,10 @@ use super::health::{reason_of, summary};
 use super::replicas::MissingReplicas;
 use crate::admin_api::status::{
     ClientWithoutLogin, LinkDetails, NodeReport, PeerDetails, PeerGossip, ShardDetails, ShardRepair, ShardRequests,
-    ShardStorage, SweepBlocker, Sweeps, SyncReport,
+    ShardStorage, SweepBlocker, Sweeps,
 };
 use crate::backups::last_backup;
-use crate::behind::behind;
+use crate::behind::sync_report;
 use crate::jobs::JobKind;
 
 pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
@@ -62,17 +61,6 @@ pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
         last_scrub: admin.jobs.last_ended(JobKind::Scrub),
         shards: status.shards.iter().map(shard_details).collect(),
         peers: status.peers.iter().map(peer_details).collect(),
-    }
-}
-
-pub(crate) fn sync_report(sync: SyncState) -> SyncReport {
-    SyncReport {
-        is_in_sync: sync.is_in_sync(),
-        behind: behind(sync),
-        wounded_vnodes: sync.wounded_vnodes,
-        comparisons: sync.comparisons,
-        comparisons_left: sync.comparisons_left,
-        seconds_left: (!sync.time_left.is_zero()).then(|| sync.time_left.as_secs() + 1),
     }
 }
 

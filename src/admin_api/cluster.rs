@@ -9,7 +9,7 @@ use super::insight::Unanswered;
 use super::keyspaces::{KeyspaceOrder, KeyspaceSettings, KeyspaceSize};
 use super::status::Sweeps;
 use super::{HttpRequest, Route, nullable};
-use crate::move_progress::MoveReport;
+use crate::admin_api::move_report::MoveReport;
 
 pub(crate) const CLUSTER: Route<(), ClusterReport> = Route::get("/admin/cluster");
 pub(crate) const INIT: Route<(), FoundedCluster> = Route::post("/admin/cluster/init");

@@ -1,5 +1,6 @@
 //! The routes under `/cluster`, which any member answers for the whole cluster by asking the others.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
@@ -261,4 +262,27 @@ fn of_user(path: &'static str, user: Option<String>) -> HttpRequest {
 
 fn without_body(path: &'static str, (): ()) -> HttpRequest {
     HttpRequest::post(path, &())
+}
+
+/// Adds up the rates that the shards have counted for each key, and sorts the keys. `all` is the rate of all keys.
+pub(crate) fn ranked(owners: BTreeMap<ShownKey, Vec<(f64, String)>>, all: f64) -> Vec<KeyRate> {
+    let rate_of = |(key, mut owners): (ShownKey, Vec<(f64, String)>)| {
+        owners.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+        let (rates, owners): (Vec<f64>, _) = owners.into_iter().unzip();
+        let rate = rates.into_iter().sum();
+        KeyRate { key, per_second: rounded(rate), share: rounded(share(rate, all)), owners }
+    };
+    let mut keys: Vec<KeyRate> = owners.into_iter().map(rate_of).collect();
+    keys.sort_by(|one, other| other.per_second.total_cmp(&one.per_second));
+    keys
+}
+
+/// Rounds to three decimals, which is as precise as the rates and shares are.
+pub(crate) fn rounded(number: f64) -> f64 {
+    (number * 1000.0).round() / 1000.0
+}
+
+/// Returns `part / whole`, or 0 if `whole` is 0.
+pub(crate) fn share(part: f64, whole: f64) -> f64 {
+    if 0.0 < whole { part / whole } else { 0.0 }
 }

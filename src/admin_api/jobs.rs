@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::damage::DamagedKey;
 use super::{HttpRequest, Route, json_of, nullable};
 use crate::backups::Location;
-use crate::jobs::coverage::Coverage;
+use crate::backups::coverage::Coverage;
 
 pub(crate) const JOBS: Route<(), JobList> = Route::get("/admin/jobs");
 pub(crate) const CANCEL_JOB: Route<u64, AcceptedJob> =

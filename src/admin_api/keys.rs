@@ -125,3 +125,9 @@ pub(crate) fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
         Err(_) => (None, Some(STANDARD.encode(bytes))),
     }
 }
+
+/// Returns a hash that identifies a value. The admin port may truncate the values in a response, so it includes this
+/// hash. A client that has the full value can use it to find the matching entry.
+pub(crate) fn value_digest(value: &[u8]) -> String {
+    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
+}

@@ -25,6 +25,7 @@ pub(crate) mod jobs;
 pub(crate) mod keys;
 pub(crate) mod keyspaces;
 pub(crate) mod log_levels;
+pub(crate) mod move_report;
 pub(crate) mod overview;
 pub(crate) mod quotas;
 pub(crate) mod restart;

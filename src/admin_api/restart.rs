@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::insight::Unanswered;
 use super::{HttpRequest, Route, nullable};
-use crate::restart::limits::RESTART_ORDER_WITHIN;
+use crate::limits::RESTART_ORDER_WITHIN;
 
 pub(crate) const RESTART_STATE: Route<(), RestartState> = Route::get("/cluster/restart");
 pub(crate) const PLAN_RESTART: Route<RestartOrder, RestartPlan> =
@@ -101,3 +101,7 @@ impl RestartState {
         self.members.iter().filter(is_pending).map(|member| member.name.as_str()).collect()
     }
 }
+
+/// What to do about a member whose version has no rolling restart.
+pub(crate) const TOO_OLD: &str = "its version is too old for this command. Install the new program there and restart it \
+    by hand once, one node at a time, while `rondo status` says that all is well";

@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{HttpRequest, Route, Text, nullable};
-use crate::http_server::USERS_PATH;
+
+/// The HTTP path for user management. The node tracks which clients connect without a login, but ignores requests to
+/// this path.
+pub(crate) const USERS_PATH: &str = "/admin/users";
 
 pub(crate) const USERS: Route<(), UserList> = Route::get(USERS_PATH).of_feature(FEATURE);
 pub(crate) const CREATE_USER: Route<RightsOrder, CreatedUser> =

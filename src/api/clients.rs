@@ -11,8 +11,9 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::wire::hello::REST_CLIENT_NAME;
 use tokio::sync::OnceCell;
 
-use crate::http_server::{Caller, HttpEntrance, credentials, pem_of_all};
+use crate::http_server::{Caller, HttpEntrance, credentials};
 use crate::limits::REST_CLIENTS_MAX;
+use crate::pem::pem_of_all;
 use crate::supervisor::Lifecycle;
 
 #[derive(Default)]

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use rondo_storage::backup::{BackupManifest, Listed};
 use serde_json::{Value, json};
 
-use crate::jobs::coverage::{Coverage, judge};
+use crate::backups::coverage::{Coverage, judge};
 
 /// A backup of the whole cluster, made up of one backup per member. Only the member backups found in one repository (a
 /// directory or bucket) are listed.

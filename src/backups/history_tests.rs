@@ -24,7 +24,7 @@ use rondo_storage::planted::{StorageBug, plant};
 use super::retention::{Retention, prune};
 use super::schedule::is_turn_of;
 use super::{BackupRecord, CommonBackup, find_backup};
-use crate::jobs::coverage::tests::backup;
+use crate::backups::coverage::tests::backup;
 
 const HOUR: u64 = 3_600_000;
 const MEMBERS: [&str; 3] = ["a", "b", "c"];

@@ -198,7 +198,7 @@ fn is_unjudged(listed: &Listed) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::coverage::tests::backup;
+    use crate::backups::coverage::tests::backup;
     use rondo_storage::backup::backup_id;
 
     /// The part of `node` in the backup of the members a, b and c at `time`. Each key has one replica.

@@ -21,8 +21,9 @@ use super::record::believed;
 use super::retention::Retention;
 use super::{BackupRecord, Location, RecordFile};
 use crate::admin_api::jobs::BackupOrder;
+use crate::clock::unix_millis;
 use crate::jobs::calls::{CallKind, ask};
-use crate::jobs::{Ended, Jobs, PruneOrder, unix_millis};
+use crate::jobs::{Ended, Jobs, PruneOrder};
 use crate::limits::{
     BACKUP_CLOCK_AHEAD_MAX, BACKUP_GRACE, BACKUP_RETRY_AFTER, BACKUP_SCHEDULE_LOOK_INTERVAL, BACKUP_TURN,
 };

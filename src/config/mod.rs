@@ -18,7 +18,6 @@ use rondo_shards::NodeConfig;
 use rustix::thread::{CpuSet, sched_getaffinity};
 
 use crate::exit::{Exit, Failure};
-use crate::jobs::ScrubSchedule;
 use crate::limits::SETTINGS_BYTES_MAX;
 
 pub(crate) use flags::ServeFlags;
@@ -42,6 +41,14 @@ pub(crate) struct Settings {
     pub(crate) scrub: ScrubSchedule,
     /// The effective value of every setting, including defaults, under its name in the configuration file.
     pub(crate) keys: keys::Keys,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ScrubSchedule {
+    /// The time between two scrubs; zero disables them.
+    pub(crate) interval: Duration,
+    /// The percentage of time that each shard's scrub thread may work, 1 to 100.
+    pub(crate) share_percent: u8,
 }
 
 impl Settings {

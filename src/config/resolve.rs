@@ -21,14 +21,13 @@ use rondo_shards::{
 };
 use rondo_storage::{ClusterKeys, Identity};
 
-use super::Settings;
 use super::flags::ServeFlags;
 use super::keys::Keys;
 use super::keys::KeyspaceKeys;
 use super::keyspaces::{resolve_compressed, resolve_keyspaces};
 use super::names::{ADDRESS_FORM, ListenAt, check_address, check_name, is_host_name, look_up_listener};
 use super::problem::Problems;
-use crate::jobs::ScrubSchedule;
+use super::{ScrubSchedule, Settings};
 use crate::limits::{JOIN_MAX, REDIS_PORT, SHARDS_ON_SHARED_CORES_MAX};
 use crate::logging;
 

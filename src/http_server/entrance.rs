@@ -19,6 +19,7 @@ use rondo_shards::{AnonymousClients, Node, NodeConfig, ServerCertificate, stored
 
 use super::OwnNames;
 use super::audit::RefusedLogins;
+use crate::admin_api::users::USERS_PATH;
 use crate::limits::STORED_ACCESS_AGE_MAX;
 use crate::supervisor::Lifecycle;
 
@@ -61,10 +62,6 @@ pub(crate) struct HttpEntrance {
     stored: Mutex<Option<(Instant, Arc<Access>)>>,
     refused: RefusedLogins,
 }
-
-/// The HTTP path for user management. The node tracks which clients connect without a login, but ignores requests to
-/// this path.
-pub(crate) const USERS_PATH: &str = "/admin/users";
 
 /// The `WWW-Authenticate` header of 401 responses. It makes a browser prompt for a user name and password.
 pub(crate) const LOGIN_SCHEME: &str = "Basic realm=\"rondo\"";

@@ -9,7 +9,6 @@
 mod audit;
 mod connections;
 mod entrance;
-mod pem;
 mod traffic;
 
 use std::io;
@@ -28,8 +27,7 @@ pub(crate) use audit::{log_command, log_own_command};
 pub(crate) use connections::{HangUp, Listener, WeakHangUp, serve};
 #[cfg(test)]
 pub(crate) use entrance::tests as entrance_tests;
-pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, USERS_PATH, credentials, status_of};
-pub(crate) use pem::pem_of_all;
+pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, credentials, status_of};
 
 /// The limits of one port.
 #[derive(Clone, Copy, Debug)]

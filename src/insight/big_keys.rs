@@ -18,9 +18,9 @@ use rondo_storage::sorted_store::{PageLimits, ScanPage};
 
 use super::questions::{Answers, Question, SILENT_SHARD};
 use super::shown_key::listed;
-use super::{Insight, MayRead, locked, rounded};
-use crate::admin_api::insight::{BigKeys, KeySize, ShownKey};
-use crate::jobs::unix_millis;
+use super::{Insight, MayRead, locked};
+use crate::admin_api::insight::{BigKeys, KeySize, ShownKey, rounded};
+use crate::clock::unix_millis;
 use crate::limits::{KEYS_LISTED_MAX, SEARCH_FOLLOWED_WITHIN, SEARCH_PAGE_BYTES, SEARCH_PAGE_KEYS, SEARCH_REST_FACTOR};
 use crate::supervisor::Lifecycle;
 

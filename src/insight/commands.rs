@@ -18,7 +18,7 @@ use super::questions::{Answers, Question};
 use super::{Insight, locked};
 use crate::admin_api::insight::{CommandList, RecordedCommand, Unanswered};
 use crate::admin_api::json_of;
-use crate::jobs::unix_millis;
+use crate::clock::unix_millis;
 use crate::limits::{AUDIT_ORDER_CHARACTERS_MAX, COMMANDS_BYTES_MAX};
 
 #[derive(Default)]

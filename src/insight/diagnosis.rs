@@ -12,8 +12,7 @@ use indicatif::{HumanBytes, HumanCount, HumanDuration};
 
 use super::evidence::{CoreEvidence, Evidence, Period};
 use super::questions::UNREACHABLE;
-use super::share;
-use crate::admin_api::insight::{LikeliestCause, ShownKey, Unanswered};
+use crate::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, share};
 
 /// A shard that is running or ready to run for this share of the time is saturated.
 const SATURATED: f64 = 0.85;

@@ -10,9 +10,9 @@ use rondo_shards::{ClientProtocol, Node, NodeStatus, ShardPast, ShardSecond, Sha
 use serde::{Deserialize, Serialize};
 
 use super::slow::{entry_of, late_in};
-use super::{Insight, MayRead, share};
-use crate::admin_api::insight::{ShownKey, SlowEntry};
-use crate::jobs::unix_millis;
+use super::{Insight, MayRead};
+use crate::admin_api::insight::{ShownKey, SlowEntry, share};
+use crate::clock::unix_millis;
 use crate::limits::{HEAVY_REPAIR_BYTES_A_SECOND, HUGE_REQUEST_BYTES, LINK_STALL};
 
 /// The `seconds` that ended `ago` seconds ago.

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::questions::{Answers, Question};
 use super::shown_key::listed;
-use super::{Insight, MayRead, rounded, share};
-use crate::admin_api::insight::{ClusterHotKeys, KeyRate, ShownKey};
+use super::{Insight, MayRead};
+use crate::admin_api::insight::{ClusterHotKeys, KeyRate, ShownKey, ranked, rounded};
 use crate::limits::KEYS_LISTED_MAX;
 
 /// A member's keys by requests, and by bytes.
@@ -56,17 +56,4 @@ fn merged<'a>(members: impl Iterator<Item = (&'a String, &'a Counted)>, may_read
     keys.truncate(KEYS_LISTED_MAX);
     keys.iter_mut().for_each(|hot| hot.key.hide_unless(may_read));
     (rounded(all), keys)
-}
-
-/// Adds up the rates that the shards have counted for each key, and sorts the keys. `all` is the rate of all keys.
-pub(crate) fn ranked(owners: BTreeMap<ShownKey, Vec<(f64, String)>>, all: f64) -> Vec<KeyRate> {
-    let rate_of = |(key, mut owners): (ShownKey, Vec<(f64, String)>)| {
-        owners.sort_by(|(one, _), (other, _)| other.total_cmp(one));
-        let (rates, owners): (Vec<f64>, _) = owners.into_iter().unzip();
-        let rate = rates.into_iter().sum();
-        KeyRate { key, per_second: rounded(rate), share: rounded(share(rate, all)), owners }
-    };
-    let mut keys: Vec<KeyRate> = owners.into_iter().map(rate_of).collect();
-    keys.sort_by(|one, other| other.per_second.total_cmp(&one.per_second));
-    keys
 }

@@ -6,8 +6,8 @@ use rondo_shards::{Histogram, Node, NodeStatus, ShardPast, resident_bytes};
 
 use super::evidence::core_shares;
 use super::questions::{Answers, Question};
-use super::{Insight, locked, rounded, share};
-use crate::admin_api::insight::{ClusterLoad, MemberUse};
+use super::{Insight, locked};
+use crate::admin_api::insight::{ClusterLoad, MemberUse, rounded, share};
 use crate::admin_api::overview::{LatencyHistory, LoadHistory};
 use crate::limits::LOAD_WINDOW;
 use crate::page::percentiles;

@@ -103,13 +103,3 @@ impl Insight {
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-/// Rounds to three decimals, which is as precise as the rates and shares are.
-pub(crate) fn rounded(number: f64) -> f64 {
-    (number * 1000.0).round() / 1000.0
-}
-
-/// Returns `part / whole`, or 0 if `whole` is 0.
-fn share(part: f64, whole: f64) -> f64 {
-    if 0.0 < whole { part / whole } else { 0.0 }
-}

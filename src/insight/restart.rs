@@ -5,13 +5,9 @@ use rondo_shards::Node;
 use super::Insight;
 use super::questions::{Answers, Question};
 use crate::admin_api::insight::Unanswered;
-use crate::admin_api::restart::{RestartOrder, RestartPlan, RestartState, RestartStep};
+use crate::admin_api::restart::{RestartOrder, RestartPlan, RestartState, RestartStep, TOO_OLD};
 use crate::restart::member::{CheckedMember, RestartCall};
 use crate::restart::plan;
-
-/// What to do about a member whose version has no rolling restart.
-pub(crate) const TOO_OLD: &str = "its version is too old for this command. Install the new program there and restart it \
-    by hand once, one node at a time, while `rondo status` says that all is well";
 
 pub(crate) enum NotRestarted {
     /// No member stops, and an operator must act.

@@ -17,7 +17,7 @@ use super::evidence::{Evidence, Period};
 use super::questions::{Answers, Question, SILENT_SHARD};
 use super::{Insight, MayRead};
 use crate::admin_api::insight::{ShownKey, SlowEntry, SlowQuery, SlowReport, Unanswered};
-use crate::jobs::unix_millis;
+use crate::clock::unix_millis;
 use crate::limits::{DIAGNOSED_SECONDS, SLOW_LISTED_MAX};
 
 #[derive(Serialize, Deserialize, Debug)]

@@ -7,9 +7,9 @@ use rondo_protocol::view::Keyspace;
 use rondo_shards::{Node, NodeStatus};
 use serde::{Deserialize, Serialize};
 
+use super::Insight;
 use super::questions::{Answers, Question};
-use super::{Insight, share};
-use crate::admin_api::insight::Unanswered;
+use crate::admin_api::insight::{Unanswered, share};
 use crate::keyspace_sizes::{compressed_here, stored_here};
 
 /// The answer of one member. The fields are part of the wire format.

@@ -19,10 +19,11 @@ use rondo_storage::backup::{
 use serde_json::Map;
 
 use super::backup_parent::{Base, NextBackup};
-use super::coverage::{cover_of, judge};
-use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard, unix_millis};
+use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard};
 use crate::admin_api::jobs::{BackupOrder, BackupResult, JobResult};
+use crate::backups::coverage::{cover_of, judge};
 use crate::backups::{Location, RetryPolicy, ScheduledPlace};
+use crate::clock::unix_millis;
 use crate::config::keyspaces::policy_word;
 use crate::limits::BACKUP_LOOKS_MAX;
 use crate::supervisor::Lifecycle;

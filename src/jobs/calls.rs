@@ -13,7 +13,8 @@ use rondo_shards::{CallAnswer, CallFailure, IncomingCall, Node};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{Jobs, NotBegun, check_target, unix_millis};
+use super::{Jobs, NotBegun, check_target};
+use crate::clock::unix_millis;
 use crate::key_watch::KeyReport;
 use crate::limits::{CALL_WITHIN, MOVE_HOLD_LEASE};
 use crate::supervisor::Lifecycle;

@@ -18,13 +18,14 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::calls::{CallError, CallKind, ask};
-use super::coverage::{cover_of, judge};
 use super::move_hold::MoveHold;
-use super::{Ended, Job, JobState, NotBegun, backup, unix_millis};
+use super::{Ended, Job, JobState, NotBegun, backup};
 use crate::admin_api::decode;
 use crate::admin_api::jobs::{
     AcceptedJob, BackupOrder, BackupResult, ClusterBackupResult, JobReport, JobResult, ProgressReport,
 };
+use crate::backups::coverage::{cover_of, judge};
+use crate::clock::unix_millis;
 use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 

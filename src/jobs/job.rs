@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rondo_storage::JobProgress;
 
-use super::unix_millis;
 use crate::admin_api::jobs::{JobReport, JobResult, JobState, ProgressReport};
 use crate::admin_api::json_of;
+use crate::clock::unix_millis;
 
 /// The kinds of job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,9 +6,7 @@
 mod backup;
 mod backup_parent;
 pub(crate) mod calls;
-mod clock;
 mod cluster_backup;
-pub(crate) mod coverage;
 mod job;
 mod move_hold;
 mod prune;
@@ -29,14 +27,14 @@ use rondo_storage::JobProgress;
 use crate::admin_api::jobs::{BackupOrder, JobList, JobReport, JobState, RepairOrder, ScrubOrder};
 use crate::backups::schedule::announce;
 use crate::backups::{BackupRecord, RecordFile};
+use crate::clock::unix_millis;
 use crate::limits::JOBS_REMEMBERED;
 use crate::supervisor::Lifecycle;
 
 pub(crate) use backup::check_target;
-pub(crate) use clock::unix_millis;
 pub(crate) use job::{Ended, Job, JobKind};
 pub(crate) use prune::PruneOrder;
-pub(crate) use schedule::{ScrubSchedule, start as start_scrub_schedule};
+pub(crate) use schedule::start as start_scrub_schedule;
 pub(crate) use totals::Totals;
 
 /// The reason why a job was not started.

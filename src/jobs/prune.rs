@@ -5,10 +5,11 @@ use std::sync::Arc;
 use rondo_storage::backup::{BackupError, Repository};
 use serde::{Deserialize, Serialize};
 
-use super::{Ended, Job, JobState, unix_millis};
+use super::{Ended, Job, JobState};
 use crate::admin_api::jobs::{JobResult, PruneResult};
 use crate::backups::retention::{Pruned, Retention, prune};
 use crate::backups::{Location, RetryPolicy};
+use crate::clock::unix_millis;
 use crate::supervisor::Lifecycle;
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

@@ -13,20 +13,14 @@ use std::time::Duration;
 
 use rondo_shards::PeriodicThread;
 
-use super::{JobKind, Jobs, NotBegun, unix_millis};
+use super::{JobKind, Jobs, NotBegun};
 use crate::admin_api::jobs::ScrubOrder;
+use crate::clock::unix_millis;
+use crate::config::ScrubSchedule;
 use crate::limits::SCRUB_LOOK_INTERVAL;
 
 /// The name of the file, in the data directory, that stores the time of the last scrub.
 const LAST: &str = "last-scrub";
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ScrubSchedule {
-    /// The time between two scrubs; zero disables them.
-    pub(crate) interval: Duration,
-    /// The percentage of time that each shard's scrub thread may work, 1 to 100.
-    pub(crate) share_percent: u8,
-}
 
 /// Spawns a thread that starts a scrub whenever one is due. The thread runs until the process exits.
 pub(crate) fn start(

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{Ended, JobKind, JobState, unix_millis};
+use super::{Ended, JobKind, JobState};
 use crate::admin_api::jobs::JobResult;
+use crate::clock::unix_millis;
 
 #[derive(Debug, Default)]
 pub(crate) struct Totals {

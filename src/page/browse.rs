@@ -13,7 +13,7 @@ use rondo_protocol::wire::peer::FetchAnswer;
 
 use super::Query;
 use crate::admin::refusals::{Refusal, refusal};
-use crate::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64};
+use crate::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64, value_digest};
 use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};
 use crate::text::unix_millis_of;
 
@@ -52,12 +52,6 @@ pub(crate) fn key_values(key: &[u8], found: &Get, holdings: &[Holding]) -> KeyVa
     };
     let (key, key_base64) = text_or_base64(key);
     KeyValues { key, key_base64, values: found.values.iter().map(listed).collect() }
-}
-
-/// Returns a hash that identifies a value. The admin port may truncate the values in a response, so it includes this
-/// hash. A client that has the full value can use it to find the matching entry.
-pub(crate) fn value_digest(value: &[u8]) -> String {
-    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
 }
 
 /// Returns a prefix of a value, at most `bytes` bytes long. UTF-8 text is truncated at a character boundary.

@@ -8,7 +8,7 @@ use rondo_shards::{DiskCondition, NodeStatus, PeerStatus, Phase};
 
 use crate::admin_api::jobs::JobList;
 use crate::admin_api::overview::NodeEvent;
-use crate::jobs::unix_millis;
+use crate::clock::unix_millis;
 use crate::limits::EVENTS_KEPT;
 
 #[derive(Debug, Default)]

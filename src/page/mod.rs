@@ -23,9 +23,10 @@ use axum::http::header;
 use axum::response::IntoResponse;
 use rondo_shards::NodeStatus;
 
-use crate::jobs::{Jobs, unix_millis};
+use crate::clock::unix_millis;
+use crate::jobs::Jobs;
 use crate::metrics::shard_threads;
-pub(crate) use browse::{get_values, key_values, list_keys, value_digest};
+pub(crate) use browse::{get_values, key_values, list_keys};
 use events::Events;
 use history::History;
 pub(crate) use history::percentiles;

@@ -5,12 +5,12 @@ use rondo_shards::{NodeStatus, PeerStatus, ShardStatus};
 use super::Memory;
 use super::events::{own_state, state_of_peer};
 use super::history::{Percentiles, Sample};
-use crate::admin::status::sync_report;
 use crate::admin::summary;
 use crate::admin_api::overview::{CoreUse, LatencyHistory, LoadHistory, MemberLoad, Overview, RepairProgress};
 use crate::admin_api::standby::SiteReport;
 use crate::admin_api::status::SyncReport;
 use crate::backups::last_backup;
+use crate::behind::sync_report;
 use crate::keyspace_sizes::keyspace_sizes;
 use crate::limits::HISTORY_INTERVAL;
 

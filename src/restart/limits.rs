@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::limits::RESTART_ORDER_WITHIN;
+
 /// How long the installed program may take for all checks. It is less than the time that the asking member waits.
 pub(super) const CHECK_WITHIN: Duration = Duration::from_secs(8);
 const _: () = assert!(CHECK_WITHIN.as_millis() < crate::limits::INSIGHT_COMMAND_WITHIN.as_millis());
@@ -11,11 +13,7 @@ pub(super) const CHECK_OUTPUT_BYTES_MAX: u64 = 4 << 20;
 pub(super) const CHECK_ERROR_CHARACTERS_MAX: usize = 2000;
 /// How often a member looks whether the installed program has exited.
 pub(super) const CHECK_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a command waits for a plan or a step. It covers the six rounds of calls of a step that fails.
-pub(crate) const RESTART_ORDER_WITHIN: Duration = Duration::from_secs(50);
 /// How long a reservation lasts if the member that has made it fails.
 pub(super) const RESERVED_FOR: Duration = RESTART_ORDER_WITHIN;
 /// The least time that a member serves on after the command to restart, so that the command is answered and recorded.
 pub(crate) const RESTART_UNREADY_MIN: Duration = Duration::from_millis(500);
-/// How often the command asks for the members' state. It is short beside a restart, which takes seconds.
-pub(crate) const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -19,11 +19,11 @@ use rondo_shards::{IncomingCall, Node, NodeStatus};
 use tokio::task::JoinSet;
 
 use super::calls::{StandbyCall, answer_of, body_of, has_keys};
-use super::link::SiteConnections;
 use super::report::{LinkProgress, site_report};
 use crate::admin_api::standby::SiteReport;
-use crate::jobs::unix_millis;
+use crate::clock::unix_millis;
 use crate::limits::{FOLLOWER_STEP_INTERVAL, SITE_LOOK_INTERVAL, SLOW_CALLS_WAITING_MAX};
+use crate::site_connections::SiteConnections;
 use crate::supervisor::Lifecycle;
 
 /// The part of the thread's state that other threads read.

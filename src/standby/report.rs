@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use chrono::DateTime;
 use indicatif::HumanDuration;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::follower::StandbyProgress;
@@ -11,6 +10,7 @@ use rondo_protocol::topology::site::{Enrolment, LinkStage, PrimaryLink, SiteRole
 use rondo_protocol::view::ClusterView;
 
 use crate::admin_api::standby::{LinkReport, SiteReport};
+use crate::text::time_text;
 
 /// The progress of the links, which the topology does not hold. It may be of an earlier role.
 #[derive(Debug)]
@@ -29,12 +29,6 @@ impl Default for LinkProgress {
 
 pub(crate) fn cluster_name(cluster_id: u64) -> String {
     format!("{cluster_id:016x}")
-}
-
-/// Formats a time in UTC, rounded down to a tenth of a second.
-pub(crate) fn time_text(unix_ms: u64) -> String {
-    let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();
-    format!("{}.{} UTC", time.format("%Y-%m-%d %H:%M:%S"), unix_ms % 1000 / 100)
 }
 
 pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64) -> SiteReport {

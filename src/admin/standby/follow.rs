@@ -22,8 +22,8 @@ use crate::admin::cluster::decide;
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::standby::FollowOrder;
 use crate::limits::{CLIENT_PORT, MEMBER_LINK_WITHIN, SITE_CHANGE_WITHIN};
+use crate::site_connections::{SiteConnections, link_login};
 use crate::standby::calls::StandbyCall;
-use crate::standby::link::{SiteConnections, link_login};
 
 /// The primary as it has last described itself.
 struct DescribedPrimary {

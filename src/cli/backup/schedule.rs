@@ -12,7 +12,7 @@ use crate::backups::retention::{self, Retention};
 use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
-use crate::jobs::unix_millis;
+use crate::clock::unix_millis;
 use crate::text::ttl_word;
 
 pub(super) const SCHEDULE_HELP: &str = "Examples:

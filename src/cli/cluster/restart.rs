@@ -7,7 +7,7 @@ use indicatif::ProgressBar;
 
 use crate::admin_api::restart::{
     END_RESTART, PLAN_RESTART, PlannedMember, RESTART_STATE, RESTART_STEP, RestartOrder, RestartPlan, RestartState,
-    RestartStep,
+    RestartStep, TOO_OLD,
 };
 use crate::cli::connection::admin_client::{call, send};
 use crate::cli::connection::admin_port::AdminTarget;
@@ -15,8 +15,7 @@ use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::output::table::{Table, cells};
 use crate::cli::output::{bar_of, eprint_line};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::insight::restart::TOO_OLD;
-use crate::restart::limits::RESTART_POLL_INTERVAL;
+use crate::limits::RESTART_POLL_INTERVAL;
 
 pub(super) const HELP: &str = "Examples, after a new program or new settings are installed on all machines:
   rondo cluster restart

@@ -123,7 +123,7 @@ fn merge(answers: &[HotKeysReport]) -> Option<ClusterHotKeys> {
         nodes: answers.iter().map(|answer| answer.node.clone()).collect(),
         requests_per_second,
         bytes_per_second: 0.0,
-        by_requests: crate::insight::hot_keys::ranked(owners, requests_per_second),
+        by_requests: crate::admin_api::insight::ranked(owners, requests_per_second),
         by_bytes: Vec::new(),
         unanswered: Vec::new(),
     })

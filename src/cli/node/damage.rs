@@ -28,7 +28,7 @@ use crate::cli::cluster_key::ClusterKeyFlag;
 use crate::cli::connection::admin_port::find;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::{Exit, Failure, Outcome, show};
-use crate::jobs::unix_millis;
+use crate::clock::unix_millis;
 
 /// The subcommands of `rondo damage`.
 #[derive(clap::Subcommand, Debug)]

@@ -18,8 +18,8 @@ use super::lost::{lost_json, print_losses};
 use super::space::check_directory;
 use super::staging::Staging;
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, show};
+use crate::clock::unix_millis;
 use crate::config::keyspaces::DEFAULT_KEYSPACE;
-use crate::jobs::unix_millis;
 
 pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &RestoreArguments) -> Outcome {
     let manifest = chain.newest();

@@ -31,11 +31,11 @@ use super::source::RestoreSource;
 use super::space::{SpaceGuard, disk_bytes};
 use super::tally::{Tally, report};
 use super::{Existing, RestoreArguments};
+use crate::backups::coverage::judge;
 use crate::cli::transfer::bulk::{Round, write_all};
 use crate::cli::transfer::fence_counter;
 use crate::cli::transfer::retry::Retrier;
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
-use crate::jobs::coverage::judge;
 use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE};
 
 /// Restores the backups by writing their keys to a running cluster, and prints the result.

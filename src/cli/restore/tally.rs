@@ -7,8 +7,8 @@ use serde_json::json;
 use super::RestoreArguments;
 use super::lost::{lost_json, print_losses};
 use super::selection::SelectedKeys;
+use crate::backups::coverage::Coverage;
 use crate::cli::{Exit, Outcome, eprint_line, show};
-use crate::jobs::coverage::Coverage;
 use crate::limits::RESTORE_TROUBLES_NAMED;
 use crate::text::key_text;
 

@@ -27,8 +27,7 @@ use crate::admin_api::standby::{
     FOLLOW, FORGET, FollowOrder, PROMOTE, PromoteOrder, SITE, SWITCH, SiteReport, SwitchOrder,
 };
 use crate::limits::{ORDER_BYTES_MAX, SITE_CHANGE_WITHIN};
-use crate::standby::time_text;
-use crate::text::parse_time;
+use crate::text::{parse_time, time_text};
 
 /// The subcommands of `rondo standby`.
 #[derive(clap::Subcommand, Debug)]

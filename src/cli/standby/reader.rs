@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 
 use super::stall::StallTimer;
 use crate::limits::{COMPARED_BYTES, COMPARISON_STALL_MAX, SITE_CHANGE_WITHIN};
-use crate::standby::link::SiteConnections;
+use crate::site_connections::SiteConnections;
 
 pub(super) struct SiteReader {
     connections: Arc<SiteConnections>,

@@ -34,7 +34,7 @@ use crate::cli::connection::http_client;
 use crate::cli::connection::target::node_addresses;
 use crate::cli::transfer::{ExpiringValue, ProgressFile, Record, bad_input};
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
-use crate::standby::link::link_login;
+use crate::site_connections::link_login;
 use crate::text::set_bytes;
 
 pub(super) const HELP: &str = "Example, at the former primary:

@@ -11,10 +11,9 @@ use serde_json::{Value, json};
 
 use super::node_status::print_details;
 use super::survey::{Answer, Survey};
-use crate::admin::status::sync_report;
 use crate::admin_api::status::{NodeReport, STATUS};
 use crate::backups::{age_line, last_backup};
-use crate::behind::behind;
+use crate::behind::{behind, sync_report};
 use crate::cli::arguments::parse_address;
 use crate::cli::cluster::users::lets_anonymous_in;
 use crate::cli::connection::admin_client::{Answered, call};

@@ -24,8 +24,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::http_server::pem_of_all;
 use crate::limits::{LINK_CONNECT_WITHIN, LINK_IDLE_MAX, LINK_WRITE_BYTES};
+use crate::pem::pem_of_all;
 
 const CLIENT_NAME: &str = concat!("rondo-standby/", env!("CARGO_PKG_VERSION"));
 

@@ -38,7 +38,7 @@ pub(crate) struct Gap {
 
 /// Builds the topology section of a backup's manifest. That section is later used to determine which keys the backup
 /// holds. If the backup is part of a cluster backup, `common` is the cluster backup's name.
-pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> BackupCoverage {
+pub(crate) fn cover_of(view: &ClusterView, common: Option<String>) -> BackupCoverage {
     let member = |node: &RingNode| CoverMember {
         name: node.name.clone(),
         rack: node.rack.clone(),
