@@ -1,4 +1,6 @@
 //! Sets `RONDO_REVISION` to the commit of this checkout, unless the variable is already set in the environment.
+//!
+//! This is the build script of `rondo-common`, and runs in `src/common`.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +14,7 @@ fn main() {
 fn commit() -> Option<String> {
     // Without a `.git` of its own, this source tree may be unpacked inside another repository, whose commit git would
     // report.
-    if !Path::new(".git").exists() {
+    if !Path::new("../../.git").exists() {
         return None;
     }
     // Release builds watch the reflog, which changes with each commit and checkout. Debug builds keep the revision of

@@ -19,25 +19,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use flume::RecvTimeoutError;
+use rondo_common::config::{ListenAt, ServeFlags, Settings};
+use rondo_common::exit::{Exit, Failure, Outcome};
+use rondo_common::logging;
+use rondo_common::signals;
+use rondo_common::signals::Hangup;
 use rondo_shards::{MemoryBound, Node, NodeConfig, StartError, StartStep};
 use rondo_storage::may_pass;
 
 use crate::admin::{self, AdminSocket};
 use crate::api::{self, Patience, RestPort, RestTotals};
-use crate::config::{ListenAt, ServeFlags, Settings};
-use crate::exit::{Exit, Failure, Outcome};
 use crate::http_server::{HttpEntrance, OwnNames, log_own_command};
 use crate::insight::{Insight, commands};
 use crate::jobs::{self, Jobs};
 use crate::key_watch::KeyWatch;
 use crate::limits::REST_PORT;
 use crate::live_settings::LiveSettings;
-use crate::logging;
 use crate::restart::limits::RESTART_UNREADY_MIN;
 use crate::restart::member::{RESTART, Restarter};
 use crate::restart::program::InstalledProgram;
 use crate::service_manager;
-use crate::signals::{self, Hangup};
 use crate::standby::StandbyHost;
 use crate::supervisor::{self, Lifecycle, LifecycleStage};
 
@@ -51,7 +52,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     }
     logging::begin(settings.keys.log_format).map_err(failed("cannot start logging"))?;
     let log_levels = logging::start(&settings.keys.log, settings.keys.log_format);
-    crate::core_dumps::forbid_with(&settings.node.keyring());
+    rondo_common::core_dumps::forbid_with(&settings.node.keyring());
     if let Some(parent) = flags.stop_with_parent {
         stop_with_parent(parent)?;
     }

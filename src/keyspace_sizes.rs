@@ -3,13 +3,12 @@
 //! A node counts only what it stores. Keys are spread evenly over the ring, so the cluster-wide size is extrapolated
 //! from the node's share of the virtual nodes.
 
+use rondo_common::admin_api::keyspaces::KeyspaceSize;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 use rondo_storage::CompressedBytes;
 use rondo_storage::catalogue::KeyspaceCount;
-
-use crate::admin_api::keyspaces::KeyspaceSize;
 
 /// Counts the keys and bytes of `keyspace` that this node stores, over all its shards.
 pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceCount {

@@ -1,27 +1,17 @@
-//! Limits for the parts of the process outside the shards, each with its unit and reason. The bounds of settings are in
-//! `config/keys.rs`.
+//! Limits for the parts of the process outside the shards, each with its unit and reason. Those that the
+//! commands need too are in [`rondo_common::limits`].
 
 use std::time::Duration;
 
+pub(crate) use rondo_common::limits::{
+    ADMIN_PORT, BATCH_OPERATIONS_AT_ONCE, CALL_WITHIN, CLIENT_PORT, DIAGNOSED_SECONDS, FORECAST_SAMPLES_MIN,
+    HTTP_WITHIN, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX, LINK_CONNECT_WITHIN, ORDER_BYTES_MAX, REDIS_PORT, REST_PORT,
+    RESTART_ORDER_WITHIN, SCRUB_SHARE_PERCENT, SITE_CHANGE_WITHIN, TREND_INTERVAL,
+};
 use rondo_protocol::cluster::pending_connections::PendingLimits;
 use rondo_shards::HTTP_BYTES_MAX;
 pub(crate) use rondo_shards::limits::AUDIT_REFUSALS_PER_SECOND;
 
-/// Default port for clients.
-pub(crate) const CLIENT_PORT: u16 = 7600;
-pub(crate) const PEER_PORT: u16 = 7601;
-/// Default HTTP port for operators and probes.
-pub(crate) const ADMIN_PORT: u16 = 7602;
-/// Default port of the REST API.
-pub(crate) const REST_PORT: u16 = 7603;
-/// Default port for Redis clients: the standard Redis port.
-pub(crate) const REDIS_PORT: u16 = 6379;
-/// Longest settings file, in bytes: enough for over a thousand keyspaces.
-pub(crate) const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
-/// The most shards that `share-cores` allows on fewer cores. Each has about ten threads.
-pub(crate) const SHARDS_ON_SHARED_CORES_MAX: usize = 64;
-/// Maximum number of nodes that a joining node contacts, all concurrently.
-pub(crate) const JOIN_MAX: usize = 64;
 /// Timeout for creating a new cluster. It includes contacting every node in the `join` setting one more time.
 pub(crate) const FOUND_WITHIN: Duration = Duration::from_millis(4500);
 /// How long an admin command waits for a starting node to finish recovering its shards.
@@ -32,14 +22,6 @@ pub(crate) const TICK_AGE_UNREADY: Duration = Duration::from_secs(1);
 pub(crate) const TICK_AGE_ABORT: Duration = Duration::from_secs(10);
 /// Delay between a shard's failure and the exit of the process. It allows time for the failure to be logged.
 pub(crate) const FAILURE_GRACE: Duration = Duration::from_millis(500);
-/// Maximum bytes of queued log output; further lines are dropped and counted. This holds minutes of ordinary logging,
-/// or one second at the level `trace`.
-pub(crate) const LOG_BYTES_WAITING_MAX: usize = 4 * 1024 * 1024;
-pub(crate) const LOG_LINES_WAITING_MAX: usize = 32 * 1024;
-/// Maximum number of log lines that are written with one system call.
-pub(crate) const LOG_LINES_AT_ONCE: usize = 64;
-/// How long an exiting process waits for its last log lines to be written.
-pub(crate) const LOG_TAKEN_WITHIN: Duration = Duration::from_secs(1);
 /// How often the supervisor thread checks that the shards are responsive. It learns of a failure at once.
 pub(crate) const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(400);
 /// How often `rondo dev` checks whether one of its nodes has ended.
@@ -236,20 +218,10 @@ pub(crate) const HTTP_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Connect timeout per IP address when a host name resolves to several. The CLI tries them in turn until one accepts
 /// the connection.
 pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
-/// How long the command line waits for an admin port.
-pub(crate) const HTTP_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout for each network operation while the CLI asks a node for its admin port. On a timeout, the CLI tries the
 /// default port.
 pub(crate) const GREETING_WITHIN: Duration = Duration::from_secs(2);
-/// How long the CLI waits for the result of an admin command. The members take up to five seconds to agree on a change
-/// or give up. Learning the result can take three more seconds.
-pub(crate) const ORDER_WITHIN: Duration = Duration::from_secs(12);
 
-/// Characters of a key that the command line shows; longer keys are truncated.
-pub(crate) const KEY_CHARACTERS_SHOWN: usize = 60;
-
-/// Maximum size of an admin request's body, in bytes. A request holds only a few paths and names.
-pub(crate) const ORDER_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of jobs (backups, scrubs and others) that a node keeps in its job list, including running ones.
 pub(crate) const JOBS_REMEMBERED: usize = 32;
 /// Maximum number of attempts to snapshot the shards for a backup. An attempt is repeated if the cluster topology
@@ -282,37 +254,11 @@ pub(crate) const BACKUP_GRACE: Duration = Duration::from_secs(6 * 3600);
 /// The default interval between two full backups of a schedule. If half the retention period is shorter, that is the
 /// default instead.
 pub(crate) const BACKUP_FULL_EVERY: Duration = Duration::from_secs(7 * 24 * 3600);
-/// One interval between two scheduled backups counts as at most the retention period divided by this number, or as two
-/// regular intervals if that is more. This limits the backups that expire when a clock jumps ahead.
-pub(crate) const BACKUP_KEEP_PARTS: u64 = 8;
 /// The maximum interval or retention period of a backup schedule.
 pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Maximum clock skew for backups. A backup timestamp further in the future than this is assumed to come from a wrong
 /// clock.
 pub(crate) const BACKUP_CLOCK_AHEAD_MAX: Duration = Duration::from_secs(10 * 60);
-/// Timeout for connecting to S3 object storage. Two attempts fit within [`ORDER_WITHIN`], the timeout of an admin
-/// command.
-pub(crate) const S3_CONNECT_WITHIN: Duration = Duration::from_secs(4);
-/// Timeout of one request to object storage: enough for a 5 MiB part at 1 Mbit/s.
-pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
-/// How long a job or command keeps retrying during an outage of the object storage.
-pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
-/// How long requests are retried while the object storage has never answered. It is short, because the address may be
-/// wrong.
-pub(crate) const S3_FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// How long the check of a schedule's place, and the abort of an upload, retry their requests. The check must end within
-/// [`CALL_WITHIN`].
-pub(crate) const S3_BRIEF_RETRY_MAX: Duration = Duration::from_secs(10);
-/// How long optional writes to a name are left out after the server has limited their rate. A refused write takes about
-/// a second, so a backup waits for a tenth of its time at most.
-pub(crate) const S3_RATE_LIMIT_COUNTS_FOR: Duration = Duration::from_secs(15);
-/// The largest object that is compared with the stored one after its write was refused for the rate. It covers the
-/// marker file of a repository, which all members write.
-pub(crate) const S3_COMPARED_BYTES_MAX: usize = 4096;
-/// The first pause between two attempts of a request to object storage. It doubles after each attempt.
-pub(crate) const S3_RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The longest pause between two attempts, before jitter. Some servers accept only one write to a name in each second.
-pub(crate) const S3_RETRY_PAUSE_MAX: Duration = Duration::from_millis(1500);
 /// How often `rondo lock` checks that its command is running and that it holds the lock.
 pub(crate) const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long the command of `rondo lock` may run after the lock is lost. Another client can acquire the lock half a second
@@ -368,15 +314,6 @@ pub(crate) const PAGE_KEYS: u16 = 50;
 pub(crate) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
 /// The calls of other nodes that wait while one is answered.
 pub(crate) const SLOW_CALLS_WAITING_MAX: usize = 16;
-/// Timeout of a job's call to another node.
-pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
-/// How long the CLI waits for a new backup schedule to be set. This includes a test write to the destination, first by
-/// the contacted node and then by its peers.
-pub(crate) const SCHEDULE_WITHIN: Duration = S3_REQUEST_WITHIN.saturating_add(CALL_WITHIN).saturating_add(ORDER_WITHIN);
-/// How often the command line polls a job; also how soon Ctrl-C is noticed.
-pub(crate) const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a node that runs a job may be unresponsive before the caller stops polling it.
-pub(crate) const JOB_SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How often a node compares its encryption keys with those of the other members. It queries a member only if the
 /// cached answer may be stale.
 pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
@@ -384,8 +321,6 @@ pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
 pub(crate) const DAMAGED_KEYS_WITHIN: Duration = Duration::from_secs(2);
 /// How often a node checks whether a scrub is due.
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// Default percentage of time that each shard's scrub thread may work.
-pub(crate) const SCRUB_SHARE_PERCENT: u8 = 10;
 /// If a node has blocked tombstone removal for this many seconds, the status output reports it. Shorter delays are
 /// normal, because a full anti-entropy repair takes about this long.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
@@ -393,7 +328,7 @@ pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 /// How long a report waits for the other members. Two rounds fit into the time that a command waits for a GET.
 pub(crate) const INSIGHT_WITHIN: Duration = Duration::from_secs(2);
 const _: () = assert!(2 * INSIGHT_WITHIN.as_millis() < HTTP_WITHIN.as_millis());
-/// How long a reload, or the closing of a connection, waits for them. It is less than [`ORDER_WITHIN`].
+/// How long a reload, or the closing of a connection, waits for them. It is less than `ORDER_WITHIN`.
 pub(crate) const INSIGHT_COMMAND_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum entries of the lists in a report. Each answer of a member must fit into one call.
 pub(crate) const SLOW_LISTED_MAX: usize = 100;
@@ -404,8 +339,6 @@ pub(crate) const KEYS_LISTED_MAX: usize = 50;
 pub(crate) const KEY_LIST_BYTES_MAX: usize = 100 << 10;
 /// Maximum characters of a client's name in a report.
 pub(crate) const CLIENT_NAME_CHARACTERS_MAX: usize = 64;
-/// The length of the period whose cause `rondo slow` names, in seconds. A trouble fills it soon after it begins.
-pub(crate) const DIAGNOSED_SECONDS: usize = 10;
 /// A request with this many bytes is huge: it costs a shard as much as hundreds of usual ones.
 pub(crate) const HUGE_REQUEST_BYTES: usize = 256 << 10;
 /// Messages that are this late have stalled. TCP waits at least twice as long before it repeats a lost last packet.
@@ -416,11 +349,8 @@ pub(crate) const HEAVY_REPAIR_BYTES_A_SECOND: u64 = 4 << 20;
 pub(crate) const HTTP_SLOW_KEPT: usize = 10;
 /// The time that the current load of a member covers.
 pub(crate) const LOAD_WINDOW: Duration = Duration::from_secs(5);
-/// Time between two samples of a member's trend, and their maximum number, which covers a day.
-pub(crate) const TREND_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of samples of a member's trend, which covers a day.
 pub(crate) const TREND_SAMPLES_MAX: usize = 24 * 60;
-/// The samples that a forecast of a full disk needs. Fewer show compaction rather than growth.
-pub(crate) const FORECAST_SAMPLES_MIN: usize = 30;
 /// A day of samples says nothing about a later time than this.
 pub(crate) const FORECAST_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// The most keys, and bytes of keys, that the search for large keys reads in one turn of a store thread.
@@ -460,8 +390,6 @@ pub(crate) const RESTORE_END_TOLERANCE: Duration = Duration::from_secs(2);
 /// Maximum number of failed keys that a restore lists by name. Further ones are only counted.
 pub(crate) const RESTORE_TROUBLES_NAMED: usize = 20;
 
-/// Maximum operations of a batch that are sent concurrently.
-pub(crate) const BATCH_OPERATIONS_AT_ONCE: usize = 256;
 /// How long `rondo batch` waits for more input from a pipe before it sends the operations that it has read so far. It
 /// is just long enough for a fast writer to refill the pipe.
 pub(crate) const BATCH_WAITS_FOR_MORE: Duration = Duration::from_millis(2);
@@ -472,18 +400,8 @@ pub(crate) const BATCH_LINE_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub(crate) const FOLLOWER_STEP_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a node looks whether it has become part of a standby, and publishes the progress of its links.
 pub(crate) const SITE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// The bytes of a request to another cluster that must be sent within one timeout: a TLS record.
-pub(crate) const LINK_WRITE_BYTES: usize = 16 * 1024;
-/// Timeout for a connection to another cluster, including both handshakes.
-pub(crate) const LINK_CONNECT_WITHIN: Duration = Duration::from_secs(3);
-/// The time after which an unused connection to another cluster is closed.
-pub(crate) const LINK_IDLE_MAX: Duration = Duration::from_secs(20);
-/// How long a command waits until a cluster has taken a step of a change of roles, or can be read again.
-pub(crate) const SITE_CHANGE_WITHIN: Duration = Duration::from_secs(10);
 /// How long a change of roles waits for the link to a member. The members of a site that has just started dial each other.
 pub(crate) const MEMBER_LINK_WITHIN: Duration = Duration::from_secs(5);
-/// Timeout of `rondo standby follow`, which may try 16 addresses and makes four changes.
-pub(crate) const STANDBY_ORDER_WITHIN: Duration = Duration::from_secs(180);
 /// The parts of the ring that a comparison of two clusters reads at a time. Each holds a page of every shard.
 pub(crate) const COMPARED_PARTS: u16 = 8;
 /// The time after which the parts of a comparison end their current step, so that its progress can be saved.
@@ -495,7 +413,5 @@ pub(crate) const COMPARED_BYTES: usize = 8 * 1024 * 1024;
 /// The differing keys that `rondo standby verify` names.
 pub(crate) const DIFFERENCES_SHOWN_MAX: usize = 20;
 
-/// How long a command waits for a plan or a step of a restart. It covers the six rounds of calls of a step that fails.
-pub(crate) const RESTART_ORDER_WITHIN: Duration = Duration::from_secs(50);
 /// How often `rondo cluster restart` asks for the members' state. It is short beside a restart, which takes seconds.
 pub(crate) const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,12 +5,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rondo_common::admin_api::insight::NodeReload;
+use rondo_common::config::{ServeFlags, Settings};
+use rondo_common::logging::LogLevels;
 use rondo_shards::{Node, ServerCertificate, Tuning};
 use toml::Table;
-
-use crate::admin_api::insight::NodeReload;
-use crate::config::{ServeFlags, Settings};
-use crate::logging::LogLevels;
 
 /// The settings that can change while the node runs. `connections-max` cannot exceed its value at the start, for which
 /// memory and descriptors were checked.

@@ -11,6 +11,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use flume::{Receiver, RecvTimeoutError, Sender};
+use rondo_common::logging;
 use rondo_protocol::topology::Topology;
 use rondo_shards::{FoundingOrder, Node, StartStep};
 use tokio::sync::Notify;
@@ -18,7 +19,6 @@ use tokio::sync::Notify;
 use crate::limits::{
     FAILURE_GRACE, FOUND_WITHIN, RECOVERY_AWAITED, SUPERVISOR_INTERVAL, TICK_AGE_ABORT, TICK_AGE_UNREADY,
 };
-use crate::logging;
 
 /// Tracks whether this process's node is starting, serving or stopped. Other threads use this object to access the node
 /// while it is serving.

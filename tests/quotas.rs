@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use rondo_client::{Operation, Options};
+use rondo_common::admin_api::spec::RELEASES;
 use rondo_protocol::wire::quota::QuotaRefusal;
 use serde_json::json;
 use tonic::Code;
 
-use crate::admin_api::spec::RELEASES;
 use crate::released::{released, unpack_program};
 use crate::support::account::patient;
 use crate::support::grpc::messages::GetRequest;

@@ -3,10 +3,10 @@
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use rondo_common::pem::pem_of_all;
 
 use super::context::Admin;
 use super::refusals::refusal;
-use crate::pem::pem_of_all;
 
 /// Handles `GET /admin/ca`: returns the cluster's CA certificates in PEM format.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {

@@ -6,11 +6,11 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use rondo_client::Client;
+use rondo_common::admin_api::keys::{KEYS, VALUES};
 use rondo_protocol::ring::ObjectKey;
 
 use super::context::Admin;
 use super::refusals::{Refusal, refusal, silent};
-use crate::admin_api::keys::{KEYS, VALUES};
 use crate::page::{Query, get_values, key_values, list_keys};
 
 pub(super) async fn keys(State(admin): State<Admin>, head: Parts) -> Result<Response, Refusal> {

@@ -18,6 +18,16 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use rondo_common::admin_api::cluster::{
+    ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance,
+    MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,
+};
+use rondo_common::admin_api::keyspaces::{
+    ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
+};
+use rondo_common::admin_api::move_report::MoveReport;
+use rondo_common::admin_api::space::SPACE;
+use rondo_common::config::keyspaces::policy_word;
 use rondo_protocol::topology::{Availability, Goal, Member, QuotaChange, Topology, TopologyChange, Undecided};
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::PeerVersion;
@@ -30,16 +40,6 @@ use super::order::Order;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use super::replicas::Answering;
 use super::status::sweeps;
-use crate::admin_api::cluster::{
-    ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance,
-    MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,
-};
-use crate::admin_api::keyspaces::{
-    ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
-};
-use crate::admin_api::move_report::MoveReport;
-use crate::admin_api::space::SPACE;
-use crate::config::keyspaces::policy_word;
 use crate::insight::{Insight, trend};
 use crate::jobs::calls::{CallKind, ask_from};
 use crate::keyspace_sizes::keyspace_sizes;

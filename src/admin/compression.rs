@@ -1,12 +1,12 @@
 //! Turns the compression of a keyspace on or off.
 
 use axum::http::StatusCode;
+use rondo_common::config::keyspaces::parse_compression;
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::Node;
 
 use super::cluster::{check_versions, decide};
 use super::refusals::{Refusal, refusal};
-use crate::config::keyspaces::parse_compression;
 
 /// A change of compression that all members can follow.
 pub(super) struct CompressionChange(TopologyChange);

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use rondo_common::logging::LogLevels;
 use rondo_shards::Node;
 
 use super::health;
@@ -16,7 +17,6 @@ use crate::insight::Insight;
 use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
 use crate::limits::HISTORY_INTERVAL;
-use crate::logging::LogLevels;
 use crate::move_progress::MoveWatch;
 use crate::page::Memory;
 use crate::standby::StandbyHost;
@@ -53,7 +53,7 @@ impl Admin {
             insight: Arc::new(Insight::new(Arc::clone(&jobs), Arc::default(), None, None)),
             jobs,
             lifecycle,
-            log_levels: crate::logging::start("off", crate::logging::LogFormat::Text),
+            log_levels: rondo_common::logging::start("off", rondo_common::logging::LogFormat::Text),
             standby: Arc::default(),
             rest: Arc::default(),
             keys: Arc::default(),

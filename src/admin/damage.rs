@@ -7,6 +7,10 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use rondo_common::admin_api::damage::{
+    ACCEPT_LOSS, AcceptOrder, AcceptedLoss, AwaitedReplica, DAMAGE, DAMAGED_KEYS, DamageReport, DamagedKey,
+    DamagedKeyList, UncertainRange, VNodeInRepair,
+};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::VNode;
@@ -16,10 +20,6 @@ use rondo_storage::damaged_keys;
 use super::context::Admin;
 use super::order::Order;
 use super::refusals::{Refusal, conflict, refusal, silent};
-use crate::admin_api::damage::{
-    ACCEPT_LOSS, AcceptOrder, AcceptedLoss, AwaitedReplica, DAMAGE, DAMAGED_KEYS, DamageReport, DamagedKey,
-    DamagedKeyList, UncertainRange, VNodeInRepair,
-};
 use crate::limits::DAMAGED_KEYS_WITHIN;
 use crate::page::Query;
 

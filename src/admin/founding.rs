@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use rondo_common::admin_api::cluster::{FoundedCluster, INIT};
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_shards::StartStep;
 
 use super::context::Admin;
 use super::health;
 use super::refusals::{Refusal, conflict, refusal};
-use crate::admin_api::cluster::{FoundedCluster, INIT};
 use crate::supervisor::LifecycleStage;
 
 /// Handles `POST /admin/cluster/init`: creates a new cluster, and returns its name and members.

@@ -5,6 +5,10 @@
 //! restart, therefore, wait until the other nodes are in sync before stopping the next one.
 
 use axum::http::StatusCode;
+use rondo_common::behind::behind;
+use rondo_common::clock::unix_millis;
+use rondo_common::quorums::keyless;
+use rondo_common::summary::{Member, RingFacts, Summary};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::trouble::{Trouble, Troubles};
@@ -13,11 +17,7 @@ use rondo_protocol::wire::{ClockReport, SyncState};
 use rondo_shards::{DiskCondition, MemberSaid, NodeStatus, PeerStatus, Phase, ShardStatus, StartStep};
 
 use super::replicas::MissingReplicas;
-use crate::behind::behind;
-use crate::clock::unix_millis;
 use crate::limits::TICK_AGE_UNREADY;
-use crate::quorums::keyless;
-use crate::summary::{Member, RingFacts, Summary};
 use crate::supervisor::LifecycleStage;
 
 /// The response to a readiness probe.

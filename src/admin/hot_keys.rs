@@ -4,13 +4,13 @@ use axum::extract::State;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use rondo_common::admin_api::insight::rounded;
+use rondo_common::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 use rondo_protocol::hot_keys::{HotKey, WINDOW};
 use rondo_shards::Node;
 
 use super::context::Admin;
 use super::refusals::{Refusal, silent};
-use crate::admin_api::insight::rounded;
-use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 
 /// Handles `GET /hotkeys`: lists the keys that receive the most requests on this node.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {

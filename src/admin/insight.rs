@@ -4,16 +4,16 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use rondo_common::admin_api::insight::{
+    BIG_KEYS, CLIENTS, CLOSE_CLIENT, CLUSTER_HOT_KEYS, COMMANDS, ConnectionId, LOAD, OBJECTIVE_MICROS, RELOAD, SLOW,
+    SlowQuery,
+};
 use rondo_protocol::access::GuardedAction;
 use rondo_shards::{Node, SECONDS_KEPT};
 
 use super::context::Admin;
 use super::order::{Order, UnderstoodOrder};
 use super::refusals::{Refusal, refusal};
-use crate::admin_api::insight::{
-    BIG_KEYS, CLIENTS, CLOSE_CLIENT, CLUSTER_HOT_KEYS, COMMANDS, ConnectionId, LOAD, OBJECTIVE_MICROS, RELOAD, SLOW,
-    SlowQuery,
-};
 use crate::api::query_decode;
 use crate::http_server::Caller;
 use crate::insight::clients::NotClosed;

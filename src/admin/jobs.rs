@@ -4,15 +4,15 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use rondo_common::admin_api::Route;
+use rondo_common::admin_api::jobs::{
+    AcceptedJob, BACKUP, BackupOrder, CANCEL_JOB, JOBS, REPAIR, RepairOrder, SCRUB, ScrubOrder,
+};
 use rondo_protocol::access::GuardedAction;
 
 use super::context::Admin;
 use super::order::Order;
 use super::refusals::{Refusal, refusal};
-use crate::admin_api::Route;
-use crate::admin_api::jobs::{
-    AcceptedJob, BACKUP, BackupOrder, CANCEL_JOB, JOBS, REPAIR, RepairOrder, SCRUB, ScrubOrder,
-};
 use crate::http_server::Caller;
 use crate::jobs::NotBegun;
 

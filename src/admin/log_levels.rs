@@ -3,12 +3,12 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use rondo_common::admin_api::log_levels::{CurrentLevels, LOG_LEVELS, LevelsOrder, SET_LOG_LEVELS};
+use rondo_common::logging;
 
 use super::context::Admin;
 use super::order::Order;
 use super::refusals::{Refusal, refusal};
-use crate::admin_api::log_levels::{CurrentLevels, LOG_LEVELS, LevelsOrder, SET_LOG_LEVELS};
-use crate::logging;
 
 /// Handles `GET /admin/log-levels`: returns the node's current logging levels.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {

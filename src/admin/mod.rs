@@ -3,7 +3,7 @@
 //! It runs on its own thread and reads the state that the shards publish, so a scrape costs the shards no time.
 //!
 //! The same routes are served on a Unix socket in the data directory ([`socket`]), where callers need no login.
-//! [`crate::admin_api`] has their requests and responses.
+//! [`rondo_common::admin_api`] has their requests and responses.
 
 mod authorities;
 mod backup_schedule;
@@ -46,29 +46,31 @@ use axum::http::{StatusCode, Uri};
 use axum::middleware::from_fn_with_state;
 use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
+use rondo_common::admin_api::backups::{RESTORE, SCHEDULE};
+use rondo_common::admin_api::cluster::{CLUSTER, INIT};
+use rondo_common::admin_api::damage::{ACCEPT_LOSS, DAMAGE, DAMAGED_KEYS};
+use rondo_common::admin_api::insight::{
+    BIG_KEYS, CLIENTS, CLOSE_CLIENT, CLUSTER_HOT_KEYS, COMMANDS, LOAD, RELOAD, SLOW,
+};
+use rondo_common::admin_api::jobs::{BACKUP, CANCEL_JOB, JOBS, REPAIR, SCRUB};
+use rondo_common::admin_api::keys::{HOT_KEYS, KEY, KEYS, VALUES};
+use rondo_common::admin_api::log_levels::LOG_LEVELS;
+use rondo_common::admin_api::overview::OVERVIEW;
+use rondo_common::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
+use rondo_common::admin_api::restart::{END_RESTART, RESTART_STATE, RESTART_STEP};
+use rondo_common::admin_api::ring::RING;
+use rondo_common::admin_api::space::SPACE;
+use rondo_common::admin_api::standby::SITE;
+use rondo_common::admin_api::status::STATUS;
+use rondo_common::admin_api::users::{CA, USERS};
+use rondo_common::logging::LogLevels;
 
-use crate::admin_api::backups::{RESTORE, SCHEDULE};
-use crate::admin_api::cluster::{CLUSTER, INIT};
-use crate::admin_api::damage::{ACCEPT_LOSS, DAMAGE, DAMAGED_KEYS};
-use crate::admin_api::insight::{BIG_KEYS, CLIENTS, CLOSE_CLIENT, CLUSTER_HOT_KEYS, COMMANDS, LOAD, RELOAD, SLOW};
-use crate::admin_api::jobs::{BACKUP, CANCEL_JOB, JOBS, REPAIR, SCRUB};
-use crate::admin_api::keys::{HOT_KEYS, KEY, KEYS, VALUES};
-use crate::admin_api::log_levels::LOG_LEVELS;
-use crate::admin_api::overview::OVERVIEW;
-use crate::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
-use crate::admin_api::restart::{END_RESTART, RESTART_STATE, RESTART_STEP};
-use crate::admin_api::ring::RING;
-use crate::admin_api::space::SPACE;
-use crate::admin_api::standby::SITE;
-use crate::admin_api::status::STATUS;
-use crate::admin_api::users::{CA, USERS};
 use crate::api::RestTotals;
 use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits};
 use crate::insight::Insight;
 use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
 use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_STREAMS_MAX, ADMIN_WINDOW_BYTES};
-use crate::logging::LogLevels;
 use crate::page::{Query, look_up, page};
 use crate::standby::StandbyHost;
 use crate::supervisor::Lifecycle;

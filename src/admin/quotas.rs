@@ -3,6 +3,9 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use rondo_common::admin_api::quotas::{
+    KeyspaceQuotaOrder, ListedKeyspaceQuota, ListedUserQuota, QUOTAS, QuotaList, UserQuotaOrder,
+};
 use rondo_protocol::topology::{KeyspaceQuota, QuotaChange, TopologyChange, UserQuota};
 use rondo_shards::Node;
 
@@ -10,9 +13,6 @@ use super::cluster::{check_versions, decide};
 use super::context::Admin;
 use super::order::Order;
 use super::refusals::{Refusal, conflict, silent};
-use crate::admin_api::quotas::{
-    KeyspaceQuotaOrder, ListedKeyspaceQuota, ListedUserQuota, QUOTAS, QuotaList, UserQuotaOrder,
-};
 use crate::http_server::Caller;
 
 pub(super) async fn list(State(admin): State<Admin>) -> Response {

@@ -5,11 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use rondo_common::quorums::emptied;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
 use rondo_shards::{NodeStatus, PeerStatus};
-
-use crate::quorums::emptied;
 
 /// The replicas that are unavailable, as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -3,11 +3,13 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use rondo_common::admin_api::restart::{
+    END_RESTART, PLAN_RESTART, RESTART_STATE, RESTART_STEP, RestartOrder, RestartStep,
+};
 
 use super::context::Admin;
 use super::order::Order;
 use super::refusals::{conflict, refusal};
-use crate::admin_api::restart::{END_RESTART, PLAN_RESTART, RESTART_STATE, RESTART_STEP, RestartOrder, RestartStep};
 use crate::insight::restart::{self, NotRestarted};
 
 pub(super) async fn state(State(admin): State<Admin>) -> Response {

@@ -8,6 +8,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use rondo_common::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
+use rondo_common::config::keyspaces::is_keyspace_name;
 use rondo_protocol::access::Access;
 use rondo_protocol::topology::{ClusterSettings, Topology, TopologyChange};
 use rondo_protocol::view::Keyspace;
@@ -20,8 +22,6 @@ use super::context::Admin;
 use super::order::{CommandEffects, Order};
 use super::quotas::set_quota;
 use super::refusals::{Refusal, conflict, refusal, silent};
-use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
-use crate::config::keyspaces::is_keyspace_name;
 use crate::insight::Insight;
 
 /// Handles `POST /admin/restore`: applies one part of a backup's cluster settings.

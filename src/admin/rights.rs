@@ -197,7 +197,7 @@ mod tests {
             let methods = answer.headers()[header::ALLOW].to_str().expect("text").split(',');
             served.extend(methods.filter(|method| *method != "HEAD").map(|method| format!("{method} {route}")));
         }
-        assert_eq!(served, crate::admin_api::tests::documented_routes());
+        assert_eq!(served, rondo_common::admin_api::samples::documented_routes());
     }
 
     #[test]

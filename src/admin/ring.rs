@@ -1,12 +1,11 @@
 //! Builds the answer of `/ring`.
 
+use rondo_common::admin_api::ring::{RingKeyspace, RingMember, RingReport};
+use rondo_common::config::keyspaces::{level_word, policy_word, quorum_word};
+use rondo_common::text::ttl_word;
 use rondo_protocol::ring::{RingNode, RingShare};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
-
-use crate::admin_api::ring::{RingKeyspace, RingMember, RingReport};
-use crate::config::keyspaces::{level_word, policy_word, quorum_word};
-use crate::text::ttl_word;
 
 pub(super) fn ring_report(status: &NodeStatus) -> RingReport {
     let ring = &status.view.ring;

@@ -8,6 +8,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
+use rondo_common::admin_api::standby::{FollowOrder, PromoteOrder, SITE, StandbyOrder, SwitchOrder};
+use rondo_common::site_connections::SiteConnections;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::DescribeQuery;
 use rondo_protocol::standby::follower::{KeeperAnswer, promotion};
@@ -21,9 +23,7 @@ use super::cluster::decide;
 use super::context::Admin;
 use super::order::UnderstoodOrder;
 use super::refusals::{Refusal, conflict, refusal, silent};
-use crate::admin_api::standby::{FollowOrder, PromoteOrder, SITE, StandbyOrder, SwitchOrder};
 use crate::limits::{LINK_CONNECT_WITHIN, SITE_CHANGE_WITHIN};
-use crate::site_connections::SiteConnections;
 use crate::standby::calls::StandbyCall;
 use crate::standby::cluster_name;
 

@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+use rondo_common::admin_api::status::{
+    ClientWithoutLogin, LinkDetails, NodeReport, PeerDetails, PeerGossip, ShardDetails, ShardRepair, ShardRequests,
+    ShardStorage, SweepBlocker, Sweeps,
+};
+use rondo_common::backups::last_backup;
+use rondo_common::behind::sync_report;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::{
     AnonymousClient, LinkStatus, MemberSaid, Node, NodeStatus, PeerStatus, Phase, ShardStatus, StoreStatus,
@@ -11,12 +17,6 @@ use rondo_storage::{cluster_key_is_beside, unencrypted_bytes};
 use super::context::Admin;
 use super::health::{reason_of, summary};
 use super::replicas::MissingReplicas;
-use crate::admin_api::status::{
-    ClientWithoutLogin, LinkDetails, NodeReport, PeerDetails, PeerGossip, ShardDetails, ShardRepair, ShardRequests,
-    ShardStorage, SweepBlocker, Sweeps,
-};
-use crate::backups::last_backup;
-use crate::behind::sync_report;
 use crate::jobs::JobKind;
 
 pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
@@ -33,8 +33,8 @@ pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
         name: status.name.clone(),
         id: status.node.to_string(),
         rack: status.rack.clone(),
-        version: crate::version::VERSION.to_owned(),
-        commit: Some(crate::version::COMMIT.to_owned()),
+        version: rondo_common::version::VERSION.to_owned(),
+        commit: Some(rondo_common::version::COMMIT.to_owned()),
         phase: phase.to_owned(),
         summary: summary(status),
         unready_reason: reason_of(status),

@@ -4,6 +4,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use rondo_common::admin_api::json_of;
+use rondo_common::admin_api::users::{
+    AnonymousCount, CREATE_USER, ChangedAuthorities, ChangedUser, CreatedUser, ListedUser, NeededConfirmation,
+    RENEW_CA, RemovalOrder, RightsOrder, SET_USER, USERS, UserList, UserOrder,
+};
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access, Authority, KeyspaceRight, PasswordHash, Rights, User};
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::{Node, NodeStatus, new_authority};
@@ -12,11 +17,6 @@ use super::cluster::decide;
 use super::context::Admin;
 use super::order::Order;
 use super::refusals::{Refusal, conflict, refusal, silent};
-use crate::admin_api::json_of;
-use crate::admin_api::users::{
-    AnonymousCount, CREATE_USER, ChangedAuthorities, ChangedUser, CreatedUser, ListedUser, NeededConfirmation,
-    RENEW_CA, RemovalOrder, RightsOrder, SET_USER, USERS, UserList, UserOrder,
-};
 
 /// The maximum number of certificate authorities: the old and the new one, while clients switch over during a rotation.
 const AUTHORITIES_MAX: usize = 2;
@@ -213,8 +213,8 @@ mod tests {
     use rondo_protocol::access::{Entrance, GuardedAction, LoginError};
     use serde_json::{Value, json};
 
-    use crate::config::keyspaces::with_defaults;
     use crate::http_server::entrance_tests;
+    use rondo_common::config::keyspaces::with_defaults;
 
     const LOCAL: Entrance = Entrance { is_local: true, is_encrypted: false, is_open: false };
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::request::Parts;
 use rondo_client::{Client, Error, Login, Routing};
+use rondo_common::pem::pem_of_all;
 use rondo_protocol::access::{Access, Authority, Principal};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::wire::hello::REST_CLIENT_NAME;
@@ -13,7 +14,6 @@ use tokio::sync::OnceCell;
 
 use crate::http_server::{Caller, HttpEntrance, credentials};
 use crate::limits::REST_CLIENTS_MAX;
-use crate::pem::pem_of_all;
 use crate::supervisor::Lifecycle;
 
 #[derive(Default)]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use rondo_client::{Client, Context, Error, Keys, KeysWanted, Operation, Options, Outcome, Refusal};
+use rondo_common::operations::is_read;
 use tokio::time::Instant;
 
 use super::budget::{Budget, Reservation};
@@ -19,7 +20,6 @@ use crate::limits::{
     API_OPERATION_BYTES, API_PIECE_BYTES, API_RESERVE_BYTES, API_WRITE_BYTES, REST_BATCH_ANSWER_BYTES,
     REST_BATCH_READS_AT_ONCE,
 };
-use crate::operations::is_read;
 
 pub(super) type OperationResult = Result<Outcome, Error>;
 

@@ -8,6 +8,7 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use rondo_client::{BadInput, Changed, Context, Error, Refusal};
+use rondo_common::text::context_text;
 use rondo_protocol::access::{GuardedAction, LoginError};
 use rondo_protocol::standby::STANDBY_REFUSAL;
 use rondo_protocol::wire::quota::QuotaRefusal;
@@ -15,7 +16,6 @@ use serde_json::{Value, json};
 
 use crate::http_server::{LOGIN_SCHEME, status_of as status_of_login};
 use crate::limits::API_DETAIL_BYTES_MAX;
-use crate::text::context_text;
 
 const OVER_QUOTA: &str = "over_quota";
 const KEYSPACE_FULL: &str = "keyspace_full";

@@ -11,6 +11,9 @@ use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use rondo_common::backups::retention::{Retention, prune};
+use rondo_common::backups::samples::backup;
+use rondo_common::backups::{CommonBackup, find_backup};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::{Ring, RingNode, VNode, VNodeBits};
 use rondo_protocol::topology::BackupSchedule;
@@ -21,10 +24,8 @@ use rondo_storage::backup::{
 };
 use rondo_storage::planted::{StorageBug, plant};
 
-use super::retention::{Retention, prune};
+use super::BackupRecord;
 use super::schedule::is_turn_of;
-use super::{BackupRecord, CommonBackup, find_backup};
-use crate::backups::coverage::tests::backup;
 
 const HOUR: u64 = 3_600_000;
 const MEMBERS: [&str; 3] = ["a", "b", "c"];

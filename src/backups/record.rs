@@ -6,10 +6,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
+use rondo_common::clock::unix_millis;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::clock::unix_millis;
 use crate::limits::BACKUP_CLOCK_AHEAD_MAX;
 
 /// The file's name in the data directory.

@@ -12,16 +12,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use rondo_common::admin_api::jobs::BackupOrder;
+use rondo_common::backups::Location;
+use rondo_common::backups::retention::Retention;
+use rondo_common::clock::unix_millis;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{BackupAge, BackupSchedule};
 use rondo_shards::{Node, NodeStatus, PeriodicThread, Phase};
 use serde_json::{Value, json};
 
 use super::record::believed;
-use super::retention::Retention;
-use super::{BackupRecord, Location, RecordFile};
-use crate::admin_api::jobs::BackupOrder;
-use crate::clock::unix_millis;
+use super::{BackupRecord, RecordFile};
 use crate::jobs::calls::{CallKind, ask};
 use crate::jobs::{Ended, Jobs, PruneOrder};
 use crate::limits::{

@@ -8,10 +8,9 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use rondo_common::backups::Location;
 use rondo_protocol::topology::BackupSchedule;
 use rondo_storage::backup::BackupError;
-
-use super::Location;
 
 /// The file in the data directory. It holds the time at which the schedule was set.
 const FILE: &str = "backup-place";

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use rondo_command_line::{expand_home, host_and_port, look_up};
+use rondo_common::text::parse_time;
 use rondo_protocol::limits::{REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX};
 
 use super::connection::http_client::AdminAddress;
 use super::{Exit, Failure};
 use crate::limits::{ADDRESS_TRIED_FOR, ADMIN_PORT};
-use crate::text::parse_time;
 
 /// Resolves a value argument: `-` reads standard input, `@FILE` reads that file, and anything else is the value itself.
 pub(crate) fn value_bytes(typed: &str) -> Result<Vec<u8>, Failure> {

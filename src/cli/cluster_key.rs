@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use rondo_common::backups::Location;
+use rondo_common::exit::{Exit, Failure};
 use rondo_storage::backup::Repository;
 use rondo_storage::{ClusterKeys, Keyring};
-
-use crate::backups::Location;
-use crate::exit::{Exit, Failure};
 
 /// The `--cluster-key-file` flag, shared by the commands that read a node's files.
 #[derive(clap::Args, Debug)]
@@ -22,7 +21,7 @@ impl ClusterKeyFlag {
         let path = self.cluster_key_file.as_deref().filter(|path| !path.as_os_str().is_empty());
         let keys = path.map(ClusterKeys::read).transpose().map_err(|error| Failure::new(Exit::Config, error))?;
         let keyring = Keyring::new(keys);
-        crate::core_dumps::forbid_with(&keyring);
+        rondo_common::core_dumps::forbid_with(&keyring);
         Ok(keyring)
     }
 

@@ -24,10 +24,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use rondo_common::config::ServeFlags;
 
-use crate::config::ServeFlags;
 use crate::dev::DevArguments;
-pub(crate) use crate::exit::{Exit, Failure, Outcome};
 use cluster::{audit, keyspaces, quotas, reload, users};
 use connection::admin_port::AdminTarget;
 use connection::target::Target;
@@ -38,11 +37,12 @@ use node::{damage, jobs, log_level};
 use output::bar_of;
 pub(crate) use output::table::Table;
 pub(crate) use output::{eprint_line, show};
+pub(crate) use rondo_common::exit::{Exit, Failure, Outcome};
 use status::health;
 
 /// A leaderless, thread-per-core key-value store.
 #[derive(Parser, Debug)]
-#[command(name = "rondo", version = crate::version::WITH_COMMIT, max_term_width = 110, after_help = EXIT_CODES)]
+#[command(name = "rondo", version = rondo_common::version::WITH_COMMIT, max_term_width = 110, after_help = EXIT_CODES)]
 #[command(help_template = help::template(&Command::augment_subcommands(clap::Command::new("rondo"))))]
 pub(crate) struct CommandLine {
     #[command(subcommand)]
@@ -268,7 +268,7 @@ pub(crate) fn run() -> ExitCode {
             failure.exit
         }
     };
-    crate::logging::flush();
+    rondo_common::logging::flush();
     ExitCode::from(exit as u8)
 }
 

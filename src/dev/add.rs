@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use rondo_common::admin_api::cluster::{CLUSTER, REBALANCE, RebalanceOrder};
+use rondo_common::signals;
+use rondo_common::signals::Hangup;
+
 use super::child::Child;
 use super::plan::Plan;
 use super::{stay, stop_all, wait_until_well};
-use crate::admin_api::cluster::{CLUSTER, REBALANCE, RebalanceOrder};
 use crate::cli::connection::admin_client::call;
 use crate::cli::{Exit, Failure, Outcome, eprint_line};
 use crate::limits::DEV_READY_WITHIN;
-use crate::signals::{self, Hangup};
 
 /// Starts the new node, rebalances the cluster, and runs until a signal arrives or the node leaves the cluster.
 pub(super) fn add(plan: &Plan) -> Outcome {

@@ -12,14 +12,17 @@ mod standby;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::admin_api::cluster::INIT;
-use crate::admin_api::status::{NodeReport, STATUS};
+use rondo_common::admin_api::cluster::INIT;
+use rondo_common::admin_api::status::{NodeReport, STATUS};
+use rondo_common::config::usable_cores;
+use rondo_common::logging;
+use rondo_common::logging::LogFormat;
+use rondo_common::signals;
+use rondo_common::signals::Hangup;
+
 use crate::cli::connection::admin_client::send;
 use crate::cli::{Exit, Failure, Outcome, Table, eprint_line};
-use crate::config::usable_cores;
 use crate::limits::{DEV_LOOK_INTERVAL, DEV_NODES_MAX, DEV_READY_WITHIN, DEV_STOP_WITHIN};
-use crate::logging::{self, LogFormat};
-use crate::signals::{self, Hangup};
 use child::Child;
 use plan::Plan;
 

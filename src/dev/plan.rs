@@ -1,5 +1,6 @@
 //! Plans the nodes of `rondo dev`: names, ports, directories and cores.
 
+use rondo_common::config::keys::Keys;
 use rondo_storage::Keyring;
 use std::fs::{self, DirBuilder, Permissions, TryLockError};
 use std::io;
@@ -13,7 +14,6 @@ use serde_json::json;
 use super::DevArguments;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::{Exit, Failure};
-use crate::config::keys::Keys;
 use crate::limits::{CLIENT_PORT, DEV_NODES_MAX, REDIS_PORT};
 
 #[derive(Debug)]
@@ -312,7 +312,7 @@ pub(super) fn shell_word(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ServeFlags, resolve};
+    use rondo_common::config::{ServeFlags, resolve};
 
     fn plan(nodes: u16, shards: u16, base_port: u16) -> Result<Plan, Failure> {
         let data = PathBuf::from("/nowhere/rondo dev");

@@ -1,10 +1,11 @@
 //! `rondo dev --standby`: a second cluster that follows the first.
 
+use rondo_common::admin_api::standby::{FOLLOW, FollowOrder, SITE};
+use rondo_common::admin_api::status::NodeReport;
+
 use super::child::Child;
 use super::plan::{Plan, shell_word};
 use super::{DevArguments, node_table, wait_until_well};
-use crate::admin_api::standby::{FOLLOW, FollowOrder, SITE};
-use crate::admin_api::status::NodeReport;
 use crate::cli::connection::admin_client::call;
 use crate::cli::{Exit, Failure};
 

@@ -3,6 +3,7 @@
 //! While the node is starting, the users are read from its data directory. A node that has not joined a cluster yet has
 //! no users. It allows anonymous access, unless a cluster encryption key is configured.
 
+use rondo_common::admin_api::users::USERS_PATH;
 use rondo_storage::Keyring;
 use std::fmt;
 use std::net::SocketAddr;
@@ -19,7 +20,6 @@ use rondo_shards::{AnonymousClients, Node, NodeConfig, ServerCertificate, stored
 
 use super::OwnNames;
 use super::audit::RefusedLogins;
-use crate::admin_api::users::USERS_PATH;
 use crate::limits::STORED_ACCESS_AGE_MAX;
 use crate::supervisor::Lifecycle;
 

@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use rondo_common::admin_api::insight::{BigKeys, KeySize, ShownKey, rounded};
+use rondo_common::clock::unix_millis;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_shards::{Node, ShardJob};
@@ -19,8 +21,6 @@ use rondo_storage::sorted_store::{PageLimits, ScanPage};
 use super::questions::{Answers, Question, SILENT_SHARD};
 use super::shown_key::listed;
 use super::{Insight, MayRead, locked};
-use crate::admin_api::insight::{BigKeys, KeySize, ShownKey, rounded};
-use crate::clock::unix_millis;
 use crate::limits::{KEYS_LISTED_MAX, SEARCH_FOLLOWED_WITHIN, SEARCH_PAGE_BYTES, SEARCH_PAGE_KEYS, SEARCH_REST_FACTOR};
 use crate::supervisor::Lifecycle;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use rondo_common::admin_api::insight::{ClientsReport, ConnectionLoad, UserLoad, rounded};
 use rondo_shards::{Meter, Node};
 use serde::{Deserialize, Serialize};
 
 use super::Insight;
 use super::questions::{Answers, Question};
 use super::slow::protocol_word;
-use crate::admin_api::insight::{ClientsReport, ConnectionLoad, UserLoad, rounded};
 use crate::limits::{CLIENT_NAME_CHARACTERS_MAX, CONNECTIONS_LISTED_MAX, USERS_LISTED_MAX};
 
 #[derive(Serialize, Deserialize, Debug)]

@@ -9,6 +9,9 @@ use std::hash::{DefaultHasher, Hasher};
 use std::path::PathBuf;
 use std::sync::Mutex;
 
+use rondo_common::admin_api::insight::{CommandList, RecordedCommand, Unanswered};
+use rondo_common::admin_api::json_of;
+use rondo_common::clock::unix_millis;
 use rondo_shards::Node;
 use rondo_shards::limits::SECOND;
 use rondo_storage::{Keyring, read_commands, write_commands};
@@ -16,9 +19,6 @@ use serde_json::Value;
 
 use super::questions::{Answers, Question};
 use super::{Insight, locked};
-use crate::admin_api::insight::{CommandList, RecordedCommand, Unanswered};
-use crate::admin_api::json_of;
-use crate::clock::unix_millis;
 use crate::limits::{AUDIT_ORDER_CHARACTERS_MAX, COMMANDS_BYTES_MAX};
 
 #[derive(Default)]

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
+use rondo_common::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, share};
 
 use super::evidence::{CoreEvidence, Evidence, Period};
 use super::questions::UNREACHABLE;
-use crate::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, share};
 
 /// A shard that is running or ready to run for this share of the time is saturated.
 const SATURATED: f64 = 0.85;
@@ -380,7 +380,7 @@ fn blame<'a>(
 }
 
 fn named(key: &ShownKey) -> String {
-    let keyspace = crate::text::key_text(key.keyspace.as_bytes());
+    let keyspace = rondo_common::text::key_text(key.keyspace.as_bytes());
     key.printable()
         .map_or_else(|| format!("a key of keyspace {keyspace}"), |key| format!("the key {key} of keyspace {keyspace}"))
 }

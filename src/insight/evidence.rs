@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rondo_common::admin_api::insight::{ShownKey, SlowEntry, share};
+use rondo_common::clock::unix_millis;
 use rondo_protocol::hot_keys::WINDOW;
 use rondo_shards::{ClientProtocol, Node, NodeStatus, ShardPast, ShardSecond, ShardWork, SlowRequest, Usage};
 use serde::{Deserialize, Serialize};
 
 use super::slow::{entry_of, late_in};
 use super::{Insight, MayRead};
-use crate::admin_api::insight::{ShownKey, SlowEntry, share};
-use crate::clock::unix_millis;
 use crate::limits::{HEAVY_REPAIR_BYTES_A_SECOND, HUGE_REQUEST_BYTES, LINK_STALL};
 
 /// The `seconds` that ended `ago` seconds ago.

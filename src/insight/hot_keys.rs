@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rondo_common::admin_api::insight::{ClusterHotKeys, KeyRate, ShownKey, ranked, rounded};
 use rondo_protocol::hot_keys::{Hottest, WINDOW};
 use rondo_shards::Node;
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::questions::{Answers, Question};
 use super::shown_key::listed;
 use super::{Insight, MayRead};
-use crate::admin_api::insight::{ClusterHotKeys, KeyRate, ShownKey, ranked, rounded};
 use crate::limits::KEYS_LISTED_MAX;
 
 /// A member's keys by requests, and by bytes.

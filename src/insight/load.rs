@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use rondo_common::admin_api::insight::{ClusterLoad, MemberUse, rounded, share};
+use rondo_common::admin_api::overview::{LatencyHistory, LoadHistory};
 use rondo_shards::{Histogram, Node, NodeStatus, ShardPast, resident_bytes};
 
 use super::evidence::core_shares;
 use super::questions::{Answers, Question};
 use super::{Insight, locked};
-use crate::admin_api::insight::{ClusterLoad, MemberUse, rounded, share};
-use crate::admin_api::overview::{LatencyHistory, LoadHistory};
 use crate::limits::LOAD_WINDOW;
 use crate::page::percentiles;
 
@@ -118,7 +118,7 @@ fn from_the_end<T: Copy>(one: Vec<T>, other: Vec<T>, combine: impl Fn(T, T) -> T
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin_api::tests::documented_answer;
+    use rondo_common::admin_api::samples::documented_answer;
 
     fn imbalance_of(members: &[(f64, f64)]) -> Option<String> {
         let usual: MemberUse =

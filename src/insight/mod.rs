@@ -24,11 +24,12 @@ use std::io;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+pub(crate) use rondo_common::admin_api::MayRead;
+use rondo_common::admin_api::insight::{NodeReload, ReloadReport};
+use rondo_common::admin_api::overview::LoadHistory;
 use rondo_shards::limits::SECOND;
 use rondo_shards::{Node, NodeConfig, PeriodicThread};
 
-use crate::admin_api::insight::{NodeReload, ReloadReport};
-use crate::admin_api::overview::LoadHistory;
 use crate::api::RestTotals;
 use crate::jobs::Jobs;
 use crate::limits::TREND_INTERVAL;
@@ -37,7 +38,6 @@ use crate::restart::member::Restarter;
 use crate::supervisor::Lifecycle;
 use commands::CommandRecord;
 use questions::{Answers, Question};
-pub(crate) use shown_key::MayRead;
 
 /// The state of this node that the reports need beside that of its shards.
 pub(crate) struct Insight {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rondo_common::admin_api::insight::{RecordedCommand, SlowQuery, Unanswered};
+use rondo_common::admin_api::json_of;
 use rondo_protocol::node::NodeId;
 use rondo_shards::{Node, PeerStatus};
 use serde::de::DeserializeOwned;
@@ -9,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Insight, big_keys, clients, evidence, hot_keys, load, slow, space, trend};
-use crate::admin_api::insight::{RecordedCommand, SlowQuery, Unanswered};
-use crate::admin_api::json_of;
 use crate::jobs::calls::{CallKind, ask_meanwhile};
 use crate::limits::{INSIGHT_COMMAND_WITHIN, INSIGHT_WITHIN};
 use crate::restart::member::RestartCall;

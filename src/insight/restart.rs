@@ -1,11 +1,11 @@
 //! Asks all members for the plan and for each step of a rolling restart. [`crate::restart`] has the invariants.
 
+use rondo_common::admin_api::insight::Unanswered;
+use rondo_common::admin_api::restart::{RestartOrder, RestartPlan, RestartState, RestartStep, TOO_OLD};
 use rondo_shards::Node;
 
 use super::Insight;
 use super::questions::{Answers, Question};
-use crate::admin_api::insight::Unanswered;
-use crate::admin_api::restart::{RestartOrder, RestartPlan, RestartState, RestartStep, TOO_OLD};
 use crate::restart::member::{CheckedMember, RestartCall};
 use crate::restart::plan;
 

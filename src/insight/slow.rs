@@ -8,6 +8,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use rondo_client::sent_frames::FrameId;
+use rondo_common::admin_api::insight::{ShownKey, SlowEntry, SlowQuery, SlowReport, Unanswered};
+use rondo_common::clock::unix_millis;
 use rondo_protocol::now::Instant;
 use rondo_shards::{ClientProtocol, Histogram, Node, SlowRequest};
 use serde::{Deserialize, Serialize};
@@ -16,8 +18,6 @@ use super::diagnosis::{Findings, diagnose, is_missed};
 use super::evidence::{Evidence, Period};
 use super::questions::{Answers, Question, SILENT_SHARD};
 use super::{Insight, MayRead};
-use crate::admin_api::insight::{ShownKey, SlowEntry, SlowQuery, SlowReport, Unanswered};
-use crate::clock::unix_millis;
 use crate::limits::{DIAGNOSED_SECONDS, SLOW_LISTED_MAX};
 
 #[derive(Serialize, Deserialize, Debug)]

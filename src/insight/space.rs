@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rondo_common::admin_api::insight::{Unanswered, share};
 use rondo_protocol::topology::MemberSpace;
 use rondo_protocol::view::Keyspace;
 use rondo_shards::{Node, NodeStatus};
@@ -9,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Insight;
 use super::questions::{Answers, Question};
-use crate::admin_api::insight::{Unanswered, share};
 use crate::keyspace_sizes::{compressed_here, stored_here};
 
 /// The answer of one member. The fields are part of the wire format.

@@ -2,13 +2,13 @@
 
 use std::collections::VecDeque;
 
+use rondo_common::admin_api::cluster::MemberTrend;
+use rondo_common::admin_api::insight::{Unanswered, rounded, share};
 use rondo_shards::{Node, ShardPast};
 
 use super::load::{disk_use, running_shares};
 use super::questions::{Answers, Question};
 use super::{Insight, locked};
-use crate::admin_api::cluster::MemberTrend;
-use crate::admin_api::insight::{Unanswered, rounded, share};
 use crate::limits::{FORECAST_MAX, FORECAST_SAMPLES_MIN, TREND_INTERVAL, TREND_SAMPLES_MAX};
 
 /// One sample for each [`TREND_INTERVAL`], oldest first.

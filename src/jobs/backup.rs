@@ -7,6 +7,11 @@ use std::sync::atomic::Ordering;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use rondo_common::admin_api::jobs::{BackupOrder, BackupResult, JobResult};
+use rondo_common::backups::coverage::{cover_of, judge};
+use rondo_common::backups::{Location, RetryPolicy};
+use rondo_common::clock::unix_millis;
+use rondo_common::config::keyspaces::policy_word;
 use rondo_protocol::access::Access;
 use rondo_protocol::topology::{ClusterSettings, Topology};
 use rondo_protocol::view::Keyspace;
@@ -20,11 +25,7 @@ use serde_json::Map;
 
 use super::backup_parent::{Base, NextBackup};
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard};
-use crate::admin_api::jobs::{BackupOrder, BackupResult, JobResult};
-use crate::backups::coverage::{cover_of, judge};
-use crate::backups::{Location, RetryPolicy, ScheduledPlace};
-use crate::clock::unix_millis;
-use crate::config::keyspaces::policy_word;
+use crate::backups::ScheduledPlace;
 use crate::limits::BACKUP_LOOKS_MAX;
 use crate::supervisor::Lifecycle;
 

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
+use rondo_common::clock::unix_millis;
 use rondo_protocol::node::NodeId;
 use rondo_shards::{CallAnswer, CallFailure, IncomingCall, Node};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{Jobs, NotBegun, check_target};
-use crate::clock::unix_millis;
 use crate::key_watch::KeyReport;
 use crate::limits::{CALL_WITHIN, MOVE_HOLD_LEASE};
 use crate::supervisor::Lifecycle;

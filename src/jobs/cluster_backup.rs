@@ -9,6 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use rondo_common::admin_api::decode;
+use rondo_common::admin_api::jobs::{
+    AcceptedJob, BackupOrder, BackupResult, ClusterBackupResult, JobReport, JobResult, ProgressReport,
+};
+use rondo_common::backups::coverage::{cover_of, judge};
+use rondo_common::clock::unix_millis;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::view::ClusterView;
 use rondo_shards::Node;
@@ -20,12 +26,6 @@ use serde_json::{Value, json};
 use super::calls::{CallError, CallKind, ask};
 use super::move_hold::MoveHold;
 use super::{Ended, Job, JobState, NotBegun, backup};
-use crate::admin_api::decode;
-use crate::admin_api::jobs::{
-    AcceptedJob, BackupOrder, BackupResult, ClusterBackupResult, JobReport, JobResult, ProgressReport,
-};
-use crate::backups::coverage::{cover_of, judge};
-use crate::clock::unix_millis;
 use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 

@@ -3,11 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rondo_common::admin_api::jobs::{JobReport, JobResult, JobState, ProgressReport};
+use rondo_common::admin_api::json_of;
+use rondo_common::clock::unix_millis;
 use rondo_storage::JobProgress;
-
-use crate::admin_api::jobs::{JobReport, JobResult, JobState, ProgressReport};
-use crate::admin_api::json_of;
-use crate::clock::unix_millis;
 
 /// The kinds of job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -21,13 +21,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::StatusCode;
+use rondo_common::admin_api::jobs::{BackupOrder, JobList, JobReport, JobState, RepairOrder, ScrubOrder};
+use rondo_common::clock::unix_millis;
 use rondo_shards::{JobStart, ShardJob};
 use rondo_storage::JobProgress;
 
-use crate::admin_api::jobs::{BackupOrder, JobList, JobReport, JobState, RepairOrder, ScrubOrder};
 use crate::backups::schedule::announce;
 use crate::backups::{BackupRecord, RecordFile};
-use crate::clock::unix_millis;
 use crate::limits::JOBS_REMEMBERED;
 use crate::supervisor::Lifecycle;
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use rondo_common::admin_api::jobs::{JobResult, PruneResult};
+use rondo_common::backups::retention::{Pruned, Retention, prune};
+use rondo_common::backups::{Location, RetryPolicy};
+use rondo_common::clock::unix_millis;
 use rondo_storage::backup::{BackupError, Repository};
 use serde::{Deserialize, Serialize};
 
 use super::{Ended, Job, JobState};
-use crate::admin_api::jobs::{JobResult, PruneResult};
-use crate::backups::retention::{Pruned, Retention, prune};
-use crate::backups::{Location, RetryPolicy};
-use crate::clock::unix_millis;
 use crate::supervisor::Lifecycle;
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

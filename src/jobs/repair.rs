@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use rondo_common::admin_api::jobs::{JobResult, RepairOrder, RepairResult};
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::Copies;
 use rondo_protocol::stats::Stats;
@@ -12,7 +13,6 @@ use rondo_shards::{Node, RepairView};
 use rondo_storage::JobProgress;
 
 use super::{Ended, Job, JobState, NotBegun};
-use crate::admin_api::jobs::{JobResult, RepairOrder, RepairResult};
 use crate::limits::JOB_LOOK_INTERVAL;
 use crate::supervisor::Lifecycle;
 

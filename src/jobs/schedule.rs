@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use rondo_common::admin_api::jobs::ScrubOrder;
+use rondo_common::clock::unix_millis;
+use rondo_common::config::ScrubSchedule;
 use rondo_shards::PeriodicThread;
 
 use super::{JobKind, Jobs, NotBegun};
-use crate::admin_api::jobs::ScrubOrder;
-use crate::clock::unix_millis;
-use crate::config::ScrubSchedule;
 use crate::limits::SCRUB_LOOK_INTERVAL;
 
 /// The name of the file, in the data directory, that stores the time of the last scrub.

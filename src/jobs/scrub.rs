@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
+use rondo_common::admin_api::damage::DamagedKey;
+use rondo_common::admin_api::jobs::{DamagedPlace, JobResult, ScrubOrder, ScrubResult};
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
@@ -13,8 +15,6 @@ use rondo_storage::scrub::{
 use rondo_storage::{Keyring, Wound, damaged_parts};
 
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard};
-use crate::admin_api::damage::DamagedKey;
-use crate::admin_api::jobs::{DamagedPlace, JobResult, ScrubOrder, ScrubResult};
 use crate::limits::SCRUB_SHARE_PERCENT;
 use crate::supervisor::Lifecycle;
 

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use rondo_common::admin_api::jobs::JobResult;
+use rondo_common::clock::unix_millis;
+
 use super::{Ended, JobKind, JobState};
-use crate::admin_api::jobs::JobResult;
-use crate::clock::unix_millis;
 
 #[derive(Debug, Default)]
 pub(crate) struct Totals {

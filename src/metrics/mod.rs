@@ -10,9 +10,9 @@ mod readings;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use rondo_common::admin_api::standby::SiteReport;
 use rondo_shards::NodeStatus;
 
-use crate::admin_api::standby::SiteReport;
 use crate::api::RestTotals;
 use crate::jobs::Totals;
 use catalogue::AREAS;

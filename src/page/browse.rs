@@ -6,6 +6,8 @@
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use rondo_client::{Client, Error, Get, KeysWanted, Options, Refusal as Reason};
+use rondo_common::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64, value_digest};
+use rondo_common::text::unix_millis_of;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
 use rondo_protocol::view::ConflictPolicy;
@@ -13,9 +15,7 @@ use rondo_protocol::wire::peer::FetchAnswer;
 
 use super::Query;
 use crate::admin::refusals::{Refusal, refusal};
-use crate::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64, value_digest};
 use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};
-use crate::text::unix_millis_of;
 
 /// Returns one page of keys, with the cursor of the next page.
 pub(crate) async fn list_keys(client: &Client, query: &Query) -> Result<KeyListing, Refusal> {

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use rondo_common::admin_api::jobs::JobList;
+use rondo_common::admin_api::overview::NodeEvent;
+use rondo_common::clock::unix_millis;
 use rondo_shards::{DiskCondition, NodeStatus, PeerStatus, Phase};
 
-use crate::admin_api::jobs::JobList;
-use crate::admin_api::overview::NodeEvent;
-use crate::clock::unix_millis;
 use crate::limits::EVENTS_KEPT;
 
 #[derive(Debug, Default)]

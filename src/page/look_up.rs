@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
+use rondo_common::admin_api::keys::{KeyLocation, KeyReplica, KeyVersion, text_or_base64};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
 use rondo_protocol::object::{EncodedObject, Sibling};
@@ -17,7 +18,6 @@ use rondo_protocol::wire::peer::FetchAnswer;
 use rondo_shards::Node;
 
 use crate::admin::refusals::{Refusal, refusal, silent};
-use crate::admin_api::keys::{KeyLocation, KeyReplica, KeyVersion, text_or_base64};
 use crate::metrics::refusal_word;
 
 /// Queries the replicas of a key, and returns their versions.

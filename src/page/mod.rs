@@ -21,9 +21,9 @@ use std::time::Instant;
 
 use axum::http::header;
 use axum::response::IntoResponse;
+use rondo_common::clock::unix_millis;
 use rondo_shards::NodeStatus;
 
-use crate::clock::unix_millis;
 use crate::jobs::Jobs;
 use crate::metrics::shard_threads;
 pub(crate) use browse::{get_values, key_values, list_keys};

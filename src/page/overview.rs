@@ -1,16 +1,16 @@
 //! Builds the answer of `/overview`, for the web page and `rondo top`.
 
+use rondo_common::admin_api::overview::{CoreUse, LatencyHistory, LoadHistory, MemberLoad, Overview, RepairProgress};
+use rondo_common::admin_api::standby::SiteReport;
+use rondo_common::admin_api::status::SyncReport;
+use rondo_common::backups::last_backup;
+use rondo_common::behind::sync_report;
 use rondo_shards::{NodeStatus, PeerStatus, ShardStatus};
 
 use super::Memory;
 use super::events::{own_state, state_of_peer};
 use super::history::{Percentiles, Sample};
 use crate::admin::summary;
-use crate::admin_api::overview::{CoreUse, LatencyHistory, LoadHistory, MemberLoad, Overview, RepairProgress};
-use crate::admin_api::standby::SiteReport;
-use crate::admin_api::status::SyncReport;
-use crate::backups::last_backup;
-use crate::behind::sync_report;
 use crate::keyspace_sizes::keyspace_sizes;
 use crate::limits::HISTORY_INTERVAL;
 
@@ -19,8 +19,8 @@ impl Memory {
         Overview {
             name: status.name.clone(),
             rack: status.rack.clone(),
-            version: crate::version::VERSION.to_owned(),
-            commit: Some(crate::version::COMMIT.to_owned()),
+            version: rondo_common::version::VERSION.to_owned(),
+            commit: Some(rondo_common::version::COMMIT.to_owned()),
             uptime_seconds: status.uptime.as_secs(),
             epoch: status.view.epoch,
             ring_fingerprint: format!("{:016x}", status.view.ring.fingerprint()),

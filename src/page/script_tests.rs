@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use rondo_common::admin_api::samples::documented_answer;
+
 use super::SCRIPTS;
-use crate::admin_api::tests::documented_answer;
 
 /// The fields that the scripts read: the route, the JSON pointer of an object, and the fields of that object.
 const READ: &[(&str, &str, &str)] = &[

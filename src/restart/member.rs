@@ -4,6 +4,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use rondo_common::admin_api::json_of;
+use rondo_common::admin_api::restart::{PlannedMember, RestartReadiness};
+use rondo_common::behind::behind;
+use rondo_common::version::WITH_COMMIT;
 use rondo_protocol::wire::SyncState;
 use rondo_shards::{NodeStatus, PeerStatus, Phase};
 use serde::{Deserialize, Serialize};
@@ -12,10 +16,6 @@ use serde_json::Value;
 use super::limits::RESERVED_FOR;
 use super::plan::comparisons_of_move;
 use super::program::InstalledProgram;
-use crate::admin_api::json_of;
-use crate::admin_api::restart::{PlannedMember, RestartReadiness};
-use crate::behind::behind;
-use crate::version::WITH_COMMIT;
 
 /// The cause of a stop that is a restart, in place of the name of a signal.
 pub(crate) const RESTART: &str = "rondo cluster restart";

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rondo_common::admin_api::restart::PlannedMember;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::{ReplicaGroup, VNode};
 use rondo_protocol::topology::Availability;
 use rondo_protocol::view::ClusterView;
-
-use crate::admin_api::restart::PlannedMember;
 
 /// Divides `members` into steps. This node is in the last one, so that it can report on all others.
 pub(crate) fn steps(view: &ClusterView, members: Vec<PlannedMember>, one_by_one: bool) -> Vec<Vec<PlannedMember>> {

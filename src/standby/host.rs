@@ -5,6 +5,9 @@ use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
+use rondo_common::admin_api::standby::SiteReport;
+use rondo_common::clock::unix_millis;
+use rondo_common::site_connections::SiteConnections;
 use rondo_protocol::access::Access;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
@@ -20,10 +23,7 @@ use tokio::task::JoinSet;
 
 use super::calls::{StandbyCall, answer_of, body_of, has_keys};
 use super::report::{LinkProgress, site_report};
-use crate::admin_api::standby::SiteReport;
-use crate::clock::unix_millis;
 use crate::limits::{FOLLOWER_STEP_INTERVAL, SITE_LOOK_INTERVAL, SLOW_CALLS_WAITING_MAX};
-use crate::site_connections::SiteConnections;
 use crate::supervisor::Lifecycle;
 
 /// The part of the thread's state that other threads read.

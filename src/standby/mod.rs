@@ -1,6 +1,6 @@
 //! The node's part in standby clusters, outside the shards. [`rondo_protocol::standby`] has the protocol.
 //!
-//! One thread runs the node's follower (`host`) and its connections to the primary ([`crate::site_connections`]). It also takes the calls
+//! One thread runs the node's follower (`host`) and its connections to the primary ([`rondo_common::site_connections`]). It also takes the calls
 //! of the other members (`calls`), because a report must not wait behind a slow call. `report` words the state for
 //! operators.
 

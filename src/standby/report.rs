@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use indicatif::HumanDuration;
+use rondo_common::admin_api::standby::{LinkReport, SiteReport};
+use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::follower::StandbyProgress;
 use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER};
 use rondo_protocol::topology::site::{Enrolment, LinkStage, PrimaryLink, SiteRole};
 use rondo_protocol::view::ClusterView;
-
-use crate::admin_api::standby::{LinkReport, SiteReport};
-use crate::text::time_text;
 
 /// The progress of the links, which the topology does not hold. It may be of an earlier role.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
             )
         }
         SiteRole::Standby(link) => {
-            report.add_primary(link, known, now_ms);
+            add_primary(&mut report, link, known, now_ms);
             match link.stage {
                 LinkStage::Following => ("standby", None),
                 LinkStage::Switching(_) => ("switching", Some("A switch is in progress.")),
@@ -64,64 +63,61 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
     };
     report.role = role.to_owned();
     report.sentences.extend(remark.map(str::to_owned));
-    site.standbys.iter().for_each(|standby| report.add_standby(standby, known, now_ms));
+    site.standbys.iter().for_each(|standby| add_standby(&mut report, standby, known, now_ms));
     report
 }
 
-impl SiteReport {
-    fn add_primary(&mut self, link: &PrimaryLink, known: &LinkProgress, now_ms: u64) {
-        let StandbyProgress { as_of, copied_permille, problem } = match known {
-            LinkProgress::Standby { since, progress } if *since == link.since => progress.clone(),
-            LinkProgress::Standby { .. } | LinkProgress::Primary(_) => StandbyProgress::default(),
-        };
-        // The first copy ends with its checkpoint: until then reads are refused, and a restart would repeat it.
-        let as_of = millis_of(link.as_of([])).map(|saved| saved.max(as_of.millis()));
-        // A failure that the link overcomes within moments is not worth an operator's look.
-        let is_stuck = as_of.is_none_or(|as_of| SILENT_AFTER <= lag_of(as_of, now_ms));
-        let problem = Some(problem).filter(|problem| is_stuck && !problem.is_empty());
-        let part =
-            if link.keyspaces.is_empty() { String::new() } else { format!(", for {}", link.keyspaces.join(", ")) };
-        self.sentences.push(format!("This cluster is a standby of {}{part}.", link.name()));
-        self.sentences.push(match as_of {
-            Some(as_of) => format!("It {}.", claim(as_of, now_ms)),
-            None if link.has_lost_copies => "Its copy is incomplete.".to_owned(),
-            None => format!("Its first copy is {} % done; it serves reads afterwards.", copied_permille / 10),
-        });
-        self.sentences.extend(problem.iter().map(|problem| format!("It does not advance: {problem}.")));
-        self.is_well &= problem.is_none() && is_close(as_of, now_ms);
-        self.links.push(LinkReport {
-            cluster_id: cluster_name(link.cluster_id),
-            addresses: link.addresses.clone(),
-            as_of_unix_ms: as_of,
-            copied_permille: Some(if as_of.is_some() { 1000 } else { copied_permille }),
-            problem,
-            hold_seconds: link.hold_seconds,
-        });
-    }
+fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress, now_ms: u64) {
+    let StandbyProgress { as_of, copied_permille, problem } = match known {
+        LinkProgress::Standby { since, progress } if *since == link.since => progress.clone(),
+        LinkProgress::Standby { .. } | LinkProgress::Primary(_) => StandbyProgress::default(),
+    };
+    // The first copy ends with its checkpoint: until then reads are refused, and a restart would repeat it.
+    let as_of = millis_of(link.as_of([])).map(|saved| saved.max(as_of.millis()));
+    // A failure that the link overcomes within moments is not worth an operator's look.
+    let is_stuck = as_of.is_none_or(|as_of| SILENT_AFTER <= lag_of(as_of, now_ms));
+    let problem = Some(problem).filter(|problem| is_stuck && !problem.is_empty());
+    let part = if link.keyspaces.is_empty() { String::new() } else { format!(", for {}", link.keyspaces.join(", ")) };
+    report.sentences.push(format!("This cluster is a standby of {}{part}.", link.name()));
+    report.sentences.push(match as_of {
+        Some(as_of) => format!("It {}.", claim(as_of, now_ms)),
+        None if link.has_lost_copies => "Its copy is incomplete.".to_owned(),
+        None => format!("Its first copy is {} % done; it serves reads afterwards.", copied_permille / 10),
+    });
+    report.sentences.extend(problem.iter().map(|problem| format!("It does not advance: {problem}.")));
+    report.is_well &= problem.is_none() && is_close(as_of, now_ms);
+    report.links.push(LinkReport {
+        cluster_id: cluster_name(link.cluster_id),
+        addresses: link.addresses.clone(),
+        as_of_unix_ms: as_of,
+        copied_permille: Some(if as_of.is_some() { 1000 } else { copied_permille }),
+        problem,
+        hold_seconds: link.hold_seconds,
+    });
+}
 
-    fn add_standby(&mut self, standby: &Enrolment, known: &LinkProgress, now_ms: u64) {
-        let said = match known {
-            LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
-            LinkProgress::Standby { .. } => None,
-        };
-        let (as_of, address) = (said.and_then(|(_, as_of)| millis_of(*as_of)), &standby.address);
-        let is_close = is_close(as_of, now_ms);
-        let remedy = if is_close { "" } else { " `rondo standby status` there says more." };
-        self.sentences.push(match (as_of, said) {
-            (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),
-            (None, Some(_)) => format!("The standby at {address} is making its first copy.{remedy}"),
-            (None, None) => format!("The standby at {address} has not been heard by this node.{remedy}"),
-        });
-        self.is_well &= is_close;
-        self.links.push(LinkReport {
-            cluster_id: cluster_name(standby.cluster_id),
-            addresses: vec![address.clone()],
-            as_of_unix_ms: as_of,
-            copied_permille: None,
-            problem: None,
-            hold_seconds: standby.hold_seconds,
-        });
-    }
+fn add_standby(report: &mut SiteReport, standby: &Enrolment, known: &LinkProgress, now_ms: u64) {
+    let said = match known {
+        LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
+        LinkProgress::Standby { .. } => None,
+    };
+    let (as_of, address) = (said.and_then(|(_, as_of)| millis_of(*as_of)), &standby.address);
+    let is_close = is_close(as_of, now_ms);
+    let remedy = if is_close { "" } else { " `rondo standby status` there says more." };
+    report.sentences.push(match (as_of, said) {
+        (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),
+        (None, Some(_)) => format!("The standby at {address} is making its first copy.{remedy}"),
+        (None, None) => format!("The standby at {address} has not been heard by this node.{remedy}"),
+    });
+    report.is_well &= is_close;
+    report.links.push(LinkReport {
+        cluster_id: cluster_name(standby.cluster_id),
+        addresses: vec![address.clone()],
+        as_of_unix_ms: as_of,
+        copied_permille: None,
+        problem: None,
+        hold_seconds: standby.hold_seconds,
+    });
 }
 
 fn millis_of(as_of: Hlc) -> Option<u64> {

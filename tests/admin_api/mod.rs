@@ -1,12 +1,11 @@
 //! Compares the answers of a real node's admin port with the OpenAPI file, and with those of the released versions.
 
-pub mod spec;
 pub mod tour;
 
+use rondo_common::admin_api::spec::{RELEASES, fields_of, golden, schemas_of, type_of};
 use serde_json::Value;
 
 use crate::support::{TestCluster, http_get};
-use spec::{RELEASES, fields_of, golden, schemas_of, type_of};
 use tour::Tour;
 
 /// Lists the places where `today` lacks a field of `released`, or gives it another type. `null` fits every type.

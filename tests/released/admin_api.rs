@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use rondo_common::admin_api::spec::{RELEASES, golden, golden_path};
 use serde_json::Value;
 
 use super::{released, run, said, unpack_program};
 use crate::admin_api::breaches;
-use crate::admin_api::spec::{RELEASES, golden, golden_path};
 use crate::admin_api::tour::Tour;
 use crate::support::{TestCluster, eventually};
 

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use rondo_common::admin_api::spec::RELEASES;
+
 use super::{released, unpack_program};
-use crate::admin_api::spec::RELEASES;
 use crate::growing::settled;
 use crate::support::shell::Shell;
 use crate::support::{TestCluster, eventually};

@@ -75,11 +75,15 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Reads those of `files` that are Rust files below `folder`.
+/// Reads those of `files` that are Rust files below `folder`, except those of another crate.
 fn rust_sources(folder: &Path, files: &[PathBuf]) -> Result<circles::Sources, String> {
     let mut sources = circles::Sources::new();
     for path in files.iter().filter(|path| path.extension().is_some_and(|extension| extension == "rs")) {
         let Ok(name) = path.strip_prefix(folder) else { continue };
+        let mut between = path.ancestors().take_while(|above| *above != folder);
+        if between.any(|above| above.join("Cargo.toml").exists()) {
+            continue;
+        }
         let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
         sources.insert(name.display().to_string(), text);
     }
@@ -98,7 +102,7 @@ fn in_code(line: &str) -> Option<&'static str> {
 fn in_server(name: &str, line: &str) -> Option<&'static str> {
     let is_server = name.starts_with("src/") && !["src/cli/", "src/dev/"].iter().any(|folder| name.starts_with(folder));
     let uses_commands = line.contains("crate::cli") && !line.trim_start().starts_with("//");
-    (is_server && uses_commands).then_some("the server uses `cli`: move what both need beside `src/text.rs`")
+    (is_server && uses_commands).then_some("the server uses `cli`: move what both need to `src/common`")
 }
 
 fn in_prose(text: &str) -> Option<&'static str> {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use rondo_common::admin_api::cluster::{Advice, AdviceReport, MemberTrend, NewNodeEstimate};
+use rondo_common::admin_api::insight::Unanswered;
 use rondo_protocol::access::NodeKey;
 use rondo_protocol::topology::{Goal, Member, Topology, TopologyChange};
 use rondo_shards::NodeStatus;
@@ -11,8 +13,6 @@ use super::moves::{balanced, move_plan};
 use super::pace::member_shards;
 use super::space::ClusterSpace;
 use crate::admin::refusals::{Refusal, conflict, silent};
-use crate::admin_api::cluster::{Advice, AdviceReport, MemberTrend, NewNodeEstimate};
-use crate::admin_api::insight::Unanswered;
 
 /// Placeholder name of the hypothetical new node.
 const NEWCOMER: &str = "another-node";

@@ -3,18 +3,18 @@
 use std::fmt::Display;
 
 use axum::http::StatusCode;
+use rondo_common::admin_api::keyspaces::{KeyspaceOrder, KeyspaceSettings};
+use rondo_common::config::keyspaces::{
+    compression_word, is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word,
+    quorum_word, with_defaults,
+};
+use rondo_common::text::ttl_word;
 use rondo_protocol::topology::Topology;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::{Level, QuorumKind};
 use serde_json::Map;
 
 use crate::admin::refusals::{Refusal, refusal};
-use crate::admin_api::keyspaces::{KeyspaceOrder, KeyspaceSettings};
-use crate::config::keyspaces::{
-    compression_word, is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word,
-    quorum_word, with_defaults,
-};
-use crate::text::ttl_word;
 
 /// Lists all keyspaces with their effective settings. Register keyspaces use strict majority quorums, whatever is
 /// configured. The only exception is `read = one`, which lets a single replica answer reads from Redis clients.

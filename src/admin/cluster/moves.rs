@@ -1,6 +1,8 @@
 //! Computes which data a change of the ring moves, and whether all keys keep their quorum meanwhile.
 
 use core::num::NonZeroU16;
+use rondo_common::admin_api::cluster::{FaultTolerance, MemberShares, MovePlan, PlannedMove};
+use rondo_common::quorums::{can_lose, refused_default};
 use std::collections::BTreeMap;
 
 use rondo_protocol::ring::{Ring, RingShare};
@@ -13,8 +15,6 @@ use super::pace::{MovePace, member_shards};
 use super::space::ClusterSpace;
 use crate::admin::refusals::{Refusal, conflict};
 use crate::admin::replicas::Answering;
-use crate::admin_api::cluster::{FaultTolerance, MemberShares, MovePlan, PlannedMove};
-use crate::quorums::{can_lose, refused_default};
 
 /// Plans a rebalancing towards `aim`, the desired weights, racks and replica counts. Returns `aim` with its `steps`
 /// filled in. The steps move as little data as possible while still distributing it evenly.

@@ -1,5 +1,6 @@
 //! Recovers a cluster from the permanent loss of members, when too few keepers remain to agree on a change.
 
+use rondo_common::admin_api::cluster::{RecoveryOrder, RecoveryPlan};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
 use rondo_protocol::topology::{Availability, Topology, TopologyChange, Voters};
@@ -7,7 +8,6 @@ use rondo_shards::{NodeStatus, PeerStatus};
 
 use super::{has_other_disk, place_of};
 use crate::admin::refusals::{Refusal, conflict};
-use crate::admin_api::cluster::{RecoveryOrder, RecoveryPlan};
 
 /// Plans a recovery from lost members. Returns the topology change to propose, and its consequences.
 pub(super) fn plan(

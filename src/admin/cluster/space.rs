@@ -5,6 +5,9 @@
 use std::collections::BTreeMap;
 
 use indicatif::HumanBytes;
+use rondo_common::admin_api::cluster::{LACKS_SPACE, PlannedSpace, SPACE_REMEDY};
+use rondo_common::admin_api::insight::Unanswered;
+use rondo_common::admin_api::space::{HeldKeyspace, ReportedDisk, SpaceReport};
 use rondo_protocol::limits::NODE_FILL_BYTES_A_SECOND;
 use rondo_protocol::topology::{
     Goal, Member, MemberDisk, MemberTraffic, SpaceDemand, SpaceNeed, SpaceVerdict, Topology,
@@ -13,9 +16,6 @@ use rondo_shards::Node;
 
 use super::moves::last_ring;
 use crate::admin::refusals::{Refusal, conflict};
-use crate::admin_api::cluster::{LACKS_SPACE, PlannedSpace, SPACE_REMEDY};
-use crate::admin_api::insight::Unanswered;
-use crate::admin_api::space::{HeldKeyspace, ReportedDisk, SpaceReport};
 use crate::insight::Insight;
 use crate::insight::space::{SpaceAnswer, of_all};
 

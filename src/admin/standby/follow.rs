@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use axum::http::StatusCode;
 use rondo_command_line::host_and_port;
+use rondo_common::admin_api::standby::FollowOrder;
+use rondo_common::site_connections::{SiteConnections, link_login};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
@@ -20,9 +22,7 @@ use tokio::runtime::Handle;
 use super::change_site;
 use crate::admin::cluster::decide;
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
-use crate::admin_api::standby::FollowOrder;
 use crate::limits::{CLIENT_PORT, MEMBER_LINK_WITHIN, SITE_CHANGE_WITHIN};
-use crate::site_connections::{SiteConnections, link_login};
 use crate::standby::calls::StandbyCall;
 
 /// The primary as it has last described itself.

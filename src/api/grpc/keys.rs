@@ -8,6 +8,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use prost::Message;
 use rondo_client::{Changed, Client, Outcome};
+use rondo_common::text::unix_millis_of;
 use tonic::Status;
 
 use super::framing::{self, PREFIX_BYTES};
@@ -23,7 +24,6 @@ use crate::api::execution::{BatchAnswer, Execution, OperationResult, raw_size};
 use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest};
 use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, GRPC_WATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
-use crate::text::unix_millis_of;
 
 /// A minimal form of [`BatchRequest`], used only to count the operations. Decoding it skips their content, and
 /// allocates no memory.

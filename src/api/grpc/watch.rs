@@ -11,6 +11,7 @@ use futures_lite::{StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use rondo_client::FeedWanted;
+use rondo_common::text::unix_millis_of;
 
 use super::framing;
 use super::messages::watch_reply::Event;
@@ -19,7 +20,6 @@ use super::steps::keyspace_of;
 use crate::api::execution::raw_size;
 use crate::api::watching::{Followed, Subscription, Update, parse_cursor};
 use crate::api::{Problem, Rest};
-use crate::text::unix_millis_of;
 
 pub(super) async fn watch(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Result<Response, Problem> {
     let (keyspace, followed) = decode(message)?;

@@ -10,6 +10,8 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use rondo_client::{Error, Operation, Outcome};
 use rondo_command_line::read_text;
+use rondo_common::operations::{Group, Step, WrittenOperation};
+use rondo_common::text::{context_text, receipt_json};
 use rondo_protocol::access::GuardedAction;
 use serde::de::{IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -24,9 +26,6 @@ use crate::api::incoming::Received;
 use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest};
 use crate::limits::{API_OPERATION_BYTES, REST_BATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
-use crate::operations::{Group, Step, WrittenOperation};
-use crate::text::context_text;
-use crate::text::receipt_json;
 
 const SHORTEST_OPERATION: &str = r#"{"op":"get","key":""}"#;
 

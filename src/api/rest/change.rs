@@ -6,12 +6,12 @@ use axum::http::header::HeaderName;
 use axum::http::{HeaderMap, StatusCode};
 use rondo_client::limits::{CONFLICT_BACKOFF_MAX, LAST_RETRY_TIME_MIN};
 use rondo_client::{Action, Change, Client, Condition, Context, Error, Options, Refusal};
+use rondo_common::text::parse_context;
 use rondo_protocol::view::ConflictPolicy;
 use tokio::time::{Instant, sleep};
 
 use super::tags::{Conditions, Tags};
 use crate::api::problem::Problem;
-use crate::text::parse_context;
 
 /// The header that carries a key's causal context, in requests and responses.
 pub(super) const CONTEXT: HeaderName = HeaderName::from_static("rondo-context");

@@ -4,10 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use rondo_client::Get;
+use rondo_common::text::{context_text, receipt_json, unix_millis_of};
 use serde_json::{Value, json};
-
-use crate::text::receipt_json;
-use crate::text::{context_text, unix_millis_of};
 
 /// The result of a get as JSON.
 pub(super) fn found_json(found: &Get) -> Value {

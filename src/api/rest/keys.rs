@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, request::Parts};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use rondo_client::{Action, Client, Condition, Context, Error, Operation, Outcome, Receipt, Written};
+use rondo_common::text::context_text;
 use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::VALUE_BYTES_MAX;
 
@@ -26,7 +27,6 @@ use crate::api::execution::{Execution, raw_size};
 use crate::api::outgoing::{body_of, exact};
 use crate::api::{Incoming, Problem, Rest};
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
-use crate::text::context_text;
 
 /// The response header with the request's receipt: the replicas that answered, the quorum size and the coordinator
 /// node.

@@ -8,11 +8,11 @@
 use axum::http::header::HeaderName;
 use axum::http::{HeaderMap, header};
 use rondo_client::{Context, Get};
+use rondo_common::text::{context_text, parse_context};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::api::problem::Problem;
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
-use crate::text::{context_text, parse_context};
 
 /// Returns the HTTP entity tag, without quotes, for a key's causal context. If the context is long, the tag is its
 /// hash.

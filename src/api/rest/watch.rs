@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_lite::StreamExt;
 use rondo_client::FeedWanted;
+use rondo_common::text::parse_part;
 use rondo_protocol::limits::WATCH_KEYS_MAX;
 use serde_json::json;
 
@@ -23,7 +24,6 @@ use crate::api::outgoing::exact;
 use crate::api::watching::{Followed, Subscription, Update, parse_cursor};
 use crate::api::{Problem, Rest};
 use crate::limits::REST_WATCH_FORM_BYTES_MAX;
-use crate::text::parse_part;
 
 const EVENT_STREAM: &str = "text/event-stream";
 const FORM: &str = "application/x-www-form-urlencoded";

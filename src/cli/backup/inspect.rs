@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
+use rondo_common::backups::{CommonBackup, find_backup, vanished};
 use rondo_storage::DirectoryError;
 use rondo_storage::backup::{BackupError, BackupManifest, Listed, Listing, Repository, Verified, verify_backup};
 use serde_json::{Value, json};
 
-use crate::backups::{CommonBackup, find_backup, vanished};
 use crate::cli::{Exit, Failure, Outcome, Table, bar_of, show};
 
 const MISSING: &str = "MISSING; it was finished, and is part of the last backup of the cluster";

@@ -7,12 +7,12 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use indicatif::HumanBytes;
+use rondo_common::admin_api::jobs::{BACKUP, BackupOrder, BackupResult, ClusterBackupResult};
 
 use super::cluster_key::{ClusterKeyFlag, location_of};
 use super::connection::admin_port::AdminTarget;
 use super::restore::{self, RestoreArguments};
 use super::{Exit, Failure, Outcome};
-use crate::admin_api::jobs::{BACKUP, BackupOrder, BackupResult, ClusterBackupResult};
 use inspect::{list, verify};
 use schedule::{PruneArguments, ScheduleArguments};
 

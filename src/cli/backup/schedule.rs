@@ -5,15 +5,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
+use rondo_common::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport};
+use rondo_common::backups::retention;
+use rondo_common::backups::retention::Retention;
+use rondo_common::clock::unix_millis;
+use rondo_common::text::ttl_word;
 use serde_json::json;
 
-use crate::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport};
-use crate::backups::retention::{self, Retention};
 use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
-use crate::clock::unix_millis;
-use crate::text::ttl_word;
 
 pub(super) const SCHEDULE_HELP: &str = "Examples:
   rondo backup schedule --to s3://acme-backups/rondo --every 1h --keep 14d

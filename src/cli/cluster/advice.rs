@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
+use rondo_common::admin_api::cluster::{Advice, AdviceReport};
 
-use crate::admin_api::cluster::{Advice, AdviceReport};
 use crate::cli::Table;
 use crate::cli::output::table::cells;
 use crate::limits::{FORECAST_SAMPLES_MIN, TREND_INTERVAL};

@@ -1,6 +1,7 @@
 //! `rondo audit`: the commands that have changed the cluster.
 
-use crate::admin_api::insight::{COMMANDS, RecordedCommand};
+use rondo_common::admin_api::insight::{COMMANDS, RecordedCommand};
+
 use crate::cli::Outcome;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::output::report::{completeness, time_cell};

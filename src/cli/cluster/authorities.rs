@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use rondo_common::admin_api::Route;
+use rondo_common::admin_api::users::{ADD_CA, CA, ChangedAuthorities, RENEW_CA, RETIRE_CA};
 use serde_json::json;
 
-use crate::admin_api::Route;
-use crate::admin_api::users::{ADD_CA, CA, ChangedAuthorities, RENEW_CA, RETIRE_CA};
 use crate::cli::connection::admin_client::{call, send};
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client::AdminAddress;

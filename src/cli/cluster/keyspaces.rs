@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use indicatif::{HumanBytes, HumanCount};
+use rondo_common::admin_api::cluster::{CLUSTER, MovePlan};
+use rondo_common::admin_api::json_of;
+use rondo_common::admin_api::keyspaces::{
+    ALTER_KEYSPACE, CREATE_KEYSPACE, DROP_KEYSPACE, KeyspaceOrder, KeyspaceSettings, KeyspaceSize,
+};
 use serde_json::{Value, json};
 
 use super::members::{print_can_lose, print_needs};
-use crate::admin_api::cluster::{CLUSTER, MovePlan};
-use crate::admin_api::json_of;
-use crate::admin_api::keyspaces::{
-    ALTER_KEYSPACE, CREATE_KEYSPACE, DROP_KEYSPACE, KeyspaceOrder, KeyspaceSettings, KeyspaceSize,
-};
 use crate::cli::connection::admin_port::{AdminTarget, NodeOrder};
 use crate::cli::output::table::{cells, or_unknown};
 use crate::cli::{Exit, Failure, Outcome, Table, show};

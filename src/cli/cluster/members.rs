@@ -4,13 +4,13 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-
-use super::{advice, authorities, recovery};
-use crate::admin_api::cluster::{
+use rondo_common::admin_api::cluster::{
     ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT,
     LACKS_SPACE, MemberShares, MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder,
     RecoveryOrder, ReplaceOrder, SET_RACK, SPACE_REMEDY,
 };
+
+use super::{advice, authorities, recovery};
 use crate::cli::connection::admin_port::{AdminTarget, NodeOrder};
 use crate::cli::output::report::completeness;
 use crate::cli::output::table::{cells, or_unknown};

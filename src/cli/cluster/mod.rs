@@ -11,7 +11,7 @@ pub(super) mod reload;
 mod restart;
 pub(super) mod users;
 
-use crate::exit::Outcome;
+use rondo_common::exit::Outcome;
 
 /// The subcommands of `rondo cluster`.
 #[derive(clap::Subcommand, Debug)]

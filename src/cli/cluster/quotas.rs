@@ -4,9 +4,11 @@ use std::io::{self, Write};
 
 use clap::ArgGroup;
 use indicatif::{HumanBytes, HumanCount};
+use rondo_common::admin_api::quotas::{
+    KeyspaceQuotaOrder, LIMIT_KEYSPACE, LIMIT_USER, QUOTAS, QuotaList, UserQuotaOrder,
+};
 
 use super::users::parse_user;
-use crate::admin_api::quotas::{KeyspaceQuotaOrder, LIMIT_KEYSPACE, LIMIT_USER, QUOTAS, QuotaList, UserQuotaOrder};
 use crate::cli::Outcome;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::output::table::{Table, cells, or_unknown};

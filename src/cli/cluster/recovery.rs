@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::admin_api::cluster::RecoveryPlan;
+use rondo_common::admin_api::cluster::RecoveryPlan;
 
 pub(super) const HELP: &str = "Examples:
   rondo cluster recover --lost n1,n2

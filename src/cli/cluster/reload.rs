@@ -2,7 +2,8 @@
 
 use std::io::{self, Write};
 
-use crate::admin_api::insight::{NodeReload, RELOAD};
+use rondo_common::admin_api::insight::{NodeReload, RELOAD};
+
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::output::report::completeness;
 use crate::cli::{Exit, Outcome};

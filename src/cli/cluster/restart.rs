@@ -4,17 +4,17 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
-
-use crate::admin_api::restart::{
+use rondo_common::admin_api::restart::{
     END_RESTART, PLAN_RESTART, PlannedMember, RESTART_STATE, RESTART_STEP, RestartOrder, RestartPlan, RestartState,
     RestartStep, TOO_OLD,
 };
+use rondo_common::exit::{Exit, Failure, Outcome};
+
 use crate::cli::connection::admin_client::{call, send};
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::output::table::{Table, cells};
 use crate::cli::output::{bar_of, eprint_line};
-use crate::exit::{Exit, Failure, Outcome};
 use crate::limits::RESTART_POLL_INTERVAL;
 
 pub(super) const HELP: &str = "Examples, after a new program or new settings are installed on all machines:

@@ -2,16 +2,16 @@
 
 use std::io::{self, Write};
 
+use rondo_common::admin_api::Route;
+use rondo_common::admin_api::users::{
+    AnonymousCount, CREATE_USER, ListedUser, NeededConfirmation, REMOVE_USER, RemovalOrder, RightsOrder, SET_USER,
+    USERS,
+};
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS};
 use rondo_protocol::limits::USER_NAME_BYTES_MAX;
 use serde::de::DeserializeOwned;
 
 use super::quotas::suspend;
-use crate::admin_api::Route;
-use crate::admin_api::users::{
-    AnonymousCount, CREATE_USER, ListedUser, NeededConfirmation, REMOVE_USER, RemovalOrder, RightsOrder, SET_USER,
-    USERS,
-};
 use crate::cli::arguments::parse_address;
 use crate::cli::connection::admin_client::{Answered, call, send};
 use crate::cli::connection::admin_port::AdminTarget;

@@ -1,13 +1,13 @@
-//! Typed calls to the admin port. [`crate::admin_api`] defines the routes, and [`super::http_client`] sends the bytes.
+//! Typed calls to the admin port. [`rondo_common::admin_api`] defines the routes, and [`super::http_client`] sends the bytes.
 
 use std::io::{self, Write};
 use std::marker::PhantomData;
 
+use rondo_common::admin_api::{HttpRequest, Route, decode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::http_client::{self, AdminAddress, HttpAnswer, UNAUTHORIZED};
-use crate::admin_api::{HttpRequest, Route, decode};
 use crate::cli::{Exit, Failure, Outcome, show};
 
 /// The answer of a node to a successful request.
@@ -98,8 +98,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::admin_api::cluster::{CLUSTER, REBALANCE};
-    use crate::admin_api::tests::released_answer;
+    use rondo_common::admin_api::cluster::{CLUSTER, REBALANCE};
+    use rondo_common::admin_api::samples::released_answer;
 
     fn answer<Q, A: DeserializeOwned>(
         route: &Route<Q, A>,

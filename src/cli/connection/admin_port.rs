@@ -16,6 +16,8 @@ use std::path::Path;
 use rondo_client::Login;
 use rondo_client::session::{Session, SessionError};
 use rondo_command_line::look_up;
+use rondo_common::admin_api::Route;
+use rondo_common::admin_api::status::STATUS;
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::{AdminPort, ErrorCode};
 use serde::de::DeserializeOwned;
@@ -23,8 +25,6 @@ use serde::de::DeserializeOwned;
 use super::admin_client::{Answered, call};
 use super::http_client::{self, AdminAddress, SOCKET_REMEDY};
 use super::target::node_addresses;
-use crate::admin_api::Route;
-use crate::admin_api::status::STATUS;
 use crate::cli::arguments::parse_address;
 use crate::cli::{Exit, Failure, Outcome};
 use crate::limits::{ADMIN_PORT, CLIENT_PORT, GREETING_WITHIN};
@@ -375,7 +375,7 @@ mod tests {
         let listener = UnixListener::bind(&path).expect("a socket");
         std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a connection");
-            let mut status: serde_json::Value = crate::admin_api::tests::released_answer("GET /status");
+            let mut status: serde_json::Value = rondo_common::admin_api::samples::released_answer("GET /status");
             status["advertised"] = "10.0.0.1:7600".into();
             let (_, body) = (stream.read(&mut [0; 1024]), status.to_string());
             write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).expect("an answer");

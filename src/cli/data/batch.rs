@@ -9,6 +9,8 @@ use indicatif::ProgressBar;
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Outcome as Answer};
 use rondo_command_line::name_odd_character;
+use rondo_common::operations::{Group, Step, WrittenOperation, is_read};
+use rondo_common::text::set_bytes;
 use serde_json::{Value, json};
 
 use super::lines::{open, read_lines};
@@ -17,8 +19,6 @@ use crate::cli::connection::target::{ReadLevel, Request, WriteLevel};
 use crate::cli::output::refusal::explain;
 use crate::cli::{Exit, Failure, Outcome, bar_of};
 use crate::limits::{BATCH_LINE_BYTES_MAX, BATCH_WAITS_FOR_MORE};
-use crate::operations::{Group, Step, WrittenOperation, is_read};
-use crate::text::set_bytes;
 
 /// The arguments of `rondo batch`.
 #[derive(clap::Args, Debug)]

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use rondo_client::{Keys, KeysWanted};
+use rondo_common::text::{key_bytes, set_bytes, whole_key_text};
 use rondo_protocol::key_list::KeyCursor;
 use rondo_protocol::limits::KEY_PAGE_KEYS_MAX;
 use serde_json::{Value, json};
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 use crate::cli::connection::target::{ReadLevel, Target};
 use crate::cli::output::refusal::explain;
 use crate::cli::{Exit, Failure, Outcome, eprint_line};
-use crate::text::{key_bytes, set_bytes, whole_key_text};
 
 pub(in crate::cli) const HELP: &str = "Examples:
   rondo keys default

@@ -7,14 +7,14 @@ use std::io::{self, IsTerminal};
 use std::time::{Duration, SystemTime};
 
 use rondo_client::{Action, Change, Condition, Context, Get, Level, Options, Receipt, Written};
+use rondo_common::text::{
+    context_text, key_bytes, key_text, parse_context, parse_ttl, receipt_json, set_bytes, unix_millis_of,
+};
 use serde_json::{Value, json};
 
 use crate::cli::arguments::value_bytes;
 use crate::cli::connection::target::{ReadLevel, Request, WriteLevel};
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
-use crate::text::{
-    context_text, key_bytes, key_text, parse_context, parse_ttl, receipt_json, set_bytes, unix_millis_of,
-};
 
 /// The arguments that specify a key.
 #[derive(clap::Args, Debug)]

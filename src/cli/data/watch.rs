@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rondo_client::blocking::Client;
 use rondo_client::{Error, FeedCursor, FeedEvent, FeedWanted, Get, Options, WatchEvent};
 use rondo_command_line::TextReader;
+use rondo_common::text::{key_bytes, parse_part};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
@@ -17,7 +18,6 @@ use crate::cli::output::refusal::explain;
 use crate::cli::output::whole_lines::WholeLines;
 use crate::cli::transfer::bad_input;
 use crate::cli::{Exit, Failure, Outcome, eprint_line};
-use crate::text::{key_bytes, parse_part};
 
 pub(in crate::cli) const HELP: &str = r#"Examples:
   rondo watch config leader --keyspace registers

@@ -15,6 +15,7 @@ mod pages;
 use std::time::Instant;
 
 use indicatif::HumanCount;
+use rondo_common::text::{key_bytes, key_text};
 use rondo_protocol::key_list::KeyCursor;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -24,7 +25,6 @@ use super::transfer::redis_server::STARTING_AGAIN;
 use super::transfer::{ProgressFile, bad_input, find_keyspace};
 use super::{Exit, Failure, Outcome, bar_of, eprint_line};
 use crate::limits::EXPORT_SAVE_INTERVAL;
-use crate::text::{key_bytes, key_text};
 use destination::Destination;
 use pages::{Pages, Part};
 

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use flume::{Receiver, Sender};
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Get, Keys, KeysWanted, Level, Operation, Options, Outcome as Answer, Refusal};
+use rondo_common::admin_api::keys::{KeyQuery, ListedValue, VALUES, value_digest};
+use rondo_common::text::{key_text, unix_millis_of};
 use rondo_protocol::key_list::KeyCursor;
 
 use super::ExportArguments;
-use crate::admin_api::keys::{KeyQuery, ListedValue, VALUES, value_digest};
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::admin_port;
 use crate::cli::output::refusal::explain;
@@ -17,7 +18,6 @@ use crate::cli::transfer::retry::{Attempt, Next, Retrier, is_worth_retrying};
 use crate::cli::transfer::{ExpiringValue, Record};
 use crate::cli::{Exit, Failure};
 use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS};
-use crate::text::{key_text, unix_millis_of};
 
 /// The number of keys that an export reads in its first batch, before it knows how large the values are.
 const FIRST_CHUNK_KEYS: usize = 16;

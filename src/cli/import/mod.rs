@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanCount, ProgressBar};
+use rondo_common::text::parse_ttl;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
@@ -34,7 +35,6 @@ use super::transfer::redis_server::{STARTING_AGAIN, is_redis_url};
 use super::transfer::{ProgressFile, Record, bad_input, find_keyspace};
 use super::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::limits::IMPORT_KEYS_REMEMBERED_MAX;
-use crate::text::parse_ttl;
 use chunks::{Chunk, Item, Origin, Position, Sink};
 use input::{FileFlags, Input};
 use redis_source::RedisSource;

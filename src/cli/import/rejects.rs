@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use rondo_common::text::{key_text, set_bytes};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -14,7 +15,6 @@ use super::chunks::{Origin, Reject};
 use crate::cli::transfer::bad_input;
 use crate::cli::{Exit, Failure, eprint_line};
 use crate::limits::REJECTS_SHOWN;
-use crate::text::{key_text, set_bytes};
 
 pub(super) struct Rejects {
     path: Option<PathBuf>,

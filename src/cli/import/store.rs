@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rondo_client::blocking::Client;
 use rondo_client::{BadInput, Changed, Context, Error, Level, Operation, Options, Refusal};
+use rondo_common::text::ttl_word;
 use rondo_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
@@ -17,7 +18,6 @@ use crate::cli::transfer::bulk::{Round, write_all};
 use crate::cli::transfer::fence_counter;
 use crate::cli::transfer::retry::Retrier;
 use crate::cli::transfer::{ExpiringValue, Record, now_millis};
-use crate::text::ttl_word;
 
 /// A record, and its position in the input.
 type Row = (Origin, Record);

@@ -3,8 +3,8 @@
 use std::io::{self, Write};
 
 use indicatif::HumanBytes;
+use rondo_common::admin_api::insight::{BIG_KEYS, BigKeys, FIND_BIG_KEYS};
 
-use crate::admin_api::insight::{BIG_KEYS, BigKeys, FIND_BIG_KEYS};
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::output::report::{completeness, key_cell, name_cell};

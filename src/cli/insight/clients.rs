@@ -2,7 +2,8 @@
 
 use std::io::{self, Write};
 
-use crate::admin_api::insight::{CLIENTS, CLOSE_CLIENT, ClientsReport, ConnectionId};
+use rondo_common::admin_api::insight::{CLIENTS, CLOSE_CLIENT, ClientsReport, ConnectionId};
+
 use crate::cli::Outcome;
 use crate::cli::cluster::users::parse_user;
 use crate::cli::connection::admin_port::AdminTarget;

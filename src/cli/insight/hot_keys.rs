@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use rondo_common::admin_api::insight::{CLUSTER_HOT_KEYS, ClusterHotKeys, KeyRate, ShownKey};
+use rondo_common::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 use serde_json::{Value, json};
 
-use crate::admin_api::insight::{CLUSTER_HOT_KEYS, ClusterHotKeys, KeyRate, ShownKey};
-use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 use crate::cli::arguments::parse_address;
 use crate::cli::connection::admin_client::{call, send};
 use crate::cli::connection::admin_port::find_all;
@@ -123,7 +123,7 @@ fn merge(answers: &[HotKeysReport]) -> Option<ClusterHotKeys> {
         nodes: answers.iter().map(|answer| answer.node.clone()).collect(),
         requests_per_second,
         bytes_per_second: 0.0,
-        by_requests: crate::admin_api::insight::ranked(owners, requests_per_second),
+        by_requests: rondo_common::admin_api::insight::ranked(owners, requests_per_second),
         by_bytes: Vec::new(),
         unanswered: Vec::new(),
     })

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount};
 use rondo_command_line::parse_duration;
+use rondo_common::admin_api::insight::{OBJECTIVE_MICROS, SLOW, SlowEntry, SlowQuery, SlowReport};
+use rondo_common::text::parse_time;
 use rondo_shards::SECONDS_KEPT;
 
 use super::top::wrap;
-use crate::admin_api::insight::{OBJECTIVE_MICROS, SLOW, SlowEntry, SlowQuery, SlowReport};
 use crate::cli::Outcome;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::output::report::{completeness, key_cell, micros_cell, name_cell, time_cell};
 use crate::cli::output::table::{Table, cells, or_unknown};
-use crate::text::parse_time;
 
 pub(in crate::cli) const HELP: &str = "Examples:
   rondo slow

@@ -4,17 +4,18 @@ mod cluster;
 
 use std::io::{self, IsTerminal, Write};
 
+use rondo_common::admin_api::overview::{CoreUse, LoadHistory, MemberLoad, OVERVIEW, Overview};
+use rondo_common::signals;
+use rondo_common::signals::Hangup;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 
-use crate::admin_api::overview::{CoreUse, LoadHistory, MemberLoad, OVERVIEW, Overview};
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::admin_port::AdminArguments;
 use crate::cli::output::table::{self, Table, cells, or_unknown, percent};
 use crate::cli::{Exit, Failure, Outcome};
 use crate::limits::TOP_INTERVAL;
-use crate::signals::{self, Hangup};
 use cluster::ClusterLook;
 
 pub(crate) const HELP: &str = "Examples:
@@ -248,7 +249,7 @@ mod tests {
             requests_per_second: 1,
             connections: 1,
         };
-        let mut overview: Overview = crate::admin_api::tests::released_answer("GET /overview");
+        let mut overview: Overview = rondo_common::admin_api::samples::released_answer("GET /overview");
         (overview.summary.text, overview.summary.remedy) = ("word ".repeat(30), Some("word ".repeat(20)));
         (overview.members, overview.cores) = ((0..40).map(member).collect(), (0..16).map(core).collect());
         let overview = (overview, ClusterLook::default());

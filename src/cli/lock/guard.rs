@@ -12,6 +12,7 @@ use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use rondo_common::signals::termination_signals;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal, setpgid};
 use signal_hook::consts::SIGCHLD;
 use signal_hook::iterator::Signals;
@@ -19,7 +20,6 @@ use signal_hook::iterator::Signals;
 use super::descendants::Descendants;
 use super::{cannot_run, exit};
 use crate::cli::{Exit, Failure, Outcome, eprint_line};
-use crate::signals::termination_signals;
 
 /// The arguments of `rondo lock-guard` and `rondo lock-exec`.
 #[derive(clap::Args, Debug)]

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use rondo_client::blocking::Lock;
 use rondo_client::{Error, Options};
+use rondo_common::signals::die_of;
+use rondo_common::text::parse_time;
 
 use super::connection::target::Target;
 use super::output::refusal::explain;
 use super::{Exit, Failure, Outcome, eprint_line};
 use crate::limits::LOCK_LOST_GRACE;
-use crate::signals::die_of;
-use crate::text::parse_time;
 pub(crate) use guard::{GuardArguments, exec, guard};
 use running::{Ending, Running};
 use stop_signals::StopSignals;
@@ -130,6 +130,6 @@ fn cannot_run(error: impl Display) -> Failure {
 }
 
 fn exit(code: i32) -> ! {
-    crate::logging::flush();
+    rondo_common::logging::flush();
     std::process::exit(code)
 }

@@ -6,10 +6,10 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use flume::Receiver;
+use rondo_common::signals::{die_of, stop_signals};
 use signal_hook::iterator::Signals;
 
 use crate::limits::LOCK_LEFT_WITHIN;
-use crate::signals::{die_of, stop_signals};
 
 pub(super) struct StopSignals {
     pub(super) received: Receiver<i32>,

@@ -13,6 +13,8 @@ mod live;
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
+use rondo_common::admin_api::damage::DamagedKey;
+use rondo_common::clock::unix_millis;
 use rondo_protocol::ring::Token;
 use rondo_storage::scrub::missing_files;
 use rondo_storage::{
@@ -22,13 +24,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::files::{set_aside_in, shard_path};
-use crate::admin_api::damage::DamagedKey;
 use crate::cli::arguments::parse_address;
 use crate::cli::cluster_key::ClusterKeyFlag;
 use crate::cli::connection::admin_port::find;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::{Exit, Failure, Outcome, show};
-use crate::clock::unix_millis;
 
 /// The subcommands of `rondo damage`.
 #[derive(clap::Subcommand, Debug)]

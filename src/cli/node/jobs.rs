@@ -5,20 +5,21 @@ use std::io::{self, Write};
 use std::time::Instant;
 
 use indicatif::HumanBytes;
-use serde::de::DeserializeOwned;
-use serde_json::json;
-
-use crate::admin_api::jobs::{
+use rondo_common::admin_api::jobs::{
     AcceptedJob, CANCEL_JOB, JOBS, JobReport, JobState, REPAIR, RepairOrder, RepairResult, SCRUB, ScrubOrder,
     ScrubResult,
 };
-use crate::admin_api::{Route, decode};
+use rondo_common::admin_api::{Route, decode};
+use rondo_common::signals;
+use rondo_common::signals::Hangup;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
 use crate::cli::connection::admin_client::{call, send};
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::limits::{JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
-use crate::signals::{self, Hangup};
 
 pub(in crate::cli) const SCRUB_HELP: &str = "Example:
   rondo scrub --admin 127.0.0.1:7602 --share 100

@@ -1,6 +1,7 @@
 //! `rondo log-level`: shows and changes a running node's log levels.
 
-use crate::admin_api::log_levels::{LOG_LEVELS, LevelsOrder, SET_LOG_LEVELS};
+use rondo_common::admin_api::log_levels::{LOG_LEVELS, LevelsOrder, SET_LOG_LEVELS};
+
 use crate::cli::Outcome;
 use crate::cli::connection::admin_port::AdminTarget;
 

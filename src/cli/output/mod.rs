@@ -9,11 +9,11 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use rondo_common::logging;
 use rondo_protocol::text::for_terminal;
 use serde_json::Value;
 
 use super::{Exit, Outcome};
-use crate::logging;
 
 /// Prints `object` if `is_json` is set, and otherwise the output of `text`. Returns success, so that a command can end
 /// with this call. Users' text in it cannot control the terminal.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use chrono::{DateTime, Local};
 use indicatif::{HumanBytes, HumanCount};
+use rondo_common::admin_api::insight::{ShownKey, Unanswered};
+use rondo_common::text::key_text;
 
-use crate::admin_api::insight::{ShownKey, Unanswered};
 use crate::cli::{Exit, eprint_line};
-use crate::text::key_text;
 
 /// Names the members that are missing from a report. The exit code is 0 only for a complete one.
 pub(in crate::cli) fn completeness(unanswered: &[Unanswered]) -> Exit {

@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::SeqCst};
 
+use rondo_common::signals::{die_of, stop_signals};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{OFlags, fcntl_getfl};
 use serde_json::Value;
@@ -18,7 +19,6 @@ use signal_hook::iterator::Signals;
 
 use crate::cli::eprint_line;
 use crate::limits::{IMPORT_LONG_ROW_BYTES_MAX, WATCH_LINE_TAKEN_WITHIN};
-use crate::signals::{die_of, stop_signals};
 
 pub(in crate::cli) struct WholeLines {
     out: File,

@@ -7,6 +7,8 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use indicatif::HumanBytes;
+use rondo_common::clock::unix_millis;
+use rondo_common::config::keyspaces::DEFAULT_KEYSPACE;
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule, Losses, place};
 use rondo_storage::node_dir::NodeDirOptions;
 use rondo_storage::{DirectoryError, Engine, Keyring, NodeDir, RelayoutOptions, StoreLimits, WalLimits, relayout};
@@ -18,8 +20,6 @@ use super::lost::{lost_json, print_losses};
 use super::space::check_directory;
 use super::staging::Staging;
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, show};
-use crate::clock::unix_millis;
-use crate::config::keyspaces::DEFAULT_KEYSPACE;
 
 pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &RestoreArguments) -> Outcome {
     let manifest = chain.newest();

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use rondo_common::config::keyspaces::policy_word;
+use rondo_common::text::ttl_word;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
@@ -15,9 +17,7 @@ use super::merged::{Merged, Restored, now};
 use super::selection::Selection;
 use super::slice::Slice;
 use crate::cli::{Exit, Failure, bar_of, eprint_line};
-use crate::config::keyspaces::policy_word;
 use crate::limits::RESTORE_END_TOLERANCE;
-use crate::text::ttl_word;
 
 /// The keyspaces of the cluster, by name.
 pub(super) type Keyspaces = HashMap<Vec<u8>, Keyspace>;

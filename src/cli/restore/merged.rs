@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
 
 use bytes::{Bytes, BytesMut};
+use rondo_common::config::keyspaces::parse_policy;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token};
@@ -17,7 +18,6 @@ use rondo_storage::sorted_store::ScanEntry;
 use super::selection::{SelectedKeys, Selection};
 use super::slice::Slice;
 use crate::cli::{Exit, Failure};
-use crate::config::keyspaces::parse_policy;
 
 /// A key and the values to restore.
 #[derive(Clone, PartialEq, Eq, Debug)]

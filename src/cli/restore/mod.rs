@@ -19,6 +19,7 @@ mod tally;
 
 use std::path::{Path, PathBuf};
 
+use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_protocol::view::Keyspace;
 use rondo_storage::Engine;
 use rondo_storage::backup::{Chain, Repository};
@@ -30,7 +31,6 @@ use super::connection::http_client::AdminAddress;
 use super::connection::target::{Target, node_addresses};
 use super::eprint_line;
 use crate::cli::arguments::parse_address;
-use crate::exit::{Exit, Failure, Outcome};
 use selection::{RestoredKeyFlags, Selection};
 use settings::{Destination, Settings, restore_keyspace};
 use slice::Slice;

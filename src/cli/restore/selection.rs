@@ -1,11 +1,11 @@
 //! The keys that a restore is limited to: those of one keyspace, those with a prefix, or one key.
 
+use rondo_common::text::key_bytes;
 use rondo_protocol::limits::KEY_BYTES_MAX;
 use rondo_protocol::ring::{ObjectKey, TokenRange};
 
 use super::slice::Slice;
 use crate::cli::{Exit, Failure};
-use crate::text::key_bytes;
 
 /// The flags that limit a restore to some keys of a keyspace.
 #[derive(clap::Args, Debug)]

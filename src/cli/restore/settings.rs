@@ -7,21 +7,21 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_client::Login;
 use rondo_client::blocking::Client;
+use rondo_common::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
+use rondo_common::admin_api::cluster::CLUSTER;
+use rondo_common::admin_api::space::SPACE;
+use rondo_common::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalOrder, RightsOrder, USERS};
+use rondo_common::config::keyspaces::{parse_policy, with_defaults};
+use rondo_common::text::ttl_word;
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access};
 use rondo_protocol::topology::{ClusterSettings, Quotas};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 
-use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
-use crate::admin_api::cluster::CLUSTER;
-use crate::admin_api::space::SPACE;
-use crate::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalOrder, RightsOrder, USERS};
 use crate::cli::connection::admin_client::{self, call};
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::connection::target::Target;
 use crate::cli::{Exit, Failure, eprint_line};
-use crate::config::keyspaces::{parse_policy, with_defaults};
-use crate::text::ttl_word;
 
 /// The maximum number of users restored per admin request. A base64-encoded request is limited to 16 KiB, and each user
 /// takes up to 5 KiB.

@@ -2,10 +2,10 @@
 
 use chrono::{DateTime, Local};
 use indicatif::HumanDuration;
+use rondo_common::backups::{ChosenBackup, LATEST, backup_at, find_backup, newest_with_keyspace};
 use rondo_storage::backup::{BackupError, Chain, Repository, millis_of};
 
 use super::moment::parse_moment;
-use crate::backups::{ChosenBackup, LATEST, backup_at, find_backup, newest_with_keyspace};
 use crate::cli::{Exit, Failure, eprint_line};
 
 /// The backups of a restore.

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use indicatif::HumanBytes;
+use rondo_common::admin_api::space::{HeldKeyspace, ReportedDisk, SPACE};
 use rondo_storage::DiskSpace;
 use rondo_storage::backup::{BackupManifest, Chain};
 
@@ -13,7 +14,6 @@ use super::RestoreArguments;
 use super::merged::{Merged, Restored};
 use super::selection::{SelectedKeys, Selection};
 use super::slice::Slice;
-use crate::admin_api::space::{HeldKeyspace, ReportedDisk, SPACE};
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::{Exit, Failure, eprint_line};

@@ -1,5 +1,7 @@
 //! Counts and reports the results of restoring keys into a running cluster.
 
+use rondo_common::backups::coverage::Coverage;
+use rondo_common::text::key_text;
 use rondo_storage::backup::Losses;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -7,10 +9,8 @@ use serde_json::json;
 use super::RestoreArguments;
 use super::lost::{lost_json, print_losses};
 use super::selection::SelectedKeys;
-use crate::backups::coverage::Coverage;
 use crate::cli::{Exit, Outcome, eprint_line, show};
 use crate::limits::RESTORE_TROUBLES_NAMED;
-use crate::text::key_text;
 
 /// The results of a restore: the number of keys with each outcome.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]

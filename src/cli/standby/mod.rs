@@ -15,6 +15,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rondo_command_line::{TextReader, expand_home};
+use rondo_common::admin_api::standby::{
+    FOLLOW, FORGET, FollowOrder, PROMOTE, PromoteOrder, SITE, SWITCH, SiteReport, SwitchOrder,
+};
+use rondo_common::text::{parse_time, time_text};
 use rondo_protocol::standby::limits::{HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MAX, SWITCH_WITHIN};
 
 use super::cluster::users::parse_user;
@@ -23,11 +27,7 @@ use super::connection::admin_port::{AdminTarget, NodeOrder};
 use super::connection::http_client::AdminAddress;
 use super::transfer::bad_input;
 use super::{Exit, Failure, Outcome};
-use crate::admin_api::standby::{
-    FOLLOW, FORGET, FollowOrder, PROMOTE, PromoteOrder, SITE, SWITCH, SiteReport, SwitchOrder,
-};
 use crate::limits::{ORDER_BYTES_MAX, SITE_CHANGE_WITHIN};
-use crate::text::{parse_time, time_text};
 
 /// The subcommands of `rondo standby`.
 #[derive(clap::Subcommand, Debug)]

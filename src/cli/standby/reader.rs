@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use rondo_client::{Error, Login};
+use rondo_common::site_connections::SiteConnections;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::object::{EncodedObject, KeyedObject};
@@ -24,7 +25,6 @@ use tokio::task::JoinSet;
 
 use super::stall::StallTimer;
 use crate::limits::{COMPARED_BYTES, COMPARISON_STALL_MAX, SITE_CHANGE_WITHIN};
-use crate::site_connections::SiteConnections;
 
 pub(super) struct SiteReader {
     connections: Arc<SiteConnections>,

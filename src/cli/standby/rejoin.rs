@@ -13,6 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use indicatif::HumanCount;
+use rondo_common::admin_api::standby::{FENCE, FOLLOW, FollowOrder, SITE};
+use rondo_common::site_connections::link_login;
+use rondo_common::text::set_bytes;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
@@ -27,15 +30,12 @@ use super::reader::SiteReader;
 use super::unsent::{UnsentKind, UnsentRules};
 use super::unsent_files::{SavedFile, UnsentFiles};
 use super::{PrimaryArguments, print_site};
-use crate::admin_api::standby::{FENCE, FOLLOW, FollowOrder, SITE};
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client;
 use crate::cli::connection::target::node_addresses;
 use crate::cli::transfer::{ExpiringValue, ProgressFile, Record, bad_input};
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
-use crate::site_connections::link_login;
-use crate::text::set_bytes;
 
 pub(super) const HELP: &str = "Example, at the former primary:
   rondo standby rejoin 10.1.0.1 --save unsent --user link --password-file link.password --ca ca.pem

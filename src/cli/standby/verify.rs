@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use indicatif::HumanCount;
+use rondo_common::admin_api::standby::SITE;
+use rondo_common::text::{key_text, set_bytes};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::lacks;
@@ -19,13 +21,11 @@ use serde_json::{Value, json};
 use super::comparison::{ComparisonProgress, KeyJudge, block_on};
 use super::reader::{HeldObjects, SiteReader};
 use super::stall::StallTimer;
-use crate::admin_api::standby::SITE;
 use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::connection::http_client;
 use crate::cli::transfer::ProgressFile;
 use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
 use crate::limits::{COMPARISON_STALL_MAX, DIFFERENCES_SHOWN_MAX};
-use crate::text::{key_text, set_bytes};
 
 pub(super) const HELP: &str = "Example, at the standby:
   RONDO_USER=link RONDO_PASSWORD=… RONDO_CACERT=ca.pem rondo standby verify

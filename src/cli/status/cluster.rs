@@ -4,6 +4,11 @@ use std::io::Write;
 use std::net::IpAddr;
 
 use rondo_client::blocking::Client;
+use rondo_common::admin_api::status::{NodeReport, STATUS};
+use rondo_common::backups::{age_line, last_backup};
+use rondo_common::behind::{behind, sync_report};
+use rondo_common::quorums::can_lose;
+use rondo_common::summary::Summary;
 use rondo_protocol::ring::RingShare;
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::TopologyNode;
@@ -11,9 +16,6 @@ use serde_json::{Value, json};
 
 use super::node_status::print_details;
 use super::survey::{Answer, Survey};
-use crate::admin_api::status::{NodeReport, STATUS};
-use crate::backups::{age_line, last_backup};
-use crate::behind::{behind, sync_report};
 use crate::cli::arguments::parse_address;
 use crate::cli::cluster::users::lets_anonymous_in;
 use crate::cli::connection::admin_client::{Answered, call};
@@ -23,8 +25,6 @@ use crate::cli::connection::target::Target;
 use crate::cli::connection::target::node_addresses;
 use crate::cli::output::table::{cells, or_unknown, percent};
 use crate::cli::{Exit, Failure, Outcome, Table, show};
-use crate::quorums::can_lose;
-use crate::summary::Summary;
 
 /// The arguments of `rondo status`.
 #[derive(clap::Args, Debug)]
@@ -245,8 +245,10 @@ mod tests {
     fn a_node_that_others_reach_without_a_login_is_said_to_be_open() {
         let told = |listen: &str, anonymous: Option<bool>| {
             let mut text = Vec::new();
-            let node =
-                NodeReport { listen: listen.to_owned(), ..crate::admin_api::tests::released_answer("GET /status") };
+            let node = NodeReport {
+                listen: listen.to_owned(),
+                ..rondo_common::admin_api::samples::released_answer("GET /status")
+            };
             describe_node(&mut text, &node, anonymous).expect("memory takes it");
             String::from_utf8_lossy(&text).contains("rondo user remove anonymous")
         };

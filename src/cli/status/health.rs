@@ -9,10 +9,10 @@ use std::path::Path;
 
 use clap::Parser;
 use rondo_client::blocking::Client;
+use rondo_common::config::{ServeFlags, Settings};
 
 use crate::cli::connection::admin_port::needs_login;
 use crate::cli::{Command, CommandLine, Exit, Failure, Outcome};
-use crate::config::{ServeFlags, Settings};
 
 pub(crate) const HELP: &str = "Example, in a Dockerfile:
   HEALTHCHECK CMD [\"rondo\", \"health\"]

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use indicatif::HumanDuration;
+use rondo_common::admin_api::status::{NodeReport, PeerDetails, ShardDetails, Sweeps};
 use serde_json::Value;
 
-use crate::admin_api::status::{NodeReport, PeerDetails, ShardDetails, Sweeps};
 use crate::cli::Table;
 use crate::cli::output::table::{cells, or_unknown};
 use crate::limits::SWEEP_WAITS_SECONDS;

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Login, Routing};
+use rondo_common::quorums::{emptied, keyless};
+use rondo_common::summary::{Member, RingFacts, Summary};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Availability, MoveProgress};
 use rondo_protocol::verdict::{MemberReport, Verdict};
 use rondo_protocol::wire::{ClockReport, TopologyNode};
-
-use crate::quorums::{emptied, keyless};
-use crate::summary::{Member, RingFacts, Summary};
 
 /// The version assumed for nodes that do not report theirs.
 const FIRST_VERSION: &str = "0.1.0";

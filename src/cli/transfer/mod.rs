@@ -17,13 +17,13 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use rondo_client::Refusal;
 use rondo_client::blocking::Client;
+use rondo_common::text::{parse_base64, unix_millis_of};
 use rondo_protocol::view::Keyspace;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::output::refusal::explain;
 use super::{Exit, Failure, eprint_line};
-use crate::text::{parse_base64, unix_millis_of};
 
 /// A key with its values.
 #[derive(Clone, PartialEq, Eq, Debug)]

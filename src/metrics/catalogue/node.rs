@@ -1,10 +1,10 @@
 //! The metrics of the shards' threads, backups, scrubs and the process.
 
+use rondo_common::logging::dropped_lines;
 use rondo_protocol::trouble::Trouble;
 
 use super::{counter, gauge};
 use crate::admin::reason_of;
-use crate::logging::dropped_lines;
 use crate::metrics::family::Family;
 use crate::metrics::family::Read::{Each, Node, Shard};
 use crate::metrics::readings::get;
@@ -118,7 +118,7 @@ pub(super) const PROCESS: &[Family] = &[
         "Always 1; the labels describe the build",
         Each(&["version", "revision", "profile"], |_, samples| {
             let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
-            samples.add(&[&crate::version::VERSION, &crate::version::COMMIT, &profile], 1);
+            samples.add(&[&rondo_common::version::VERSION, &rondo_common::version::COMMIT, &profile], 1);
         }),
     ),
     gauge(

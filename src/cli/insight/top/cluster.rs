@@ -1,9 +1,10 @@
 //! The parts of `rondo top` that come from the reports on the whole cluster.
 
-use super::{TEXT_COLUMNS, wrap};
-use crate::admin_api::insight::{
+use rondo_common::admin_api::insight::{
     CLIENTS, CLUSTER_HOT_KEYS, ClientsReport, ClusterHotKeys, ClusterLoad, LOAD, SLOW, SlowQuery, SlowReport,
 };
+
+use super::{TEXT_COLUMNS, wrap};
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::output::report::{count_cell, key_cell, percentile_cell};

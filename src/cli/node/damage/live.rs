@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use rondo_common::admin_api::damage::{ACCEPT_LOSS, AcceptOrder, DAMAGE, DAMAGED_KEYS, DamageReport, UncertainRange};
+
 use super::confirm;
-use crate::admin_api::damage::{ACCEPT_LOSS, AcceptOrder, DAMAGE, DAMAGED_KEYS, DamageReport, UncertainRange};
 use crate::cli::Outcome;
 use crate::cli::connection::admin_client::call;
 use crate::cli::connection::http_client::AdminAddress;

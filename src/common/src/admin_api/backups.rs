@@ -1,0 +1,94 @@
+//! `/admin/backup/schedule` and `/admin/restore`. A backup itself is a job ([`super::jobs`]).
+
+use serde::{Deserialize, Serialize};
+
+use super::{HttpRequest, Route, json_of, nullable};
+use crate::backups::Location;
+use crate::limits::SCHEDULE_WITHIN;
+
+pub const SCHEDULE: Route<(), ScheduleReport> = Route::get("/admin/backup/schedule");
+pub const SET_SCHEDULE: Route<ScheduleOrder, ScheduleReport> = Route::post(SCHEDULE.path).within(SCHEDULE_WITHIN);
+pub const RESTORE: Route<RestoreOrder, RestoredSettings> = Route::new("/admin/restore", RestoreOrder::encode);
+
+/// The name of the temporary user as which a restore writes to a cluster that requires a login. The last request of the
+/// restore removes this user.
+pub const RESTORE_USER: &str = "rondo-restore";
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum ScheduleOrder {
+    Set {
+        to: Location,
+        every_seconds: u64,
+        keep_seconds: u64,
+        /// The time of day at which one of the backups runs, in seconds since midnight UTC. The other backups follow
+        /// every `every_seconds` seconds.
+        #[serde(default)]
+        at_seconds: u64,
+        full_every_seconds: Option<u64>,
+    },
+    Off,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct ScheduleReport {
+    #[serde(deserialize_with = "nullable")]
+    pub schedule: Option<ScheduleSettings>,
+    #[serde(deserialize_with = "nullable")]
+    pub failure: Option<String>,
+    pub backup: LastBackup,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct ScheduleSettings {
+    pub to: String,
+    pub every_seconds: u64,
+    pub at_seconds: u64,
+    pub full_every_seconds: u64,
+    pub keep_seconds: u64,
+}
+
+/// The age of the cluster's last successful backup.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct LastBackup {
+    #[serde(deserialize_with = "nullable")]
+    pub good_unix: Option<u64>,
+    pub is_overdue: bool,
+    #[serde(deserialize_with = "nullable")]
+    pub text: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreOrder {
+    /// One part of the backup's encoded `ClusterSettings`, in base64. It contains secrets, so it is omitted from the
+    /// audit log.
+    #[serde(skip_serializing)]
+    pub settings: String,
+    /// If true, the restore replaces existing keyspace settings and certificate authorities. It never replaces existing
+    /// users.
+    #[serde(default)]
+    pub replaces: bool,
+    /// True for the last request of a restore. That request removes the restore's temporary user, and disables
+    /// anonymous access if the backup has it disabled.
+    #[serde(default)]
+    pub is_last: bool,
+    /// Raises a replication factor even if the copies do not fit. Nodes up to 0.3.0 refuse the field.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub even_if_full: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct RestoredSettings {
+    pub keyspaces: Vec<String>,
+    pub users: Vec<String>,
+    pub has_other_authorities: bool,
+}
+
+impl RestoreOrder {
+    fn encode(path: &'static str, order: RestoreOrder) -> HttpRequest {
+        let mut body = json_of(&order);
+        body["settings"] = order.settings.into();
+        HttpRequest::post(path, &body)
+    }
+}

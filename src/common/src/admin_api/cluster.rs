@@ -1,0 +1,341 @@
+//! `/admin/cluster`: the members, and the commands that change them. [`super::keyspaces`] has the commands on the same
+//! path that change keyspaces.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::insight::Unanswered;
+use super::keyspaces::{KeyspaceOrder, KeyspaceSettings, KeyspaceSize};
+use super::status::Sweeps;
+use super::{HttpRequest, Route, nullable};
+use crate::admin_api::move_report::MoveReport;
+
+pub const CLUSTER: Route<(), ClusterReport> = Route::get("/admin/cluster");
+pub const INIT: Route<(), FoundedCluster> = Route::post("/admin/cluster/init");
+pub const REBALANCE: Route<RebalanceOrder, MovePlan> =
+    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::Rebalance(order)));
+pub const SET_RACK: Route<RackOrder, MovePlan> =
+    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::SetRack(order)));
+pub const REPLACE: Route<ReplaceOrder, MovePlan> =
+    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::Replace(order)));
+pub const RECOVER: Route<RecoveryOrder, RecoveryPlan> =
+    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::Recover(order)));
+pub const ADVISE: Route<(), AdviceReport> =
+    Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterOrder::Advise));
+pub const ABORT: Route<(), AbortedMove> =
+    Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterOrder::Abort));
+pub const REMOVE_MEMBER: Route<String, CommittedChange> =
+    Route::new(CLUSTER.path, |path, name| HttpRequest::post(path, &ClusterOrder::Remove { name }));
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum ClusterOrder {
+    Rebalance(RebalanceOrder),
+    SetRack(RackOrder),
+    Replace(ReplaceOrder),
+    /// Forces the cluster to continue without permanently lost members. This is needed after losing a majority of the
+    /// members that vote on the topology, or a majority of the replicas of some keys.
+    Recover(RecoveryOrder),
+    /// Reports whether the cluster needs another node. Changes nothing.
+    Advise,
+    /// Aborts the ring change in progress.
+    Abort,
+    /// Removes a member that owns no virtual nodes and will not return.
+    Remove {
+        name: String,
+    },
+    CreateKeyspace(KeyspaceOrder),
+    /// Changes the settings of a keyspace. Omitted fields keep their values.
+    AlterKeyspace(KeyspaceOrder),
+    /// Deletes a keyspace with all its keys.
+    DropKeyspace {
+        name: String,
+    },
+}
+
+/// Redistributes the keys. Members that `weights` omits keep their current weights.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct RebalanceOrder {
+    #[serde(default)]
+    pub weights: BTreeMap<String, u16>,
+    /// Executes the plan even if the keys do not fit on the disks. Not sent if false: 0.3.0 refuses the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_if_full: bool,
+    /// Executes the plan instead of only returning it.
+    #[serde(default)]
+    pub commit: bool,
+}
+
+/// Moves a member to another rack.
+#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct RackOrder {
+    /// The name of the member
+    pub name: String,
+    /// The member's new rack (availability zone)
+    pub rack: String,
+    /// Start the change even if the keys do not fit on the disks; puts may then be refused
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_if_full: bool,
+    /// Apply the change instead of only showing the plan
+    #[arg(long = "yes")]
+    #[serde(default)]
+    pub commit: bool,
+}
+
+/// Transfers all data of one member to another member that owns nothing yet.
+#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct ReplaceOrder {
+    /// The member to replace
+    pub old: String,
+    /// The node that has joined and stores no keys yet
+    pub new: String,
+    /// Replace the old member even if it is still running
+    #[arg(long)]
+    #[serde(default)]
+    pub even_if_alive: bool,
+    /// Start the change even if the keys do not fit on the disks; puts may then be refused
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_if_full: bool,
+    /// Apply the change instead of only showing the plan
+    #[arg(long = "yes")]
+    #[serde(default)]
+    pub commit: bool,
+}
+
+/// The command to continue without permanently lost members.
+#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
+pub struct RecoveryOrder {
+    /// Members that will never come back
+    #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,…")]
+    pub lost: Vec<String>,
+    /// For keys that have lost a majority of their replicas, serve requests from the remaining replicas
+    #[arg(long)]
+    #[serde(default)]
+    pub write_off: bool,
+    /// Proceed even if no majority of the members is left; all other members must be listed as lost, and must stay
+    /// switched off
+    #[arg(long)]
+    #[serde(default)]
+    pub force: bool,
+    /// Apply the change instead of only showing the plan
+    #[arg(long = "yes")]
+    #[serde(default)]
+    pub commit: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct ClusterReport {
+    pub cluster_id: String,
+    pub epoch: u64,
+    pub vnodes: usize,
+    pub steps_left: usize,
+    /// `None` unless keys move. Nodes up to 0.3.0 omit it, and `bytes_left` too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moving: Option<MoveReport>,
+    /// The estimated bytes of the steps that are left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_left: Option<u64>,
+    /// Names the unreachable members without which the move cannot end, and the remedy. Nodes up to 0.4.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    pub members: Vec<ClusterMember>,
+    pub sweeps: Sweeps,
+    pub keyspaces: Vec<KeyspaceSettings>,
+    /// Since 0.2.0; earlier nodes do not count keys.
+    #[serde(default)]
+    pub keyspace_sizes: Vec<KeyspaceSize>,
+    pub dropped_keyspaces: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct ClusterMember {
+    pub name: String,
+    pub rack: String,
+    pub peer_address: String,
+    pub weight: u16,
+    pub is_keeper: bool,
+    pub is_new_to_others: bool,
+    pub is_up: bool,
+    pub standing: String,
+    pub owned_vnodes: usize,
+    pub kept_vnodes: usize,
+    #[serde(deserialize_with = "nullable")]
+    pub has_what_it_needs: Option<bool>,
+    /// Nodes up to 0.3.0 omit it.
+    #[serde(default)]
+    pub waits_for_space: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct FoundedCluster {
+    pub cluster: String,
+    pub members: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct CommittedChange {
+    pub epoch: u64,
+    /// Since the second release.
+    pub can_lose: Option<FaultTolerance>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct AbortedMove {
+    pub epoch: u64,
+    /// Since the second release.
+    pub can_lose: Option<FaultTolerance>,
+    /// A sentence for each part of the goal that was not reached. Nodes up to 0.4.0 omit it.
+    #[serde(default)]
+    pub left_behind: Vec<String>,
+}
+
+/// The failures that the cluster tolerates after a change.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct FaultTolerance {
+    pub nodes: usize,
+    pub any_rack: bool,
+    pub text: String,
+    pub refused: Vec<String>,
+}
+
+/// The data that a change of the ring moves.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct MovePlan {
+    pub planned_in_epoch: u64,
+    /// `None` unless the change has started.
+    #[serde(deserialize_with = "nullable")]
+    pub epoch: Option<u64>,
+    pub steps: usize,
+    /// The steps that a move in progress had left. The plan replaces them, unless it has none. Nodes up to 0.4.0 omit it.
+    #[serde(default)]
+    pub steps_in_progress: usize,
+    pub bytes: u64,
+    pub seconds: u64,
+    /// False if `seconds` rests on the configured limit alone. Nodes up to 0.3.0 omit it.
+    #[serde(default)]
+    pub is_rate_measured: bool,
+    /// The number of virtual nodes after the split with which the change begins, if it does.
+    pub split_to_vnodes: Option<usize>,
+    /// Since the second release.
+    pub copies: Option<u8>,
+    /// Since the second release.
+    pub copies_then: Option<u8>,
+    pub moves: Vec<PlannedMove>,
+    pub members: Vec<MemberShares>,
+    pub uneven_racks: Vec<String>,
+    /// Names the unreachable members without which the move cannot end, and the remedy. Nodes up to 0.4.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    /// Since the second release. A plan that changes nothing omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub can_lose: Option<FaultTolerance>,
+    /// Nodes up to 0.3.0 omit it.
+    #[serde(default)]
+    pub space: Vec<PlannedSpace>,
+}
+
+/// The verdict of [`PlannedSpace`] for which a change is refused.
+pub const LACKS_SPACE: &str = "lacks";
+pub const SPACE_REMEDY: &str = "Add a node (`rondo cluster replace` gives it the keys of a lost one), enlarge \
+    the disks or delete data first. With --even-if-full the change starts anyway, and pauses at the reserve.";
+
+/// The disk space that a change takes on one member.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct PlannedSpace {
+    pub name: String,
+    #[serde(deserialize_with = "nullable")]
+    pub needed_bytes: Option<u64>,
+    #[serde(deserialize_with = "nullable")]
+    pub free_bytes: Option<u64>,
+    #[serde(deserialize_with = "nullable")]
+    pub reserve_bytes: Option<u64>,
+    pub verdict: String,
+    pub text: String,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct PlannedMove {
+    #[serde(deserialize_with = "nullable")]
+    pub from: Option<String>,
+    pub to: String,
+    pub vnodes: u64,
+    pub bytes: u64,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct MemberShares {
+    pub name: String,
+    pub kept_vnodes: usize,
+    pub kept_vnodes_then: usize,
+    #[serde(deserialize_with = "nullable")]
+    pub kept_vnodes_wanted: Option<usize>,
+    pub owned_vnodes: usize,
+    pub owned_vnodes_then: usize,
+    /// `None` if the member has not reported it. Nodes up to 0.3.0 omit both.
+    pub stored_bytes: Option<u64>,
+    pub stored_bytes_then: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct RecoveryPlan {
+    pub lost: Vec<String>,
+    /// `None` unless the recovery was carried out.
+    #[serde(deserialize_with = "nullable")]
+    pub epoch: Option<u64>,
+    pub decided_by: String,
+    pub vnodes: usize,
+    pub vnodes_below_quorum: usize,
+    pub vnodes_without_copy: usize,
+    pub is_written_off: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct AdviceReport {
+    pub node: String,
+    pub advice: Advice,
+    pub core_share: f64,
+    pub disk_share: f64,
+    pub newcomer: NewNodeEstimate,
+    /// Since 0.3.0, like the next field.
+    #[serde(default)]
+    pub trends: Vec<MemberTrend>,
+    #[serde(default)]
+    pub unanswered: Vec<Unanswered>,
+}
+
+/// The use of a member over time.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct MemberTrend {
+    pub name: String,
+    pub observed_seconds: u64,
+    pub core_share: f64,
+    pub disk_share: f64,
+    #[serde(deserialize_with = "nullable")]
+    pub disk_full_in_seconds: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "lowercase")]
+pub enum Advice {
+    Add,
+    Stay,
+    Remove,
+}
+
+/// The estimated effect of one more node.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct NewNodeEstimate {
+    #[serde(deserialize_with = "nullable")]
+    pub rack: Option<String>,
+    pub core_share: f64,
+    pub disk_share: f64,
+    pub bytes: u64,
+    pub seconds: u64,
+    pub members: Vec<MemberShares>,
+}

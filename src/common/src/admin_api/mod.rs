@@ -1,0 +1,47 @@
+//! The requests and responses of the admin port, shared by the node and the commands.
+//! `docs/spec/admin-openapi.json` says what each field means.
+//!
+//! Each module has the [`Route`]s and types of one group of routes. Commands and nodes of different versions work
+//! together, so the response types follow these rules:
+//!
+//! | The field | Is declared as |
+//! |---|---|
+//! | is sent by every release | a plain type; an answer without it is an error |
+//! | is sent by every release, and may be `null` | `Option` with `deserialize_with = "nullable"` |
+//! | is missing in an earlier release | `Option` or `default`, with a comment that names the first release with it |
+//! | is unknown | nothing: it is ignored, and `--json` prints it |
+//!
+//! A word such as a state is a `String`, unless a command must understand it, because a later node may add words. The
+//! two releases that call themselves 0.1.0 are "the first release" and "the second release" here.
+//!
+//! A new route needs a [`Route`], a line in `admin::routes` and in `admin::rights`, an operation in the OpenAPI file,
+//! and a line in `tests::checks`.
+
+pub mod backups;
+pub mod cluster;
+pub mod damage;
+pub mod insight;
+pub mod jobs;
+pub mod keys;
+pub mod keyspaces;
+pub mod log_levels;
+pub mod move_report;
+pub mod overview;
+pub mod quotas;
+pub mod restart;
+pub mod ring;
+mod route;
+#[cfg(any(test, feature = "samples"))]
+pub mod samples;
+mod shown_key;
+pub mod space;
+#[cfg(any(test, feature = "samples"))]
+pub mod spec;
+pub mod standby;
+pub mod status;
+#[cfg(test)]
+mod tests;
+pub mod users;
+
+pub use route::{HttpRequest, Route, Text, decode, json_of, nullable};
+pub use shown_key::MayRead;

@@ -1,0 +1,109 @@
+//! `/admin/standby`: the role of the cluster among its sites, and the commands that change it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{HttpRequest, Route, nullable};
+use crate::limits::STANDBY_ORDER_WITHIN;
+
+const PATH: &str = "/admin/standby";
+const FEATURE: &str = "standbys";
+
+pub const SITE: Route<(), SiteReport> = Route::get(PATH).of_feature(FEATURE);
+pub const FOLLOW: Route<FollowOrder, SiteReport> =
+    command(|path, order| HttpRequest::post(path, &StandbyOrder::Follow(order)));
+pub const FENCE: Route<(), SiteReport> = command(|path, ()| HttpRequest::post(path, &StandbyOrder::Fence));
+pub const SWITCH: Route<SwitchOrder, SiteReport> =
+    command(|path, order| HttpRequest::post(path, &StandbyOrder::Switch(order)));
+pub const PROMOTE: Route<PromoteOrder, SiteReport> =
+    command(|path, order| HttpRequest::post(path, &StandbyOrder::Promote(order)));
+pub const FORGET: Route<String, SiteReport> =
+    command(|path, name| HttpRequest::post(path, &StandbyOrder::Forget { name }));
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
+pub enum StandbyOrder {
+    Follow(FollowOrder),
+    /// Makes a primary refuse writes, until it follows another cluster or is promoted.
+    Fence,
+    /// Begins a switch. The answer does not wait for its end.
+    Switch(SwitchOrder),
+    Promote(PromoteOrder),
+    /// `name` is the address or the cluster ID of a standby.
+    Forget {
+        name: String,
+    },
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub struct FollowOrder {
+    /// Client addresses of the primary.
+    pub addresses: Vec<String>,
+    /// `USER:PASSWORD` at the primary.
+    #[serde(default)]
+    pub login: Option<String>,
+    /// The primary's CA certificates as PEM.
+    #[serde(default)]
+    pub ca: Option<String>,
+    #[serde(default)]
+    pub keyspaces: Vec<String>,
+    #[serde(default)]
+    pub hold_seconds: Option<u32>,
+    #[serde(default)]
+    pub discard: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct SwitchOrder {
+    /// Where the former primary will reach this cluster; empty for the addresses that the members advertise.
+    #[serde(default)]
+    pub addresses: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct PromoteOrder {
+    #[serde(default)]
+    pub even_if_alive: bool,
+    #[serde(default)]
+    pub even_if_incomplete: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+pub struct SiteReport {
+    pub cluster_id: String,
+    /// `primary`, `paused`, `fenced`, `standby`, `switching` or `halted`.
+    pub role: String,
+    pub term: u16,
+    /// The client address of the node that answers.
+    pub address: String,
+    pub takes_writes: bool,
+    pub is_well: bool,
+    pub sentences: Vec<String>,
+    /// The link to the primary of a standby, or those to the standbys of a primary.
+    pub links: Vec<LinkReport>,
+    /// Set if this term began with a promotion. It is 0 if the first copy was incomplete.
+    #[serde(deserialize_with = "nullable")]
+    pub missing_from_unix_ms: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct LinkReport {
+    /// The other cluster.
+    pub cluster_id: String,
+    pub addresses: Vec<String>,
+    /// The standby has every write that was acknowledged before this time.
+    #[serde(deserialize_with = "nullable")]
+    pub as_of_unix_ms: Option<u64>,
+    /// Only the standby knows these two.
+    #[serde(deserialize_with = "nullable")]
+    pub copied_permille: Option<u16>,
+    #[serde(deserialize_with = "nullable")]
+    pub problem: Option<String>,
+    pub hold_seconds: u32,
+}
+
+const fn command<Q>(encode: fn(&'static str, Q) -> HttpRequest) -> Route<Q, SiteReport> {
+    Route::new(PATH, encode).of_feature(FEATURE).within(STANDBY_ORDER_WITHIN)
+}

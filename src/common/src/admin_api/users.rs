@@ -1,0 +1,132 @@
+//! `/admin/users` and `/admin/ca`: users, their rights, and the certificate authorities.
+
+use serde::{Deserialize, Serialize};
+
+use super::{HttpRequest, Route, Text, nullable};
+
+/// The HTTP path for user management. The node tracks which clients connect without a login, but ignores requests to
+/// this path.
+pub const USERS_PATH: &str = "/admin/users";
+
+pub const USERS: Route<(), UserList> = Route::get(USERS_PATH).of_feature(FEATURE);
+pub const CREATE_USER: Route<RightsOrder, CreatedUser> =
+    command(|path, order| HttpRequest::post(path, &UserOrder::Create(order)));
+pub const SET_USER: Route<RightsOrder, ChangedUser> =
+    command(|path, order| HttpRequest::post(path, &UserOrder::Set(order)));
+/// Answers with 409 and a [`NeededConfirmation`] if the request would disable anonymous access without `yes`.
+pub const REMOVE_USER: Route<RemovalOrder, ChangedUser> =
+    command(|path, order| HttpRequest::post(path, &UserOrder::Remove(order)));
+pub const RENEW_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserOrder::RenewCa));
+pub const ADD_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserOrder::AddCa));
+pub const RETIRE_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserOrder::RetireCa));
+pub const CA: Route<(), Text> = Route::get("/admin/ca").of_feature(FEATURE);
+
+const FEATURE: &str = "users";
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
+pub enum UserOrder {
+    /// Creates a user, and answers with the password.
+    Create(RightsOrder),
+    /// Replaces the rights of a user.
+    Set(RightsOrder),
+    /// Removes a user, or disables anonymous access.
+    Remove(RemovalOrder),
+    /// Performs the next step of a certificate authority (CA) rotation. If there is one CA, adds a second. If there are
+    /// two, removes the older one, so that the newer one signs certificates from then on.
+    RenewCa,
+    /// Adds a second certificate authority. The existing one continues to sign certificates. Does nothing if there are
+    /// already two.
+    AddCa,
+    /// Removes the older of the two certificate authorities. The newer one signs from then on.
+    RetireCa,
+}
+
+/// A request that names a user and gives the complete list of that user's access rights.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub struct RightsOrder {
+    pub name: String,
+    #[serde(default)]
+    pub admin: bool,
+    #[serde(default)]
+    pub monitor: bool,
+    /// Left out unless set, because versions up to 0.3.0 refuse the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
+    /// Keyspaces whose keys the user may read.
+    #[serde(default)]
+    pub read: Vec<String>,
+    /// Keyspaces whose keys the user may read and change.
+    #[serde(default)]
+    pub write: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct RemovalOrder {
+    pub name: String,
+    /// The confirmation that is required to disable anonymous access.
+    #[serde(default)]
+    pub yes: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct UserList {
+    pub anonymous: bool,
+    pub users: Vec<ListedUser>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct ListedUser {
+    pub name: String,
+    pub admin: bool,
+    pub monitor: bool,
+    /// Since 0.4.0, and only if it is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
+    pub read: Vec<String>,
+    pub write: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct CreatedUser {
+    pub name: String,
+    pub password: String,
+    /// Since 0.2.0.
+    pub is_first: Option<bool>,
+    pub epoch: u64,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct ChangedUser {
+    pub name: String,
+    pub epoch: u64,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct ChangedAuthorities {
+    pub authorities: usize,
+    pub epoch: u64,
+}
+
+/// The refusal to disable anonymous access without a confirmation.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct NeededConfirmation {
+    pub error: String,
+    pub needs: String,
+    pub anonymous: bool,
+    pub users: Vec<ListedUser>,
+    pub clients_without_login: Vec<AnonymousCount>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct AnonymousCount {
+    pub node: String,
+    #[serde(deserialize_with = "nullable")]
+    pub clients: Option<usize>,
+}
+
+const fn command<Q, A>(encode: fn(&'static str, Q) -> HttpRequest) -> Route<Q, A> {
+    Route::new(USERS_PATH, encode).of_feature(FEATURE)
+}

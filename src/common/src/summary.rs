@@ -1,0 +1,625 @@
+//! Summarises the state of the cluster in one sentence, with a remedy.
+//!
+//! The sentence names the worst problem and counts the others, which follow it in a list. `rondo status`, `/status` and the admin web page all
+//! show the same sentence.
+//!
+//! This module does no I/O: the caller provides what the nodes have reported.
+
+mod clocks;
+
+use std::time::Duration;
+
+use rondo_protocol::limits::DISK_SLOW_LAG;
+use rondo_protocol::node::NodeId;
+use rondo_protocol::trouble::Trouble;
+use rondo_protocol::verdict::{MemberReport, Verdict};
+use rondo_protocol::wire::ClockReport;
+use serde::{Deserialize, Serialize};
+
+use crate::admin_api::move_report::MoveReport;
+
+/// Maximum number of node names listed in the summary. A longer list is shortened to its first name and a count.
+const NAMES_MAX: usize = 4;
+
+const BLOCKED_MOVE_HINT: &str = " Keys are moving: `rondo cluster status` says whether that can end.";
+
+const PARTITION_REMEDY: &str =
+    "Check the network and the firewall between their peer ports, and do not restart any node meanwhile.";
+
+const MOVE_REMEDY: &str =
+    "Requests are served. Wait, and restart no node meanwhile; `rondo cluster abort` stops the move.";
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Summary {
+    /// True if the cluster is healthy: no operator action is needed, and nothing is pending.
+    pub is_well: bool,
+    /// A sentence that describes the worst problem, and counts the others.
+    pub text: String,
+    /// The remedy for the worst problem; `None` if the cluster is healthy.
+    #[serde(deserialize_with = "crate::admin_api::nullable")]
+    pub remedy: Option<String>,
+    /// `None` unless keys move. Nodes up to 0.3.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moving: Option<MoveReport>,
+    /// True if a move is all that is pending.
+    #[serde(default)]
+    pub is_only_moving: bool,
+    /// The further problems, the worst first. Nodes up to 0.3.0 omit them.
+    #[serde(default)]
+    pub others: Vec<Problem>,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Problem {
+    pub text: String,
+    pub remedy: String,
+}
+
+/// A member of the cluster with its status report. The report is `None` if the member does not answer.
+#[derive(Clone, Debug)]
+pub struct Member<'a> {
+    pub id: NodeId,
+    pub name: &'a str,
+    pub report: Option<MemberReport>,
+    /// `None` if the member has not reported on its clock.
+    pub clock: Option<ClockReport>,
+}
+
+/// The information about the hash ring that goes into the cluster's health summary.
+#[derive(Clone, Debug, Default)]
+pub struct RingFacts<'a> {
+    /// The names of the members that own no part of the ring, and therefore store no data.
+    pub keyless: Vec<&'a str>,
+    /// The number of virtual nodes that may lack a quorum: at most half of their replicas are known to be reachable.
+    pub vnodes_below_quorum: usize,
+    pub moving: Option<MoveReport>,
+}
+
+impl Summary {
+    /// Summarises the reports of all `members` of a cluster.
+    pub fn of(members: &[Member<'_>], ring: RingFacts<'_>) -> Summary {
+        let reports: Vec<_> = members.iter().map(|member| (member.id, member.report.clone())).collect();
+        let Verdict { mut troubles, partitions, keeps_quorum } = Verdict::of(&reports);
+        let names = |ids: &[NodeId]| {
+            Names(members.iter().filter(|member| ids.contains(&member.id)).map(|member| member.name).collect())
+        };
+        let time_left = members.iter().flat_map(|member| &member.report).map(|report| report.sync.time_left).max();
+        let absent = names(troubles.get(&Trouble::OutOfReach).map_or(&[], Vec::as_slice));
+        let mut partition = partitions.first().map(|(from, to)| {
+            let more = if 1 < partitions.len() { ", and links between other nodes are down too" } else { "" };
+            format!("{} cannot reach {}{more}", names(&[*from]).list(), names(to).list())
+        });
+        let facts = Facts { members, absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
+        let lost = troubles.remove(&Trouble::DataLost);
+        let mut said = Vec::from_iter(lost.map(|ids| describe(Trouble::DataLost, &names(&ids), &facts)));
+        let apart = troubles.get(&Trouble::ClockApart).cloned().unwrap_or_default();
+        // A clock that is behind also finds its own timestamps in the future. That is one problem.
+        troubles.entry(Trouble::ClockAhead).or_default().retain(|id| !apart.contains(id));
+        if ring.moving.is_some() {
+            // In a move, each receiver has pulls left. It is behind only if it has also lost data.
+            let is_wounded = |(_, report): &&(NodeId, Option<MemberReport>)| {
+                report.as_ref().is_some_and(|report| 0 < report.sync.wounded_vnodes)
+            };
+            let wounded: Vec<NodeId> = reports.iter().filter(is_wounded).map(|(id, _)| *id).collect();
+            troubles.entry(Trouble::Behind).or_default().retain(|id| wounded.contains(id));
+        }
+        troubles.retain(|_, ids| !ids.is_empty());
+        let (failing, throttled) = (troubles.remove(&Trouble::RequestsFail), troubles.remove(&Trouble::Throttled));
+        let mut refusing = troubles.remove(&Trouble::NoQuorum);
+        // A member does not count replicas with a far clock, so a wrong clock is the cause to name.
+        if ring.vnodes_below_quorum == 0 && refusing.is_some() {
+            let wrong = troubles.remove(&Trouble::ClockApart);
+            let cause = wrong.map(|ids| describe(Trouble::ClockApart, &names(&ids), &facts));
+            if let Some(cause) = cause.or_else(|| clocks::spread(members)) {
+                said.push(cause);
+                refusing = None;
+            }
+        }
+        if 0 < ring.vnodes_below_quorum || refusing.is_some() {
+            let what = match ring.vnodes_below_quorum {
+                0 => format!("Some keys have no quorum at {}", names(&refusing.unwrap_or_default()).list()),
+                vnodes => format!("{vnodes} virtual nodes have no quorum"),
+            };
+            let is_counted = 0 < ring.vnodes_below_quorum;
+            said.push(no_quorum(&what, is_counted, &absent, partition.take()));
+            // Do not report the unreachable nodes separately: the message about the lost quorum already names them.
+            troubles.remove(&Trouble::OutOfReach);
+        }
+        // These keep replicas from catching up, so they are named first.
+        let causes = [
+            Trouble::FutureVersions,
+            Trouble::MovePaused,
+            Trouble::RepairUnanswered,
+            Trouble::RepairNotStored,
+            Trouble::ObjectsRefused,
+        ];
+        let mut troubles = Vec::from_iter(troubles);
+        troubles.sort_by_key(|(trouble, _)| match causes.contains(trouble) {
+            true => (Trouble::Behind, 0),
+            false => (*trouble, 1),
+        });
+        for (trouble, ids) in troubles {
+            if Trouble::OutOfReach < trouble {
+                said.extend(partition.take().map(describe_partition));
+            }
+            said.push(describe(trouble, &names(&ids), &facts));
+        }
+        said.extend(partition.map(describe_partition));
+        // Any other problem explains failed requests.
+        said.extend(
+            failing.filter(|_| said.is_empty()).map(|ids| describe(Trouble::RequestsFail, &names(&ids), &facts)),
+        );
+        let count = match said.len() {
+            0 | 1 => String::new(),
+            2 => " There is 1 other problem.".to_owned(),
+            all => format!(" There are {} other problems.", all - 1),
+        };
+        let (is_fine, moving, mut said) = (said.is_empty(), ring.moving, said.into_iter());
+        // A quota that does its work needs no operator, so it does not count as a problem.
+        let mut throttled = throttled.map(|ids| describe(Trouble::Throttled, &names(&ids), &facts));
+        let (text, remedy) = match (said.next(), moving) {
+            (Some((text, remedy)), Some(_)) if !absent.0.is_empty() => {
+                (text + &count, Some(remedy + BLOCKED_MOVE_HINT))
+            }
+            (Some((text, remedy)), _) => (text + &count, Some(remedy)),
+            (None, Some(moving)) => (format!("Keys are moving: {}.", moving.in_words()), Some(MOVE_REMEDY.to_owned())),
+            (None, None) => match throttled.take() {
+                Some((text, remedy)) => (format!("The nodes are healthy. {text} {remedy}"), None),
+                None => (all_is_well(members.len(), ring.keyless), None),
+            },
+        };
+        let others = said.chain(throttled).map(|(text, remedy)| Problem { text, remedy }).collect();
+        Summary { is_well: remedy.is_none(), text, remedy, moving, is_only_moving: is_fine && moving.is_some(), others }
+    }
+}
+
+/// The cluster-wide context for describing a health problem.
+struct Facts<'a> {
+    members: &'a [Member<'a>],
+    absent: &'a Names<'a>,
+    /// The estimated time until every member is in sync with the other replicas of its keys; zero if unknown.
+    time_left: Duration,
+    keeps_quorum: bool,
+}
+
+fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
+    let note = match keyless.len() {
+        0 => String::new(),
+        // An operator may want a node to store no data, so mention it without counting it as a problem.
+        _ => format!(" No keys are stored on {}: run `rondo cluster add` to rebalance.", Names(keyless).list()),
+    };
+    match nodes {
+        0 | 1 => "All is well: the node is up and no data is missing.".to_owned(),
+        nodes => format!("All is well: {nodes} nodes answer and are in sync.{note}"),
+    }
+}
+
+/// Returns a message about a lost quorum, and the remedy. `is_counted` is true if specific virtual nodes of the current
+/// ring are known to lack a quorum.
+fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option<String>) -> (String, String) {
+    let what = format!("{what}, and requests for {} are refused", if is_counted { "their keys" } else { "them" });
+    let start = format!("Start {} again.", absent.list());
+    match partition {
+        Some(partition) if absent.0.is_empty() => (format!("{what}: {partition}."), PARTITION_REMEDY.to_owned()),
+        Some(partition) => (format!("{what}: {} unreachable, and {partition}.", absent.are()), start),
+        None if absent.0.is_empty() => (
+            format!("{what}: too many replicas are missing data."),
+            "Wait until they are repaired from the other replicas.".into(),
+        ),
+        None if is_counted => (format!("{what}: {} unreachable.", absent.are()), start),
+        None => (
+            format!("{what}: {} unreachable, and other replicas are leaving or lack data.", absent.are()),
+            format!("{start} If keys are moving between nodes, `rondo cluster abort` cancels the move."),
+        ),
+    }
+}
+
+fn describe_partition(partition: String) -> (String, String) {
+    (format!("{partition}."), PARTITION_REMEDY.to_owned())
+}
+
+/// Returns a message about the health problem `trouble`, and its remedy. `names` lists the affected members.
+fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, String) {
+    let Facts { members, absent, time_left, keeps_quorum } = *facts;
+    let affected = members.iter().filter(|member| names.0.contains(&member.name));
+    let clock_reports: Vec<ClockReport> = affected.filter_map(|member| member.clock).collect();
+    let list = names.list();
+    let (text, remedy) = match trouble {
+        Trouble::ShardSilent => (
+            format!("A shard of {list} is not responding."),
+            "Check the load and the disk of that machine; if the shard stays unresponsive, the node exits and \
+             must be restarted."
+                .into(),
+        ),
+        Trouble::DataLost => (
+            format!("{list} lost data that no other node has: the affected keys cannot be read or listed."),
+            "`rondo damage list --data DIR` there shows what is missing. Stop that node, run `rondo damage accept \
+             --data DIR` and start it again; then restore the keys from a backup."
+                .into(),
+        ),
+        Trouble::LossWaits => (
+            format!("{list} lost data that may exist on {}, which cannot be reached.", absent.list()),
+            format!(
+                "Start {} again. Only if that is impossible, run `rondo damage accept --admin ADDR`, with the \
+                 address of {list}.",
+                absent.list()
+            ),
+        ),
+        Trouble::DiskFailing => (
+            format!("The disk of {list} is failing, and writes are refused there."),
+            "Check the kernel log there, and repair, replace or remount the disk; no restart is needed.".into(),
+        ),
+        Trouble::DiskStalled => (
+            format!("The disk of {list} is not responding, and writes are refused there."),
+            "Find out what is blocking the disk (check the kernel log and the underlying storage); no restart is \
+             needed.".into(),
+        ),
+        Trouble::DiskFull => (
+            format!("The disk of {list} is full and accepts only deletes."),
+            "Delete data, or enlarge the disk; no restart is needed.".into(),
+        ),
+        Trouble::ClockApart => clocks::apart(names, &clock_reports),
+        Trouble::ClockAhead => clocks::ahead(names, &clock_reports),
+        Trouble::FutureVersions => (
+            format!("A clock that was ahead has left versions from the future on {list}: their keys refuse writes, and \
+                 replicas that lack them do not get in sync."),
+            "Wait until that time has come. If only one node has them, start it with an empty data directory instead, \
+             which discards those writes and any that reached no other replica."
+                .into(),
+        ),
+        Trouble::StoreDown => (
+            format!("The storage engine of {list} is down and being reopened."),
+            "Wait; if this persists, `rondo status --admin ADDR` of that node shows why.".into(),
+        ),
+        Trouble::OutOfReach => (
+            format!("{} unreachable{}.", names.are(), if keeps_quorum { "; all keys keep their quorum" } else { "" }),
+            format!("Start {list} again, or find out why there is no response."),
+        ),
+        Trouble::Stopping => (
+            format!("{} stopping.", names.are()),
+            "Wait for the shutdown to finish, then start the node again.".into(),
+        ),
+        Trouble::NonVoting => (
+            format!(
+                "{} still receiving data and {} no vote in the quorums of register keyspaces yet.",
+                names.are(),
+                if names.0.len() == 1 { "has" } else { "have" }
+            ),
+            "Wait, and do not restart any other node meanwhile.".into(),
+        ),
+        Trouble::MergeBacklog => (
+            format!("Compaction on {list} is far behind, and writes are slowed down."),
+            "This resolves itself after a bulk load, an upgrade or a change of the shard count. If it persists, free \
+             disk space, write less, or add nodes."
+                .into(),
+        ),
+        Trouble::RewritePaused => (
+            format!("Decompression of stored values is paused on {list}, because it would leave too little disk space \
+                 for puts."),
+            "Requests are served. Delete data, enlarge the disk or add nodes, and it continues by itself; or turn the \
+             compression of that keyspace on again."
+                .into(),
+        ),
+        Trouble::MovePaused => (
+            format!("The move of keys to {list} is paused, because it would leave too little disk space for puts."),
+            "Requests are served. Delete data or enlarge the disk, and it continues by itself. Or cancel it with `rondo \
+             cluster abort`, and add nodes."
+                .into(),
+        ),
+        Trouble::RepairUnanswered => (
+            format!("Repair on {list} has made no progress for a minute: a reachable replica does not answer its requests, \
+                 or refuses them."),
+            "The log of that node names the replica. Check its disk and the link to it, and upgrade it if it runs 0.4.0 or \
+             earlier. Repair continues by itself where it has stopped."
+                .into(),
+        ),
+        Trouble::RepairNotStored => (
+            format!("Repair on {list} has made no progress for a minute: the fetched data cannot be stored there."),
+            "Check the free space, the disk and the load of that node. Repair continues by itself where it has stopped."
+                .into(),
+        ),
+        Trouble::ObjectsRefused => (
+            format!("Repair on {list} has fetched all but some keys, which are refused there: their time is in the future, \
+                 or they would have too many siblings."),
+            "Other keys are not affected, but sweeps and moves wait. Correct the clock that is wrong, or merge the \
+             siblings of the keys that `rondo bigkeys` lists."
+                .into(),
+        ),
+        Trouble::HintsOverdue => (
+            format!("Writes that were kept as hints on {list} have not reached a reachable replica within 30 s."),
+            "Gets may not find these writes yet. If no other line names the cause, check the disks of the replicas and \
+             `repair-mib-per-second`. Do not restart that node with an empty data directory."
+                .into(),
+        ),
+        Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),
+        Trouble::DiskSlow => (
+            format!("The disk of {list} is slow: its writes take {DISK_SLOW_LAG:?} or longer."),
+            "Requests that need that replica are slow too. Check the disk and what else uses it, and do not restart \
+             any other node meanwhile."
+                .into(),
+        ),
+        Trouble::ScriptsStuck => (
+            format!("The script thread of {list} is stuck: scripts of Redis clients are refused there."),
+            "Other commands work. If this persists, restart that node, and report the script that was running.".into(),
+        ),
+        Trouble::CertificateExpired => (
+            format!("The certificate of {list} has expired: clients cannot connect there over TLS."),
+            "Renew the files in `tls-cert` and `tls-key` there, then `systemctl reload rondo` or SIGHUP.".into(),
+        ),
+        Trouble::ClusterKeyApart => (
+            format!("The cluster key of {list} is unknown to other members: restoring a backup needs several cluster \
+                 keys, and a node that loses its disk may be unable to rejoin."),
+            "List all keys in every node's `cluster-key-file`, the new key first, and restart the nodes one at a time. \
+             Then remove the old key.".into(),
+        ),
+        Trouble::KeyspaceFull => (
+            format!("A keyspace has reached its quota, and puts to it are refused at {list}."),
+            "`rondo quota list` names it. Delete keys, or raise the limit with `rondo quota set`.".into(),
+        ),
+        Trouble::RequestsFail => (
+            format!("Requests fail at {list}."),
+            "`rondo slow` names the likeliest cause, and `rondo clients` the users who are refused.".into(),
+        ),
+        Trouble::Throttled => (
+            format!("A quota or a suspension delays or refuses requests at {list}."),
+            "`rondo slow` names the user.".into(),
+        ),
+        Trouble::Unknown => (
+            format!("{list} reports a problem that this version of rondo does not know."),
+            "Run `rondo status --admin ADDR` for that node, with the rondo version that runs there.".into(),
+        ),
+        Trouble::Behind => {
+            let time = match time_left.as_secs() {
+                _ if time_left.is_zero() => String::new(),
+                seconds => format!(", done in about {} s", seconds + 1),
+            };
+            let text = format!("{} catching up with the other replicas{time}.", names.are());
+            (text, "Wait, and do not restart any other node meanwhile.".into())
+        }
+    };
+    (text, remedy)
+}
+
+/// A list of node names, to be formatted as part of a sentence.
+struct Names<'a>(Vec<&'a str>);
+
+impl Names<'_> {
+    fn list(&self) -> String {
+        match self.0.as_slice() {
+            [] => "another node".to_owned(),
+            [name] => (*name).to_owned(),
+            [names @ .., last] if names.len() < NAMES_MAX => format!("{} and {last}", names.join(", ")),
+            [first, others @ ..] => format!("{first} and {} other nodes", others.len()),
+        }
+    }
+
+    fn are(&self) -> String {
+        format!("{} {}", self.list(), if self.0.len() == 1 { "is" } else { "are" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rondo_protocol::wire::SyncState;
+
+    const IN_SYNC: SyncState =
+        SyncState { wounded_vnodes: 0, comparisons_left: 0, comparisons: 9, time_left: Duration::ZERO };
+    const WELL: &[Trouble] = &[];
+
+    fn check<const N: usize>(nodes: [(&[Trouble], SyncState); N], below_quorum: usize, text: &str, remedy: &str) {
+        let names = ["n1", "n2", "n3", "n4", "n5", "n6"];
+        let member = |(name, (troubles, sync)): (&'static str, (&[Trouble], SyncState))| {
+            let report = MemberReport { troubles: troubles.iter().copied().collect(), sync, unreachable: Vec::new() };
+            Member {
+                id: NodeId::of_name(name),
+                name,
+                report: (troubles != [Trouble::OutOfReach]).then_some(report),
+                clock: None,
+            }
+        };
+        let nodes: Vec<Member<'_>> = names.into_iter().zip(nodes).map(member).collect();
+        let keyless = nodes.get(3).map(|node| node.name).into_iter().filter(|_| nodes.len() == 4).collect();
+        let ring = RingFacts { keyless, vnodes_below_quorum: below_quorum, moving: None };
+        let Summary { is_well, text: found, remedy: to_do, .. } = Summary::of(&nodes, ring);
+        assert_eq!((found.as_str(), is_well), (text, remedy.is_empty()));
+        let to_do = to_do.unwrap_or_default();
+        assert!(to_do.starts_with(remedy), "{to_do}");
+    }
+
+    /// Checks the summary for two healthy nodes and one with this trouble.
+    fn check_one(trouble: Trouble, text: &str, remedy: &str) {
+        check([(WELL, IN_SYNC), (&[trouble], IN_SYNC), (WELL, IN_SYNC)], 0, text, remedy);
+    }
+
+    #[test]
+    fn when_all_is_well_there_is_nothing_to_do() {
+        check([(WELL, IN_SYNC)], 0, "All is well: the node is up and no data is missing.", "");
+        check([(WELL, IN_SYNC); 3], 0, "All is well: 3 nodes answer and are in sync.", "");
+        let text = "All is well: 4 nodes answer and are in sync. No keys are stored on n4: run `rondo cluster add` to rebalance.";
+        check([(WELL, IN_SYNC); 4], 0, text, "");
+    }
+
+    #[test]
+    fn a_move_is_no_fault_and_hides_none() {
+        let summary = |troubles: &[Trouble], wounded_vnodes| {
+            let sync = SyncState { comparisons_left: 9, wounded_vnodes, ..IN_SYNC };
+            let report = MemberReport { troubles: troubles.iter().copied().collect(), sync, unreachable: Vec::new() };
+            let member = Member { id: NodeId::of_name("n4"), name: "n4", report: Some(report), clock: None };
+            let moving = Some(MoveReport { done_percent: 34, seconds_left: Some(300) });
+            let summary = Summary::of(&[member], RingFacts { keyless: vec!["n4"], vnodes_below_quorum: 0, moving });
+            assert_eq!((summary.is_well, summary.moving), (false, moving));
+            (summary.text, summary.is_only_moving)
+        };
+        assert_eq!(summary(WELL, 0), ("Keys are moving: 34 % done, about 5 minutes left.".to_owned(), true));
+        assert_eq!(summary(WELL, 3), ("n4 is catching up with the other replicas.".to_owned(), false));
+        assert!(!summary(&[Trouble::DiskFull], 0).1);
+    }
+
+    #[test]
+    fn each_trouble_has_a_sentence_and_a_remedy() {
+        use Trouble::*;
+        check_one(ShardSilent, "A shard of n2 is not responding.", "Check the load");
+        check_one(DiskFailing, "The disk of n2 is failing, and writes are refused there.", "Check the kernel log");
+        check_one(
+            DiskStalled,
+            "The disk of n2 is not responding, and writes are refused there.",
+            "Find out what is blocking the disk",
+        );
+        check_one(DiskFull, "The disk of n2 is full and accepts only deletes.", "Delete data");
+        let clock = "The clock of n2 differs from the other nodes by more than 500ms, and writes are refused there.";
+        check_one(ClockApart, clock, "Repair the time synchronisation");
+        check_one(
+            ClockAhead,
+            "A clock was ahead and has left timestamps in the future on n2: writes are refused there until the clock \
+             reaches its earlier time again.",
+            "Wait for",
+        );
+        check_one(
+            NonVoting,
+            "n2 is still receiving data and has no vote in the quorums of register keyspaces yet.",
+            "Wait, and do not restart any other",
+        );
+        check_one(
+            Unknown,
+            "n2 reports a problem that this version of rondo does not know.",
+            "Run `rondo status --admin ADDR` for that node",
+        );
+        check_one(StoreDown, "The storage engine of n2 is down and being reopened.", "Wait; if this persists");
+        check_one(OutOfReach, "n2 is unreachable; all keys keep their quorum.", "Start n2 again");
+        check_one(Stopping, "n2 is stopping.", "Wait for the shutdown to finish, then start the node again");
+    }
+
+    #[test]
+    fn a_node_that_catches_up_says_when_it_is_done_if_it_knows() {
+        let behind = SyncState { comparisons_left: 3, time_left: Duration::from_millis(4200), ..IN_SYNC };
+        let (text, remedy) =
+            ("n1 is catching up with the other replicas, done in about 5 s.", "Wait, and do not restart any other");
+        check([(WELL, behind), (WELL, IN_SYNC)], 0, text, remedy);
+        let filled = SyncState { wounded_vnodes: 3, ..IN_SYNC };
+        check([(WELL, filled), (WELL, filled)], 0, "n1 and n2 are catching up with the other replicas.", remedy);
+    }
+
+    #[test]
+    fn without_a_quorum_it_is_said_who_is_missing() {
+        let away = (&[Trouble::OutOfReach][..], SyncState::default());
+        let what = "1024 virtual nodes have no quorum, and requests for their keys are refused";
+        check(
+            [(WELL, IN_SYNC), away, away],
+            1024,
+            &format!("{what}: n2 and n3 are unreachable."),
+            "Start n2 and n3 again.",
+        );
+        let filled = SyncState { wounded_vnodes: 1024, ..IN_SYNC };
+        let text = format!("{what}: too many replicas are missing data. There is 1 other problem.");
+        check([(WELL, filled); 3], 1024, &text, "Wait until they are repaired");
+    }
+
+    #[test]
+    fn a_quorum_that_only_the_members_know_to_be_missing_is_named_with_its_cause() {
+        let (refusing, away) = ((&[Trouble::NoQuorum][..], IN_SYNC), (&[Trouble::OutOfReach][..], IN_SYNC));
+        let text = "Some keys have no quorum at n1 and n3, and requests for them are refused: n2 is unreachable, and other \
+                    replicas are leaving or lack data.";
+        check([refusing, away, refusing], 0, text, "Start n2 again. If keys are moving");
+        let stopping = (&[Trouble::Stopping][..], IN_SYNC);
+        check([(WELL, IN_SYNC), away, stopping], 0, "n2 is unreachable. There is 1 other problem.", "Start n2");
+    }
+
+    /// Returns the sentence and the remedy for three members with these troubles and clocks.
+    fn of_clocks(nodes: [(&[Trouble], ClockReport); 3]) -> String {
+        let member = |(name, (troubles, clock)): (&'static str, (&[Trouble], ClockReport))| {
+            let report = MemberReport { troubles: troubles.iter().copied().collect(), ..MemberReport::default() };
+            Member { id: NodeId::of_name(name), name, report: Some(report), clock: Some(clock) }
+        };
+        let members: Vec<Member<'_>> = ["n1", "n2", "n3"].into_iter().zip(nodes).map(member).collect();
+        let summary = Summary::of(&members, RingFacts::default());
+        format!("{} {}", summary.text, summary.remedy.unwrap_or_default())
+    }
+
+    #[test]
+    fn a_wrong_clock_is_named_as_the_cause_of_a_missing_quorum() {
+        use Trouble::*;
+        let off = |ahead_millis| ClockReport { ahead_millis, ..ClockReport::default() };
+        for (millis, how) in
+            [(-4000, "4.0 s behind"), (7_200_000, "2 hours ahead of"), (i32::MIN, "more than 24 days behind")]
+        {
+            let said = of_clocks([(&[ClockApart, ClockAhead, NoQuorum], off(millis)), (WELL, off(0)), (WELL, off(0))]);
+            let expected = format!("The clock of n1 is {how} the other nodes, and writes are refused there. Repair");
+            assert!(said.starts_with(&expected), "{said}");
+        }
+        let said = of_clocks([(&[NoQuorum], off(-300)), (WELL, off(0)), (&[NoQuorum], off(300))]);
+        assert!(
+            said.starts_with("The clock of n3 is 0.6 s ahead of n1, so some keys have no quorum. Repair"),
+            "{said}"
+        );
+    }
+
+    #[test]
+    fn each_kind_of_time_in_the_future_is_named_with_its_end_and_its_remedy() {
+        for ([used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds], end, remedy) in [
+            ([7100, 0, 0], "refused there for 118 minutes", "rewind-clock = true"),
+            ([0, 31_536_000, 0], "the last sweep 365 days into the future", "correct the sweep"),
+            ([0, 20_000, 10_800], "for at least 3 hours", "rondo export"),
+        ] {
+            let clock = ClockReport { ahead_millis: 0, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds };
+            let said = of_clocks([(&[Trouble::ClockAhead], clock); 3]);
+            assert!(said.contains("on n1, n2 and n3") && said.contains(end) && said.contains(remedy), "{said}");
+        }
+    }
+
+    #[test]
+    fn versions_from_the_future_are_named_before_the_replicas_that_wait_for_them() {
+        let behind = (WELL, SyncState { comparisons_left: 1, ..IN_SYNC });
+        let text = "A clock that was ahead has left versions from the future on n1: their keys refuse writes, and \
+                    replicas that lack them do not get in sync. There is 1 other problem.";
+        check([(&[Trouble::FutureVersions], IN_SYNC), behind, behind], 0, text, "Wait until that time");
+    }
+
+    #[test]
+    fn members_that_cannot_reach_each_other_are_named() {
+        let member = |name, unreachable: &[&str]| {
+            let unreachable = unreachable.iter().map(|name| NodeId::of_name(name)).collect();
+            Member {
+                id: NodeId::of_name(name),
+                name,
+                report: Some(MemberReport { unreachable, ..Default::default() }),
+                clock: None,
+            }
+        };
+        let members = [member("n1", &["n2"]), member("n2", &[]), member("n3", &[])];
+        let summary = Summary::of(&members, RingFacts::default());
+        assert_eq!((summary.text.as_str(), summary.is_well), ("n1 cannot reach n2.", false));
+        let summary = Summary::of(&members, RingFacts { vnodes_below_quorum: 7, ..RingFacts::default() });
+        assert!(summary.text.ends_with("refused: n1 cannot reach n2."), "{summary:?}");
+    }
+
+    #[test]
+    fn what_was_lost_waits_for_the_node_that_may_have_it() {
+        let waits = (&[Trouble::LossWaits][..], SyncState { wounded_vnodes: 7, ..IN_SYNC });
+        let text = "n1 lost data that may exist on n3, which cannot be reached. There are 2 other problems.";
+        let away = (&[Trouble::OutOfReach][..], SyncState::default());
+        check(
+            [waits, (WELL, IN_SYNC), away],
+            0,
+            text,
+            "Start n3 again. Only if that is impossible, run `rondo damage accept",
+        );
+    }
+
+    #[test]
+    fn a_loss_that_no_replica_can_repair_is_named_before_all_other_problems() {
+        let text = "n1 lost data that no other node has: the affected keys cannot be read or listed.";
+        check([(&[Trouble::DataLost], IN_SYNC)], 0, text, "`rondo damage list --data DIR`");
+        let both = [(&[Trouble::DataLost][..], IN_SYNC), (&[Trouble::ShardSilent][..], IN_SYNC)];
+        check(both, 0, &format!("{text} There is 1 other problem."), "`rondo damage list --data DIR`");
+    }
+
+    #[test]
+    fn of_several_troubles_the_worst_is_named_and_the_others_are_counted() {
+        use Trouble::*;
+        let text = "The disk of n2 is full and accepts only deletes. There is 1 other problem.";
+        check([(&[ClockApart], IN_SYNC), (&[DiskFull], IN_SYNC)], 0, text, "Delete data");
+        let away = (&[OutOfReach][..], IN_SYNC);
+        check([away; 6], 0, "n1 and 5 other nodes are unreachable; all keys keep their quorum.", "Start n1");
+    }
+}

@@ -1,7 +1,0 @@
-//! The version of this program, and the commit that it was built from.
-
-pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The abbreviated hash of the commit that this program was built from, or `unknown`. It is set by `build.rs`.
-pub(crate) const COMMIT: &str = env!("RONDO_REVISION");
-/// The version with the commit hash appended as semver build metadata: `VERSION+COMMIT`.
-pub(crate) const WITH_COMMIT: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("RONDO_REVISION"));
