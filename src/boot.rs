@@ -43,7 +43,7 @@ use crate::standby::StandbyHost;
 use crate::supervisor::{self, Lifecycle, LifecycleStage};
 
 /// Runs a node until a signal ends it.
-pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
+pub fn serve(flags: &ServeFlags) -> Outcome {
     let settings = Settings::load(flags)?;
     if flags.print_config {
         let settings = toml::to_string(&settings.keys).expect("they are plain values");

@@ -1,12 +1,12 @@
-//! Limits for the parts of the process outside the shards, each with its unit and reason. Those that the
+//! Limits for the parts of the server outside the shards, each with its unit and reason. Those that the
 //! commands need too are in [`rondo_common::limits`].
 
 use std::time::Duration;
 
 pub(crate) use rondo_common::limits::{
-    ADMIN_PORT, BATCH_OPERATIONS_AT_ONCE, CALL_WITHIN, CLIENT_PORT, DIAGNOSED_SECONDS, FORECAST_SAMPLES_MIN,
-    HTTP_WITHIN, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX, LINK_CONNECT_WITHIN, ORDER_BYTES_MAX, REDIS_PORT, REST_PORT,
-    RESTART_ORDER_WITHIN, SCRUB_SHARE_PERCENT, SITE_CHANGE_WITHIN, TREND_INTERVAL,
+    BATCH_OPERATIONS_AT_ONCE, CALL_WITHIN, CLIENT_PORT, DIAGNOSED_SECONDS, FORECAST_SAMPLES_MIN, HTTP_WITHIN,
+    JOB_LOOK_INTERVAL, JOB_SILENCE_MAX, LINK_CONNECT_WITHIN, ORDER_BYTES_MAX, REST_PORT, RESTART_ORDER_WITHIN,
+    SCRUB_SHARE_PERCENT, SITE_CHANGE_WITHIN, TREND_INTERVAL,
 };
 use rondo_protocol::cluster::pending_connections::PendingLimits;
 use rondo_shards::HTTP_BYTES_MAX;
@@ -24,8 +24,6 @@ pub(crate) const TICK_AGE_ABORT: Duration = Duration::from_secs(10);
 pub(crate) const FAILURE_GRACE: Duration = Duration::from_millis(500);
 /// How often the supervisor thread checks that the shards are responsive. It learns of a failure at once.
 pub(crate) const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(400);
-/// How often `rondo dev` checks whether one of its nodes has ended.
-pub(crate) const DEV_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Listen backlog of an HTTP port: connections that the kernel queues while the port's thread is busy.
 pub(crate) const HTTP_BACKLOG: i32 = 1024;
@@ -56,8 +54,6 @@ pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of samples in a node's load history, which covers five minutes.
 pub(crate) const HISTORY_SAMPLES_MAX: usize = 150;
 pub(crate) const EVENTS_KEPT: usize = 50;
-/// Refresh interval of `rondo top`.
-pub(crate) const TOP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Idle timeout of a REST connection, which also limits how long a request's headers may take to arrive. It is longer
 /// than the typical client's idle timeout of one minute.
@@ -161,10 +157,6 @@ pub(crate) const API_WATCH_READ_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) const API_WATCH_NEED_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of the form that starts a REST watch, in bytes. It fits the largest list of keys, fully percent-encoded.
 pub(crate) const REST_WATCH_FORM_BYTES_MAX: usize = 800 * 1024;
-/// How long `rondo watch` waits after a stop signal until the reader of its output has taken the current line.
-pub(crate) const WATCH_LINE_TAKEN_WITHIN: Duration = Duration::from_secs(10);
-/// The lease of the lock with which a restore or an import raises the counter of fencing tokens.
-pub(crate) const FENCE_RAISE_LEASE: Duration = Duration::from_secs(10);
 /// The longest wait of a long poll.
 pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Maximum size of a gRPC request that starts a watch, in bytes. It fits the largest allowed list of keys, including
@@ -204,23 +196,9 @@ pub(crate) const REST_BATCH_READS_AT_ONCE: usize = 16;
 /// Once the response to a REST batch has reached this size in bytes, the batch starts no further reads.
 pub(crate) const REST_BATCH_ANSWER_BYTES: usize = 8 * 1024 * 1024;
 
-/// Maximum number of nodes that `rondo dev` starts. Their ports are 10 apart, and they all run on one machine.
-pub(crate) const DEV_NODES_MAX: u16 = 16;
-/// How long `rondo dev` waits until all nodes are ready.
-pub(crate) const DEV_READY_WITHIN: Duration = Duration::from_secs(60);
 /// The time that a stopping node asks of systemd beyond `unready-seconds` and `drain-seconds`. It covers the wait for
 /// the shards, which make their last writes durable.
 pub(crate) const STOP_AFTER_DRAIN_MAX: Duration = Duration::from_secs(30);
-/// How long `rondo dev` waits for its nodes to stop. It is their timeout for draining requests, plus a margin.
-pub(crate) const DEV_STOP_WITHIN: Duration = Duration::from_secs(30);
-/// Longest answer read from an admin port, in bytes.
-pub(crate) const HTTP_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Connect timeout per IP address when a host name resolves to several. The CLI tries them in turn until one accepts
-/// the connection.
-pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
-/// Timeout for each network operation while the CLI asks a node for its admin port. On a timeout, the CLI tries the
-/// default port.
-pub(crate) const GREETING_WITHIN: Duration = Duration::from_secs(2);
 
 /// Maximum number of jobs (backups, scrubs and others) that a node keeps in its job list, including running ones.
 pub(crate) const JOBS_REMEMBERED: usize = 32;
@@ -259,55 +237,6 @@ pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 
 /// Maximum clock skew for backups. A backup timestamp further in the future than this is assumed to come from a wrong
 /// clock.
 pub(crate) const BACKUP_CLOCK_AHEAD_MAX: Duration = Duration::from_secs(10 * 60);
-/// How often `rondo lock` checks that its command is running and that it holds the lock.
-pub(crate) const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// How long the command of `rondo lock` may run after the lock is lost. Another client can acquire the lock half a second
-/// later at the earliest.
-pub(crate) const LOCK_LOST_GRACE: Duration = Duration::from_millis(400);
-/// How long `rondo lock` waits for killed processes to disappear. One that waits for a device can take any time.
-pub(crate) const LOCK_KILLED_WITHIN: Duration = Duration::from_secs(5);
-/// How long a waiting `rondo lock` tries to leave the lock's queue after a stop signal.
-pub(crate) const LOCK_LEFT_WITHIN: Duration = Duration::from_secs(2);
-/// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. Even
-/// when split among several shards, a chunk is large enough to fill a request frame for each.
-pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;
-/// Maximum bytes of keys and values in one chunk of an import or export. A chunk may exceed this by one record.
-pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
-/// The pauses between consecutive failed attempts of an import, export or restore, in milliseconds. Each attempt is
-/// limited by `--timeout`. Together, the attempts outlast a node restart.
-pub(crate) const TRANSFER_PAUSES_MILLIS: [u64; 11] = [50, 100, 200, 400, 550, 700, 800, 1600, 3200, 5000, 7000];
-/// Maximum number of attempts to write a key in an import or restore. The pauses between them take 20 seconds.
-pub(crate) const TRANSFER_WRITE_ATTEMPTS_MAX: usize = TRANSFER_PAUSES_MILLIS.len() + 1;
-/// Maximum number of consecutive attempts of an export that read nothing. The pauses between them take 3 seconds. The
-/// limit is lower than for writes, so that an export reports lost data soon.
-pub(crate) const TRANSFER_READ_ATTEMPTS_MAX: usize = 8;
-/// Maximum size of an input row that an import keeps in memory, in bytes. It fits the largest value with JSON escapes.
-pub(crate) const IMPORT_ROW_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The same limit for a row with siblings, or of which only one field is stored. It fits the largest object with JSON
-/// escapes.
-pub(crate) const IMPORT_LONG_ROW_BYTES_MAX: usize = 48 * 1024 * 1024;
-/// Maximum number of cells in a row of a table. It is four times the limit of spreadsheets.
-pub(crate) const IMPORT_COLUMNS_MAX: usize = 65_536;
-/// Maximum number of rows from which an import detects the dialect of a table.
-pub(crate) const IMPORT_SAMPLE_ROWS: usize = 1000;
-/// Bytes at the beginning of a file in which an import looks for its format and header.
-pub(crate) const IMPORT_HEAD_BYTES: usize = 256 * 1024;
-/// Maximum number of leading rows of a CSV or TSV file that an import searches for the header.
-pub(crate) const IMPORT_TITLE_ROWS_MAX: usize = 100;
-/// Maximum number of keys whose hashes an import keeps in order to count duplicates. The hash table then takes 144 MiB.
-pub(crate) const IMPORT_KEYS_REMEMBERED_MAX: usize = 14_000_000;
-/// Maximum number of rejected rows that an import prints when it also writes all of them to a file.
-pub(crate) const REJECTS_SHOWN: usize = 20;
-/// How often an export saves its position for `--resume`. Each save requires a sync of the output file.
-pub(crate) const EXPORT_SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of each step of a conversation with a Redis server.
-pub(crate) const REDIS_SERVER_WITHIN: Duration = Duration::from_secs(30);
-/// The number of keys that an import requests from a Redis server per `SCAN`. The Redis server handles no other command
-/// during a `SCAN`.
-pub(crate) const REDIS_SCAN_COUNT: usize = 1000;
-/// Maximum number of `HSCAN` commands in one pipeline of an import. The Redis server buffers all their replies, each of
-/// about 256 KiB.
-pub(crate) const REDIS_HASH_SCANS_AT_ONCE: usize = 256;
 /// Keys per response to the key browser on the admin web page.
 pub(crate) const PAGE_KEYS: u16 = 50;
 /// Maximum value bytes per response to the key browser on the admin web page, divided among the key's siblings.
@@ -321,9 +250,6 @@ pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
 pub(crate) const DAMAGED_KEYS_WITHIN: Duration = Duration::from_secs(2);
 /// How often a node checks whether a scrub is due.
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// If a node has blocked tombstone removal for this many seconds, the status output reports it. Shorter delays are
-/// normal, because a full anti-entropy repair takes about this long.
-pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 
 /// How long a report waits for the other members. Two rounds fit into the time that a command waits for a GET.
 pub(crate) const INSIGHT_WITHIN: Duration = Duration::from_secs(2);
@@ -360,41 +286,8 @@ pub(crate) const SEARCH_PAGE_BYTES: usize = 256 << 10;
 pub(crate) const SEARCH_REST_FACTOR: u32 = 3;
 /// The search ends if no report is requested for this long.
 pub(crate) const SEARCH_FOLLOWED_WITHIN: Duration = Duration::from_secs(30);
-/// Time between two reports that `rondo bigkeys` requests.
-pub(crate) const SEARCH_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum bytes of the record of commands, which is about a thousand of them. It must fit into one call.
 pub(crate) const COMMANDS_BYTES_MAX: usize = 200 << 10;
-
-/// Maximum number of keys that a restore reads and writes together as one group.
-pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
-/// The size limit of one batch of keys in a restore, in bytes of values. The last key added may exceed it. Together
-/// with `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
-pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
-/// The longest time between two checks of the members' free space during a restore.
-pub(crate) const RESTORE_SPACE_INTERVAL: Duration = Duration::from_secs(5);
-/// The time within which a write shows in the free space that a member reports.
-pub(crate) const RESTORE_SPACE_LAG: Duration = Duration::from_millis(1200);
-/// The bytes of a backup that a restore reads at most to estimate the size of its keyspaces.
-pub(crate) const RESTORE_SAMPLE_BYTES: u64 = 64 << 20;
-/// The disk space that a value takes in addition to its own bytes and its key: version, record header and index.
-pub(crate) const RESTORE_VALUE_OVERHEAD_BYTES: u64 = 64;
-/// The limit for puts that a restore assumes for a data directory: the default of `disk-free-min-mib`.
-pub(crate) const RESTORE_FREE_MIN_BYTES: u64 = 256 << 20;
-/// The shortest time between two saves of the progress of a restore.
-pub(crate) const RESTORE_SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of groups of keys that a restore writes concurrently.
-pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
-/// A restore treats two expiry times as equal if they differ by at most this much. The tolerance covers the clock skew
-/// of healthy nodes (up to half a second) plus the latency of a put.
-pub(crate) const RESTORE_END_TOLERANCE: Duration = Duration::from_secs(2);
-/// Maximum number of failed keys that a restore lists by name. Further ones are only counted.
-pub(crate) const RESTORE_TROUBLES_NAMED: usize = 20;
-
-/// How long `rondo batch` waits for more input from a pipe before it sends the operations that it has read so far. It
-/// is just long enough for a fast writer to refill the pipe.
-pub(crate) const BATCH_WAITS_FOR_MORE: Duration = Duration::from_millis(2);
-/// Longest line of a `rondo batch` input, in bytes: the largest key and value in base64, plus a margin.
-pub(crate) const BATCH_LINE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The longest time between two steps of a standby's follower.
 pub(crate) const FOLLOWER_STEP_INTERVAL: Duration = Duration::from_millis(20);
@@ -402,16 +295,3 @@ pub(crate) const FOLLOWER_STEP_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) const SITE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a change of roles waits for the link to a member. The members of a site that has just started dial each other.
 pub(crate) const MEMBER_LINK_WITHIN: Duration = Duration::from_secs(5);
-/// The parts of the ring that a comparison of two clusters reads at a time. Each holds a page of every shard.
-pub(crate) const COMPARED_PARTS: u16 = 8;
-/// The time after which the parts of a comparison end their current step, so that its progress can be saved.
-pub(crate) const COMPARISON_ROUND_MAX: Duration = Duration::from_secs(60);
-/// How long a comparison that has begun waits for a member. It outlasts a restart, because it may hold hours of work.
-pub(crate) const COMPARISON_STALL_MAX: Duration = Duration::from_secs(300);
-/// The bytes of pages that one part of a comparison asks a cluster for.
-pub(crate) const COMPARED_BYTES: usize = 8 * 1024 * 1024;
-/// The differing keys that `rondo standby verify` names.
-pub(crate) const DIFFERENCES_SHOWN_MAX: usize = 20;
-
-/// How often `rondo cluster restart` asks for the members' state. It is short beside a restart, which takes seconds.
-pub(crate) const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(250);

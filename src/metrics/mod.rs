@@ -17,7 +17,7 @@ use crate::api::RestTotals;
 use crate::jobs::Totals;
 use catalogue::AREAS;
 pub(crate) use family::Format;
-pub(crate) use page::page;
+pub use page::page;
 use process::Process;
 pub(crate) use process::{ShardThread, shard_threads};
 pub(crate) use readings::refusal_word;

@@ -7,7 +7,7 @@ use super::family::Family;
 
 const HEAD: &str = include_str!("page.md");
 
-pub(crate) fn page() -> String {
+pub fn page() -> String {
     let mut page = HEAD.to_owned();
     for (title, families) in AREAS {
         page.push_str(&format!("\n## {title}\n\n| Name | Type | Unit | Labels | Meaning |\n|---|---|---|---|---|\n"));
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     fn document(name: &str) -> String {
-        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name);
+        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
         std::fs::read_to_string(path).unwrap_or_default()
     }
 

@@ -6,7 +6,7 @@
 //!   step        State ─► Reserve ─► State ─► SetUnfinished ─► Stop     then the command polls until all are in sync
 //!   end         SetUnfinished
 //! ```
-//! The command (`cli::cluster::restart`) holds the loop, because every member is down at some time. The member that it
+//! The command (`cluster::restart` of `rondo-commands`) holds the loop, because every member is down at some time. The member that it
 //! asks decides ([`plan`], `insight::restart`). Each member ([`member`]) stops as on SIGTERM, and then executes the
 //! installed [`program`] in its own process, so it needs no supervisor, and a supervisor sees no exit.
 //!

@@ -27,7 +27,6 @@ pub fn check() -> Result<(), String> {
         let text = fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
         for (line, number) in text.lines().zip(1..) {
             let problem = if is_prose(&name) { in_prose(line) } else { in_code(line) };
-            let problem = problem.or(in_server(&name, line));
             let stale = if name.ends_with(".md") { references::stale(root, line) } else { Vec::new() };
             let found = problem.map(str::to_owned).into_iter().chain(stale);
             problems.extend(found.map(|problem| format!("{name}:{number}: {problem}")));
@@ -36,7 +35,13 @@ pub fn check() -> Result<(), String> {
     }
     println!("files in the largest circle of imports:");
     for manifest in files.iter().filter(|path| path.ends_with("Cargo.toml")) {
-        let folder = manifest.with_file_name("src");
+        let is_flat = manifest.with_file_name("lib.rs").exists();
+        if manifest.with_file_name("src").join("Cargo.toml").exists() {
+            // The program's `main.rs` is counted with the server.
+            continue;
+        }
+        let folder =
+            if is_flat { manifest.parent().unwrap_or(root).to_owned() } else { manifest.with_file_name("src") };
         let name = folder.strip_prefix(root).unwrap_or(&folder).display().to_string();
         match circles::check(&name, &rust_sources(&folder, &files)?) {
             Ok(count) => println!("{count:5} {name}"),
@@ -98,13 +103,6 @@ fn in_code(line: &str) -> Option<&'static str> {
     comment.and_then(in_prose)
 }
 
-/// Finds a use of the commands by the server, which lies below them.
-fn in_server(name: &str, line: &str) -> Option<&'static str> {
-    let is_server = name.starts_with("src/") && !["src/cli/", "src/dev/"].iter().any(|folder| name.starts_with(folder));
-    let uses_commands = line.contains("crate::cli") && !line.trim_start().starts_with("//");
-    (is_server && uses_commands).then_some("the server uses `cli`: move what both need to `src/common`")
-}
-
 fn in_prose(text: &str) -> Option<&'static str> {
     if text.contains("Think of") {
         return Some("\"Think of\" begins a metaphor: describe the mechanism");
@@ -145,15 +143,6 @@ mod tests {
         for line in ["/// The client who asks this.", "let he = \"http://his\";", "// Whole pages of `he_said`."] {
             assert_eq!(in_code(line), None, "{line}");
         }
-    }
-
-    #[test]
-    fn only_commands_may_use_the_command_line() {
-        let is_found = |name| in_server(name, "use crate::cli::Table;").is_some();
-        assert_eq!(
-            ["src/boot.rs", "src/api/mod.rs", "src/cli/mod.rs", "src/dev/mod.rs"].map(is_found),
-            [true, true, false, false]
-        );
     }
 
     #[test]

@@ -1,0 +1,253 @@
+//! `rondo standby`: links two clusters, shows how far the standby is, and changes their roles.
+//!
+//! Each command goes to the cluster whose role changes. `verify` and `rejoin` read both clusters themselves.
+
+mod comparison;
+mod reader;
+mod rejoin;
+mod stall;
+mod unsent;
+mod unsent_files;
+mod verify;
+
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rondo_command_line::{TextReader, expand_home};
+use rondo_common::admin_api::standby::{
+    FOLLOW, FORGET, FollowOrder, PROMOTE, PromoteOrder, SITE, SWITCH, SiteReport, SwitchOrder,
+};
+use rondo_common::exit::{Exit, Failure, Outcome};
+use rondo_common::text::{parse_time, time_text};
+use rondo_protocol::standby::limits::{HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MAX, SWITCH_WITHIN};
+
+use super::cluster::users::parse_user;
+use super::connection::admin_client::{Answered, call};
+use super::connection::admin_port::{AdminTarget, NodeOrder};
+use super::connection::http_client::AdminAddress;
+use super::transfer::bad_input;
+use crate::limits::{ORDER_BYTES_MAX, SITE_CHANGE_WITHIN};
+
+/// The subcommands of `rondo standby`.
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum StandbyCommand {
+    /// Make this cluster a standby of another one, or give its link a new address or login
+    #[command(after_help = FOLLOW_HELP)]
+    Follow(NodeOrder<FollowArguments>),
+    /// Show the role of this cluster, and how far the standby is
+    #[command(after_help = STATUS_HELP)]
+    Status(AdminTarget),
+    /// Compare this standby with its primary while both serve
+    #[command(after_help = verify::HELP)]
+    Verify(NodeOrder<verify::VerifyArguments>),
+    /// Exchange the roles of this standby and its primary, and lose nothing
+    #[command(after_help = SWITCH_HELP)]
+    Switch(NodeOrder<SwitchArguments>),
+    /// Make this standby the primary without the former one, after a disaster
+    #[command(after_help = PROMOTE_HELP)]
+    Promote(NodeOrder<PromoteArguments>),
+    /// Save the writes that only this former primary has, and make it a standby of the new one
+    #[command(after_help = rejoin::HELP)]
+    Rejoin(NodeOrder<rejoin::RejoinArguments>),
+    /// Stop keeping deletes for a standby that is gone for good
+    #[command(
+        after_help = "Example, at the primary:\n  rondo standby forget 10.1.0.1:7600\nA standby that still runs enrols again."
+    )]
+    Forget(NodeOrder<NamedStandby>),
+}
+
+const FOLLOW_HELP: &str = "Examples:
+  rondo user create link --standby > link.password        (at the primary)
+  rondo cluster ca --out primary.pem                      (at the primary)
+  rondo standby follow 10.0.0.1 --user link --password-file link.password --ca primary.pem
+  rondo standby follow 127.0.0.1:7600 --addr 127.0.0.1:7800 --keyspace carts
+The keyspaces, users, quotas and certificate authority of this cluster are replaced by those of the primary, so later commands need
+a login of the primary. The command ends when the copy has begun.";
+
+const STATUS_HELP: &str = "Examples:
+  rondo standby status
+  until rondo standby status; do sleep 1; done
+Exits with 6 during the first copy, and if a standby is a minute behind or does not advance.";
+
+const SWITCH_HELP: &str = "Example, at the standby:
+  rondo standby switch
+The primary pauses its writes, this cluster catches up and takes over, and the primary follows it. All members of the primary must
+run. If the switch fails, the primary goes on.";
+
+const PROMOTE_HELP: &str = "Example, at the standby:
+  rondo standby promote
+Nothing stops programs that can still reach the former primary: what they write there is not copied. `rondo standby rejoin` saves it.";
+
+/// How to reach the primary.
+#[derive(clap::Args, Debug)]
+pub(crate) struct PrimaryArguments {
+    /// Client addresses of the primary, HOST or HOST:PORT; its other nodes are reached at the addresses that they advertise
+    #[arg(value_name = "PRIMARY,…", value_delimiter = ',', required = true)]
+    addresses: Vec<String>,
+    /// A user of the primary with the right --standby
+    #[arg(long, value_name = "NAME", value_parser = parse_user, requires = "password_file")]
+    user: Option<String>,
+    /// The file with the password of that user
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+    /// The file that `rondo cluster ca` prints at the primary; needed unless the primary runs on the same machine
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// How long the primary keeps deletes while this standby is away; a longer absence needs a new copy [default: 3d]
+    #[arg(long, value_name = "TIME", value_parser = parse_hold)]
+    hold: Option<u32>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct FollowArguments {
+    #[command(flatten)]
+    primary: PrimaryArguments,
+    /// Follow only these keyspaces; such a standby cannot switch [default: all]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    keyspace: Vec<String>,
+    /// Drop all keys that this cluster has
+    #[arg(long)]
+    discard: bool,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct SwitchArguments {
+    /// The client addresses at which the former primary will reach this cluster [default: the advertised ones]
+    #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
+    reached_at: Vec<String>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct PromoteArguments {
+    /// Take over although the primary answers
+    #[arg(long)]
+    even_if_alive: bool,
+    /// Take over although the first copy has not ended, or copies were lost
+    #[arg(long)]
+    even_if_incomplete: bool,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct NamedStandby {
+    /// The address or the cluster ID that `rondo standby status` shows
+    #[arg(value_name = "STANDBY")]
+    name: String,
+}
+
+pub(crate) fn run(command: StandbyCommand) -> Outcome {
+    match command {
+        StandbyCommand::Follow(NodeOrder { order: FollowArguments { primary, keyspace, discard }, target }) => {
+            target.order(&FOLLOW, FollowOrder { keyspaces: keyspace, discard, ..primary.order()? }, print_site)
+        }
+        StandbyCommand::Status(target) => {
+            let site = target.call(&SITE, ())?;
+            site.show(target.json, print_site)?;
+            Ok(if site.value.is_well { Exit::Done } else { Exit::Unwell })
+        }
+        StandbyCommand::Verify(NodeOrder { order, target }) => verify::verify(&order, &target),
+        StandbyCommand::Switch(NodeOrder { order, target }) => switch(order, &target),
+        StandbyCommand::Promote(NodeOrder { order, target }) => promote(&order, &target),
+        StandbyCommand::Rejoin(NodeOrder { order, target }) => rejoin::rejoin(&order, &target),
+        StandbyCommand::Forget(NodeOrder { order, target }) => target.order(&FORGET, order.name, print_site),
+    }
+}
+
+impl PrimaryArguments {
+    fn order(&self) -> Result<FollowOrder, Failure> {
+        let password = self.password_file.as_deref().map(read_text).transpose()?;
+        Ok(FollowOrder {
+            addresses: self.addresses.clone(),
+            login: self.user.as_ref().zip(password).map(|(user, password)| format!("{user}:{password}")),
+            ca: self.ca.as_deref().map(read_text).transpose()?,
+            hold_seconds: self.hold,
+            ..FollowOrder::default()
+        })
+    }
+}
+
+/// Reads a small text file in any of the encodings that editors use, without the whitespace around it.
+fn read_text(path: &Path) -> Result<String, Failure> {
+    let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot use {}: {why}", path.display()));
+    let file = std::fs::File::open(expand_home(path).map_err(bad_input)?).map_err(|error| unusable(&error))?;
+    let (mut text, bytes_max) = (String::new(), ORDER_BYTES_MAX / 2);
+    TextReader::new(file).take(bytes_max as u64).read_to_string(&mut text).map_err(|error| unusable(&error))?;
+    match text.trim() {
+        "" => Err(unusable(&"it is empty")),
+        _ if text.len() == bytes_max => Err(unusable(&"it is too long for a password or a CA file")),
+        text => Ok(text.to_owned()),
+    }
+}
+
+fn parse_hold(typed: &str) -> Result<u32, String> {
+    let seconds = u32::try_from(parse_time(typed)?.as_secs()).ok().filter(|seconds| *seconds != 0);
+    seconds.ok_or_else(|| "the hold must be between 1s and 49710d".to_owned())
+}
+
+fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
+    if site.role == "primary" {
+        writeln!(
+            out,
+            "This cluster is the primary{}.",
+            if site.links.is_empty() { ", and has no standby" } else { "" }
+        )?;
+    }
+    site.sentences.iter().try_for_each(|sentence| writeln!(out, "{sentence}"))?;
+    match site.missing_from_unix_ms {
+        Some(0) => writeln!(out, "It was promoted with an incomplete copy: keys of any age may be missing."),
+        Some(time) => writeln!(
+            out,
+            "It was promoted: writes that the former primary acknowledged from {} on may be missing.",
+            time_text(time)
+        ),
+        None => Ok(()),
+    }
+}
+
+fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget) -> Outcome {
+    let admin = target.admin.find()?;
+    call(&admin, &SWITCH, SwitchOrder { addresses: reached_at })?;
+    let site = await_role(&admin, SWITCH_WITHIN + PAUSE_MAX + SITE_CHANGE_WITHIN)?;
+    if site.value.takes_writes {
+        return site.show(target.json, |out, site| {
+            let former = site.links.iter().flat_map(|link| &link.addresses).next().map_or("", String::as_str);
+            writeln!(
+                out,
+                "This cluster is the primary, and has every write. The former one at {former} is its standby."
+            )
+        });
+    }
+    Err(Failure::new(
+        Exit::Refused,
+        format!(
+            "no switch has happened, and the primary goes on: it needs all members of the primary, and a standby that is \
+             less than {SWITCH_LAG_MAX:?} behind\n  {}",
+            site.value.sentences.join("\n  ")
+        ),
+    ))
+}
+
+fn promote(PromoteArguments { even_if_alive, even_if_incomplete }: &PromoteArguments, target: &AdminTarget) -> Outcome {
+    let admin = target.admin.find()?;
+    call(&admin, &PROMOTE, PromoteOrder { even_if_alive: *even_if_alive, even_if_incomplete: *even_if_incomplete })?;
+    await_role(&admin, SITE_CHANGE_WITHIN)?.show(target.json, print_site)
+}
+
+/// Waits until the cluster takes writes, or is a mere standby again.
+fn await_role(admin: &AdminAddress, within: Duration) -> Result<Answered<SiteReport>, Failure> {
+    let began = Instant::now();
+    loop {
+        let state = match call(admin, &SITE, ()) {
+            Ok(site) if site.value.takes_writes || site.value.role == "standby" => return Ok(site),
+            Ok(site) => site.value.sentences.join(" "),
+            Err(failure) => failure.message,
+        };
+        if within <= began.elapsed() {
+            let what = format!(
+                "this cluster takes no writes yet, and may still take over: watch `rondo standby status`\n  {state}"
+            );
+            return Err(Failure::new(Exit::Unknown, what));
+        }
+        std::thread::sleep(HURRIED_INTERVAL);
+    }
+}

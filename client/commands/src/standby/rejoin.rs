@@ -1,0 +1,260 @@
+//! `rondo standby rejoin`: fences a former primary, saves the writes that only it has, and makes it a standby.
+//!
+//! Its keys are dropped only when the files are durable. After a failure it stays fenced, and the command can be repeated.
+//! It continues an interrupted comparison only in the same epoch of this cluster: in a later one, the cluster may have
+//! taken writes to keys that are compared already.
+
+use std::collections::BTreeSet;
+use std::fs::DirBuilder;
+use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use indicatif::HumanCount;
+use rondo_common::admin_api::standby::{FENCE, FOLLOW, FollowOrder, SITE};
+use rondo_common::exit::{Exit, Failure, Outcome};
+use rondo_common::site_connections::link_login;
+use rondo_common::text::set_bytes;
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::object::EncodedObject;
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
+use rondo_protocol::standby::compare::live_values;
+use rondo_protocol::topology::Topology;
+use rondo_protocol::topology::site::LinkLogin;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::comparison::{ComparisonProgress, KeyJudge, block_on};
+use super::reader::SiteReader;
+use super::unsent::{UnsentKind, UnsentRules};
+use super::unsent_files::{SavedFile, UnsentFiles};
+use super::{PrimaryArguments, print_site};
+use crate::connection::admin_client::call;
+use crate::connection::admin_port::AdminTarget;
+use crate::connection::http_client;
+use crate::connection::target::node_addresses;
+use crate::eprint_line;
+use crate::show;
+use crate::transfer::{ExpiringValue, ProgressFile, Record, bad_input};
+
+pub(super) const HELP: &str = "Example, at the former primary:
+  rondo standby rejoin 10.1.0.1 --save unsent --user link --password-file link.password --ca ca.pem
+The directory gets up to five files for each keyspace. Nothing of them is applied:
+  missing/KEYSPACE.jsonl            values that the new primary lacks; `rondo import` reads this
+  doubtful/KEYSPACE.jsonl           values that it lacks, and may have deleted
+  replaced/KEYSPACE.jsonl           values that it may have never had, and has overwritten or deleted
+  deleted/KEYSPACE.jsonl            deletes that it lacks; `rondo batch` reads this
+  doubtful-deletes/KEYSPACE.jsonl   deletes of keys that it has, and that this cluster may have deleted long ago
+Then this cluster drops its keys, and copies those of the new primary.";
+
+const PROGRESS: &str = "rejoin.progress";
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct RejoinArguments {
+    #[command(flatten)]
+    primary: PrimaryArguments,
+    /// A new or empty directory for the writes that only this cluster has
+    #[arg(long, value_name = "DIR")]
+    save: PathBuf,
+    /// Continue an interrupted command with the same directory
+    #[arg(long)]
+    resume: bool,
+}
+
+struct UnsentWrites {
+    former: SiteReader,
+    primary: SiteReader,
+    directory: PathBuf,
+    files: Mutex<UnsentFiles>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct RejoinProgress<C> {
+    /// The epoch of the former primary.
+    epoch: u64,
+    comparison: C,
+    files: Vec<SavedFile>,
+}
+
+struct UnsentOutcome {
+    files: Vec<SavedFile>,
+    lost_users: Vec<String>,
+}
+
+pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outcome {
+    let (admin, order) = (target.admin.find()?, arguments.primary.order()?);
+    let (site, addresses) = (call(&admin, &SITE, ())?.value, node_addresses(&order.addresses)?);
+    let there =
+        link_login(&LinkLogin(order.login.clone().unwrap_or_default()), order.ca.as_deref().unwrap_or_default());
+    let (there, here) = (there.map_err(bad_input)?, http_client::login()?.request_cluster_certificate());
+    let here = if here.user().is_some() { here } else { there.clone() };
+    let open = async || {
+        Ok((
+            SiteReader::open(here.clone(), std::slice::from_ref(&site.address)).await?,
+            SiteReader::open(there.clone(), &addresses).await?,
+        ))
+    };
+    block_on(async {
+        open().await.and_then(|(former, primary)| check_roles(&former.layout().topology, &primary.layout().topology))
+    })?;
+    let directory = prepare(&arguments.save, arguments.resume)?;
+    if site.role == "primary" || site.role == "paused" {
+        call(&admin, &FENCE, ())?;
+    }
+    let stays = |failure: Failure| {
+        let remedy = if failure.exit == Exit::BadInput { "an empty directory" } else { "--resume" };
+        let state = "this cluster keeps its keys, and takes no writes";
+        Failure { message: format!("{}\n  {state}: repeat the command with {remedy}", failure.message), ..failure }
+    };
+    let saved = block_on(async {
+        let (former, primary) = open().await?;
+        Ok(save_unsent(former, primary, &directory).await)
+    });
+    let (UnsentOutcome { files, lost_users }, progress) = saved.flatten().map_err(stays)?;
+    let site = call(&admin, &FOLLOW, FollowOrder { discard: true, ..order }).map_err(|failure| match failure.exit {
+        Exit::Unknown => Failure {
+            message: format!("{}\n  keep {}: it is complete", failure.message, arguments.save.display()),
+            ..failure
+        },
+        _ => stays(failure),
+    })?;
+    progress.remove();
+    let path_of = |file: &SavedFile| file.path_in(&directory).display().to_string();
+    let json_of = |file: &SavedFile| json!({ "file": path_of(file), "kind": file.kind.directory(), "keys": file.keys });
+    let saved: Vec<Value> = files.iter().map(json_of).collect();
+    show(target.json, &json!({ "saved": saved, "lost_users": lost_users, "site": site.json }), |out| {
+        for file @ SavedFile { kind, keys, .. } in &files {
+            writeln!(out, "{}: {keys} key{}", path_of(file), if *keys == 1 { "" } else { "s" })?;
+            kind.warning().map_or(Ok(()), |warning| writeln!(out, "  {warning}"))?;
+        }
+        if files.is_empty() {
+            writeln!(out, "The new primary has every write of this cluster, or a later one that replaces it.")?;
+        }
+        lost_users.iter().try_for_each(|user| writeln!(out, "The new primary has no user {user}."))?;
+        print_site(out, &site.value)
+    })
+}
+
+fn check_roles(own: &Topology, primary: &Topology) -> Result<(), String> {
+    own.check_follow(primary).map_err(|error| error.to_string())?;
+    match own.site.link() {
+        _ if own.site.term < primary.site.term => Ok(()),
+        Some(link) if link.cluster_id == primary.cluster_id => Err("this cluster follows that one already".to_owned()),
+        Some(_) | None => Err("that cluster has not taken over from this one: use `rondo standby follow`".to_owned()),
+    }
+}
+
+fn prepare(directory: &Path, resumes: bool) -> Result<PathBuf, Failure> {
+    let directory = rondo_command_line::expand_home(directory).map_err(bad_input)?;
+    let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot save to {}: {why}", directory.display()));
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(|error| unusable(&error))?;
+    match std::fs::read_dir(&directory).map_err(|error| unusable(&error))?.next() {
+        Some(_) if !directory.join(PROGRESS).exists() => Err(unusable(&"it is not empty")),
+        Some(_) if !resumes => Err(unusable(&"it is not empty; --resume continues the command that has written it")),
+        Some(_) | None => Ok(directory),
+    }
+}
+
+/// Saves the unsent writes, or the rest of them if `directory` has a progress file.
+async fn save_unsent(
+    mut former: SiteReader,
+    primary: SiteReader,
+    directory: &Path,
+) -> Result<(UnsentOutcome, ProgressFile), Failure> {
+    let (own, other) = (former.layout(), primary.layout());
+    let (Topology { cluster_id, site, .. }, epoch) = (&other.topology, own.topology.epoch);
+    let job = format!("{:x} {cluster_id:x} {} {:?}", own.topology.cluster_id, site.term, site.births);
+    let file = ProgressFile::new(directory.join(PROGRESS), job);
+    let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot resume in {}: {why}", directory.display()));
+    let changed = || unusable(&"a cluster has changed since the interruption, or the progress file is damaged");
+    let (comparison, saved) = match file.load::<RejoinProgress<ComparisonProgress>>().map_err(|_| changed())? {
+        Some(progress) if progress.epoch != epoch => return Err(changed()),
+        Some(RejoinProgress { comparison, files, .. }) => {
+            eprint_line(format!("rondo: the comparison continues after {} keys", HumanCount(comparison.keys())));
+            (comparison, files)
+        }
+        None => (ComparisonProgress::at_start(), Vec::new()),
+    };
+    let files = Mutex::new(UnsentFiles::open(directory, saved).map_err(|error| unusable(&error))?);
+    former.reads_twice = true;
+    let unsent = Arc::new(UnsentWrites { former, primary, directory: directory.to_owned(), files });
+    let save = |comparison: &ComparisonProgress| {
+        let files = unsent.files().sync().map_err(|error| unsent.unwritable(&error))?;
+        let progress = RejoinProgress { epoch: unsent.former.layout().topology.epoch, comparison, files };
+        file.save(&progress).map(|()| progress.files).map_err(|error| unsent.unwritable(&error))
+    };
+    let refused = |why| Failure::new(Exit::Refused, why);
+    save(&comparison).map_err(refused)?;
+    let comparison = comparison.compare(&unsent, |comparison| save(comparison).map(drop)).await.map_err(refused)?;
+    let files = save(&comparison).map_err(refused)?;
+    Ok((UnsentOutcome { files, lost_users: unsent.lost_users() }, file))
+}
+
+impl KeyJudge for UnsentWrites {
+    fn sites(&self) -> [&SiteReader; 2] {
+        [&self.former, &self.primary]
+    }
+
+    async fn judge(&self, tokens: TokenRange, prefixes: &[u64]) -> Result<Token, String> {
+        let own = self.former.objects(tokens, prefixes).await?;
+        let held = self.primary.objects(TokenRange { last: own.upto, ..tokens }, prefixes).await?;
+        // A clock that is ahead must not make a value count as expired.
+        let (former, primary, now) = (self.former.layout(), self.primary.layout(), own.wall.min(held.wall));
+        let (former, primary) = (&former.topology, &primary.topology);
+        let keys: BTreeSet<&ObjectKey> = own.objects.keys().chain(held.objects.keys()).collect();
+        for key in keys.into_iter().filter(|key| key.token() <= held.upto) {
+            let Some(keyspace) = former.keyspace(&String::from_utf8_lossy(key.keyspace())) else { continue };
+            let (name, object) = (&keyspace.name, own.objects.get(key));
+            let rules = UnsentRules {
+                policy: keyspace.policy,
+                is_recreated: primary.keyspace(name).is_some()
+                    && primary.site.birth_of(name).is_none_or(|birth| Some(birth) != former.site.birth_of(name)),
+                former_horizon: former.sweeps.horizon.time,
+                primary_horizon: primary.sweeps.horizon.time,
+                writes_from: primary.site.writes_from,
+                now,
+            };
+            if let Some(kind) = rules.judge(object, held.objects.get(key)) {
+                self.save(kind, (name, key), object, now).map_err(|error| self.unwritable(&error))?;
+            }
+        }
+        Ok(held.upto)
+    }
+}
+
+impl UnsentWrites {
+    fn save(
+        &self,
+        kind: UnsentKind,
+        (keyspace, key): (&str, &ObjectKey),
+        object: Option<&EncodedObject>,
+        now: Hlc,
+    ) -> io::Result<()> {
+        let mut files = self.files();
+        let file = files.for_key(kind, keyspace)?;
+        let Some(object) = object.filter(|_| !kind.is_delete()) else {
+            return writeln!(file, "{}", set_bytes(json!({ "op": "delete", "keyspace": keyspace }), "key", key.key()));
+        };
+        let values = live_values(object, now).map(|sibling| ExpiringValue {
+            bytes: Bytes::copy_from_slice(sibling.kind.value().unwrap_or_default()),
+            expires_at: sibling.kind.expires_at().map(Hlc::millis),
+        });
+        Record { key: Bytes::copy_from_slice(key.key()), values: values.collect() }.write_line(file)
+    }
+
+    fn files(&self) -> MutexGuard<'_, UnsentFiles> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lost_users(&self) -> Vec<String> {
+        let (former, primary) = (self.former.layout(), self.primary.layout());
+        let names = former.topology.access.users.iter().map(|user| user.name.clone());
+        names.filter(|name| primary.topology.access.user(name).is_none()).collect()
+    }
+
+    fn unwritable(&self, error: &io::Error) -> String {
+        format!("cannot save to {}: {error}", self.directory.display())
+    }
+}

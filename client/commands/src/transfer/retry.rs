@@ -1,0 +1,168 @@
+//! The retry rule and the retry loop of import, export and restore.
+//!
+//! The client retries a request only within its timeout, and does not repeat a write with an unknown outcome. It also
+//! does the waiting that a quota asks for. This loop runs above it, to outlast longer trouble such as a node restart.
+//! The caller must make each attempt safe after any earlier one.
+
+use std::time::Duration;
+
+use rondo_client::{Changed, Error, Refusal};
+use rondo_protocol::wire::quota::QuotaRefusal;
+
+use crate::limits::{TRANSFER_PAUSES_MILLIS, TRANSFER_READ_ATTEMPTS_MAX, TRANSFER_WRITE_ATTEMPTS_MAX};
+
+/// Repeats failed attempts, with growing pauses and up to a limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retrier {
+    attempts_max: usize,
+    sleep: fn(Duration),
+}
+
+/// One attempt of [`Retrier::run`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempt {
+    /// The pause before the next attempt. `None` in the last attempt.
+    pause: Option<Duration>,
+}
+
+/// The permission to make another attempt. Only [`Attempt::retry_after`] gives it, which bounds the loop.
+#[derive(Debug)]
+pub(crate) struct Retry {
+    pause: Duration,
+    /// False if the attempt does not count towards the limit.
+    is_failure: bool,
+}
+
+/// The result of an attempt.
+#[derive(Debug)]
+pub(crate) enum Next<T> {
+    Done(T),
+    /// The work has advanced. The next attempt starts without a pause, and counts as the first.
+    Continue,
+    Retry(Retry),
+}
+
+impl Retrier {
+    pub(crate) const READS: Retrier = Retrier { attempts_max: TRANSFER_READ_ATTEMPTS_MAX, sleep: std::thread::sleep };
+    pub(crate) const WRITES: Retrier = Retrier { attempts_max: TRANSFER_WRITE_ATTEMPTS_MAX, sleep: std::thread::sleep };
+
+    #[cfg(test)]
+    pub(super) fn without_pauses(self) -> Retrier {
+        Retrier { sleep: drop, ..self }
+    }
+
+    /// Calls `attempt` until it is done or fails.
+    pub(crate) fn run<T, E>(self, mut attempt: impl FnMut(Attempt) -> Result<Next<T>, E>) -> Result<T, E> {
+        let (pauses, mut failures) = (&TRANSFER_PAUSES_MILLIS[..self.attempts_max - 1], 0);
+        loop {
+            match attempt(Attempt { pause: pauses.get(failures).copied().map(Duration::from_millis) })? {
+                Next::Done(result) => return Ok(result),
+                Next::Continue => failures = 0,
+                Next::Retry(Retry { pause, is_failure }) => {
+                    (self.sleep)(pause);
+                    failures += usize::from(is_failure);
+                }
+            }
+        }
+    }
+}
+
+impl Attempt {
+    /// Returns `None` if `error` is permanent, or if this is the last attempt. A user's rate only slows the work down, so
+    /// it never ends the attempts.
+    pub(crate) fn retry_after(self, error: &Error) -> Option<Retry> {
+        if let Some(QuotaRefusal::Rate { after }) = error.quota() {
+            return Some(Retry { pause: after, is_failure: false });
+        }
+        self.pause.filter(|_| is_worth_retrying(error)).map(|pause| Retry { pause, is_failure: true })
+    }
+}
+
+impl Retry {
+    /// Keeps an attempt that has done a part of the work from counting towards the limit.
+    pub(super) fn forgive(&mut self) {
+        self.is_failure = false;
+    }
+}
+
+/// True if the cause of `error` may pass, or if another attempt can settle a write with an unknown outcome.
+pub(crate) fn is_worth_retrying(error: &Error) -> bool {
+    error.is_retryable()
+        || error.changed() == Changed::Perhaps
+        || matches!(error, Error::Refused { refusal: Refusal::NotRemembered, .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    thread_local!(static PAUSES: RefCell<Vec<Duration>> = const { RefCell::new(Vec::new()) });
+
+    fn refused(refusal: Refusal) -> Error {
+        Error::Refused { refusal, retry_after: None }
+    }
+
+    /// Runs one attempt for each of `steps`, of which `Ok` is progress, and then succeeds. Returns the kind of the
+    /// final error, if any, and the pauses.
+    fn run(retrier: Retrier, steps: Vec<Result<(), Error>>) -> (Result<(), &'static str>, Vec<Duration>) {
+        let retrier = Retrier { sleep: |pause| PAUSES.with_borrow_mut(|pauses| pauses.push(pause)), ..retrier };
+        let mut steps = steps.into_iter();
+        let result = retrier.run(|attempt| match steps.next() {
+            None => Ok(Next::Done(())),
+            Some(Ok(())) => Ok(Next::Continue),
+            Some(Err(error)) => attempt.retry_after(&error).map(Next::Retry).ok_or(error.kind()),
+        });
+        (result, PAUSES.take())
+    }
+
+    #[test]
+    fn a_lasting_error_is_returned_after_the_last_attempt() {
+        for (retrier, attempts, millis) in [(Retrier::READS, 8, 2_800), (Retrier::WRITES, 12, 19_600)] {
+            assert_eq!(run(retrier, vec![Err(Error::NotSent); attempts - 1]).0, Ok(()));
+            let (result, pauses) = run(retrier, vec![Err(Error::NotSent); attempts]);
+            assert_eq!((result, pauses.len()), (Err("not_sent"), attempts - 1));
+            assert_eq!(pauses.iter().sum::<Duration>(), Duration::from_millis(millis));
+            assert!(pauses.is_sorted());
+        }
+    }
+
+    #[test]
+    fn a_rate_limit_never_ends_the_attempts() {
+        let after = QuotaRefusal::DELAY_MIN;
+        let over_quota = Error::Refused { refusal: Refusal::Busy, retry_after: Some(after) };
+        assert_eq!(run(Retrier::READS, vec![Err(over_quota); 100]), (Ok(()), vec![after; 100]));
+    }
+
+    #[test]
+    fn success_and_permanent_errors_cause_no_pause() {
+        assert_eq!(run(Retrier::WRITES, vec![Ok(()); 20]), (Ok(()), Vec::new()));
+        for error in [Refusal::UnknownKeyspace, Refusal::BadQuorum, Refusal::TooManySiblings].map(refused) {
+            assert_eq!(run(Retrier::WRITES, vec![Err(error.clone())]), (Err(error.kind()), Vec::new()));
+        }
+    }
+
+    #[test]
+    fn progress_restarts_the_count_and_the_pauses() {
+        let failures = vec![Err(Error::NotSent); TRANSFER_READ_ATTEMPTS_MAX - 1];
+        let (result, pauses) = run(Retrier::READS, [&failures[..], &[Ok(())], &failures[..]].concat());
+        assert_eq!(result, Ok(()));
+        assert_eq!(pauses[..failures.len()], pauses[failures.len()..]);
+    }
+
+    #[test]
+    fn quotas_full_replies_and_unknown_outcomes_are_retried() {
+        let quota = |refusal| Error::Refused { refusal, retry_after: Some(Duration::from_secs(10)) };
+        for error in [
+            quota(Refusal::Busy),
+            quota(Refusal::DiskFull),
+            refused(Refusal::ReplyFull),
+            refused(Refusal::NotRemembered),
+            Error::NoAnswer { address: "n1".into(), waited: Duration::ZERO },
+            Error::Protocol { address: "n1".into(), reason: "a bad frame".into() },
+        ] {
+            assert!(is_worth_retrying(&error), "{error}");
+        }
+    }
+}
