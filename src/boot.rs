@@ -29,6 +29,7 @@ use rondo_storage::may_pass;
 
 use crate::admin::{self, AdminSocket};
 use crate::api::{self, Patience, RestPort, RestTotals};
+use crate::calls::dispatcher::{self, CallServices};
 use crate::http_server::{HttpEntrance, OwnNames, log_own_command};
 use crate::insight::{Insight, commands};
 use crate::jobs::{self, Jobs};
@@ -124,10 +125,9 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     // A SIGHUP may have changed settings during the start.
     lifecycle.with_node(|node| live.tune(node));
     Arc::clone(&insight).start(Arc::clone(&lifecycle), &settings.node).map_err(failed("cannot sample the load"))?;
-    let answer_call = Box::new(move |node: &Node, question: &_| insight.answer_call(node, question));
-    let other_calls = standby.start(Arc::clone(&lifecycle)).map_err(failed("cannot start the thread for standbys"))?;
-    jobs::calls::serve(other_calls, Arc::clone(&lifecycle), Arc::clone(&jobs), answer_call)
-        .map_err(failed("cannot serve calls from other nodes"))?;
+    let follower = standby.start(Arc::clone(&lifecycle)).map_err(failed("cannot start the thread for standbys"))?;
+    let services = CallServices { lifecycle: Arc::clone(&lifecycle), jobs: Arc::clone(&jobs), insight };
+    dispatcher::start(services, follower).map_err(failed("cannot serve calls from other nodes"))?;
     keys.start(Arc::clone(&lifecycle))
         .map_err(failed("cannot compare this node's cluster key with those of the other nodes"))?;
     crate::backups::schedule::start(Arc::clone(&lifecycle), Arc::clone(&jobs))

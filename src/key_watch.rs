@@ -18,7 +18,8 @@ use rondo_storage::ClusterKey;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::jobs::calls::{CallError, CallKind, ask};
+use crate::calls::CallKind;
+use crate::calls::json::{CallError, ask};
 use crate::limits::KEYS_COMPARED_EVERY;
 use crate::supervisor::Lifecycle;
 

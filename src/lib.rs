@@ -11,6 +11,7 @@ mod admin;
 mod api;
 mod backups;
 mod boot;
+mod calls;
 mod http_server;
 mod insight;
 mod jobs;

@@ -241,8 +241,8 @@ pub(crate) const BACKUP_CLOCK_AHEAD_MAX: Duration = Duration::from_secs(10 * 60)
 pub(crate) const PAGE_KEYS: u16 = 50;
 /// Maximum value bytes per response to the key browser on the admin web page, divided among the key's siblings.
 pub(crate) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
-/// The calls of other nodes that wait while one is answered.
-pub(crate) const SLOW_CALLS_WAITING_MAX: usize = 16;
+/// Maximum calls of other nodes that wait for one of the threads that answer them. Further ones are refused as busy.
+pub(crate) const CALLS_WAITING_FOR_THREAD_MAX: usize = 16;
 /// How often a node compares its encryption keys with those of the other members. It queries a member only if the
 /// cached answer may be stale.
 pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);

@@ -23,8 +23,9 @@ use super::cluster::decide;
 use super::context::Admin;
 use super::order::UnderstoodOrder;
 use super::refusals::{Refusal, conflict, refusal, silent};
+use crate::calls::CallKind;
+use crate::calls::binary::ask_all;
 use crate::limits::{LINK_CONNECT_WITHIN, SITE_CHANGE_WITHIN};
-use crate::standby::calls::StandbyCall;
 use crate::standby::cluster_name;
 
 /// Handles `GET /admin/standby`.
@@ -112,7 +113,7 @@ fn promote(node: &Node, topology: &Topology, order: &PromoteOrder) -> Result<(),
             return Ok(());
         }
         let keepers = halted.keepers();
-        let answers = keepers.iter().zip(StandbyCall::OwnAnswer.ask_all(node, &keepers));
+        let answers = keepers.iter().zip(ask_all(node, CallKind::OwnAnswer, &keepers));
         let answers: Vec<_> =
             answers.filter_map(|(keeper, body)| Some((*keeper, KeeperAnswer::decode(body.ok()?).ok()?))).collect();
         if let Some(change) = promotion(&halted, &answers) {

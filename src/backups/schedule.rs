@@ -23,7 +23,8 @@ use serde_json::{Value, json};
 
 use super::record::believed;
 use super::{BackupRecord, RecordFile};
-use crate::jobs::calls::{CallKind, ask};
+use crate::calls::CallKind;
+use crate::calls::json::ask;
 use crate::jobs::{Ended, Jobs, PruneOrder};
 use crate::limits::{
     BACKUP_CLOCK_AHEAD_MAX, BACKUP_GRACE, BACKUP_RETRY_AFTER, BACKUP_SCHEDULE_LOOK_INTERVAL, BACKUP_TURN,

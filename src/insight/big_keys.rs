@@ -18,9 +18,10 @@ use rondo_shards::{Node, ShardJob};
 use rondo_storage::StoreJob;
 use rondo_storage::sorted_store::{PageLimits, ScanPage};
 
-use super::questions::{Answers, Question, SILENT_SHARD};
+use super::questions::{Answers, SILENT_SHARD};
 use super::shown_key::listed;
 use super::{Insight, MayRead, locked};
+use crate::calls::Question;
 use crate::limits::{KEYS_LISTED_MAX, SEARCH_FOLLOWED_WITHIN, SEARCH_PAGE_BYTES, SEARCH_PAGE_KEYS, SEARCH_REST_FACTOR};
 use crate::supervisor::Lifecycle;
 

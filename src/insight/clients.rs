@@ -7,8 +7,9 @@ use rondo_shards::{Meter, Node};
 use serde::{Deserialize, Serialize};
 
 use super::Insight;
-use super::questions::{Answers, Question};
+use super::questions::Answers;
 use super::slow::protocol_word;
+use crate::calls::Question;
 use crate::limits::{CLIENT_NAME_CHARACTERS_MAX, CONNECTIONS_LISTED_MAX, USERS_LISTED_MAX};
 
 #[derive(Serialize, Deserialize, Debug)]

@@ -17,8 +17,9 @@ use rondo_shards::limits::SECOND;
 use rondo_storage::{Keyring, read_commands, write_commands};
 use serde_json::Value;
 
-use super::questions::{Answers, Question};
+use super::questions::Answers;
 use super::{Insight, locked};
+use crate::calls::Question;
 use crate::limits::{AUDIT_ORDER_CHARACTERS_MAX, COMMANDS_BYTES_MAX};
 
 #[derive(Default)]

@@ -11,8 +11,9 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
 use rondo_common::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, share};
 
-use super::evidence::{CoreEvidence, Evidence, Period};
+use super::evidence::{CoreEvidence, Evidence};
 use super::questions::UNREACHABLE;
+use crate::calls::Period;
 
 /// A shard that is running or ready to run for this share of the time is saturated.
 const SATURATED: f64 = 0.85;

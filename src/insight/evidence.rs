@@ -13,15 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::slow::{entry_of, late_in};
 use super::{Insight, MayRead};
+use crate::calls::Period;
 use crate::limits::{HEAVY_REPAIR_BYTES_A_SECOND, HUGE_REQUEST_BYTES, LINK_STALL};
-
-/// The `seconds` that ended `ago` seconds ago.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug)]
-pub(super) struct Period {
-    pub(super) ago: u64,
-    pub(super) seconds: u64,
-    pub(super) objective_micros: u64,
-}
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(default)]

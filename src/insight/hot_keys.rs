@@ -7,9 +7,10 @@ use rondo_protocol::hot_keys::{Hottest, WINDOW};
 use rondo_shards::Node;
 use serde::{Deserialize, Serialize};
 
-use super::questions::{Answers, Question};
+use super::questions::Answers;
 use super::shown_key::listed;
 use super::{Insight, MayRead};
+use crate::calls::Question;
 use crate::limits::KEYS_LISTED_MAX;
 
 /// A member's keys by requests, and by bytes.

@@ -7,8 +7,9 @@ use rondo_common::admin_api::overview::{LatencyHistory, LoadHistory};
 use rondo_shards::{Histogram, Node, NodeStatus, ShardPast, resident_bytes};
 
 use super::evidence::core_shares;
-use super::questions::{Answers, Question};
+use super::questions::Answers;
 use super::{Insight, locked};
+use crate::calls::Question;
 use crate::limits::LOAD_WINDOW;
 use crate::page::percentiles;
 

@@ -31,13 +31,14 @@ use rondo_shards::limits::SECOND;
 use rondo_shards::{Node, NodeConfig, PeriodicThread};
 
 use crate::api::RestTotals;
+use crate::calls::Question;
 use crate::jobs::Jobs;
 use crate::limits::TREND_INTERVAL;
 use crate::live_settings::LiveSettings;
 use crate::restart::member::Restarter;
 use crate::supervisor::Lifecycle;
 use commands::CommandRecord;
-use questions::{Answers, Question};
+use questions::Answers;
 
 /// The state of this node that the reports need beside that of its shards.
 pub(crate) struct Insight {

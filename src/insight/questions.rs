@@ -1,47 +1,19 @@
-//! The questions that members ask each other for a report, as calls of the kind [`CallKind::Insight`].
+//! Asks and answers the questions of a report, which are calls of the kind [`CallKind::Insight`].
 
 use std::time::Duration;
 
-use rondo_common::admin_api::insight::{RecordedCommand, SlowQuery, Unanswered};
+use rondo_common::admin_api::insight::Unanswered;
 use rondo_common::admin_api::json_of;
 use rondo_protocol::node::NodeId;
 use rondo_shards::{Node, PeerStatus};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Insight, big_keys, clients, evidence, hot_keys, load, slow, space, trend};
-use crate::jobs::calls::{CallKind, ask_meanwhile};
+use crate::calls::json::ask_meanwhile;
+use crate::calls::{CallKind, Question, RestartCall};
 use crate::limits::{INSIGHT_COMMAND_WITHIN, INSIGHT_WITHIN};
-use crate::restart::member::RestartCall;
-
-/// The names and fields are part of the wire format.
-#[derive(Serialize, Deserialize, Clone, Debug)]
-#[serde(tag = "about", rename_all = "kebab-case")]
-pub(super) enum Question {
-    Slow(SlowQuery),
-    Evidence(evidence::Period),
-    Clients {
-        user: Option<String>,
-    },
-    Close {
-        connection: u64,
-    },
-    HotKeys,
-    BigKeys {
-        starts: bool,
-    },
-    Load,
-    Trend,
-    Space,
-    /// Adds `news` to the record of commands. The answer is the whole record, unless it has the `digest`.
-    Commands {
-        news: Vec<RecordedCommand>,
-        digest: Option<u64>,
-    },
-    Reload,
-    Restart(RestartCall),
-}
 
 pub(super) struct Answers<A> {
     /// The names and answers of the members, sorted by name.

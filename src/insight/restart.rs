@@ -5,8 +5,9 @@ use rondo_common::admin_api::restart::{RestartOrder, RestartPlan, RestartState, 
 use rondo_shards::Node;
 
 use super::Insight;
-use super::questions::{Answers, Question};
-use crate::restart::member::{CheckedMember, RestartCall};
+use super::questions::Answers;
+use crate::calls::{Question, RestartCall};
+use crate::restart::member::CheckedMember;
 use crate::restart::plan;
 
 pub(crate) enum NotRestarted {

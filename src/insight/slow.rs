@@ -15,9 +15,10 @@ use rondo_shards::{ClientProtocol, Histogram, Node, SlowRequest};
 use serde::{Deserialize, Serialize};
 
 use super::diagnosis::{Findings, diagnose, is_missed};
-use super::evidence::{Evidence, Period};
-use super::questions::{Answers, Question, SILENT_SHARD};
+use super::evidence::Evidence;
+use super::questions::{Answers, SILENT_SHARD};
 use super::{Insight, MayRead};
+use crate::calls::{Period, Question};
 use crate::limits::{DIAGNOSED_SECONDS, SLOW_LISTED_MAX};
 
 #[derive(Serialize, Deserialize, Debug)]

@@ -9,7 +9,8 @@ use rondo_shards::{Node, NodeStatus};
 use serde::{Deserialize, Serialize};
 
 use super::Insight;
-use super::questions::{Answers, Question};
+use super::questions::Answers;
+use crate::calls::Question;
 use crate::keyspace_sizes::{compressed_here, stored_here};
 
 /// The answer of one member. The fields are part of the wire format.

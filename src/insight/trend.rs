@@ -7,8 +7,9 @@ use rondo_common::admin_api::insight::{Unanswered, rounded, share};
 use rondo_shards::{Node, ShardPast};
 
 use super::load::{disk_use, running_shares};
-use super::questions::{Answers, Question};
+use super::questions::Answers;
 use super::{Insight, locked};
+use crate::calls::Question;
 use crate::limits::{FORECAST_MAX, FORECAST_SAMPLES_MIN, TREND_INTERVAL, TREND_SAMPLES_MAX};
 
 /// One sample for each [`TREND_INTERVAL`], oldest first.

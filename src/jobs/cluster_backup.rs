@@ -23,9 +23,10 @@ use rondo_storage::backup::{BackupManifest, common_name};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::calls::{CallError, CallKind, ask};
 use super::move_hold::MoveHold;
 use super::{Ended, Job, JobState, NotBegun, backup};
+use crate::calls::CallKind;
+use crate::calls::json::{CallError, ask};
 use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 

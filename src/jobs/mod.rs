@@ -5,7 +5,7 @@
 
 mod backup;
 mod backup_parent;
-pub(crate) mod calls;
+mod calls;
 mod cluster_backup;
 mod job;
 mod move_hold;

@@ -11,7 +11,8 @@ use rondo_protocol::view::ClusterView;
 use rondo_shards::Node;
 use serde_json::json;
 
-use super::calls::{CallError, CallKind, ask_meanwhile};
+use crate::calls::CallKind;
+use crate::calls::json::{CallError, ask_meanwhile};
 use crate::limits::{MOVE_HOLD_ANSWER_WITHIN, MOVE_HOLD_MAX};
 use crate::supervisor::Lifecycle;
 

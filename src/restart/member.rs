@@ -16,28 +16,10 @@ use serde_json::Value;
 use super::limits::RESERVED_FOR;
 use super::plan::comparisons_of_move;
 use super::program::InstalledProgram;
+use crate::calls::RestartCall;
 
 /// The cause of a stop that is a restart, in place of the name of a signal.
 pub(crate) const RESTART: &str = "rondo cluster restart";
-
-/// The names and fields are part of the wire format. The answer is a [`RestartReadiness`], except to `Check`.
-#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-#[serde(tag = "do", rename_all = "kebab-case")]
-pub(crate) enum RestartCall {
-    State,
-    /// Checks the installed program. The answer is a [`CheckedMember`], or the problem.
-    Check,
-    /// Makes the member due.
-    Begin,
-    /// It is set only after `Begin` has reached all members. So a member that is not due has then restarted.
-    SetUnfinished {
-        is_unfinished: bool,
-    },
-    /// Checks the installed program, and allows `Stop`.
-    Reserve,
-    Release,
-    Stop,
-}
 
 #[derive(Serialize, Deserialize, Debug)]
 pub(crate) struct CheckedMember {

@@ -21,9 +21,10 @@ use rondo_protocol::wire::reply::Refusal;
 use rondo_shards::{IncomingCall, Node, NodeStatus};
 use tokio::task::JoinSet;
 
-use super::calls::{StandbyCall, answer_of, body_of, has_keys};
 use super::report::{LinkProgress, site_report};
-use crate::limits::{FOLLOWER_STEP_INTERVAL, SITE_LOOK_INTERVAL, SLOW_CALLS_WAITING_MAX};
+use crate::calls::CallKind;
+use crate::calls::binary::{answer_of, body_of};
+use crate::limits::{CALLS_WAITING_FOR_THREAD_MAX, FOLLOWER_STEP_INTERVAL, SITE_LOOK_INTERVAL};
 use crate::supervisor::Lifecycle;
 
 /// The part of the thread's state that other threads read.
@@ -31,6 +32,15 @@ use crate::supervisor::Lifecycle;
 pub(crate) struct StandbyHost {
     progress: Mutex<LinkProgress>,
 }
+
+/// A call of another member that the follower answers.
+pub(crate) struct FollowerCall {
+    pub(crate) call: IncomingCall,
+    pub(crate) handler: FollowerHandler,
+}
+
+/// Returns `None` if the call is not about the follower's link.
+pub(crate) type FollowerHandler = fn(&mut StandbyFollower, &IncomingCall, Now) -> Option<KeeperAnswer>;
 
 struct HostThread {
     host: Arc<StandbyHost>,
@@ -59,11 +69,11 @@ enum ActionOutcome {
 }
 
 impl StandbyHost {
-    /// Starts the thread, which ends with the node. Returns the calls of other members that are not about standbys.
-    pub(crate) fn start(self: Arc<Self>, lifecycle: Arc<Lifecycle>) -> io::Result<flume::Receiver<IncomingCall>> {
-        let (others, other_calls) = flume::bounded(SLOW_CALLS_WAITING_MAX);
-        let facts = lifecycle.with_node(|node| (node.calls(), node.view().me, node.tick_ages().len()));
-        let Some((calls, me, shards)) = facts else { return Ok(other_calls) };
+    /// Starts the thread, which ends with the node. Returns the queue of the calls for its follower.
+    pub(crate) fn start(self: Arc<Self>, lifecycle: Arc<Lifecycle>) -> io::Result<flume::Sender<FollowerCall>> {
+        let (queue, calls) = flume::bounded(CALLS_WAITING_FOR_THREAD_MAX);
+        let facts = lifecycle.with_node(|node| (node.view().me, node.tick_ages().len()));
+        let Some((me, shards)) = facts else { return Ok(queue) };
         let thread = HostThread {
             host: self,
             lifecycle,
@@ -78,10 +88,8 @@ impl StandbyHost {
             problem: String::new(),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        std::thread::Builder::new()
-            .name("standby".to_owned())
-            .spawn(move || runtime.block_on(thread.run(calls, others)))?;
-        Ok(other_calls)
+        std::thread::Builder::new().name("standby".to_owned()).spawn(move || runtime.block_on(thread.run(calls)))?;
+        Ok(queue)
     }
 
     pub(crate) fn report(&self, status: &NodeStatus) -> SiteReport {
@@ -91,13 +99,13 @@ impl StandbyHost {
 }
 
 impl HostThread {
-    async fn run(mut self, calls: flume::Receiver<IncomingCall>, others: flume::Sender<IncomingCall>) {
+    async fn run(mut self, calls: flume::Receiver<FollowerCall>) {
         let lifecycle = Arc::clone(&self.lifecycle);
         while lifecycle.with_node(|node| self.step(node)).is_some() {
             let pause = if self.follower.is_some() { FOLLOWER_STEP_INTERVAL } else { SITE_LOOK_INTERVAL };
             tokio::select! {
                 Ok(call) = calls.recv_async() => {
-                    lifecycle.with_node(|node| self.on_call(node, call, &others));
+                    lifecycle.with_node(|node| self.on_call(node, call));
                 }
                 Some(outcome) = self.running.join_next() => self.on_outcome(outcome.ok().flatten()),
                 () = tokio::time::sleep(pause) => {}
@@ -171,7 +179,7 @@ impl HostThread {
                 });
             }
             StandbyAction::Report { to, report } => {
-                let outcome = node.call(to, StandbyCall::Report as u16, report.to_bytes(), SILENT_AFTER);
+                let outcome = node.call(to, CallKind::StandbyReport as u16, report.to_bytes(), SILENT_AFTER);
                 self.running.spawn(async move {
                     let body = body_of(outcome.recv_async().await.ok()).ok()?;
                     Some(ActionOutcome::Answer(to, KeeperAnswer::decode(body).ok()?))
@@ -191,27 +199,10 @@ impl HostThread {
         }
     }
 
-    fn on_call(&mut self, node: &Node, call: IncomingCall, others: &flume::Sender<IncomingCall>) {
+    fn on_call(&mut self, node: &Node, FollowerCall { call, handler }: FollowerCall) {
         self.adopt(node);
-        let (now, follower) = (self.now(), self.follower.as_mut());
-        let answer = match StandbyCall::of(call.kind) {
-            Some(StandbyCall::Report) => follower
-                .zip(MemberReport::decode(call.body.clone()).ok())
-                .and_then(|(follower, report)| follower.on_report(call.from(), &report, now)),
-            Some(StandbyCall::OwnAnswer) => follower.map(|follower| follower.own_answer(now)),
-            Some(StandbyCall::HasKeys) => {
-                let (lifecycle, shards) = (Arc::clone(&self.lifecycle), self.me.1);
-                let answer = move |node: &Node| {
-                    node.answer(&call, answer_of(has_keys(node, shards).map(|has| vec![has.into()])))
-                };
-                return drop(tokio::task::spawn_blocking(move || lifecycle.with_node(answer)));
-            }
-            Some(StandbyCall::CheckVersion) => return node.answer(&call, answer_of(Ok(Vec::new()))),
-            None => {
-                let busy = || answer_of(Err(r#"{"error":"the node is busy with other calls"}"#.to_owned()));
-                return others.try_send(call).unwrap_or_else(|full| node.answer(&full.into_inner(), busy()));
-            }
-        };
+        let now = self.now();
+        let answer = self.follower.as_mut().and_then(|follower| handler(follower, &call, now));
         let answer = answer.map(|answer| answer.to_bytes()).ok_or_else(|| "it does not know this link yet".to_owned());
         node.answer(&call, answer_of(answer));
     }
@@ -248,4 +239,9 @@ impl HostThread {
         let summary = SiteSummary { is_unwell: !report.is_well, sentences: report.sentences };
         (0..self.me.1.get()).for_each(|shard| node.set_site_summary(ShardIndex(shard), summary.clone()));
     }
+}
+
+/// The handler of [`CallKind::StandbyReport`].
+pub(crate) fn on_report(follower: &mut StandbyFollower, call: &IncomingCall, now: Now) -> Option<KeeperAnswer> {
+    follower.on_report(call.from(), &MemberReport::decode(call.body.clone()).ok()?, now)
 }

@@ -1,12 +1,12 @@
 //! The node's part in standby clusters, outside the shards. [`rondo_protocol::standby`] has the protocol.
 //!
-//! One thread runs the node's follower (`host`) and its connections to the primary ([`rondo_common::site_connections`]). It also takes the calls
-//! of the other members (`calls`), because a report must not wait behind a slow call. `report` words the state for
+//! One thread runs the node's follower (`host`) and its connections to the primary. `report` words the state for
 //! operators.
 
-pub(crate) mod calls;
 mod host;
+mod key_check;
 mod report;
 
-pub(crate) use host::StandbyHost;
+pub(crate) use host::{FollowerCall, FollowerHandler, StandbyHost, on_report};
+pub(crate) use key_check::has_keys;
 pub(crate) use report::cluster_name;

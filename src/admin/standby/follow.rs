@@ -22,8 +22,9 @@ use tokio::runtime::Handle;
 use super::change_site;
 use crate::admin::cluster::decide;
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
+use crate::calls::CallKind;
+use crate::calls::binary::ask_all_once_linked;
 use crate::limits::{CLIENT_PORT, MEMBER_LINK_WITHIN, SITE_CHANGE_WITHIN};
-use crate::standby::calls::StandbyCall;
 
 /// The primary as it has last described itself.
 struct DescribedPrimary {
@@ -135,8 +136,8 @@ fn readdress(
 /// Checks that all members run a version with standbys, and that they are empty unless `may_have_keys`.
 fn check_members(node: &Node, own: &Topology, may_have_keys: bool) -> Result<(), Refusal> {
     let members: Vec<NodeId> = own.present().map(Member::id).collect();
-    let call = if may_have_keys { StandbyCall::CheckVersion } else { StandbyCall::HasKeys };
-    for (Member { name, .. }, answer) in own.present().zip(call.ask_all_once_linked(node, &members)) {
+    let kind = if may_have_keys { CallKind::CheckStandbyVersion } else { CallKind::HasKeys };
+    for (Member { name, .. }, answer) in own.present().zip(ask_all_once_linked(node, kind, &members)) {
         let answer =
             answer.map_err(|why| conflict(format!("this needs all members of this cluster; {name}: {why}")))?;
         if answer[..] == [1] {
