@@ -31,7 +31,8 @@ pub fn check() -> Result<(), String> {
             let found = problem.map(str::to_owned).into_iter().chain(stale);
             problems.extend(found.map(|problem| format!("{name}:{number}: {problem}")));
         }
-        problems.extend(test_without_module(path).map(|problem| format!("{name}: {problem}")));
+        let never_runs = test_without_module(path).or_else(|| end_to_end_test_without_module(path));
+        problems.extend(never_runs.map(|problem| format!("{name}: {problem}")));
     }
     println!("files in the largest circle of imports:");
     for manifest in files.iter().filter(|path| path.ends_with("Cargo.toml")) {
@@ -125,6 +126,23 @@ fn test_without_module(path: &Path) -> Option<String> {
     (!is_named).then(|| format!("these tests never run: add `mod {module};` to main.rs"))
 }
 
+/// Finds a file of the end-to-end tests that never runs: it is beside `tests/e2e`, or its parent module does not name it.
+fn end_to_end_test_without_module(path: &Path) -> Option<String> {
+    let file = path.file_name()?.to_str()?.strip_suffix(".rs")?;
+    if path.with_file_name("e2e").is_dir() {
+        return Some("these tests never run: move the file to a topic in tests/e2e".to_owned());
+    }
+    let module = if file == "mod" { path.parent()?.to_owned() } else { path.with_extension("") };
+    let (folder, name) = (module.parent()?, module.file_name()?.to_str()?);
+    if name == "main" || !folder.ancestors().any(|above| above.ends_with("tests/e2e")) {
+        return None;
+    }
+    let parents = [folder.join("main.rs"), folder.join("mod.rs"), folder.with_extension("rs")];
+    let mut texts = parents.iter().filter_map(|parent| fs::read_to_string(parent).ok());
+    let is_named = texts.any(|text| text.contains(&format!("mod {name};")));
+    (!is_named).then(|| format!("these tests never run: add `mod {name};` to the parent module"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,5 +172,17 @@ mod tests {
         fs::write(directory.path().join("Cargo.toml"), "[[test]]\nname = \"alone\"\n\n").expect("written");
         let is_found = |name: &str| test_without_module(&tests.join(name)).is_some();
         assert_eq!(["main.rs", "included.rs", "alone.rs", "forgotten.rs"].map(is_found), [false, false, false, true]);
+    }
+
+    #[test]
+    fn an_end_to_end_test_outside_the_modules_is_found() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let tests = directory.path().join("tests");
+        fs::create_dir_all(tests.join("e2e/topic")).expect("created");
+        fs::write(tests.join("e2e/main.rs"), "mod topic;\n").expect("written");
+        fs::write(tests.join("e2e/topic/mod.rs"), "mod included;\n").expect("written");
+        let is_found = |name: &str| end_to_end_test_without_module(&tests.join(name)).is_some();
+        assert_eq!(["e2e/main.rs", "e2e/topic/mod.rs", "e2e/topic/included.rs"].map(is_found), [false; 3]);
+        assert_eq!(["loose.rs", "e2e/other/mod.rs", "e2e/topic/forgotten.rs"].map(is_found), [true; 3]);
     }
 }

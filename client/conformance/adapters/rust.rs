@@ -1,4 +1,4 @@
-//! The adapter of the Rust client for the conformance suite. `tests/native_clients.rs` compiles and runs it.
+//! The adapter of the Rust client for the conformance suite. `tests/e2e/clients/native_clients.rs` compiles and runs it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write;

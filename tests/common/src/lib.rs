@@ -1,5 +1,5 @@
 //! Support that the tests of several crates share. The fault lab and the benchmarks use [`launcher`] too. Code that
-//! starts the `rondo` binary for a test is in `tests/support`.
+//! starts the `rondo` binary for a test is in `tests/e2e/support`.
 
 mod ask;
 mod background_reads;

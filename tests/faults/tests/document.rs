@@ -25,7 +25,7 @@ fn the_document_has_every_fault_that_is_made_and_every_test_of_a_disk_in_trouble
         rows(&String::from_utf8_lossy(&output.stdout)),
         "run `rondo-faults matrix --write docs/faults.md`"
     );
-    for test in read("tests/disk_faults/mod.rs").split("#[test]").skip(1) {
+    for test in read("tests/e2e/disk_faults/mod.rs").split("#[test]").skip(1) {
         let name = test.split_once("\nfn ").and_then(|(_, rest)| rest.split('(').next()).expect("a test has a name");
         assert!(document.contains(&format!("`{name}`")), "docs/faults.md does not name {name}");
     }

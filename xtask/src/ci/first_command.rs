@@ -24,7 +24,7 @@ pub fn check() -> Result<(), String> {
     println!("{command}");
     let mut script = Command::new("timeout");
     script.args(["--signal=KILL", SECONDS_MAX, "unshare"]).args(UNSHARE).args(["bash", "-eux"]);
-    script.arg(absolute("tests/artifacts/source.sh").map_err(failed)?).args(command.split_whitespace());
+    script.arg(absolute("tests/e2e/artifacts/source.sh").map_err(failed)?).args(command.split_whitespace());
     script.env("CARGO_TARGET_DIR", absolute(target()).map_err(failed)?).env("VERSION", env!("CARGO_PKG_VERSION"));
     script.env("README", absolute("README.md").map_err(failed)?);
     print!("{}", String::from_utf8_lossy(&output(script.current_dir(&directory))?));

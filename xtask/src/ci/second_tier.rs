@@ -26,8 +26,10 @@ impl Group {
     /// `None` for an ignored function that is not a test, such as the writer of golden files.
     fn of(name: &str, reason: &str) -> Option<Group> {
         Some(match name {
-            _ if name.starts_with("golden_directories::") && !reason.starts_with("second tier") => return None,
-            _ if name.starts_with("linters::") => Group::Linters,
+            _ if name.starts_with("storage::golden_directories::") && !reason.starts_with("second tier") => {
+                return None;
+            }
+            _ if name.starts_with("sources::linters::") => Group::Linters,
             _ if name.starts_with("released::opens::") => Group::Released,
             _ if name.contains("::troubles::") => Group::Troubles,
             _ if SLOW.contains(&reason) => Group::Slow,
@@ -68,17 +70,17 @@ mod tests {
     #[test]
     fn tests_are_grouped_by_their_names_and_reasons() {
         let printed = "running 7 tests\n\
-            test linters::go ... ignored, second tier: needs Go\n\
+            test sources::linters::go ... ignored, second tier: needs Go\n\
             test released::opens::first ... ignored, second tier: needs the released programs\n\
             test released::lock::fences ... ignored, second tier: needs the released programs\n\
-            test healing::refill ... ignored, second tier: slow\n\
-            test page::opens ... ignored, second tier: needs Chromium\n\
+            test clusters::healing::refill ... ignored, second tier: slow\n\
+            test http::page::opens ... ignored, second tier: needs Chromium\n\
             test new::without_a_reason ... ignored\n\
-            test golden_directories::make ... ignored, makes the golden directories\n";
-        assert_eq!(Group::Linters.tests_in(printed), ["linters::go"]);
+            test storage::golden_directories::make ... ignored, makes the golden directories\n";
+        assert_eq!(Group::Linters.tests_in(printed), ["sources::linters::go"]);
         assert_eq!(Group::Released.tests_in(printed), ["released::opens::first"]);
-        assert_eq!(Group::Slow.tests_in(printed), ["healing::refill", "released::lock::fences"]);
-        assert_eq!(Group::WithTools.tests_in(printed), ["new::without_a_reason", "page::opens"]);
+        assert_eq!(Group::Slow.tests_in(printed), ["clusters::healing::refill", "released::lock::fences"]);
+        assert_eq!(Group::WithTools.tests_in(printed), ["http::page::opens", "new::without_a_reason"]);
     }
 
     #[test]

@@ -1,0 +1,6 @@
+//! Backups, their schedule, and restores.
+
+mod backup;
+mod backup_faults;
+mod backup_schedule;
+mod restore;

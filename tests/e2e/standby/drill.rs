@@ -1,0 +1,184 @@
+//! Runs the commands of `standby.md` while a shop works, and accounts for each of its writes.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use rondo_client::blocking::Client;
+use rondo_client::{Error, Login, Options};
+use rustix::process::Signal;
+
+use crate::support::shell::{Shell, first_word};
+use crate::support::{REGISTERS, TestCluster, eventually, http_json};
+
+const PAGE: &str = include_str!("../../../docs/standby.md");
+
+/// One acknowledged purchase: an order, an item in the cart, a number from the counter, and a turn with the lock.
+#[derive(Clone, Copy, Debug)]
+struct Purchase {
+    number: u64,
+    ended_ms: u64,
+    count: u64,
+    fence: Option<u64>,
+}
+
+/// A program that turns to the other site when one fails.
+struct Shop {
+    purchases: Arc<Mutex<Vec<Purchase>>>,
+    is_open: Arc<AtomicBool>,
+    thread: std::thread::JoinHandle<()>,
+}
+
+fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as u64
+}
+
+fn options(keyspace: &str) -> Options {
+    Options::new().keyspace(keyspace).timeout(Duration::from_secs(2))
+}
+
+fn numbers_in<T: AsRef<[u8]>>(values: &[T]) -> BTreeSet<u64> {
+    let texts = values.iter().map(|value| str::from_utf8(value.as_ref()).expect("text"));
+    texts.flat_map(str::split_whitespace).map(|number| number.parse().expect("a number")).collect()
+}
+
+fn purchase(client: &Client, number: u64) -> Result<Purchase, Error> {
+    client.put(format!("order-{number}"), number.to_string(), &options("default"))?;
+    let add_item = |carts: &[Bytes]| {
+        Some(numbers_in(carts).iter().chain([&number]).map(|item| format!("{item} ")).collect::<String>())
+    };
+    client.update("cart", &options("carts"), add_item)?;
+    let add_one = |values: &[Bytes]| Some((numbers_in(values).first().unwrap_or(&0) + 1).to_string());
+    let count = client
+        .update("counter", &options("registers"), add_one)?
+        .map_or(0, |count| numbers_in(&[count]).into_iter().sum());
+    let lock = client.try_lock("lock", Duration::from_secs(2), &options("registers"))?;
+    let fence = lock.as_ref().map(|lock| lock.fence());
+    lock.map(|lock| lock.release()).transpose()?;
+    Ok(Purchase { number, ended_ms: now_ms(), count, fence })
+}
+
+impl Shop {
+    fn open(clients: [Client; 2]) -> Shop {
+        let (purchases, is_open) = (Arc::<Mutex<Vec<Purchase>>>::default(), Arc::new(AtomicBool::new(true)));
+        let (made, goes_on) = (Arc::clone(&purchases), Arc::clone(&is_open));
+        let thread = std::thread::spawn(move || {
+            let mut site = 0;
+            for number in (0..).take_while(|_| goes_on.load(Ordering::Relaxed)) {
+                match purchase(&clients[site], number) {
+                    Ok(purchase) => made.lock().expect("nobody has panicked").push(purchase),
+                    Err(_) => site = 1 - site,
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        });
+        Shop { purchases, is_open, thread }
+    }
+
+    /// Waits for some more purchases that have had the lock.
+    fn wait_for_more(&self) {
+        let locked =
+            || self.purchases.lock().expect("nobody has panicked").iter().filter(|made| made.fence.is_some()).count();
+        let before = locked();
+        assert!(eventually(|| before + 5 <= locked()), "the shop stands still");
+    }
+
+    fn close(self) -> Vec<Purchase> {
+        self.is_open.store(false, Ordering::Relaxed);
+        self.thread.join().expect("the shop has not panicked");
+        std::mem::take(&mut self.purchases.lock().expect("nobody has panicked"))
+    }
+}
+
+/// The numbers in the values of an exported file, which may be absent.
+fn saved(shell: &Shell, file: &str) -> BTreeSet<u64> {
+    let values = shell.try_run(&format!(r#"grep -sho '"value":"[0-9 ]*"' unsent/{file}.jsonl | cut -d'"' -f4"#)).1;
+    numbers_in(&[values])
+}
+
+#[test]
+fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
+    let blocks = PAGE.split("```").filter_map(|part| part.strip_prefix("sh\n"));
+    let [create, ca, follow, status, verify, switch, forget, promote, rejoin, import] =
+        blocks.flat_map(str::lines).collect::<Vec<_>>().try_into().expect("each command of the page is run");
+    let (mut a, mut b) = (TestCluster::start_with(3, 1, REGISTERS), TestCluster::start(3, 2));
+    let mut shell = Shell::beside(&a);
+    shell.define("10.0.0.1", a.nodes()[0].client.ip());
+    shell.define("10.1.0.1", b.nodes()[0].client.ip());
+    let password = first_word(&shell.run("rondo user create shop --write default,carts,registers"));
+    [create, ca, follow, status].into_iter().for_each(|command| drop(shell.run(command)));
+    let login = Login::new("shop", password).trust_pem(shell.run("cat ca.pem")).expect("a CA file");
+    let connect = |cluster: &TestCluster| Client::connect_as(login.clone(), &cluster.addresses()).expect("it logs in");
+
+    let shop = Shop::open([connect(&a), connect(&b)]);
+    shop.wait_for_more();
+    shell.expect(verify, 0, "The clusters agree");
+    shell.expect(switch, 0, "has every write");
+    shop.wait_for_more();
+    shell.run("rondo put stale x --addr 10.1.0.1");
+    shell.wait_for("rondo get stale", 0, "x");
+
+    // The last writes of B do not reach A.
+    a.nodes().iter().for_each(|node| node.signal(Signal::STOP));
+    shop.wait_for_more();
+    shop.wait_for_more();
+    shell.run("rondo delete stale --addr 10.1.0.1 && rondo keyspace create late --addr 10.1.0.1");
+    shell.run("rondo put only 1 --keyspace late --addr 10.1.0.1");
+    (0..3).for_each(|index| b.node(index).kill());
+    let killed_ms = now_ms();
+    a.nodes().iter().for_each(|node| node.signal(Signal::CONT));
+    a.node(2).kill();
+    shell.wait_for(promote, 0, "may be missing");
+    let site = http_json(a.nodes()[0].admin, "/admin/standby").expect("it answers");
+    let missing_from = site["missing_from_unix_ms"].as_u64().expect("a time");
+    a.node(2).launch();
+    shop.wait_for_more();
+    let purchases = shop.close();
+
+    (0..3).for_each(|index| b.node(index).launch());
+    b.nodes().iter().for_each(|node| node.wait_until_ready());
+    shell.wait_for("rondo put unaware 2 --addr 10.1.0.1", 0, "");
+    shell.expect(rejoin, 0, "unsent/missing/default.jsonl");
+    let is_lost = |made: &Purchase| (missing_from..=killed_ms).contains(&made.ended_ms);
+    check_purchases(&shell, &connect(&a), &purchases, is_lost);
+    assert_eq!(saved(&shell, "missing/late"), BTreeSet::from([1]));
+    shell.expect("rondo get unaware", 1, "");
+    shell.expect("rondo batch unsent/deleted/default.jsonl && rondo get stale", 1, "deleted");
+
+    [import, status, verify, switch].into_iter().for_each(|command| drop(shell.run(command)));
+    let client = connect(&b);
+    for Purchase { number, .. } in &purchases {
+        assert!(
+            client.get(format!("order-{number}"), &options("default")).expect("it is read").is_found(),
+            "order {number}"
+        );
+    }
+    let last_fence = purchases.iter().filter_map(|made| made.fence).max();
+    assert!(
+        last_fence
+            < Some(client.lock("lock", Duration::from_secs(2), &options("registers")).expect("it is free").fence())
+    );
+    (0..3).for_each(|index| a.node(index).kill());
+    shell.expect(forget, 0, "has no standby");
+}
+
+/// Each purchase is at the new primary. One that may be lost is there or in the saved files.
+fn check_purchases(shell: &Shell, client: &Client, purchases: &[Purchase], is_lost: impl Fn(&Purchase) -> bool) {
+    let cart = numbers_in(&client.get("cart", &options("carts")).expect("it is read").values);
+    let (saved_orders, saved_cart) = (saved(shell, "missing/default"), saved(shell, "missing/carts"));
+    for made @ Purchase { number, .. } in purchases {
+        let has_order = client.get(format!("order-{number}"), &options("default")).expect("it is read").is_found();
+        assert!(has_order || is_lost(made) && saved_orders.contains(number), "the order of {made:?}");
+        assert!(cart.contains(number) || is_lost(made) && saved_cart.contains(number), "the item of {made:?}");
+    }
+    let (lost, kept): (Vec<&Purchase>, Vec<_>) = purchases.iter().partition(|made| is_lost(made));
+    assert!(kept.is_sorted_by(|one, other| one.count < other.count), "{kept:?}");
+    let last_lost = lost.last().expect("the standby was stopped").count;
+    assert!(
+        saved(shell, "*/registers").iter().any(|count| last_lost <= *count),
+        "the counter {last_lost} is not saved"
+    );
+    assert!(purchases.iter().filter_map(|made| made.fence).is_sorted_by(|one, other| one < other), "{purchases:?}");
+}
