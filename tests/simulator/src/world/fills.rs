@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::object::{ConflictPolicy, EncodedObject};
-use rondo_protocol::ring::{ObjectKey, ReplicaGroup};
+use rondo_protocol::ring::{ReplicaGroup, TokenRange, VNode};
+use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_storage::SortedStore;
 
@@ -13,53 +14,108 @@ use super::{ShardLife, World};
 use crate::checkers::shortcuts::includes;
 use crate::history::Key;
 
-/// The fills of each receiver and group that may still end, oldest first. A fill from another source can begin while the
-/// pull that closes the previous one runs.
+/// The fills that may still end, by their receiver.
 #[derive(Debug, Default)]
-pub(crate) struct BegunFills(BTreeMap<(PeerShard, ReplicaGroup), Vec<BegunFill>>);
+pub(crate) struct BegunFills(BTreeMap<PeerShard, ReceivedFills>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
+struct ReceivedFills {
+    /// The epoch whose groups are the keys of `by_group`.
+    epoch: u64,
+    /// Oldest first. A fill from another source can begin while the pull that closes the previous one runs.
+    by_group: BTreeMap<ReplicaGroup, Vec<BegunFill>>,
+}
+
+#[derive(Clone, Debug)]
 struct BegunFill {
     receiver: ShardLife,
     source: ShardLife,
+    tokens: TokenRange,
+    keyspaces: Vec<String>,
     /// The source's objects at the first request.
     objects: Vec<(Key, EncodedObject)>,
     /// True once the receiver has asked for the changes since the fill.
     is_closing: bool,
 }
 
+impl BegunFills {
+    /// The fills of `receiver` by the groups of its `view`. After a split or a change of N, a fill ends separately in each
+    /// group that has some of its keys.
+    fn of(&mut self, receiver: PeerShard, view: &ClusterView) -> &mut BTreeMap<ReplicaGroup, Vec<BegunFill>> {
+        let fills = self.0.entry(receiver).or_default();
+        if fills.epoch == view.epoch {
+            return &mut fills.by_group;
+        }
+        fills.epoch = view.epoch;
+        for fill in core::mem::take(&mut fills.by_group).into_values().flatten() {
+            for vnode in (view.ring.vnode(fill.tokens.first).0..=view.ring.vnode(fill.tokens.last).0).map(VNode) {
+                for group in view.copies().map(|copies| ReplicaGroup { vnode, copies }) {
+                    let part = fill.within(group, view);
+                    if !part.keyspaces.is_empty() {
+                        fills.by_group.entry(group).or_default().push(part);
+                    }
+                }
+            }
+        }
+        &mut fills.by_group
+    }
+}
+
+impl BegunFill {
+    fn within(&self, group: ReplicaGroup, view: &ClusterView) -> BegunFill {
+        let mut part = BegunFill { tokens: view.ring.bits().tokens(group.vnode), ..self.clone() };
+        part.keyspaces.retain(|name| has_keyspace(group, name.as_bytes(), view));
+        part.objects.retain(|(key, _)| has_key(group, *key, view));
+        part
+    }
+}
+
+fn has_keyspace(group: ReplicaGroup, name: &[u8], view: &ClusterView) -> bool {
+    view.place(name).is_some_and(|(_, copies)| copies == group.copies)
+}
+
+fn has_key(group: ReplicaGroup, key: Key, view: &ClusterView) -> bool {
+    let key = key.object_key();
+    view.ring.vnode(key.token()) == group.vnode && has_keyspace(group, key.keyspace(), view)
+}
+
 impl World {
     /// Notes the objects of `source` if `message` begins a fill of `receiver`.
     pub(super) fn note_fill(&mut self, receiver: ShardLife, source: ShardLife, message: &PeerMessage) {
-        if let PeerMessage::WantChanges { group, .. } = message {
-            let place = self.place(receiver);
-            let fills = self.begun_fills.0.get_mut(&(place, *group));
-            fills.into_iter().flatten().for_each(|fill| fill.is_closing |= fill.source == source);
-        }
-        let PeerMessage::WantPage { group, ask, .. } = message else { return };
-        let Some(shard) = self.nodes[receiver.seat.0].shards_mut().get(usize::from(receiver.shard.0)) else { return };
+        let (group, asked) = match message {
+            PeerMessage::WantChanges { group, .. } => (*group, None),
+            PeerMessage::WantPage { group, ask, .. } => (*group, Some(ask.tokens)),
+            _ => return,
+        };
+        let place = self.place(receiver);
+        let Some(shard) = self.nodes[receiver.seat.0].shards().get(usize::from(receiver.shard.0)) else { return };
+        let Some(tokens) = asked else {
+            let fills = self.begun_fills.of(place, shard.driver.view()).get_mut(&group);
+            return fills.into_iter().flatten().for_each(|fill| fill.is_closing |= fill.source == source);
+        };
         let view = shard.driver.view().clone();
-        if ask.tokens != view.ring.bits().tokens(group.vnode) {
+        if tokens != view.ring.bits().tokens(group.vnode) {
             return;
         }
-        let is_of_group = |key: &ObjectKey| {
-            ask.tokens.contains(key.token()) && view.place(key.keyspace()).is_some_and(|place| place.1 == group.copies)
-        };
-        let keys = self.history.keys().into_iter().filter(|key| is_of_group(&key.object_key()));
+        let keys = self.history.keys().into_iter().filter(|key| has_key(group, *key, &view));
         let objects = keys.filter_map(|key| Some((key, self.sound_copy(source, key)??))).collect();
-        let place = self.place(receiver);
-        let fills = self.begun_fills.0.entry((place, *group)).or_default();
+        let names = view.keyspaces.iter().map(|keyspace| &keyspace.name);
+        let keyspaces = names.filter(|name| has_keyspace(group, name.as_bytes(), &view)).cloned().collect();
+        let fills = self.begun_fills.of(place, &view).entry(group).or_default();
         fills.retain(|fill| fill.is_closing && fill.receiver == receiver && fill.source != source);
-        fills.push(BegunFill { receiver, source, objects, is_closing: false });
+        fills.push(BegunFill { receiver, source, tokens, keyspaces, objects, is_closing: false });
     }
 
     /// Checks the latest fill that can have ended.
     pub(super) fn check_fill(&mut self, receiver: ShardLife, group: ReplicaGroup) {
-        let Some(mut fills) = self.begun_fills.0.remove(&(self.place(receiver), group)) else { return };
+        let place = self.place(receiver);
+        let Some(shard) = self.nodes[receiver.seat.0].shards().get(usize::from(receiver.shard.0)) else { return };
+        let by_group = self.begun_fills.of(place, shard.driver.view());
+        let Some(mut fills) = by_group.remove(&group) else { return };
         let ended = fills.iter().rposition(|fill| fill.is_closing).unwrap_or(fills.len() - 1);
         let later = fills.split_off(ended + 1);
         if !later.is_empty() {
-            self.begun_fills.0.insert((self.place(receiver), group), later);
+            by_group.insert(group, later);
         }
         let BegunFill { source, objects, .. } = fills.swap_remove(ended);
         self.coverage.checked_fills += 1;
