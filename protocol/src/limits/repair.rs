@@ -151,7 +151,7 @@ pub const PULL_ANSWER_MIN: Duration = Duration::from_secs(1);
 pub const PULL_PATIENCE_MAX: u8 = 3;
 /// How often a pull asks its source whether that still works on a request.
 pub const SCAN_STATUS_INTERVAL: Duration = Duration::from_millis(500);
-/// The time after which a source takes a read of its store for hung, and stops saying that it works.
+/// The time without any page from its store after which a source takes it for hung, and stops saying that it works.
 pub const SCAN_HUNG_AFTER: Duration = Duration::from_secs(10);
 /// How often a pull repeats a request that was lost, before it fails.
 pub const REQUEST_REPEATS_MAX: u8 = 8;

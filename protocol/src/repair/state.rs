@@ -57,6 +57,8 @@ pub(crate) struct RepairState {
     pub(super) keyspaces: BTreeMap<Copies, Option<Arc<[Bytes]>>>,
     /// The store scans that this shard is running for its peers' repair requests.
     pub(super) peer_scans: Vec<PeerScan>,
+    /// When the store last returned a page to one of the scans.
+    pub(super) page_read_at: Instant,
     pub(super) rate_limiter: RepairRateLimiter,
     /// True if the disk has less free space than work that grows the data must leave.
     pub(super) is_below_reserve: bool,
@@ -89,6 +91,7 @@ impl RepairState {
             slice_objects: limits.slice_objects,
             keyspaces: BTreeMap::new(),
             peer_scans: Vec::new(),
+            page_read_at: Instant(0),
             rate_limiter: RepairRateLimiter::new(limits),
             is_below_reserve: false,
             is_relieved: false,

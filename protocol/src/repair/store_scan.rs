@@ -85,6 +85,7 @@ pub(crate) fn begin(
 
 /// Processes a page of scan results from the store, and charges the rate limiter for it.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
+    cx.state.repair.page_read_at = cx.now.instant;
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
     let (rate_limiter, entries) = (&mut cx.state.repair.rate_limiter, page.objects.len() + page.skipped);
     rate_limiter.spend(RepairTraffic::Objects, entries as u64 * SCANNED_ENTRY_BYTES + page.bytes, cx.now.instant);

@@ -238,10 +238,12 @@ impl RepairScheduler {
         Some((progress.position.is_some(), progress.pass.map(|pass| pass.next)))
     }
 
-    /// Keeps the group of the failed pull `task` with its source, if the next pull can continue its pass.
+    /// Keeps the group of the failed pull `task` with its source, if the next pull can continue its pass, or has only
+    /// the second pass left. Another source would begin at the first token.
     pub(crate) fn keep_source(&mut self, task: PullTask) {
         if let Some(place) = self.place_of_task(task) {
-            self.pairs[place].is_advancing = self.progress(task).is_some_and(|progress| progress.pass.is_some());
+            let has_lead = |progress: &PullProgress| progress.pass.is_some() || progress.position.is_some();
+            self.pairs[place].is_advancing = self.progress(task).is_some_and(has_lead);
         }
     }
 

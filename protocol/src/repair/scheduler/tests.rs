@@ -205,7 +205,21 @@ fn a_group_is_pulled_from_one_source_at_a_time_except_silent_ones() {
     assert_eq!(rounds.next(much_later).map(|task| task.source), Some(other.source));
 }
 
-/// Otherwise a write would stay lost here if the other replicas pull its hint only later.
+#[test]
+fn a_pull_that_fails_between_its_two_passes_keeps_its_source() {
+    let mut rounds = settled();
+    let group = rounds.groups().next().expect("there are four");
+    rounds.pairs.iter_mut().for_each(|pair| pair.fresh_until = NOW);
+    rounds.missed_of_any(group, NOW);
+    let first = rounds.next(NOW).expect("two are due");
+    let reached = PullPosition { cursor: RepairCursor { run: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
+    rounds.progress_mut(first).position = Some(reached);
+    rounds.ended(first, false, NOW);
+    rounds.keep_source(first);
+    assert_eq!(rounds.next(NOW), None);
+    assert_eq!(rounds.next(LATER).map(|task| task.source), Some(first.source));
+}
+
 #[test]
 fn an_interrupted_pass_keeps_its_source_until_that_fails_without_progress() {
     let mut rounds = settled();
@@ -236,6 +250,7 @@ fn a_pair_that_was_pulled_lately_passes_a_long_pull_of_its_group() {
     assert_ne!(sources[0], sources[1]);
 }
 
+/// Otherwise a write would stay lost here if the other replicas pull its hint only later.
 #[test]
 fn a_wounded_replica_takes_its_hints_again() {
     let (mut rounds, group) = (settled(), ReplicaGroup { vnode: VNode(1), copies: Copies::steady(3) });

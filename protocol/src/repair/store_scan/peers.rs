@@ -6,6 +6,7 @@ use super::peer_scan::PeerScan;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{PEER_SCANS_BYTES_MAX, PEER_SCANS_MAX, SCAN_HUNG_AFTER, SCANS_PER_PEER_MAX};
+use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::change_scan::ChangeScan;
@@ -119,7 +120,10 @@ pub(crate) fn send_status(question: PeerRequest, group: ReplicaGroup, operations
         Some(_) | None => None,
     };
     let scan = scan.filter(|scan| matches!(scan.requester, ScanRequester::Peer(asked) if asked.ticket == ticket));
-    let is_hung = |since| cx.state.durability.is_failing() || since + SCAN_HUNG_AFTER <= cx.now.instant;
+    // The store reads pages in the order of their requests. While it returns those of other scans, this one only queues.
+    let is_hung = |since: Instant| {
+        cx.state.durability.is_failing() || since.max(cx.state.repair.page_read_at) + SCAN_HUNG_AFTER <= cx.now.instant
+    };
     if scan.as_ref().and_then(|scan| scan.waits_since).is_some_and(is_hung) {
         return;
     }
