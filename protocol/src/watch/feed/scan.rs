@@ -62,7 +62,20 @@ pub(super) fn begin(
     match method {
         Method::Names => cx.scan_keyspace(ticket, ranges, keyspace),
         Method::After(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: false, since }),
-        Method::Recent => cx.scan(ticket, ranges, cx.members.view().sweeps.horizon.time != Hlc(0)),
+        Method::Recent => {
+            // Only the object has the time that decides whether it is older than the horizon.
+            let whole = cx.members.view().sweeps.horizon.time != Hlc(0);
+            match cx.members.view().keyspaces.len() {
+                1 => cx.scan(ticket, ranges, whole),
+                _ => cx.effects.push(Effect::ScanAmong {
+                    ticket,
+                    ranges,
+                    whole,
+                    since: None,
+                    keyspaces: [keyspace].into(),
+                }),
+            }
+        }
     }
 }
 
