@@ -79,6 +79,9 @@ probes! {
     CoverWithdrawn,
 }
 
+/// False in a build in which [`is_reached`] is always false.
+pub const ARE_RECORDED: bool = cfg!(feature = "planted");
+
 #[cfg(feature = "planted")]
 mod switch {
     use super::Probe;

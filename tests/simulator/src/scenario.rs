@@ -15,6 +15,7 @@
 //! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`. [`WatchStep`] has the steps of watchers.
 //! The step `status` checks the verdict of `rondo status`; leave it a few seconds before the next step.
 //! `paused n4` checks that the node reports a paused move and has fetched nothing; `moved`, that no move is under way.
+//! `reached MergeOvertaken` checks that the run has taken that [rare branch](Probe), in a build that has probes.
 //!
 //! `load lww 600 50 via n1` puts the first 600 keys with values of 50 bytes. It and [`ProgressStep`] take as long as
 //! they need, and delay the later steps.
@@ -26,6 +27,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rondo_protocol::now::Instant;
+use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::wire::request::{Action, Condition, Level};
 
 use crate::checkers::progress::{ProgressStep, WRITER};
@@ -33,7 +35,7 @@ use crate::checkers::{Violation, status};
 use crate::client::Wish;
 use crate::fault::{self, Fault, Seat};
 use crate::history::{History, Key, Kind, OpId, Outcome};
-use crate::profile::Profile;
+use crate::profile::{Profile, SmallLimits};
 use crate::random::Permille;
 use crate::registers;
 use crate::simulation::{self, Report};
@@ -63,6 +65,7 @@ enum Step {
     CheckStatus,
     CheckPaused { line: usize, node: Seat },
     CheckMoved { line: usize },
+    CheckReached { line: usize, probe: Probe },
 }
 
 /// A scenario step that puts the first keys of a keyspace.
@@ -145,7 +148,10 @@ impl Scenario {
                 Step::CheckMoved { line } if world.cluster.latest_view().next.is_some() => {
                     return Err(broken(*line, "keys are still moving"));
                 }
-                Step::CheckMoved { .. } => {}
+                Step::CheckReached { line, probe } if probe::ARE_RECORDED && !probe::is_reached(*probe) => {
+                    return Err(broken(*line, &format!("{probe:?} was not reached")));
+                }
+                Step::CheckMoved { .. } | Step::CheckReached { .. } => {}
                 Step::Ask(ask) => ask.send(world),
                 Step::Register(ask) => {
                     let change = ask.more.map(|more| (Condition::Always, Action::Add(more)));
@@ -202,6 +208,14 @@ impl Scenario {
                 self.profile.workload.keys = 32;
             }
             ["fill-ceiling", rate] => self.profile.fill_bytes_a_second = fault::number(fault::unit(rate, "B/s")?)?,
+            ["small-limits", count] => {
+                self.profile.small_limits = Some(SmallLimits {
+                    count_max: fault::number(count)?,
+                    hint_bytes_max: 256 << 10,
+                    pending_bytes_max: 64 << 10,
+                    segment_bytes: 64 << 10,
+                });
+            }
             ["rewind-clock"] => self.profile.rewinds_clocks = true,
             ["clock-jump", time] => self.profile.clock_jump = fault::time(time)?,
             ["disk", quickest, slowest] => self.profile.disk.latency = (fault::time(quickest)?, fault::time(slowest)?),
@@ -223,6 +237,7 @@ impl Scenario {
             None if words.first() == Some(&"progress") => Step::Progress(ProgressStep::parse(&words[1..])?),
             None if words == ["status"] => Step::CheckStatus,
             None if words == ["moved"] => Step::CheckMoved { line },
+            None if matches!(words, ["reached", _]) => Step::CheckReached { line, probe: parse_probe(words[1])? },
             None if matches!(words, ["paused", _]) => Step::CheckPaused { line, node: fault::seat(words[1])? },
             None => Step::Fault(Fault::parse(words)?),
         };
@@ -374,6 +389,10 @@ fn compare(line: usize, expected: &[String], mut told: Vec<String>) -> Result<()
 
 fn broken(line: usize, what: &str) -> Violation {
     Violation::new("scenario", format!("line {line}: {what}"))
+}
+
+fn parse_probe(word: &str) -> Result<Probe, String> {
+    Probe::ALL.iter().copied().find(|probe| format!("{probe:?}") == word).ok_or_else(|| format!("not a probe: {word}"))
 }
 
 fn parse_key(word: &str) -> Result<Key, String> {
