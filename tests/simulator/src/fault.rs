@@ -101,6 +101,8 @@ pub enum Fault {
     ChangeUsers,
     /// Aborts the ring change in progress.
     Abort,
+    /// Reorders the move in progress, so that its first step does not need this node.
+    Detour { node: Seat },
     /// All client connections of the node break.
     Disconnect { node: Seat },
 }
@@ -291,6 +293,7 @@ impl fmt::Display for Fault {
             Fault::RenewKeyspace => write!(f, "renew-keyspace"),
             Fault::ChangeUsers => write!(f, "change-users"),
             Fault::Abort => write!(f, "abort"),
+            Fault::Detour { node } => write!(f, "detour {node}"),
             Fault::Disconnect { node } => write!(f, "disconnect {node}"),
         }
     }
@@ -357,6 +360,7 @@ impl Fault {
             ("renew-keyspace", []) => Ok(Fault::RenewKeyspace),
             ("change-users", []) => Ok(Fault::ChangeUsers),
             ("abort", []) => Ok(Fault::Abort),
+            ("detour", [node]) => Ok(Fault::Detour { node: seat(node)? }),
             ("disconnect", [node]) => Ok(Fault::Disconnect { node: seat(node)? }),
             (verb, _) => Err(format!("not a fault, or not with these words: {verb}")),
         }
@@ -456,6 +460,7 @@ mod tests {
             "renew-keyspace",
             "change-users",
             "abort",
+            "detour n2",
         ] {
             let words: Vec<&str> = line.split_whitespace().collect();
             assert_eq!(Fault::parse(&words).map(|fault| fault.to_string()).as_deref(), Ok(line));

@@ -212,7 +212,8 @@ fn draw_early_replacement(profile: &Profile, random: &mut Random, script: &mut V
     add(at + random.time(MILLI, MILLI * 6000), Fault::Start { nodes: vec![old] });
 }
 
-/// Draws one move after the other. Some are split in their middle, and some are aborted and commanded again.
+/// Draws one move after the other. Some are split in their middle, some are aborted and commanded again, and some take a
+/// detour around a node.
 fn draw_moves(profile: &Profile, random: &mut Random, end: Instant, script: &mut Vec<Step>) {
     let mut at = Instant(0) + EARLY_TIME;
     while at < end {
@@ -221,6 +222,7 @@ fn draw_moves(profile: &Profile, random: &mut Random, end: Instant, script: &mut
         let rack = format!("r{}", random.index(profile.racks + 1));
         let command = random.pick(&[Fault::Rebalance, Fault::Leave { node }, Fault::SetRack { node, rack }]).clone();
         script.push(Step { at, fault: command.clone() });
+        let begun = at;
         at = at + random.time(MILLI * 100, MILLI * 2000);
         match random.below(3) {
             0 => script.push(Step { at, fault: Fault::Split }),
@@ -229,8 +231,20 @@ fn draw_moves(profile: &Profile, random: &mut Random, end: Instant, script: &mut
                 at = at + random.time(MILLI * 100, MILLI * 1000);
                 script.push(Step { at, fault: command });
             }
-            _ => {}
+            _ => draw_detour(profile, random, begun, script),
         }
+    }
+}
+
+/// Draws a detour in the move that has `begun`. If crashes are enabled, the avoided node is down meanwhile.
+fn draw_detour(profile: &Profile, random: &mut Random, begun: Instant, script: &mut Vec<Step>) {
+    let node = Seat(random.index(profile.shards.len()));
+    let at = begun + random.time(MILLI * 100, MILLI * 800);
+    script.push(Step { at, fault: Fault::Detour { node } });
+    if profile.steps.has(&[FaultKind::Crash]) {
+        let back = at + random.time(MILLI * 500, MILLI * 3000);
+        script.push(Step { at: begun + random.time(MILLI, MILLI * 100), fault: Fault::Crash { nodes: vec![node] } });
+        script.push(Step { at: back, fault: Fault::Start { nodes: vec![node] } });
     }
 }
 

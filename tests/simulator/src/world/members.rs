@@ -6,6 +6,7 @@ use core::time::Duration;
 use rondo_driver::{JoinRefusal, ProbedVersion};
 use rondo_protocol::access::{PasswordHash, Rights, User};
 use rondo_protocol::node::{NodeId, ShardIndex};
+use rondo_protocol::topology::detour::MoveObstacles;
 use rondo_protocol::topology::{DurableState, Goal, Member, Topology, TopologyChange, Voters};
 use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
 
@@ -330,6 +331,17 @@ impl World {
         {
             self.replacements.push((old, new));
             self.begin_move(goal);
+        }
+    }
+
+    /// Proposes a detour around `absent`, as a keeper does after a minute. The node may be up, like one that is wrongly
+    /// suspected.
+    pub(super) fn take_detour(&mut self, absent: Seat) {
+        let obstacles = MoveObstacles { absent: [self.cluster.id(absent)].into(), ..MoveObstacles::default() };
+        let latest = self.cluster.latest();
+        if let Some(goal) = latest.detour(&obstacles) {
+            self.coverage.moves.detours += 1;
+            self.request(TopologyChange::Begin { epoch: latest.epoch, goal });
         }
     }
 

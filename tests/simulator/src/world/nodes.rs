@@ -164,6 +164,7 @@ impl World {
             Fault::RenewKeyspace => self.renew_keyspace(),
             Fault::ChangeUsers => self.change_users(),
             Fault::Abort => self.request(TopologyChange::Abort),
+            Fault::Detour { node } => self.take_detour(*node),
             Fault::Disconnect { node } => {
                 let broken = self.break_connections(*node);
                 self.coverage.met_times(FaultKind::Disconnect, broken);
