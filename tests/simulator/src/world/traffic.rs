@@ -20,12 +20,15 @@ use crate::shard_event::ShardEvent;
 
 /// The maximum number of pieces into which the network splits one write.
 const PIECES_MAX: u64 = 3;
+/// The most connections to one shard that a client has given up and that stay open, so that late requests still arrive.
+const ABANDONED_MAX: usize = 8;
 
 impl World {
     /// Connects a client to a node. Returns the connection's number and the node's life; `None` if the node is not
     /// serving.
     pub(super) fn connect(&mut self, client: usize, target: Target) -> Option<(u64, u64)> {
         let life = self.nodes[target.0.0].serving()?;
+        self.close_oldest_abandoned(client, target);
         self.connections += 1;
         let connection = Connection {
             client,
@@ -37,6 +40,19 @@ impl World {
         };
         self.nodes[target.0.0].connections.insert(self.connections, connection);
         Some((self.connections, life))
+    }
+
+    fn close_oldest_abandoned(&mut self, client: usize, target: Target) {
+        let now = self.nodes[target.0.0].now(self.now()).instant;
+        let node = &mut self.nodes[target.0.0];
+        let abandoned = node.connections.iter().filter(|(_, known)| (known.client, known.target) == (client, target));
+        let oldest = abandoned.map(|(number, _)| *number).rev().nth(ABANDONED_MAX);
+        let Some(Connection { shard, place, .. }) = oldest.and_then(|number| node.connections.remove(&number)) else {
+            return;
+        };
+        if let Some((shard, place)) = node.shards_mut().get_mut(usize::from(shard.0)).zip(place) {
+            shard.clients.close(place, now);
+        }
     }
 
     /// A client's bytes reach the node.
