@@ -7,12 +7,14 @@
 //! 2. The cluster is at rest, and a replica still lacks an object.
 //! 3. A node takes its clock for wrong, or suspects a peer, without such a fault.
 //! 4. Fewer than half of the writes are acknowledged.
+//! 5. A fill ends because a node pauses briefly. It goes on at its token, but its group must then be compared.
 
 mod budget;
 
 use core::time::Duration;
 
 use rondo_protocol::now::Instant;
+use rondo_protocol::probe::{Probe, is_reached};
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::request::Level;
 
@@ -106,6 +108,7 @@ impl ProgressStep {
         let serves = |world: &World, seat: &Seat| world.nodes[seat.0].serving().is_some();
         world.run(START_TIME_MAX, |world| world.cluster.members().iter().all(|seat| serves(world, seat)))?;
         let (mut budget, keys, suspected) = (Budget::new(self.kind, world), written_keys(world), suspicions(world));
+        let had_failed_fill = is_reached(Probe::FillResumed);
         let (mut interrupted, mut worked) = (world.now(), Usage::of(world).time);
         let used = |world: &World, worked| Usage { time: worked, ..Usage::of(world) }.since(before);
         let mut next_write = world.now();
@@ -127,6 +130,12 @@ impl ProgressStep {
                 worked = Usage::of(world).time;
             }
             budget.check(used(world, worked), world).map_err(|what| self.broken(&what, world))?;
+        }
+        if matches!(self.interruption, Some((_, Fault::Stall { .. })))
+            && !had_failed_fill
+            && is_reached(Probe::FillResumed)
+        {
+            return Err(self.broken("gives up a fill for a brief pause", world));
         }
         let used = used(world, worked);
         budget.check_delivery(world).map_err(|what| self.broken(&what, world))?;

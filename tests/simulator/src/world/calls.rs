@@ -36,7 +36,7 @@ impl World {
                 let now = self.now();
                 let (sent, parts) = self.network.enqueue(now, end, bytes.len());
                 parts.into_iter().for_each(|part| self.deliver_at(part, end, Heard::Message(Bytes::new())));
-                self.coverage.size.count_message(&message, bytes.len(), sent - now);
+                self.coverage.size.count_message(&message, sent - now);
                 let arrivals = self.network.send(sent, end, may_come_twice, &mut self.coverage);
                 self.coverage.forwards += u64::from(!may_come_twice);
                 let numbers = [of.seat.0 as u64, u64::from(of.shard.0), bytes.len() as u64, arrivals.len() as u64];

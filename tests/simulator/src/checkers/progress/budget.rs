@@ -6,6 +6,9 @@
 //! | names | those of the keys with a lacking copy, as often as [`Budget::reads_of_name`] says. In a comparison, all |
 //!
 //! The limits are multiples of these, plus some pages for what is in flight at each interruption.
+//!
+//! Pages are limited by their number, and their objects by bytes. A simulated page has one to four names instead of 512,
+//! so the bytes of its header would outweigh those of the objects.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,12 +32,18 @@ const TIME_TIMES: u32 = 3;
 const TIME_SPARE: Duration = Duration::from_secs(30);
 /// All stores together read for at most this multiple of the time that the concerned names and bytes take.
 const READ_TIMES: u32 = 2;
-/// All pages together have at most this share of the concerned bytes, in percent.
+/// The objects and records of all pages together have at most this share of the concerned bytes, in percent.
 const SENT_PERCENT: usize = 150;
 /// The bytes of key and header beside an object, in a run or in a message.
 const RECORD_BYTES: usize = 100;
-/// The bytes of pages for each second, which covers the steady writes and the empty answers of periodic pulls.
-const SENT_SPARE_A_SECOND: usize = 300;
+/// The bytes for each steady write, which two replicas may have to fetch.
+const SENT_SPARE_A_WRITE: usize = 300;
+/// The size to which a low ceiling shrinks the pages of a fill.
+const PAGE_BYTES_MIN: usize = 4096;
+/// The pages for each second, which covers the steady writes and the empty answers of periodic pulls.
+const PAGES_SPARE_A_SECOND: usize = 1;
+/// The pages for the beginning and for each interruption, after which each of 24 pairs is pulled twice.
+const PAGES_SPARE: usize = 48;
 
 /// The time, reads and bytes that the cluster has used.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +51,8 @@ pub(super) struct Usage {
     pub(super) time: Duration,
     pub(super) read: Duration,
     pub(super) sent: usize,
+    pub(super) pages: usize,
+    pub(super) writes: usize,
     pub(super) interruptions: u64,
 }
 
@@ -60,7 +71,8 @@ impl Usage {
     /// The totals of the run so far.
     pub(super) fn of(world: &World) -> Usage {
         let (time, size) = (world.now() - Instant(0), &world.coverage.size);
-        Usage { time, read: size.read_time, sent: size.page_bytes, interruptions: size.interruptions }
+        let (pages, writes) = (size.pages, world.history.iter().count());
+        Usage { time, read: size.read_time, sent: size.page_bytes, pages, writes, interruptions: size.interruptions }
     }
 
     pub(super) fn since(self, before: Usage) -> Usage {
@@ -68,6 +80,8 @@ impl Usage {
             time: self.time - before.time,
             read: self.read - before.read,
             sent: self.sent - before.sent,
+            pages: self.pages - before.pages,
+            writes: self.writes - before.writes,
             interruptions: self.interruptions - before.interruptions,
         }
     }
@@ -127,11 +141,13 @@ impl Budget {
         let exceeded = match () {
             () if limits.read < used.read => "reads too much",
             () if limits.sent < used.sent => "sends too much",
+            () if limits.pages < used.pages => "sends too many pages",
             () if limits.time < used.time => "does not end",
             () => return Ok(()),
         };
-        let show =
-            |usage: Usage| format!("{:.0?}, {:.0?} of reading, {} bytes sent", usage.time, usage.read, usage.sent);
+        let show = |Usage { time, read, sent, pages, .. }| {
+            format!("{time:.0?}, {read:.0?} of reading, {sent} bytes sent in {pages} pages")
+        };
         let (names, bytes, used, limits) = (self.names, self.bytes, show(used), show(limits));
         Err(format!("{exceeded}: {used}. For {names} names and {bytes} bytes the limits are {limits}"))
     }
@@ -143,6 +159,7 @@ impl Budget {
             time: percent(used.time.as_millis(), limits.time.as_millis()),
             read: percent(used.read.as_millis(), limits.read.as_millis()),
             sent: percent(used.sent as u128, limits.sent as u128),
+            pages: percent(used.pages as u128, limits.pages as u128),
             ..WorkShares::default()
         }
     }
@@ -155,11 +172,16 @@ impl Budget {
         let pages = PULLS_MAX * (2 + used.interruptions as usize);
         let (spare_names, spare_bytes) =
             world.profile.page.map_or((0, 0), |page| (page.names * pages, page.bytes * pages));
+        let concerned_pages =
+            world.profile.page.map_or(0, |page| self.names / page.names + self.bytes / page.bytes.min(PAGE_BYTES_MIN));
+        let spare_pages =
+            PAGES_SPARE * (1 + used.interruptions as usize) + PAGES_SPARE_A_SECOND * used.time.as_secs() as usize;
         Usage {
             time: (reading + sending) * TIME_TIMES + TIME_SPARE,
             read: reading * READ_TIMES + cost.time(spare_names, spare_bytes),
-            sent: self.bytes * SENT_PERCENT / 100 + spare_bytes + SENT_SPARE_A_SECOND * used.time.as_secs() as usize,
-            interruptions: used.interruptions,
+            sent: self.bytes * SENT_PERCENT / 100 + spare_bytes + SENT_SPARE_A_WRITE * used.writes,
+            pages: concerned_pages + spare_pages,
+            ..used
         }
     }
 
