@@ -24,8 +24,8 @@ use crate::profile::Profile;
 use crate::random::Random;
 use crate::registers::{self, Outcome, Told};
 use crate::shard::SimShard;
-use crate::sites;
 use crate::world::World;
+use crate::{sites, size};
 
 /// Time under faults, at most; runs end earlier when their operations are done.
 const FAULT_TIME_MAX: Duration = Duration::from_secs(40);
@@ -50,6 +50,8 @@ const EPOCH_TRY_GAP: Duration = Duration::from_millis(50);
 const SINGLE_FAULT_EVERY: u64 = 5;
 /// One of this many seeds also plays two sites.
 const SITES_EVERY: u64 = 10;
+/// One of this many seeds also plays background work on large stores.
+const SIZE_EVERY: u64 = 10;
 /// Answered writes and reads that a single run must have.
 const RUN_ANSWERS_MIN: u64 = 3;
 
@@ -67,15 +69,17 @@ pub struct Report {
     pub script: Vec<String>,
 }
 
-/// Plays the mix of faults of a seed. Some seeds then also play the fault of a single node, or two sites.
+/// Plays the mix of faults of a seed. Some seeds then also play the fault of a single node, two sites, or large stores.
 pub fn run_seed(seed: u64, readable: bool) -> Report {
-    let report = run(profile_of(seed), seed, readable);
+    let mut report = run(profile_of(seed), seed, readable);
     let further = match seed {
         _ if report.violation.is_some() => return report,
         _ if seed.is_multiple_of(SINGLE_FAULT_EVERY) => availability::run(None, seed, readable),
         _ if seed % SITES_EVERY == 1 => sites::run(seed, readable),
+        _ if seed % SIZE_EVERY == 8 => size::run(seed, readable),
         _ => return report,
     };
+    report.coverage.size.add(&further.coverage.size);
     if further.violation.is_some() { Report { coverage: report.coverage, ..further } } else { report }
 }
 

@@ -1,7 +1,7 @@
 //! A few seeds keep every promise, and a seed means the same run every time.
 
 use rondo_simulator::simulation::run_seed;
-use rondo_simulator::{availability, sites};
+use rondo_simulator::{availability, sites, size};
 
 fn check(seed: u64) {
     let report = run_seed(seed, false);
@@ -52,4 +52,17 @@ fn a_node_does_not_start_once_it_has_saved_its_removal() {
 #[test]
 fn a_link_survives_the_loss_of_keepers_that_have_only_accepted_it() {
     assert_eq!(sites::run(2_612_450_241, false).violation, None);
+}
+
+/// In this seed N of one keyspace rises between the pages of a fill and the pull that ends it.
+#[test]
+fn a_fill_ends_separately_for_a_keyspace_that_has_left_its_group() {
+    check(2_511_895_706);
+}
+
+/// In this seed the reads of a source queue for more than ten seconds, while its store works on those of other pulls.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_pass_stays_with_a_source_whose_reads_only_queue() {
+    assert_eq!(size::run(3_304_952_768, false).violation, None);
 }
