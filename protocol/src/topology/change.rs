@@ -351,6 +351,7 @@ impl Topology {
         }
         topology.remove_unowned_quotas();
         topology.note_births();
+        topology.assert_sweep_is_copied(self, change);
         debug_assert!(
             topology.sweeps == self.sweeps
                 || matches!(change, TopologyChange::RetractSweep { .. } | TopologyChange::Follow { .. })

@@ -1,4 +1,13 @@
-//! Gives a standby the keyspaces, users and quotas of its primary.
+//! Makes a cluster a standby, and gives it the keyspaces, users and quotas of its primary.
+//!
+//! The standby does not replay the primary's changes. It compares its topology with the primary's latest one, so it may
+//! skip any number of epochs. A name alone does not identify a keyspace then:
+//!
+//! | The primary | Its entry in [`Site::births`] | The standby |
+//! |---|---|---|
+//! | creates `carts` in epoch 7 | 7 | creates it, with the entry 7 |
+//! | drops it in epoch 20, and creates it again in epoch 25 | 25 | sees only epoch 25, and drops its own `carts` |
+//! | | | creates it again once its members have removed the old keys |
 //!
 //! A new keyspace gets the primary's replication factor and compression. Both are the standby's own from then on.
 
@@ -37,6 +46,7 @@ impl Topology {
     /// which that was decided.
     pub(super) fn follow(&mut self, link: &PrimaryLink, primary: &Topology) -> Result<(), ChangeError> {
         self.check_follow(primary)?;
+        // A primary must be fenced first. A late proposal must not discard the copy of a newer link.
         if self.site.is_primary() || self.site.link().is_some_and(|known| link.since < known.since) {
             return Err(SiteError::Obsolete.into());
         }
@@ -45,7 +55,9 @@ impl Topology {
         }
         // The sweeps were about the dropped keys. The primary's objects may be older than their times.
         let Sweeps { latest, swept, horizon } = &mut self.sweeps;
-        [latest, swept, horizon].into_iter().for_each(|sweep| sweep.time = Hlc(0));
+        for sweep in [latest, swept, horizon] {
+            sweep.time = Hlc(0);
+        }
         let link = PrimaryLink { since: self.epoch, mirrored: primary.epoch, ..link.clone() };
         self.site = Site { term: primary.site.term, role: SiteRole::Standby(Box::new(link)), ..Site::default() };
         self.take_settings(primary)
@@ -53,21 +65,27 @@ impl Topology {
 
     /// Takes the settings of a later epoch of the primary. Fails if that changes nothing.
     pub(super) fn mirror(&mut self, primary: &Topology) -> Result<(), ChangeError> {
-        let (before, is_same_term) = (self.clone(), primary.site.term == self.site.term);
+        let before = self.clone();
         self.take_settings(primary)?;
         let has_changed = *self != before;
+        let is_same_term = primary.site.term == before.site.term;
+        // A late proposal must not bring back the settings of an earlier epoch, or alter a cluster that is promoted.
         let is_meant = |link: &PrimaryLink| {
             link.cluster_id == primary.cluster_id && link.mirrored <= primary.epoch && link.stage != LinkStage::Halted
         };
-        self.site.link_where(|link| has_changed && is_same_term && is_meant(link))?.mirrored = primary.epoch;
+        let link = self.site.link_where(|link| has_changed && is_same_term && is_meant(link))?;
+        link.mirrored = primary.epoch;
         Ok(())
     }
 
     /// True if this standby has all the settings that it takes from `primary`.
     pub fn mirrors(&self, primary: &Topology) -> bool {
         let mut mirrored = self.clone();
-        let exists = |keyspace: &Keyspace| self.keyspace(&keyspace.name).is_some();
-        mirrored.take_settings(primary).is_ok() && mirrored == *self && self.followed(primary).iter().all(exists)
+        if mirrored.take_settings(primary).is_err() || mirrored != *self {
+            return false;
+        }
+        // `take_settings` leaves out a keyspace whose name is not free yet.
+        self.followed(primary).iter().all(|keyspace| self.keyspace(&keyspace.name).is_some())
     }
 
     fn followed(&self, primary: &Topology) -> Vec<Keyspace> {
@@ -76,29 +94,9 @@ impl Topology {
     }
 
     fn take_settings(&mut self, primary: &Topology) -> Result<(), ChangeError> {
-        let is_reborn = |(name, birth): &&(String, u64)| match primary.site.birth_of(name) {
-            Some(born) => born != *birth && !is_planted(Planted::BirthsIgnored),
-            None => true,
-        };
-        let gone: Vec<String> = self.site.births.iter().filter(is_reborn).map(|(name, _)| name.clone()).collect();
-        gone.iter().try_for_each(|name| self.drop_keyspace(name))?;
-        for wanted in self.followed(primary) {
-            if let Some(index) = self.keyspaces.iter().position(|known| known.name == wanted.name) {
-                let replicas = self.keyspaces[index].replicas;
-                let fewest = self.next.as_ref().map_or(replicas, |goal| goal.replicas[index].min(replicas));
-                let fit = |level| if let Level::Count(count) = level { Level::Count(count.min(fewest)) } else { level };
-                self.keyspaces[index] =
-                    Keyspace { replicas, read: fit(wanted.read), write: fit(wanted.write), ..wanted };
-            } else if !self.dropped.contains(&wanted.name) {
-                self.create(&wanted)?;
-                if primary.compressed.iter().any(|known| known.name == wanted.name) {
-                    self.set_compression(&wanted.name, true)?;
-                }
-            }
-        }
-        let births =
-            primary.site.births.iter().filter(|(name, _)| self.keyspaces.iter().any(|known| known.name == *name));
-        self.site.births = births.cloned().collect();
+        self.drop_replaced_keyspaces(primary)?;
+        self.take_keyspaces(primary)?;
+        // Invariants 6 and 8 of `crate::standby`: after a takeover, a ballot must win against each copied one.
         if !is_planted(Planted::TakeoverKeepsBallots) {
             self.site.ballot_base = self.site.ballot_base.max(primary.site.next_ballot_base(primary.epoch));
         }
@@ -110,5 +108,41 @@ impl Topology {
         self.quotas.clone_from(&primary.quotas);
         self.remove_unowned_quotas();
         Ok(())
+    }
+
+    /// Drops the keyspaces that the primary has dropped, also if it has another one of the same name.
+    fn drop_replaced_keyspaces(&mut self, primary: &Topology) -> Result<(), ChangeError> {
+        let is_replaced = |(name, own): &&(String, u64)| match primary.site.birth_of(name) {
+            Some(current) => current != *own && !is_planted(Planted::BirthsIgnored),
+            None => true,
+        };
+        let names: Vec<String> = self.site.births.iter().filter(is_replaced).map(|(name, _)| name.clone()).collect();
+        names.iter().try_for_each(|name| self.drop_keyspace(name))
+    }
+
+    /// Creates or alters the followed keyspaces.
+    fn take_keyspaces(&mut self, primary: &Topology) -> Result<(), ChangeError> {
+        for wanted in self.followed(primary) {
+            if let Some(index) = self.keyspaces.iter().position(|known| known.name == wanted.name) {
+                self.alter_to(index, wanted);
+            } else if !self.dropped.contains(&wanted.name) {
+                self.create(&wanted)?;
+                if primary.compressed.iter().any(|known| known.name == wanted.name) {
+                    self.set_compression(&wanted.name, true)?;
+                }
+            }
+        }
+        let exists = |(name, _): &&(String, u64)| self.keyspaces.iter().any(|known| known.name == *name);
+        self.site.births = primary.site.births.iter().filter(exists).cloned().collect();
+        Ok(())
+    }
+
+    /// Gives the keyspace at `index` the settings of `wanted`, but keeps its replication factor.
+    fn alter_to(&mut self, index: usize, wanted: Keyspace) {
+        let replicas = self.keyspaces[index].replicas;
+        // The standby may have fewer replicas than a level of the primary counts, now or at the end of a move.
+        let fewest = self.next.as_ref().map_or(replicas, |goal| goal.replicas[index].min(replicas));
+        let fit = |level| if let Level::Count(count) = level { Level::Count(count.min(fewest)) } else { level };
+        self.keyspaces[index] = Keyspace { replicas, read: fit(wanted.read), write: fit(wanted.write), ..wanted };
     }
 }

@@ -1,17 +1,17 @@
-//! The role of a cluster among the sites that hold the same data. `site_changes` applies the changes.
+//! The role of a cluster among the *sites*, the clusters that hold the same data.
 //!
-//! ```text
-//!                  ╭──────────────resume───────────────╮
-//!                  ▼                                   │
-//! fenced ◄─fence─ primary ──a standby wishes to switch──► paused ──it has everything──► standby of that cluster
-//!   │              ▲
-//! follow           ╰──take over──╮◄──────────────────────────────╮
-//!   ╰──► standby: following ──► switching ──the primary has      halted ◄──promote── following or switching
-//!                     ▲             │       handed over
-//!                     ╰──it has not─╯
-//! ```
-//! The two clusters agree on nothing together. The primary alone decides a switch: a pause ends either with the
-//! handover or with its resumption. The standby takes over only when it has seen the handover.
+//! One site is the primary and takes the writes. The others are standbys, and copy them ([`crate::standby`]). The role
+//! is part of each cluster's own topology, so the keepers agree on it as on any other change.
+//!
+//! | Role | Takes writes | Ends |
+//! |---|---|---|
+//! | [`SiteRole::Primary`] | yes | when a standby asks for a switch, or an operator fences the cluster |
+//! | [`SiteRole::Paused`] | no | with a handover to that standby, or after a few seconds without one |
+//! | [`SiteRole::Fenced`] | no | when the operator makes the cluster a standby, or gives that up |
+//! | [`SiteRole::Standby`] | no | with a planned *switch*, or with a *promotion* after the loss of the primary |
+//!
+//! This file has the types. `site_changes.rs` has the drawing of the transitions and applies them, and `mirror.rs`
+//! makes a cluster a standby and copies the primary's settings.
 
 use core::fmt;
 use core::time::Duration;
@@ -30,8 +30,8 @@ pub struct Site {
     pub ballot_base: u64,
     pub role: SiteRole,
     pub standbys: Vec<Enrolment>,
-    /// For each keyspace, a number that differs from that of any earlier keyspace of its name. Sorted by name. It is
-    /// kept from the first link on.
+    /// For each keyspace, a number that differs from that of any earlier keyspace of its name. A standby recognises by
+    /// it that a keyspace was dropped and created again. Sorted by name, and kept from the first link on.
     pub births: Vec<(String, u64)>,
     /// The writes of this term have later times.
     pub writes_from: Hlc,
@@ -130,9 +130,11 @@ pub struct Promotion {
 pub enum StandbyWish {
     /// Adds the standby, or confirms a later epoch.
     Enrol(Enrolment),
-    /// Both have the standby's ID and that of its switch.
+    /// Stops the writes for a switch. Holds the standby's cluster ID and [`SwitchRequest::id`].
     Pause((u64, u64)),
+    /// Makes sure that this switch causes no pause any more. Holds the same IDs.
     Cancel((u64, u64)),
+    /// Makes the paused primary a standby of the sender.
     HandOver(Box<HandOver>),
 }
 
@@ -148,9 +150,11 @@ pub struct HandOver {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SiteChange {
     Wish(StandbyWish),
+    /// Removes a standby, so that sweeps do not wait for it.
     Forget {
         cluster_id: u64,
     },
+    /// Ends this pause without a handover.
     Resume(SitePause),
     Fence,
     Unfence,
@@ -160,16 +164,18 @@ pub enum SiteChange {
         addresses: Vec<String>,
         login: LinkLogin,
     },
-    /// `since` identifies the link, here and in `Halt` and `TakeOver`.
+    /// Saves the cursors. `since` identifies the link, here and in `Halt` and `TakeOver`.
     Checkpoint {
         since: u64,
         coverage: RingCoverage,
         learnt: Vec<String>,
     },
+    /// Begins a switch at the standby.
     AskSwitch {
         until: Hlc,
         addresses: Vec<String>,
     },
+    /// Gives up the switch `id`, which the primary has cancelled or resumed from.
     EndSwitch {
         id: u64,
     },
@@ -178,7 +184,7 @@ pub enum SiteChange {
         since: u64,
         has_lost_copies: bool,
     },
-    /// `former` is set after a handover, and `promotion` otherwise.
+    /// Makes the standby the primary. `former` is set after a handover, and `promotion` otherwise.
     TakeOver {
         since: u64,
         writes_from: Hlc,
@@ -300,11 +306,14 @@ impl Site {
 
     /// A base above the ballots of `epoch`, and of all later epochs up to the second recovery. A replica may store the
     /// ballots of a recovery before it knows that epoch.
+    ///
+    /// For example, with base 0 and epoch 70 the result is 2 * [`RECOVERY_EPOCHS`]. A recovery of this cluster
+    /// continues at the epoch 1 * `RECOVERY_EPOCHS`, so its ballots are still lower.
     pub(super) fn next_ballot_base(&self, epoch: u64) -> u64 {
         (self.ballot_epoch(epoch) / RECOVERY_EPOCHS + 2).saturating_mul(RECOVERY_EPOCHS)
     }
 
-    /// The standby that the sweep after the one of `epoch` waits for, if any.
+    /// The standbys that have not copied the sweep of `epoch`. The next sweep waits for them.
     pub fn unconfirmed(&self, epoch: u64) -> impl Iterator<Item = &Enrolment> {
         self.standbys.iter().filter(move |standby| standby.confirmed < epoch)
     }

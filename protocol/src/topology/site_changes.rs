@@ -1,12 +1,53 @@
 //! Applies the changes of a cluster's role ([`super::site`]), and refuses the other changes that its role forbids.
+//!
+//! ```text
+//!                  Unfence                     Resume
+//!             ╭────────────────╮        ╭────────────────╮
+//!             │                ▼        ▼                │
+//!          Fenced ◄──Fence───── Primary ──────Pause───► Paused
+//!             │                    ▲                     │
+//!           Follow              TakeOver              HandOver
+//!             │                    │                     │
+//! ┌─ Standby ─┼────────────────────┴─────────────────────┼────┐
+//! │           ▼                                          │    │
+//! │       Following ◄────────────────────────────────────╯    │
+//! │        │  │   ▲                                           │
+//! │        │  │   ╰─EndSwitch─╮                               │
+//! │        │  ╰──AskSwitch──► Switching                       │
+//! │        │                      │                           │
+//! │        ╰──Halt──► Halted ◄──Halt                          │
+//! └───────────────────────────────────────────────────────────┘
+//! ```
+//! `TakeOver` follows the primary's handover in any stage. Without a handover it is a promotion, and needs `Halted`.
+//! `Follow` is in `mirror.rs`. A standby may follow anew, which discards its copy.
+//!
+//! # A switch
+//!
+//! The two clusters agree on nothing together. The primary alone decides: its pause ends either with `HandOver` or with
+//! `Resume`, and the standby takes over only when it has seen the handover. So at most one of them takes writes. Here
+//! the standby B becomes the primary in place of A:
+//!
+//! | Cluster | Epoch | Change | Afterwards |
+//! |---|--:|---|---|
+//! | B | 12 | `AskSwitch` | B is `Switching`. The switch has the ID 12. |
+//! | A | 40 | `Pause` for switch 12 | A takes no writes, and B copies the rest. |
+//! | A | 41 | `HandOver` for the pause of epoch 40 | A is a standby of B, in the next term. |
+//! | B | 13 | `TakeOver` | B is the primary of that term. |
+//!
+//! If B is too slow, epoch 41 of A is `Resume` instead. A late `HandOver` then finds no pause of epoch 40, and a late
+//! `Pause` finds that switch 12 has had its turn. Both are refused as obsolete, and B ends with `EndSwitch`.
+//!
+//! Any change may be proposed twice or late. So a change names the link, pause or switch for which it was made, and one
+//! that alters nothing fails with [`SiteError::Obsolete`] and takes no epoch.
 
 use std::collections::BTreeSet;
 
 use super::site::{
-    Enrolment, HandOver, LinkStage, PrimaryLink, Site, SiteChange, SiteError, SitePause, SiteRole, StandbyWish,
-    SwitchRequest,
+    Enrolment, HandOver, LinkStage, PrimaryLink, Promotion, Site, SiteChange, SiteError, SitePause, SiteRole,
+    StandbyWish, SwitchRequest,
 };
 use super::{ChangeError, Topology, TopologyChange};
+use crate::causality::Hlc;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{TokenRange, VNode};
@@ -16,140 +57,144 @@ use crate::view::Keyspace;
 impl Topology {
     /// Checks that the role of the cluster allows `change`.
     pub(super) fn check_role(&self, change: &TopologyChange) -> Result<(), SiteError> {
-        let is_mirrored = match change {
-            TopologyChange::CreateKeyspace(_) | TopologyChange::DropKeyspace { .. } | TopologyChange::SetQuota(_) => {
-                true
-            }
-            // The keys of the members are the standby's own.
-            TopologyChange::SetAccess { known, wanted, .. } => known != wanted,
-            TopologyChange::AlterKeyspace { known, wanted } => {
-                *known != Keyspace { replicas: known.replicas, ..wanted.clone() }
-            }
-            TopologyChange::Sweep { time, .. } => {
-                let is_copied = |link: &PrimaryLink| {
-                    *time <= link.coverage.least(TokenRange::ALL).horizon && link.stage == LinkStage::Following
-                };
-                let may_sweep = self.site.unconfirmed(self.sweeps.latest.epoch).next().is_none()
-                    && self.site.link().is_none_or(is_copied);
-                return if may_sweep { Ok(()) } else { Err(SiteError::AwaitsStandby) };
-            }
-            _ => false,
-        };
-        if is_mirrored { self.site.check_primary() } else { Ok(()) }
+        if let TopologyChange::Sweep { time, .. } = change {
+            return self.check_sweep(*time);
+        }
+        if is_mirrored(change) { self.site.check_primary() } else { Ok(()) }
+    }
+
+    /// Checks that a sweep with `time` purges no tombstone that this cluster or one of its standbys still needs.
+    fn check_sweep(&self, time: Hlc) -> Result<(), SiteError> {
+        // Invariant 4 of `crate::standby`: a primary waits until each standby has copied the previous sweep.
+        if self.site.unconfirmed(self.sweeps.latest.epoch).next().is_some() {
+            return Err(SiteError::AwaitsStandby);
+        }
+        let Some(link) = self.site.link() else { return Ok(()) };
+        // Invariant 5: a standby ignores arriving objects up to its latest sweep, so it must have them all.
+        let is_copied = time <= link.coverage.least(TokenRange::ALL).horizon;
+        if is_copied && link.stage == LinkStage::Following { Ok(()) } else { Err(SiteError::AwaitsStandby) }
+    }
+
+    /// Asserts invariants 4 and 5 of [`crate::standby`] for the topology that `change` has made of `before`.
+    pub(super) fn assert_sweep_is_copied(&self, before: &Topology, change: &TopologyChange) {
+        if !matches!(change, TopologyChange::Sweep { .. }) {
+            return;
+        }
+        debug_assert!(
+            self.site.standbys.iter().all(|standby| self.sweeps.swept.epoch <= standby.confirmed),
+            "invariant 4 of standbys: a sweep begins before each standby has copied the previous one"
+        );
+        debug_assert!(
+            self.sweeps.latest.time == before.sweeps.latest.time
+                || self.site.link().is_none_or(|link| {
+                    link.coverage.pieces(TokenRange::ALL).all(|(_, cursor)| self.sweeps.latest.time <= cursor.horizon)
+                }),
+            "invariant 5 of standbys: a standby sweeps beyond the horizon that it has copied"
+        );
     }
 
     /// Applies `change` to a topology that has its new epoch already.
     pub(super) fn change_site(&mut self, change: &SiteChange) -> Result<(), ChangeError> {
-        let (before, site) = (self.site.clone(), &mut self.site);
+        let before = self.site.clone();
+        let site = &mut self.site;
         match change {
-            SiteChange::Wish(wish) => self.grant(wish)?,
-            SiteChange::Forget { cluster_id } => {
-                site.standby(*cluster_id).ok_or(SiteError::UnknownStandby)?;
-                site.standbys.retain(|standby| standby.cluster_id != *cluster_id);
-            }
-            SiteChange::Resume(pause) if site.role == SiteRole::Paused(*pause) => site.role = SiteRole::Primary,
-            SiteChange::Unfence if site.role == SiteRole::Fenced => site.role = SiteRole::Primary,
-            SiteChange::Resume(_) | SiteChange::Unfence => {}
-            SiteChange::Fence if site.role == SiteRole::Fenced => {}
-            SiteChange::Fence => site.check_primary().map(|()| site.role = SiteRole::Fenced)?,
+            // At a primary.
+            SiteChange::Wish(wish) => self.apply_wish(wish)?,
+            SiteChange::Forget { cluster_id } => site.forget(*cluster_id)?,
+            SiteChange::Resume(pause) => site.return_to_primary(&SiteRole::Paused(*pause)),
+            SiteChange::Fence => site.fence()?,
+            SiteChange::Unfence => site.return_to_primary(&SiteRole::Fenced),
+            // At a standby.
             SiteChange::Readdress { cluster_id, addresses, login } => {
                 let link = site.link_where(|link| link.cluster_id == *cluster_id)?;
-                (link.addresses, link.login) = (addresses.clone(), login.clone());
+                link.addresses = addresses.clone();
+                link.login = login.clone();
             }
             SiteChange::Checkpoint { since, coverage, learnt } => {
                 let link = site.link_where(|link| link.since == *since)?;
+                // A late proposal may have older cursors than the saved ones, so the two are merged.
                 link.coverage.improve_all(coverage);
-                (link.coverage, link.learnt) = (link.coverage.clone().compacted(), learnt.clone());
+                link.coverage = link.coverage.clone().compacted();
+                link.learnt = learnt.clone();
             }
             SiteChange::AskSwitch { until, addresses } => {
-                let is_copying = site.is_copying();
-                let link = site.link_where(|_| true)?;
-                match link.stage {
-                    _ if !link.keyspaces.is_empty() => return Err(SiteError::Partial.into()),
-                    _ if link.has_lost_copies => return Err(SiteError::LostCopies.into()),
-                    _ if is_copying => return Err(SiteError::Copying.into()),
-                    LinkStage::Switching(_) | LinkStage::Halted => return Err(SiteError::InProgress.into()),
-                    LinkStage::Following => {}
-                }
-                link.stage =
-                    LinkStage::Switching(SwitchRequest { id: self.epoch, until: *until, addresses: addresses.clone() });
+                site.begin_switch(SwitchRequest { id: self.epoch, until: *until, addresses: addresses.clone() })?;
             }
-            SiteChange::EndSwitch { id } => {
-                let is_it =
-                    |link: &PrimaryLink| matches!(&link.stage, LinkStage::Switching(request) if request.id == *id);
-                site.link_where(is_it)?.stage = LinkStage::Following;
-            }
-            SiteChange::Halt { since, has_lost_copies } => {
-                let link = site.link_where(|_| true)?;
-                if link.since != *since || link.has_lost_copies != *has_lost_copies {
-                    return Err(SiteError::CopyChanged.into());
-                }
-                link.stage = LinkStage::Halted;
-            }
+            SiteChange::EndSwitch { id } => site.end_switch(*id)?,
+            SiteChange::Halt { since, has_lost_copies } => site.halt(*since, *has_lost_copies)?,
             SiteChange::TakeOver { since, writes_from, former, promotion } => {
-                site.link_where(|link| link.since == *since && (former.is_some() || link.stage == LinkStage::Halted))?;
-                site.term = site.term.saturating_add(1);
-                (site.role, site.standbys) = (SiteRole::Primary, former.iter().cloned().collect());
-                (site.writes_from, site.promotion) = (*writes_from, *promotion);
+                site.take_over(*since, *writes_from, former.as_ref(), *promotion)?;
             }
         }
         if self.site == before { Err(SiteError::Obsolete.into()) } else { Ok(()) }
     }
 
-    fn grant(&mut self, wish: &StandbyWish) -> Result<(), SiteError> {
-        let site = &mut self.site;
+    /// Applies a change that a standby has asked of this cluster.
+    fn apply_wish(&mut self, wish: &StandbyWish) -> Result<(), SiteError> {
         match wish {
-            StandbyWish::Enrol(enrolment) => return self.enrol(enrolment),
-            StandbyWish::Pause((standby, switch)) | StandbyWish::Cancel((standby, switch)) => {
-                site.check_primary()?;
-                let known = site.standbys.iter_mut().find(|known| known.cluster_id == *standby);
-                let known = known.ok_or(SiteError::UnknownStandby)?;
-                if known.last_switch < *switch && matches!(wish, StandbyWish::Pause(_)) {
-                    site.role = SiteRole::Paused(SitePause { standby: *standby, since: self.epoch });
+            StandbyWish::Enrol(enrolment) => self.enrol(enrolment),
+            StandbyWish::Pause((standby, switch)) => {
+                let previous = self.site.record_switch(*standby, *switch)?;
+                // A switch pauses the writes at most once, and not after it was cancelled.
+                if previous < *switch {
+                    self.site.role = SiteRole::Paused(SitePause { standby: *standby, since: self.epoch });
                 }
-                known.last_switch = known.last_switch.max(*switch);
+                Ok(())
             }
-            StandbyWish::HandOver(handover) => {
-                let HandOver { pause, writes_from, link } = &**handover;
-                let is_sound = link.cluster_id == pause.standby && link.addresses.len() <= LINK_ADDRESSES_MAX;
-                if site.role != SiteRole::Paused(*pause) || !is_sound {
-                    return Err(SiteError::Obsolete);
-                }
-                site.term = site.term.saturating_add(1);
-                site.role = SiteRole::Standby(Box::new(PrimaryLink { since: self.epoch, ..link.clone() }));
-                site.writes_from = self.sweeps.latest.time.max(*writes_from);
-                (site.standbys, site.promotion) = (Vec::new(), None);
-            }
+            StandbyWish::Cancel((standby, switch)) => self.site.record_switch(*standby, *switch).map(drop),
+            StandbyWish::HandOver(handover) => self.hand_over(handover),
         }
-        Ok(())
     }
 
+    /// Adds a standby, or records that it has copied a later epoch.
     fn enrol(&mut self, enrolment: &Enrolment) -> Result<(), SiteError> {
-        let (site, confirmed) = (&mut self.site, enrolment.confirmed);
         if enrolment.cluster_id == self.cluster_id {
             return Err(SiteError::Itself);
         }
-        if !site.is_primary() {
+        if !self.site.is_primary() {
             return Err(SiteError::NoPrimary);
         }
-        if confirmed < self.sweeps.swept.epoch {
+        // The standby has missed two sweeps, so tombstones that it lacks may be purged.
+        if enrolment.confirmed < self.sweeps.swept.epoch {
             return Err(SiteError::Expired);
         }
-        if self.epoch <= confirmed {
+        // The standby cannot have copied an epoch that this cluster has not decided.
+        if self.epoch <= enrolment.confirmed {
             return Err(SiteError::Obsolete);
         }
-        match site.standbys.iter().position(|known| known.cluster_id == enrolment.cluster_id) {
-            Some(index) => {
-                let Enrolment { confirmed: known, last_switch, .. } = site.standbys[index];
-                site.standbys[index] = Enrolment { confirmed: confirmed.max(known), last_switch, ..enrolment.clone() };
+        let standbys = &mut self.site.standbys;
+        let is_full = STANDBYS_MAX <= standbys.len();
+        match standbys.iter_mut().find(|known| known.cluster_id == enrolment.cluster_id) {
+            Some(known) => {
+                let confirmed = known.confirmed.max(enrolment.confirmed);
+                *known = Enrolment { confirmed, last_switch: known.last_switch, ..enrolment.clone() };
             }
-            None if STANDBYS_MAX <= site.standbys.len() => return Err(SiteError::TooManyStandbys),
-            None => site.standbys.push(enrolment.clone()),
+            None if is_full => return Err(SiteError::TooManyStandbys),
+            None => standbys.push(enrolment.clone()),
         }
         Ok(())
     }
 
-    /// Stops a standby if its lost members were a majority of the replicas of any key.
+    /// Makes this paused primary a standby of the cluster for which it has paused.
+    fn hand_over(&mut self, HandOver { pause, writes_from, link }: &HandOver) -> Result<(), SiteError> {
+        let site = &mut self.site;
+        // The link comes from the other cluster, and is stored in this topology.
+        let is_valid_link = link.cluster_id == pause.standby && link.addresses.len() <= LINK_ADDRESSES_MAX;
+        if site.role != SiteRole::Paused(*pause) || !is_valid_link {
+            return Err(SiteError::Obsolete);
+        }
+        site.term = site.term.saturating_add(1);
+        site.role = SiteRole::Standby(Box::new(PrimaryLink { since: self.epoch, ..link.clone() }));
+        // The new primary takes this time over. As a standby, this cluster ignores objects up to its latest sweep.
+        site.writes_from = self.sweeps.latest.time.max(*writes_from);
+        // A standby has no standbys.
+        site.standbys = Vec::new();
+        site.promotion = None;
+        Ok(())
+    }
+
+    /// Stops a standby if its lost members were a majority of the replicas of any key. A copy counts as soon as a
+    /// majority holds it, so the remaining replicas may lack objects that the cursors claim.
     pub(super) fn note_lost_copies(&mut self) -> Result<(), ChangeError> {
         let view = self.view(self.members[0].id())?;
         let is_lost = |node: &&NodeId| self.member(**node).is_some_and(|member| self.lost(member).is_some());
@@ -164,21 +209,130 @@ impl Topology {
         Ok(())
     }
 
-    /// Gives each new keyspace its birth, if the cluster has ever had a link.
+    /// Brings [`Site::births`] up to date with the keyspaces.
     pub(super) fn note_births(&mut self) {
         let site = &self.site;
+        // A cluster that has never had a link keeps its site empty, so that older versions can read its topology.
         if site.births.is_empty() && site.standbys.is_empty() && site.term == 0 {
             return;
         }
-        let birth_of = |name: &String| site.birth_of(name).unwrap_or(site.ballot_epoch(self.epoch));
-        self.site.births =
-            self.keyspaces.iter().map(|keyspace| (keyspace.name.clone(), birth_of(&keyspace.name))).collect();
+        // The epoch alone could repeat in another cluster. With the base of the ballots it is unique across terms.
+        let new = site.ballot_epoch(self.epoch);
+        let entry_of = |keyspace: &Keyspace| (keyspace.name.clone(), site.birth_of(&keyspace.name).unwrap_or(new));
+        self.site.births = self.keyspaces.iter().map(entry_of).collect();
+    }
+}
+
+/// True if `change` alters a setting that a standby takes from its primary.
+fn is_mirrored(change: &TopologyChange) -> bool {
+    match change {
+        TopologyChange::CreateKeyspace(_) | TopologyChange::DropKeyspace { .. } | TopologyChange::SetQuota(_) => true,
+        // With equal users the change only sets the keys of the members, which are the standby's own.
+        TopologyChange::SetAccess { known, wanted, .. } => known != wanted,
+        // The replication factor is the standby's own too.
+        TopologyChange::AlterKeyspace { known, wanted } => {
+            *known != Keyspace { replicas: known.replicas, ..wanted.clone() }
+        }
+        _ => false,
+    }
+}
+
+/// The transitions of a primary.
+impl Site {
+    fn forget(&mut self, cluster_id: u64) -> Result<(), SiteError> {
+        self.standby(cluster_id).ok_or(SiteError::UnknownStandby)?;
+        self.standbys.retain(|standby| standby.cluster_id != cluster_id);
+        Ok(())
+    }
+
+    /// Records that the switch with the ID `switch` has had its turn. Returns the ID that was recorded before.
+    fn record_switch(&mut self, standby: u64, switch: u64) -> Result<u64, SiteError> {
+        self.check_primary()?;
+        let known = self.standbys.iter_mut().find(|known| known.cluster_id == standby);
+        let known = known.ok_or(SiteError::UnknownStandby)?;
+        let previous = known.last_switch;
+        known.last_switch = previous.max(switch);
+        Ok(previous)
+    }
+
+    fn fence(&mut self) -> Result<(), SiteError> {
+        if self.role != SiteRole::Fenced {
+            self.check_primary()?;
+            self.role = SiteRole::Fenced;
+        }
+        Ok(())
+    }
+
+    /// Takes writes again, if the role still is `from`.
+    fn return_to_primary(&mut self, from: &SiteRole) {
+        if self.role == *from {
+            self.role = SiteRole::Primary;
+        }
+    }
+}
+
+/// The transitions of a standby.
+impl Site {
+    fn begin_switch(&mut self, request: SwitchRequest) -> Result<(), SiteError> {
+        let is_copying = self.is_copying();
+        let link = self.link_where(|_| true)?;
+        // The former primary follows without a new copy, so this cluster must be able to get all that it has.
+        if !link.keyspaces.is_empty() {
+            return Err(SiteError::Partial);
+        }
+        if link.has_lost_copies {
+            return Err(SiteError::LostCopies);
+        }
+        if is_copying {
+            return Err(SiteError::Copying);
+        }
+        if link.stage != LinkStage::Following {
+            return Err(SiteError::InProgress);
+        }
+        link.stage = LinkStage::Switching(request);
+        Ok(())
+    }
+
+    fn end_switch(&mut self, id: u64) -> Result<(), SiteError> {
+        let has_switch = |link: &PrimaryLink| matches!(&link.stage, LinkStage::Switching(request) if request.id == id);
+        self.link_where(has_switch)?.stage = LinkStage::Following;
+        Ok(())
+    }
+
+    /// Stops the copying. The arguments describe the link as the operator has seen it before the promotion.
+    fn halt(&mut self, since: u64, has_lost_copies: bool) -> Result<(), SiteError> {
+        let link = self.link_where(|_| true)?;
+        if link.since != since || link.has_lost_copies != has_lost_copies {
+            return Err(SiteError::CopyChanged);
+        }
+        link.stage = LinkStage::Halted;
+        Ok(())
+    }
+
+    fn take_over(
+        &mut self,
+        since: u64,
+        writes_from: Hlc,
+        former: Option<&Enrolment>,
+        promotion: Option<Promotion>,
+    ) -> Result<(), SiteError> {
+        // Without a handover the primary may still write, so the copying must have stopped first.
+        let is_handed_over = former.is_some();
+        self.link_where(|link| link.since == since && (is_handed_over || link.stage == LinkStage::Halted))?;
+        self.term = self.term.saturating_add(1);
+        self.role = SiteRole::Primary;
+        self.standbys = former.into_iter().cloned().collect();
+        self.writes_from = writes_from;
+        self.promotion = promotion;
+        Ok(())
     }
 }
 
 impl Site {
+    /// The entry of `keyspace` in [`Site::births`].
     pub fn birth_of(&self, keyspace: &str) -> Option<u64> {
-        Some(self.births[self.births.binary_search_by(|(name, _)| name.as_str().cmp(keyspace)).ok()?].1)
+        let index = self.births.binary_search_by(|(name, _)| name.as_str().cmp(keyspace)).ok()?;
+        Some(self.births[index].1)
     }
 
     fn check_primary(&self) -> Result<(), SiteError> {
