@@ -1,10 +1,15 @@
 //! Merges batches of the primary's objects into a strict majority of the standby's replicas.
 //!
 //! ```text
-//! queued ──capacity──► sent to all replicas ──a majority has it──► reported ──all have answered, or the grace ends──► ended
-//!    ╰──another object of the batch has failed──► returned         ╰──too few left, deadline, view change──► returned
+//! queued ──capacity──► sent to all replicas ──a majority has it──► counted as copied
+//!    │                      │                                           │ all have answered,
+//!    │ its batch was        │ too few replicas are left, the            │ or `COPY_GRACE` is over
+//!    │ refused              │ deadline, or a new epoch                  ▼
+//!    ╰──────► returned ◄────╯                                         ended
 //! ```
-//! The batch's outcome returns the objects that must be sent again.
+//! The drawing shows one object. A batch ends when each of its objects is counted or returned. Its outcome has the
+//! returned ones, which the follower sends again. A merge is idempotent, so it does no harm that some replicas have
+//! them.
 
 use bytes::Bytes;
 
@@ -40,6 +45,7 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 #[inline(never)]
 fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
+    // A local merge that ends frees capacity, and an object that starts may end its local merge at once.
     loop {
         if let Some((ticket, outcome)) = cx.state.standby.take_merged() {
             let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { continue };
@@ -49,10 +55,12 @@ fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
             break;
         }
     }
-    let has_ended =
-        |_: &u64, batch: &mut CopyBatch| batch.open == 0 && (batch.queued.is_empty() || batch.refusal.is_some());
-    for (_, CopyBatch { origin, queued, mut failed, refusal, .. }) in cx.state.standby.batches.extract_if(.., has_ended)
-    {
+    report_ended_batches(cx);
+}
+
+fn report_ended_batches(cx: &mut Context<'_>) {
+    for (_, batch) in cx.state.standby.batches.extract_if(.., |_, batch| batch.has_ended()) {
+        let CopyBatch { origin, queued, mut failed, refusal, .. } = batch;
         failed.extend(queued);
         let outcome = Box::new(StandbyOutcome::Copied(refusal.map_or(Ok(()), |refusal| Err((refusal, failed)))));
         cx.effects.push(Effect::Standby { origin, outcome });
@@ -90,6 +98,7 @@ fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>
     if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
+    // In another epoch the keyspace may be a different one of the same name, or the cluster may be promoted.
     if epoch != view.epoch || view.site.link().is_none() {
         return Err(Refusal::EpochTooOld);
     }
@@ -109,10 +118,16 @@ fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>
     if plan.quorum.can_still_be_reached() { Ok(plan) } else { Err(Refusal::NotEnoughReplicas) }
 }
 
+/// Sends the object to the other replicas, and merges it into this shard's store if that is one.
 fn send(copy: ObjectCopy, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let standby = &mut cx.state.standby;
-    (standby.copies, standby.copy_bytes) = (standby.copies + 1, standby.copy_bytes + copy.keyed.bytes());
-    let (KeyedObject { key, object }, deadline) = (copy.keyed.clone(), copy.plan.deadline);
+    debug_assert!(
+        cx.members.view().sweeps.latest.time < copy.keyed.object.touched(),
+        "invariant 5: a standby merges an object from before its latest sweep"
+    );
+    cx.state.standby.copies += 1;
+    cx.state.standby.copy_bytes += copy.keyed.bytes();
+    let KeyedObject { key, object } = copy.keyed.clone();
+    let deadline = copy.plan.deadline;
     let ticket = operations.insert(Operation::StandbyCopy(copy), Some(deadline));
     let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { return };
     let own = copy.plan.place(copy.plan.coordinator, cx).filter(|own| copy.plan.is_replica(*own));

@@ -1,6 +1,14 @@
 //! How far a standby has copied each part of the ring.
 //!
-//! A cursor states facts that stay true. So any cursor that was ever valid for a range may replace another one.
+//! A cursor states facts that stay true. So any cursor that was ever valid for a range may replace another one. An
+//! older one only makes the next pass repeat some work.
+//!
+//! ```text
+//! tokens    0 ─────────────────────────────────────────► max
+//! as_of     │ 100 s       │ 95 s        │ 0: not copied   │   a `RingCoverage` of three pieces
+//! compacted │ 95 s                      │ 0               │   close neighbours share the earlier cursor
+//! ```
+//! The standby as a whole has reached the least of these times, here 0. The next pass takes the third piece.
 
 use super::limits::{CURSORS_APART_MAX, PIECES_MAX};
 use crate::causality::Hlc;
@@ -113,6 +121,7 @@ impl RingCoverage {
 
     /// The thousandths of the ring that the first copy has finished.
     pub fn copied_permille(&self) -> u16 {
+        // The widths are counted in 2^32 parts of the ring, and rounded up: 1000 must mean that all is copied.
         let uncopied = self.pieces(TokenRange::ALL).filter(|(_, cursor)| !cursor.is_copied());
         let widths = uncopied.map(|(range, _)| ((range.last.0 - range.first.0) >> 96) + 1);
         1000u16.saturating_sub((widths.sum::<u128>() * 1000).div_ceil(1 << 32) as u16)
@@ -144,22 +153,22 @@ impl RingCoverage {
 
     /// Joins neighbours whose cursors are close, and further ones until at most [`PIECES_MAX`] are left.
     #[must_use]
-    pub(crate) fn compacted(mut self) -> RingCoverage {
-        let join = |earlier: &mut StandbyCursor, later: &StandbyCursor, is_wanted: bool| {
-            if is_wanted {
-                *earlier = earlier.least(later);
+    pub(crate) fn compacted(self) -> RingCoverage {
+        let mut pieces: Vec<(Token, StandbyCursor)> = Vec::new();
+        for (first, cursor) in self.0 {
+            match pieces.last_mut() {
+                Some((_, earlier)) if earlier.is_close_to(&cursor) => *earlier = earlier.least(&cursor),
+                Some(_) | None => pieces.push((first, cursor)),
             }
-            is_wanted
-        };
-        self.0.dedup_by(|(_, later), (_, earlier)| join(earlier, later, earlier.is_close_to(later)));
-        while PIECES_MAX < self.0.len() {
-            let mut is_second = false;
-            self.0.dedup_by(|(_, later), (_, earlier)| {
-                is_second = !is_second;
-                join(earlier, later, is_second)
-            });
         }
-        self
+        let join = |pair: &[(Token, StandbyCursor)]| match pair {
+            [(first, earlier), (_, later)] => (*first, earlier.least(later)),
+            _ => pair[0].clone(),
+        };
+        while PIECES_MAX < pieces.len() {
+            pieces = pieces.chunks(2).map(join).collect();
+        }
+        RingCoverage(pieces)
     }
 
     fn index_of(&self, token: Token) -> usize {

@@ -35,22 +35,17 @@ pub(crate) struct PageRead {
 }
 
 impl PageRead {
-    pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
-        let (marks, objects) = (core::mem::take(&mut self.page.marks), core::mem::take(&mut self.page.objects));
-        cx.state.standby.counters.standby_objects_sent += objects.len() as u64;
-        self.reply(PullOutcome::Page(Box::new(PullPage { marks, objects, ..self.page })), cx)
-    }
-
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         self.reply(PullOutcome::Refused(refusal), cx)
     }
 
-    fn reply(&self, outcome: PullOutcome, cx: &mut Context<'_>) -> Progress {
+    pub(super) fn reply(&self, outcome: PullOutcome, cx: &mut Context<'_>) -> Progress {
         cx.state.standby.pulls -= 1;
         cx.effects.push(Effect::Standby { origin: self.origin, outcome: Box::new(StandbyOutcome::Pulled(outcome)) });
         Progress::Settled
     }
 
+    /// The tokens of the request that are not read yet.
     pub(super) fn rest(&self) -> Option<TokenRange> {
         self.page.next.map(|first: Token| TokenRange { first, ..self.query.tokens })
     }
@@ -89,6 +84,7 @@ impl ObjectCopy {
         self.on_answer((node, self.plan.epoch), Err(Refusal::NotEnoughReplicas), cx)
     }
 
+    /// Reports the object to its batch as soon as a majority has it. The other replicas get a little longer.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) -> Progress {
         let quorum = &self.plan.quorum;
         if quorum.is_complete() || !quorum.can_still_be_reached() {
@@ -107,14 +103,16 @@ impl ObjectCopy {
         if 0 < self.plan.quorum.answered() {
             missed::notify(&self.plan, &self.keyed.key.copied(), cx);
         }
-        let standby = &mut cx.state.standby;
-        (standby.copies, standby.copy_bytes) = (standby.copies - 1, standby.copy_bytes - self.keyed.bytes());
+        cx.state.standby.copies -= 1;
+        cx.state.standby.copy_bytes -= self.keyed.bytes();
         Progress::Settled
     }
 
+    /// Gives the batch the outcome of this object. A second call does nothing.
     fn report(&mut self, cx: &mut Context<'_>) {
         let Some(batch) = self.batch.take().and_then(|batch| cx.state.standby.batches.get_mut(&batch)) else { return };
         batch.open -= 1;
+        // Invariant 2: the follower advances its cursor over all objects that the batch does not return.
         if self.plan.quorum.is_reached() || is_planted(Planted::FailedCopyCounts) {
             cx.state.standby.counters.standby_objects_copied += 1;
         } else {

@@ -4,7 +4,14 @@
 //! begin ──► scanning ──the range has ended, the page is full, or its time is over──► syncing ──durable──► replied
 //!   ╰───────────╰──another epoch or shard, wounded, stopping, too many, a hung disk──► refused
 //! ```
-//! The shard keeps nothing between two pulls.
+//! The shard keeps nothing between two pulls. To find what is new, it uses the best starting point that the request has
+//! (`method_for`):
+//!
+//! | Starting point | Valid | The shard reads |
+//! |---|---|---|
+//! | a position in its log | until it restarts, or gets objects that bypass the log | the later records |
+//! | a watermark | while it knows a record of the virtual node from before that time | the records after that one |
+//! | the horizon | always | all objects, and skips those up to that time |
 
 use super::limits::{JOINED_VNODES_MAX, PULL_BYTES_MAX, PULL_ITEMS_MAX, PULL_SCAN_TIME_MAX, PULLS_SERVED_MAX};
 use super::operation::PageRead;
@@ -49,24 +56,39 @@ pub(super) fn begin(origin: Origin, query: Box<PullQuery>, operations: &mut InFl
     cx.effects.push(Effect::Standby { origin, outcome: Box::new(StandbyOutcome::Pulled(outcome)) });
 }
 
+/// Checks that this shard may answer `query`. It is checked again after each scan, because the view may have changed.
 fn admit(query: &PullQuery, cx: &Context<'_>) -> Result<(), Refusal> {
     let members = cx.members;
     let view = members.view();
     if cx.state.is_stopping {
         return Err(Refusal::Stopping);
     }
-    let is_sorted = !matches!(&query.selection, PullSelection::Prefixes(prefixes) | PullSelection::ChangedPrefixes((_, prefixes))
-        if !prefixes.is_sorted_by(|one, other| ObjectMark::tokens(*one).last < ObjectMark::tokens(*other).first));
-    if query.tokens.last < query.tokens.first || !is_sorted {
+    if !is_well_formed(query) {
         return Err(Refusal::BadRequest);
     }
-    if (query.cluster_id, query.epoch, query.node, query.shard, query.shards)
-        != (view.cluster_id, view.epoch, view.me, members.shard(), members.shards())
-    {
+    // Invariant 3: the standby counts this reply towards a majority of the ring that it knows.
+    let is_meant = query.cluster_id == view.cluster_id
+        && query.epoch == view.epoch
+        && query.node == view.me
+        && query.shard == members.shard()
+        && query.shards == members.shards();
+    if !is_meant {
         return Err(Refusal::EpochTooOld);
     }
+    // A replica that has lost data must not count either: it may lack a write that it has acknowledged.
     let is_asked = |group: ReplicaGroup| view.ring.bits().tokens(group.vnode).intersection(query.tokens).is_some();
     if cx.state.local_replica().is_recovering_any(view, is_asked) { Err(Refusal::Unreadable) } else { Ok(()) }
+}
+
+/// True if the tokens of `query` ascend, as the scans of the store require.
+fn is_well_formed(query: &PullQuery) -> bool {
+    let is_sorted = match &query.selection {
+        PullSelection::Prefixes(prefixes) | PullSelection::ChangedPrefixes((_, prefixes)) => {
+            prefixes.is_sorted_by(|one, other| ObjectMark::tokens(*one).last < ObjectMark::tokens(*other).first)
+        }
+        PullSelection::Changes(_) | PullSelection::Marks => true,
+    };
+    is_sorted && query.tokens.first <= query.tokens.last
 }
 
 fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
@@ -76,6 +98,8 @@ fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &
         cx.raise_bound();
     }
     let watermark = feed::watermark(cx);
+    // The position is taken before the first scan. A write that arrives during the scans may be missing from the page,
+    // but it has a later record, so the next pass finds it.
     let page = PullPage {
         position: PullPosition { generation: cx.state.feeds.generation(), lsn: cx.state.durability.appended() },
         watermark,
@@ -85,7 +109,8 @@ fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &
         marks: Vec::new(),
         objects: Vec::new(),
     };
-    let (scanned, ends_at) = (query.tokens, cx.now.instant + PULL_SCAN_TIME_MAX);
+    let scanned = query.tokens;
+    let ends_at = cx.now.instant + PULL_SCAN_TIME_MAX;
     let read = PageRead {
         origin,
         query,
@@ -108,46 +133,59 @@ fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &
 pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StandbyPull(read)) = operations.get_mut(ticket) else { return };
     let view = cx.members.view();
+    // Other replicas deliver an object that is damaged here, unless its keyspace has no others.
     let lacks_only_copy = || view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);
     let progress = match admit(&read.query, cx) {
         Err(refusal) => read.refuse(refusal, cx),
         Ok(()) if found.has_loss && lacks_only_copy() => read.refuse(Refusal::Unreadable, cx),
-        Ok(()) => {
-            let last = found.upto.unwrap_or(read.scanned.last);
-            let width = last.0.saturating_sub(read.scanned.first.0);
-            read.width = if found.upto.is_some() { width } else { read.width.saturating_add(read.width / 2 + 1) };
-            read.is_dense |= found.upto.is_some() && found.bytes != 0 && width <= joined_width(cx);
-            let left_out = found.objects.into_iter().find_map(|found| add(read, found, view).err());
-            read.page.next = left_out.or((last < read.query.tokens.last).then(|| Token(last.0 + 1)));
-            match left_out.is_some() || read.ends_at <= cx.now.instant {
-                true => finish(ticket, read, cx),
-                false => scan_next(ticket, read, cx),
-            }
-        }
+        Ok(()) => take_scan(ticket, read, found, cx),
     };
     operations.settle(ticket, progress);
+}
+
+/// Adds the objects of a scan to the page. Then begins the next scan, or finishes the page.
+fn take_scan(ticket: Ticket, read: &mut PageRead, found: ScannedPage, cx: &mut Context<'_>) -> Progress {
+    let last = found.upto.unwrap_or(read.scanned.last);
+    if found.upto.is_some() {
+        // The store has stopped early, so this width fills a scan.
+        read.width = last.0.saturating_sub(read.scanned.first.0);
+        read.is_dense |= found.bytes != 0 && read.width <= joined_width(cx);
+    } else {
+        read.width = read.width.saturating_add(read.width / 2 + 1);
+    }
+    let view = cx.members.view();
+    if let Err(left_out) = found.objects.into_iter().try_for_each(|found| add(read, found, view)) {
+        read.page.next = Some(left_out);
+        return finish(ticket, read, cx);
+    }
+    read.page.next = (last < read.query.tokens.last).then(|| Token(last.0 + 1));
+    if read.ends_at <= cx.now.instant { finish(ticket, read, cx) } else { scan_next(ticket, read, cx) }
 }
 
 /// Adds an object or its mark to the page, if the pull selects it. Returns its token as the error if the page is full.
 fn add(read: &mut PageRead, found: ScannedObject, view: &ClusterView) -> Result<(), Token> {
     let PageRead { query, page, .. } = read;
-    let (token, keyspace) = (found.key.token(), found.key.keyspace());
+    let token = found.key.token();
+    let keyspace = found.key.keyspace();
     let is_selected = query.keyspaces.is_empty() || query.keyspaces.iter().any(|name| name.as_bytes() == keyspace);
     if !is_selected || view.keyspace(keyspace).is_none() || view.is_gone(found.purge_at) {
         return Ok(());
     }
     let object = match (&query.selection, found.object) {
+        // The standby has everything up to the horizon.
         (PullSelection::Changes(since), Some(object)) if read.reads_all && object.touched() <= since.horizon => {
             return Ok(());
         }
+        // Without its object, the key is sent as a mark.
         (PullSelection::Changes(since), object) => object.filter(|_| is_lead(view.ring.vnode(token), since, view)),
         (PullSelection::Marks | PullSelection::Prefixes(_) | PullSelection::ChangedPrefixes(_), object) => object,
     };
     let keyed = object.map(|object| KeyedObject { key: found.key, object });
-    let (items, bytes) =
-        (page.marks.len() + page.objects.len(), keyed.as_ref().map_or(ObjectMark::BYTES, KeyedObject::bytes));
+    let items = page.marks.len() + page.objects.len();
+    let bytes = keyed.as_ref().map_or(ObjectMark::BYTES, KeyedObject::bytes);
     let is_full =
         probe::small(PULL_ITEMS_MAX) <= items || PULL_BYTES_MAX.min(query.bytes_max as usize) < read.bytes + bytes;
+    // The first item always fits, or a large object would stop the pass for ever.
     if is_full && items != 0 {
         return Err(token);
     }
@@ -257,8 +295,10 @@ fn method_for(
     let is_present = || factors.iter().any(|copies| view.is_present(ReplicaGroup { vnode, copies: *copies }));
     match record.or_else(|| (!is_present()).then_some(Lsn(0))) {
         Some(lsn) if !cx.state.local_replica().has_changed(vnode, lsn) => None,
+        // A scan of its own for the marks pays only where the values fill the scans.
         Some(lsn) if is_dense && !is_lead(vnode, since, view) => Some(ScanMethod::DigestsAfter(lsn)),
         Some(lsn) => Some(ScanMethod::ObjectsAfter(lsn)),
+        // Only the object has the time to compare with the horizon.
         None if since.horizon != Hlc(0) || is_lead(vnode, since, view) => Some(ScanMethod::Objects),
         None => Some(ScanMethod::Digests),
     }
@@ -269,8 +309,23 @@ fn record_at(position: PullPosition, cx: &Context<'_>) -> Option<Lsn> {
     (position.generation == cx.state.feeds.generation()).then_some(position.lsn)
 }
 
+/// Replies once the log is durable. The page may have objects from the memtable, which a crash could still undo.
 fn finish(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progress {
     if cx.await_all_durable(ticket) { read.durable(cx) } else { Progress::Waits }
+}
+
+impl PageRead {
+    /// Sends the page, whose objects are durable.
+    pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
+        debug_assert!(
+            cx.state.durability.is_durable(self.page.position.lsn),
+            "invariant 1: a page is sent before the log is durable up to its position"
+        );
+        let marks = core::mem::take(&mut self.page.marks);
+        let objects = core::mem::take(&mut self.page.objects);
+        cx.state.standby.counters.standby_objects_sent += objects.len() as u64;
+        self.reply(PullOutcome::Page(Box::new(PullPage { marks, objects, ..self.page })), cx)
+    }
 }
 
 #[cfg(test)]

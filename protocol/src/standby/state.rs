@@ -34,7 +34,14 @@ pub(super) struct CopyBatch {
     /// The number of objects that have started, and have no outcome yet.
     pub(super) open: usize,
     pub(super) failed: Vec<KeyedObject>,
+    /// Set once an object has failed. The queued ones are then returned without an attempt.
     pub(super) refusal: Option<Refusal>,
+}
+
+impl CopyBatch {
+    pub(super) fn has_ended(&self) -> bool {
+        self.open == 0 && (self.queued.is_empty() || self.refusal.is_some())
+    }
 }
 
 impl StandbyState {
