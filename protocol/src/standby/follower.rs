@@ -1,5 +1,12 @@
 //! The part that one member of a standby plays, as a state machine without I/O or clock.
 //!
+//! ```text
+//! primary ──descriptions──► contacts ──its topology──► judge ──may copy──► passes ──objects──► own shards
+//!    ▲                         ▲                                            │  ▲
+//!    ╰─enrol, pause, hand over─┤                                    cursors │  │ the time up to which they may copy
+//!                              │                                            ▼  │
+//! own topology ◄──changes── leader ◄───────cursors of all members─────── ledger of each keeper
+//! ```
 //! The member learns the primary's topology (`contacts`), copies its slices of the ring (`lane`, `pass`), and reports
 //! its cursors to the keepers (`ledger`). The first keeper that reaches the primary makes the decisions of the link
 //! (`leader`). The slice of a silent member goes to another one. Two members may copy the same slice without harm.
@@ -65,8 +72,10 @@ impl StandbyFollower {
         let Some(link) = own.site.link() else { return *follower = None };
         match follower {
             Some(known) if own.epoch <= known.own.epoch => {}
+            // The same link in a later epoch: the cursors stay, and those of a checkpoint may be better.
             Some(known) if known.link.since == link.since => {
-                (known.own, known.link) = (own.clone(), link.clone());
+                known.own = own.clone();
+                known.link = link.clone();
                 known.contacts.set_addresses(link);
                 known.coverage.improve_all(&link.coverage);
                 known.ledger.coverage.improve_all(&link.coverage);
@@ -101,14 +110,13 @@ impl StandbyFollower {
         if self.link.stage != LinkStage::Halted {
             self.contacts.step(is_hurried, &mut self.actions, now.instant);
         }
-        if self
-            .reported_at
-            .is_none_or(|at| at + if is_hurried { HURRIED_INTERVAL } else { REPORT_INTERVAL } <= now.instant)
-        {
+        let report_interval = if is_hurried { HURRIED_INTERVAL } else { REPORT_INTERVAL };
+        if self.reported_at.is_none_or(|at| at + report_interval <= now.instant) {
             self.assign_lanes(now.instant);
             self.report(now);
         }
-        let (grant, as_of) = (self.grant(), self.progress(now.instant).as_of);
+        let grant = self.grant();
+        let as_of = self.progress(now.instant).as_of;
         let StandbyFollower { own, link, shards, contacts, coverage, lanes, actions, .. } = self;
         match contacts.primary_mut().filter(|_| may_pass) {
             Some(primary) => {
@@ -130,20 +138,24 @@ impl StandbyFollower {
 
     /// Handles the outcome of [`StandbyAction::Copy`].
     pub fn on_copied(&mut self, id: u64, outcome: CopyOutcome, now: Now) {
-        let lane = self.lanes.values_mut().find(|lane| lane.has_request(id));
-        lane.into_iter().zip([outcome]).for_each(|(lane, outcome)| lane.on_copied(id, outcome, now.instant));
+        if let Some(lane) = self.lanes.values_mut().find(|lane| lane.has_request(id)) {
+            lane.on_copied(id, outcome, now.instant);
+        }
     }
 
     /// Handles the [`StandbyAction::Report`] of the member `from`. Returns `None` if it is about another link.
     pub fn on_report(&mut self, from: NodeId, report: &MemberReport, now: Now) -> Option<KeeperAnswer> {
-        (report.since == self.link.since).then(|| {
-            self.ledger.add(from, report, now.instant);
-            self.ledger.answer(&self.own, report.epoch, now)
-        })
+        if report.since != self.link.since {
+            return None;
+        }
+        self.ledger.add(from, report, now.instant);
+        Some(self.ledger.answer(&self.own, report.epoch, now))
     }
 
+    /// Handles the answer of `keeper` to a report.
     pub fn on_answer(&mut self, keeper: NodeId, mut answer: KeeperAnswer, now: Now) {
         if answer.since == self.link.since && self.own.keepers().contains(&keeper) {
+            // Answers may overtake each other, and a keeper cannot take back a time that it has allowed.
             answer.grant = answer.grant.max(self.answers.get(&keeper).map_or(Hlc(0), |(known, _)| known.grant));
             self.answers.insert(keeper, (answer, now.instant));
         }
@@ -181,22 +193,25 @@ impl StandbyFollower {
         self.verdict.as_ref().map_or(Ok(()), |(_, verdict)| verdict.clone())
     }
 
+    /// Makes the decisions of the link, if this member is the first keeper that reaches the primary. Two members may
+    /// both believe that for a while. That is safe, because a change that is repeated or late is refused as obsolete.
     fn lead(&mut self, may_pass: bool, now: Now) {
         let alive = self.ledger.alive(&self.own, now.instant);
         let is_leader = self.own.keepers().into_iter().find(|keeper| alive.contains(keeper)) == Some(self.me);
-        let wish = self.contacts.primary().filter(|_| is_leader).and_then(|primary| {
-            let (own, link, coverage) = (&self.own, &self.link, &self.ledger.coverage);
-            let cx = LeaderContext { me: self.me, own, link, primary, coverage, may_pass, now };
-            self.leader
-                .next_change(&cx)
-                .into_iter()
-                .for_each(|change| self.actions.push(StandbyAction::Propose(change)));
-            leader::next_wish(&cx)
-        });
+        let Some(primary) = self.contacts.primary().filter(|_| is_leader) else { return self.contacts.set_wish(None) };
+        let coverage = &self.ledger.coverage;
+        let cx = LeaderContext { me: self.me, own: &self.own, link: &self.link, primary, coverage, may_pass, now };
+        if let Some(change) = self.leader.next_change(&cx) {
+            self.actions.push(StandbyAction::Propose(change));
+        }
+        let wish = leader::next_wish(&cx);
         self.contacts.set_wish(wish);
     }
 
     /// Gives this member the lanes of its own slice, and its share of those of silent members.
+    ///
+    /// For example, the members A, B and C divide the ring into 12 ranges: A has 0 to 3, B 4 to 7, and C 8 to 11. While
+    /// B is silent, A also takes 4 and 6, and C takes 5 and 7. No other range changes its member.
     fn assign_lanes(&mut self, now: Instant) {
         let members: Vec<NodeId> = self.own.present().map(Member::id).collect();
         let alive = self.latest_answer(now).map(|answer| &answer.alive).filter(|alive| !alive.is_empty());
@@ -208,6 +223,7 @@ impl StandbyFollower {
         };
         let own = (0..count).filter(|lane| follower_of(*lane) == self.me);
         let ranges: Vec<TokenRange> = own.filter_map(|lane| FeedSelection::slice(lane as u16, count as u16)).collect();
+        // A range that stays keeps its pass in progress.
         let mut before = core::mem::take(&mut self.lanes);
         self.lanes = ranges
             .into_iter()
@@ -215,6 +231,7 @@ impl StandbyFollower {
             .collect();
     }
 
+    /// Sends the cursors of this member's ranges, and its most basic problem, to all keepers.
     fn report(&mut self, now: Now) {
         self.reported_at = Some(now.instant);
         let unreached = self.contacts.problem(now.instant);
@@ -238,7 +255,8 @@ impl StandbyFollower {
         }
     }
 
-    /// The time up to which most keepers have granted copies.
+    /// The time up to which most keepers let this member copy (invariant 8). If three keepers allow 12 s, 11 s and 7 s,
+    /// that is 11 s.
     fn grant(&self) -> Hlc {
         if is_planted(Planted::CopyNeedsNoGrant) {
             return Hlc(u64::MAX);

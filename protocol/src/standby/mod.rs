@@ -6,6 +6,8 @@
 //!                ──PULL: unknown marks─────────►
 //!                ──merge─► a majority of its own replicas
 //! ```
+//! A *mark* identifies one state of one key ([`ObjectMark`]).
+//!
 //! Each member of the standby follows a slice of the ring, in *passes* ([`follower`]). A pass asks every shard of the
 //! primary what it has stored since the previous pass (`serve`), and merges that into the standby (`copy`). The primary
 //! keeps no queue, so an absent standby costs it nothing but tombstones. A [`StandbyCursor`] records how far a range of
@@ -30,7 +32,20 @@
 //!    higher base. A member copies only objects up to a time that most keepers have granted, so a member that misses
 //!    a promotion cannot copy later ones.
 //!
-//! The simulator's checkers `standby` and `takeover` detect violations.
+//! Each node asserts the part of an invariant that it can see:
+//!
+//! | Invariant | Asserted in |
+//! |---|---|
+//! | 1 | `PageRead::durable`: the log is durable up to the page's position |
+//! | 2 | `Pass::commit` |
+//! | 3 | `Pass::assert_claim` |
+//! | 4 | `Topology::assert_sweep_is_copied` at the primary, `Pass::assert_may_begin` at the standby |
+//! | 5 | `Topology::assert_sweep_is_copied`, `copy::send` |
+//! | 6 | `Pass::assert_may_begin` |
+//! | 7 | `Pass::assert_claim`, `leader::handover` |
+//! | 8 | `leader::handover`, `Ledger::answer`, `PendingCopies::send` |
+//!
+//! The rest spans both clusters. The simulator's checkers `standby` and `takeover` compare their data.
 
 pub mod compare;
 pub(crate) mod copy;

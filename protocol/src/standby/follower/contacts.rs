@@ -1,4 +1,16 @@
 //! The primary as a member of a standby knows it: its topology, its addresses, and its failing members.
+//!
+//! A pass waits for each member that it asks. So a member that has failed is left out, until it answers a *probe*, a
+//! pull that selects nothing:
+//!
+//! ```text
+//! working ──fails in a pass──► left out ──its pause is over──► probed ──answers──► on trial
+//!    ▲                          ▲    ▲                           │                  │   │
+//!    │                          │    ╰──────does not answer──────╯                  │   │
+//!    │                          ╰──────────fails in a pass: twice the pause─────────╯   │
+//!    ╰────────────────────────────────completes a pass──────────────────────────────────╯
+//! ```
+//! In a new epoch of the primary, all members count as working.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
@@ -52,6 +64,7 @@ pub(super) struct Primary {
     pub(super) seems_outdated: bool,
 }
 
+/// How to reach a member. An address that the operator has given comes before the one that the member advertises.
 #[derive(Debug, Default)]
 struct Route {
     given: Option<Arc<str>>,
@@ -83,6 +96,7 @@ impl Contacts {
         contacts
     }
 
+    /// Takes the addresses of `link`. An address that stays keeps its request in progress.
     pub(super) fn set_addresses(&mut self, link: &PrimaryLink) {
         let mut before = core::mem::take(&mut self.contacts);
         let learnt = link.learnt.iter().filter(|address| !link.addresses.contains(address));
@@ -133,25 +147,25 @@ impl Contacts {
         let current: Vec<usize> = (0..self.contacts.len()).filter(|index| is_current(&self.contacts[*index])).collect();
         let turn = (now - Instant(0)).as_millis() / SILENT_AFTER.as_millis();
         let proposer = current.get(turn as usize % current.len().max(1)).copied();
-        for (index, contact) in self.contacts.iter_mut().enumerate().filter(|(_, contact)| contact.is_given || asks_all)
-        {
-            if contact.request.is_some() || contact.asked_at.is_some_and(|at| now < at + interval) {
-                continue;
+        for (index, contact) in self.contacts.iter_mut().enumerate() {
+            let is_due = contact.request.is_none() && contact.asked_at.is_none_or(|at| at + interval <= now);
+            if is_due && (contact.is_given || asks_all) {
+                let wish = self.wish.clone().filter(|_| proposer == Some(index));
+                contact.ask(DescribeQuery { cluster_id: self.cluster_id, known_epoch, wish }, actions, now);
             }
-            let wish = self.wish.clone().filter(|_| proposer == Some(index));
-            let request =
-                StandbyRequest::Describe(Box::new(DescribeQuery { cluster_id: self.cluster_id, known_epoch, wish }));
-            let address = Arc::clone(&contact.address);
-            contact.request =
-                Some(actions.begin(|id| StandbyAction::Ask { id, address, shard: ShardIndex(0), request }));
-            contact.asked_at = Some(now);
         }
-        self.primary.iter_mut().for_each(|primary| primary.probe(actions, now));
+        if let Some(primary) = &mut self.primary {
+            primary.probe(actions, now);
+        }
     }
 
+    /// Handles the reply to a request for a description, or to a probe.
     pub(super) fn on_reply(&mut self, id: u64, reply: Result<StandbyReply, String>, now: Instant) {
         let Some(contact) = self.contacts.iter_mut().find(|contact| contact.request == Some(id)) else {
-            return self.primary.iter_mut().for_each(|primary| primary.on_probed(id, &reply, now));
+            if let Some(primary) = &mut self.primary {
+                primary.on_probed(id, &reply, now);
+            }
+            return;
         };
         contact.request = None;
         contact.failure = match reply {
@@ -172,6 +186,7 @@ impl Contacts {
     pub(super) fn problem(&self, now: Instant) -> Option<LinkProblem> {
         let heard = self.contacts.iter().filter(|contact| contact.answers(now)).filter_map(|contact| contact.heard);
         match heard.map(|(_, epoch)| epoch).max().zip(self.primary.as_ref()) {
+            // Epochs only grow, unless the cluster was restored from a backup.
             Some((epoch, primary)) => (epoch < primary.topology.epoch).then_some(LinkProblem::Restored),
             None => {
                 let failures = || self.contacts.iter().filter_map(|contact| contact.failure.as_ref());
@@ -187,6 +202,13 @@ impl Contacts {
 }
 
 impl Contact {
+    fn ask(&mut self, query: DescribeQuery, actions: &mut Actions, now: Instant) {
+        let request = StandbyRequest::Describe(Box::new(query));
+        let address = Arc::clone(&self.address);
+        self.request = Some(actions.begin(|id| StandbyAction::Ask { id, address, shard: ShardIndex(0), request }));
+        self.asked_at = Some(now);
+    }
+
     fn answers(&self, now: Instant) -> bool {
         self.failure.is_none() && self.heard.is_some_and(|(at, _)| now - at < SILENT_AFTER)
     }
@@ -241,15 +263,16 @@ impl Primary {
         all.take(LINK_ADDRESSES_MAX).map(str::to_owned).collect()
     }
 
-    /// Sends a pull to the shard `to` of a node with `shards` shards, and returns its ID. `fill` completes the query.
+    /// Sends a pull to the shard `to` of a node with `shards` shards, and returns its ID. `complete` sets the
+    /// selection, which is empty otherwise.
     pub(super) fn pull(
         &self,
         (to, shards): (PeerShard, NonZeroU16),
         actions: &mut Actions,
-        fill: impl FnOnce(PullQuery) -> PullQuery,
+        complete: impl FnOnce(PullQuery) -> PullQuery,
     ) -> Option<u64> {
         let (address, _) = self.route(to.node)?;
-        let request = StandbyRequest::Pull(Box::new(fill(PullQuery {
+        let request = StandbyRequest::Pull(Box::new(complete(PullQuery {
             cluster_id: self.topology.cluster_id,
             epoch: self.topology.epoch,
             node: to.node,
@@ -267,6 +290,7 @@ impl Primary {
     /// Leaves a member out of the next passes, so that they do not wait for it. The pause grows with each failure.
     pub(super) fn on_failure(&mut self, to: PeerShard, reason: &str, now: Instant) {
         let known = self.failing.get(&to.node);
+        // Other shards and passes report the same failure. It counts once.
         if known.is_none_or(|known| known.probe_at.is_none()) {
             let failures = known.map_or(0, |known| known.failures + 1);
             let probe_at = Some(now + PROBE_PAUSE_MAX.min(PASS_INTERVAL * (1 << failures.min(8))));
@@ -277,6 +301,7 @@ impl Primary {
         }
     }
 
+    /// Ends the trial of `node`. If another pass has left it out meanwhile, it stays so.
     pub(super) fn on_success(&mut self, node: NodeId) {
         self.failing.retain(|known, failing| *known != node || failing.probe_at.is_some());
     }
@@ -286,6 +311,7 @@ impl Primary {
         let due = self.failing.iter().filter(|(_, failing)| is_due(failing));
         for (node, shard) in due.map(|(node, failing)| (*node, failing.shard)).collect::<Vec<_>>() {
             let Some((_, shards)) = self.route(node) else { continue };
+            // The node may have restarted with fewer shards.
             let to = PeerShard { node, shard: ShardIndex(shard.0 % shards.get()) };
             let probe = self.pull((to, shards), actions, |query| query);
             self.failing.entry(node).and_modify(|failing| failing.probe = probe);
@@ -295,7 +321,9 @@ impl Primary {
     fn on_probed(&mut self, id: u64, reply: &Result<StandbyReply, String>, now: Instant) {
         let Some(failing) = self.failing.values_mut().find(|failing| failing.probe == Some(id)) else { return };
         let has_answered = matches!(reply, Ok(StandbyReply::Pulled(PullOutcome::Page(_))));
-        (failing.probe, failing.probe_at) = (None, (!has_answered).then_some(now + PASS_INTERVAL));
+        failing.probe = None;
+        failing.probe_at = (!has_answered).then_some(now + PASS_INTERVAL);
+        // A node that replies with a refusal may be in a later epoch.
         self.seems_outdated |= reply.is_ok() && !has_answered;
     }
 

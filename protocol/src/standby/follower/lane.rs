@@ -1,4 +1,12 @@
 //! A lane copies one range of tokens, in one pass after another.
+//!
+//! ```text
+//! idle ──the interval since the last start is over──► in a pass ──complete──► idle
+//!   ▲                                                     │
+//!   ╰──a new epoch of either cluster, or copying must stop╯
+//! ```
+//! A pass usually covers the whole range. If a part is far behind, as after an interrupted first copy, the pass takes
+//! only that part.
 
 use super::pass::{Pass, PassContext, PassMemory};
 use super::problem::LinkProblem;
@@ -13,6 +21,7 @@ pub(super) struct Lane {
     range: TokenRange,
     pass: Option<Pass>,
     begun: Option<Instant>,
+    /// Valid only for passes over the whole range, because a log position says that all of its changes are copied.
     memory: PassMemory,
     /// Why the last pass has not advanced the standby.
     problem: Option<LinkProblem>,
@@ -31,25 +40,39 @@ impl Lane {
         let is_paused = matches!(cx.primary.topology.site.role, SiteRole::Paused(_));
         let interval = if is_paused { HURRIED_INTERVAL } else { PASS_INTERVAL };
         if self.pass.is_none() && self.begun.is_none_or(|begun| begun + interval <= now) {
-            let range = cx.coverage.most_behind(self.range);
-            if range != self.range {
-                self.memory = PassMemory::default();
-            }
-            (self.pass, self.begun) = (Some(Pass::new(range, &self.memory, cx)), Some(now));
+            self.begin_pass(cx);
         }
-        if let Some(pass) = self.pass.take_if(|pass| pass.step(&self.memory, cx)) {
-            let is_whole = pass.range() == self.range;
-            self.problem = pass.end(&mut self.memory, cx).err();
-            if !is_whole {
-                self.memory = PassMemory::default();
-            }
+        let Some(pass) = &mut self.pass else { return };
+        pass.step(&self.memory, cx);
+        if let Some(pass) = self.pass.take_if(|pass| pass.is_complete()) {
+            self.end_pass(pass, cx);
+        }
+    }
+
+    fn begin_pass(&mut self, cx: &PassContext<'_>) {
+        let range = cx.coverage.most_behind(self.range);
+        if range != self.range {
+            self.memory = PassMemory::default();
+        }
+        self.pass = Some(Pass::new(range, &self.memory, cx));
+        self.begun = Some(cx.now.instant);
+    }
+
+    fn end_pass(&mut self, pass: Pass, cx: &mut PassContext<'_>) {
+        let is_whole = pass.range() == self.range;
+        self.problem = pass.end(&mut self.memory, cx).err();
+        if !is_whole {
+            self.memory = PassMemory::default();
         }
     }
 
     /// Drops the pass in progress. The cursors that it has set stay.
     pub(super) fn abort(&mut self, now: Instant) {
+        let Some(_aborted) = self.pass.take() else { return };
+        // Without `begun`, the next pass starts at once.
+        let begun = self.begun.take();
         // After a long pass these cursors are far better than the positions from before it.
-        if self.pass.take().is_some() && self.begun.take().is_some_and(|begun| begun + CURSORS_APART_MAX < now) {
+        if begun.is_some_and(|begun| begun + CURSORS_APART_MAX < now) {
             self.memory = PassMemory::default();
         }
     }

@@ -1,6 +1,19 @@
 //! A keeper's record of the reports of all members: how far the standby is, and which members work.
 //!
-//! A keeper also *grants* copies up to a time shortly ahead of its clock, until it learns of a promotion.
+//! Each answer of a keeper also has a *grant*: the member may copy objects up to that time, which is shortly ahead of
+//! the keeper's clock. A member needs this from most keepers, and a promotion needs most keepers to have stopped it.
+//! One keeper is in both majorities, so the new primary knows a time that no copied object exceeds (invariant 8).
+//!
+//! For example, member M is cut off from its cluster at 10.0 s, and still reaches the primary:
+//!
+//! | Time | Event |
+//! |---|---|
+//! | 10.0 s | M has its last answers. They allow objects up to 11.5 s. |
+//! | 10.4 s | An operator promotes the standby. The keepers halt, and state that they have allowed at most 11.9 s. |
+//! | 11.9 s | The new primary begins to write. |
+//! | 12.0 s | The former primary stores a write. M receives it, and does not copy it. |
+//!
+//! Without that limit M could store the write of 12.0 s, which would replace one that the new primary made at 11.9 s.
 
 use std::collections::BTreeMap;
 
@@ -59,6 +72,7 @@ pub(super) struct Ledger {
     able: BTreeMap<NodeId, Instant>,
     problems: BTreeMap<NodeId, (Instant, String)>,
     begun: Instant,
+    /// No answer has allowed copies beyond this time, even if the clock was set back since.
     granted: Hlc,
 }
 
@@ -74,9 +88,13 @@ impl Ledger {
     }
 
     pub(super) fn add(&mut self, from: NodeId, report: &MemberReport, now: Instant) {
-        let pieces = report.pieces.iter().filter(|(range, _)| range.first <= range.last);
-        pieces.for_each(|(range, cursor)| self.coverage.improve(*range, cursor));
-        self.able.extend(report.reaches_primary.then_some((from, now)));
+        // The ranges come from another node, and `improve` needs them to ascend.
+        for (range, cursor) in report.pieces.iter().filter(|(range, _)| range.first <= range.last) {
+            self.coverage.improve(*range, cursor);
+        }
+        if report.reaches_primary {
+            self.able.insert(from, now);
+        }
         self.problems.insert(from, (now, report.problem.clone()));
         self.problems.retain(|_, (at, problem)| now - *at < SILENT_AFTER && !problem.is_empty());
     }
@@ -89,8 +107,8 @@ impl Ledger {
 
     /// The answer to a member in the epoch `epoch`.
     pub(super) fn answer(&mut self, own: &Topology, epoch: u64, now: Now) -> KeeperAnswer {
-        let (since, is_halted) =
-            own.site.link().map_or((0, true), |link| (link.since, link.stage == LinkStage::Halted));
+        let link = own.site.link();
+        let is_halted = link.is_none_or(|link| link.stage == LinkStage::Halted);
         // A keeper that has restarted knows its earlier grants only by its clock.
         let ahead = now.wall.plus(GRANT_AHEAD);
         self.granted = self.granted.max(ahead);
@@ -98,8 +116,8 @@ impl Ledger {
         // The slice of a member that does not reach the primary is copied by others.
         let counts = |node: &NodeId| alive.is_empty() || alive.contains(node);
         let problem = self.problems.iter().find(|(node, _)| counts(node)).map(|(_, (_, problem))| problem.clone());
-        KeeperAnswer {
-            since,
+        let answer = KeeperAnswer {
+            since: link.map_or(0, |link| link.since),
             grant: if is_halted || epoch != own.epoch { Hlc(0) } else { ahead },
             granted_upto: if is_halted { self.granted } else { Hlc(0) },
             alive,
@@ -108,7 +126,12 @@ impl Ledger {
                 copied_permille: self.coverage.copied_permille(),
                 problem: problem.unwrap_or_default(),
             },
-        }
+        };
+        debug_assert!(
+            answer.grant <= self.granted && (answer.grant == Hlc(0) || answer.granted_upto == Hlc(0)),
+            "invariant 8: a keeper allows copies beyond the time that it states for a promotion"
+        );
+        answer
     }
 }
 
@@ -117,13 +140,17 @@ impl Ledger {
 ///
 /// [`own_answer`]: super::StandbyFollower::own_answer
 pub fn promotion(own: &Topology, answers: &[(NodeId, KeeperAnswer)]) -> Option<SiteChange> {
-    let (link, keepers) = (own.site.link()?, own.keepers());
+    let link = own.site.link()?;
+    let keepers = own.keepers();
     let answer_of = |keeper: &NodeId| {
         let is_halted = |answer: &KeeperAnswer| answer.since == link.since && answer.granted_upto != Hlc(0);
         answers.iter().find(|(node, answer)| node == keeper && is_halted(answer)).map(|(_, answer)| answer)
     };
     let halted: Vec<&KeeperAnswer> = keepers.iter().filter_map(answer_of).collect();
-    let granted = halted.iter().map(|answer| answer.granted_upto).max().filter(|_| keepers.len() / 2 < halted.len())?;
+    if halted.len() <= keepers.len() / 2 {
+        return None;
+    }
+    let granted = halted.iter().map(|answer| answer.granted_upto).max()?;
     let as_of = link.as_of(halted.iter().map(|answer| answer.progress.as_of));
     let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { granted };
     let promotion = Some(Promotion { former: link.cluster_id, as_of });

@@ -5,8 +5,20 @@
 //!             cursors are set   marks are resolved,    sources read on,
 //!                               objects are merged     at most two pages ahead
 //! ```
-//! The *frontier* is the token that all sources have reached. A mark before it whose object no source has sent is
-//! fetched from its own source. So a member may fail at any time: the others then deliver its objects.
+//! A *source* is one shard of the primary. The *frontier* is the token that all sources have reached. A mark before it
+//! whose object no source has sent is fetched from its own source. So a member may fail at any time: the others then
+//! deliver its objects.
+//!
+//! For example, A, B and C are the replicas of the keys x and y. A is the first, and has missed the write of y:
+//!
+//! | Event | The pass |
+//! |---|---|
+//! | B sends the marks of x and y | keeps them, because A may still send their objects |
+//! | A sends the object x | copies x |
+//! | C sends the marks of x and y | moves the frontier past both keys, and drops the marks of x |
+//! | | fetches y from B. The equal mark of C waits for the result. |
+//! | B sends the object y | copies y, and drops the mark of C |
+//! | most replicas of the standby hold x and y | sets the cursor of their tokens |
 
 mod copies;
 mod source;
@@ -20,7 +32,7 @@ use super::problem::LinkProblem;
 use crate::causality::Hlc;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::{Instant, Now};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::ring::{Token, TokenRange, VNode};
 use crate::standby::limits::{
@@ -43,6 +55,7 @@ pub(super) struct PassContext<'a> {
     pub(super) primary: &'a mut Primary,
     pub(super) coverage: &'a mut RingCoverage,
     pub(super) actions: &'a mut Actions,
+    /// The time up to which objects may be copied.
     pub(super) grant: Hlc,
     /// How far the whole standby is.
     pub(super) as_of: Hlc,
@@ -63,27 +76,36 @@ pub(super) struct PassMemory {
 #[derive(Debug)]
 pub(super) struct Pass {
     range: TokenRange,
-    /// The epochs of the standby and of the primary.
-    epochs: (u64, u64),
+    /// A pass is aborted when either cluster leaves its epoch.
+    own_epoch: u64,
+    primary_epoch: u64,
+    /// The wall clock before the first request.
     asked_at: Hlc,
+    /// The cursor that was valid for the whole range at the start.
     base: StandbyCursor,
     /// The shards of the members that have not failed.
     sources: Vec<PassSource>,
     /// The members that are not asked or have failed. It includes those in `undone`.
     passed_over: Vec<NodeId>,
+    /// The members that were restored to a state before their watermark in `base`.
     undone: Vec<NodeId>,
     /// The marks of the objects that this pass has received.
     known: BTreeSet<ObjectMark>,
     pub(super) copies: PendingCopies,
     /// The first token whose cursor is not set yet; `None` at the end.
     committed: Option<Token>,
+    /// True if all members have answered the previous pass, during the same pause of the primary.
     follows_full_read: bool,
 }
 
 impl Pass {
     pub(super) fn new(range: TokenRange, memory: &PassMemory, cx: &PassContext<'_>) -> Pass {
-        let (primary, bits) = (&cx.primary.topology, cx.primary.topology.vnode_bits);
-        let (mut sources, mut passed_over) = (Vec::new(), Vec::new());
+        Pass::assert_may_begin(cx);
+        let primary = &cx.primary.topology;
+        let bits = primary.vnode_bits;
+        let mut sources = Vec::new();
+        let mut passed_over = Vec::new();
+        // All members are asked, not only the replicas: any other one may hold a hint.
         for member in &primary.members {
             let node = member.id();
             let Some(shards) = cx.primary.shards_to_ask(node).filter(|_| primary.lost(member).is_none()) else {
@@ -98,7 +120,8 @@ impl Pass {
         }
         Pass {
             range,
-            epochs: (cx.own.epoch, primary.epoch),
+            own_epoch: cx.own.epoch,
+            primary_epoch: primary.epoch,
             asked_at: cx.now.wall,
             base: cx.coverage.least(range),
             sources,
@@ -111,12 +134,35 @@ impl Pass {
         }
     }
 
+    /// Asserts what `problem::judge` has checked, whose verdict the follower keeps for as long as both epochs last.
+    fn assert_may_begin(cx: &PassContext<'_>) {
+        let primary = &cx.primary.topology;
+        debug_assert!(
+            is_any_planted()
+                || cx.link.coverage.pieces(TokenRange::ALL).all(|(_, saved)| primary.sweeps.swept.epoch <= saved.epoch),
+            "invariant 4: a standby that has missed two sweeps begins a pass"
+        );
+        let followed = || primary.keyspaces.iter().filter(|keyspace| cx.link.follows(&keyspace.name));
+        debug_assert!(
+            followed().all(|keyspace| cx.own.keyspace(&keyspace.name).is_some()),
+            "invariant 6: a pass begins before the standby has the primary's keyspaces"
+        );
+        debug_assert!(
+            is_any_planted() || primary.site.ballot_epoch(primary.epoch) <= cx.own.site.ballot_base,
+            "invariant 6: a pass begins while the primary's ballots are above the standby's base"
+        );
+    }
+
     pub(super) fn range(&self) -> TokenRange {
         self.range
     }
 
     pub(super) fn is_outdated(&self, cx: &PassContext<'_>) -> bool {
-        self.epochs != (cx.own.epoch, cx.primary.topology.epoch)
+        self.own_epoch != cx.own.epoch || self.primary_epoch != cx.primary.topology.epoch
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.committed.is_none()
     }
 
     pub(super) fn has_request(&self, id: u64) -> bool {
@@ -129,25 +175,29 @@ impl Pass {
         }
     }
 
-    /// Handles the replies that have arrived, and sends the next requests. Returns true if the pass is complete.
-    pub(super) fn step(&mut self, memory: &PassMemory, cx: &mut PassContext<'_>) -> bool {
+    /// Handles the replies that have arrived, and sends the next requests.
+    pub(super) fn step(&mut self, memory: &PassMemory, cx: &mut PassContext<'_>) {
         self.drop_failed(cx);
         self.take_pages(cx);
-        self.copies.send((self.epochs.0, cx.grant), cx.actions, cx.now.instant);
+        self.copies.send(self.own_epoch, cx.grant, cx.actions, cx.now.instant);
+        // `None` once all sources have reached the end of the range.
         let frontier = self.sources.iter().filter_map(|source| source.next).min();
         self.resolve_marks(frontier, memory, cx.now.instant);
         self.ask(frontier, memory, cx);
         self.commit(cx);
-        self.committed.is_none()
     }
 
     /// Leaves the results of a complete pass in `memory`. Returns an error if the pass has not advanced the standby.
     pub(super) fn end(self, memory: &mut PassMemory, cx: &mut PassContext<'_>) -> Result<(), LinkProblem> {
         let has_majority = self.has_majority(cx);
-        memory.has_read_all = self.has_read_all(cx).then_some(self.epochs.1);
+        memory.has_read_all = self.has_read_all(cx).then_some(self.primary_epoch);
         memory.positions.retain(|to, _| cx.primary.view.ring.node(to.node).is_some());
         for source in &self.sources {
-            memory.positions.extend(source.first.as_ref().map(|first| (source.to, (first.position, source.shards))));
+            // Only the position of the first page is valid for the whole range. Later pages miss the writes to earlier
+            // tokens.
+            if let Some(first) = &source.first {
+                memory.positions.insert(source.to, (first.position, source.shards));
+            }
             cx.primary.on_success(source.to.node);
         }
         memory.known = self.known;
@@ -158,6 +208,7 @@ impl Pass {
         }
     }
 
+    /// Drops all sources of each member of which one shard has failed. A watermark is valid only for a whole member.
     fn drop_failed(&mut self, cx: &mut PassContext<'_>) {
         for source in &mut self.sources {
             cx.primary.seems_outdated |= core::mem::take(&mut source.has_other_epoch);
@@ -177,8 +228,13 @@ impl Pass {
         let unheard: BTreeSet<NodeId> = self.sources.iter().filter(is_unheard).map(|source| source.to.node).collect();
         for source in self.sources.iter_mut().filter(|source| !unheard.contains(&source.to.node)) {
             let Some(SourceReply::Page(mut page)) = source.reply.take() else { continue };
-            let mut objects = core::mem::take(&mut page.objects);
-            objects.retain(|keyed| self.known.insert(ObjectMark::of(keyed)));
+            let mut objects = Vec::with_capacity(page.objects.len());
+            for keyed in core::mem::take(&mut page.objects) {
+                let is_new = self.known.insert(ObjectMark::of(&keyed));
+                if is_new {
+                    objects.push(keyed);
+                }
+            }
             self.copies.add(objects, (cx.own.vnode_bits, cx.shards), cx.now.instant);
             source.advance(page);
         }
@@ -200,12 +256,14 @@ impl Pass {
             // A mark that another source is fetching waits for the result.
             let (mut waiting, mut wanted): (Vec<_>, Vec<_>) =
                 unknown.partition(|mark| fetches().any(|(marks, _)| marks.binary_search(mark).is_ok()));
+            // So do the marks that do not fit into one request.
             waiting.extend(wanted.drain(wanted.len().min(PULL_ITEMS_MAX)..));
             waiting.sort_unstable();
             let source = &mut self.sources[index];
             waiting.into_iter().rev().for_each(|mark| source.marks.push_front(mark));
             source.fetch = (!wanted.is_empty()).then_some((wanted, self.range.first));
         }
+        // Bounds the memory of a long pass. No source can still name a mark before its first open token.
         if probe::small(KNOWN_MARKS_MAX) < self.known.len()
             && let Some(open) = self.sources.iter().filter_map(PassSource::first_open).min()
         {
@@ -213,61 +271,94 @@ impl Pass {
         }
     }
 
+    /// Sends the next request of each idle source, as far as the limits allow.
     fn ask(&mut self, frontier: Option<Token>, memory: &PassMemory, cx: &mut PassContext<'_>) {
+        // Backpressure: the standby's own replicas are slower than the primary.
+        if LANE_BYTES_MAX <= self.copies.bytes() {
+            return;
+        }
         let bytes_max = (LANE_BYTES_MAX / self.sources.len().max(1)).clamp(PULL_BYTES_MIN, PULL_BYTES_MAX) as u32;
         let in_progress = self.sources.iter().filter(|source| source.request.is_some()).count();
-        let mut free =
-            if self.copies.bytes() < LANE_BYTES_MAX { LANE_REQUESTS_MAX.saturating_sub(in_progress) } else { 0 };
-        for source in self.sources.iter_mut().filter(|source| source.is_idle(cx.now.instant)) {
-            let is_near = Some(source.paged_from) <= frontier && source.marks.len() <= 2 * PULL_ITEMS_MAX;
-            let known = memory.positions.get(&source.to).filter(|(_, shards)| *shards == source.shards);
-            let position = known.map(|(position, _)| *position);
-            let (first, selection) = match (&source.fetch, source.next) {
-                _ if free == 0 => break,
-                (Some((marks, first)), _) => {
-                    let mut prefixes: Vec<u64> = marks.iter().map(|mark| mark.prefix).collect();
-                    prefixes.dedup();
-                    match position {
-                        Some(position) => (*first, PullSelection::ChangedPrefixes((position, prefixes))),
-                        None => (*first, PullSelection::Prefixes(prefixes)),
-                    }
-                }
-                (None, Some(first)) if is_near => {
-                    let since = PullSince {
-                        position,
-                        watermark: self.base.watermark_of(source.to.node),
-                        horizon: self.base.horizon,
-                        passed_over: self.passed_over.clone(),
-                    };
-                    (first, PullSelection::Changes(since))
-                }
-                (None, _) => continue,
-            };
-            let (tokens, keyspaces) = (TokenRange { first, ..self.range }, cx.link.keyspaces.clone());
+        let mut free = LANE_REQUESTS_MAX.saturating_sub(in_progress);
+        for index in 0..self.sources.len() {
+            let source = &self.sources[index];
+            if free == 0 || !source.is_idle(cx.now.instant) {
+                continue;
+            }
+            let Some((first, selection)) = self.next_selection(source, frontier, memory) else { continue };
+            let tokens = TokenRange { first, ..self.range };
+            let keyspaces = cx.link.keyspaces.clone();
             let progress = (cx.own.cluster_id, cx.as_of);
-            let fill = |query| PullQuery { tokens, keyspaces, selection, bytes_max, progress, ..query };
-            source.request = cx.primary.pull((source.to, source.shards), cx.actions, fill);
+            let complete = |query| PullQuery { tokens, keyspaces, selection, bytes_max, progress, ..query };
+            self.sources[index].request = cx.primary.pull((source.to, source.shards), cx.actions, complete);
             free -= 1;
         }
     }
 
-    /// Sets the cursor of the tokens that are completely copied.
-    fn commit(&mut self, cx: &mut PassContext<'_>) {
-        let copying = self.copies.first().filter(|_| !is_planted(Planted::CursorBeforeCopies));
-        let open = self.sources.iter().filter_map(PassSource::first_open).chain(copying).min();
-        let Some(first) = self.committed.filter(|first| open.is_none_or(|open| *first < open)) else { return };
-        self.committed = open;
-        let has_majority = self.has_majority(cx);
-        if has_majority || self.undone.is_empty() {
-            let range = TokenRange { first, last: open.map_or(self.range.last, |open| Token(open.0 - 1)) };
-            cx.coverage.improve(range, &self.cursor(has_majority, cx));
+    /// The first token and the selection of the next request to `source`. `None` if it is done, or too far ahead.
+    fn next_selection(
+        &self,
+        source: &PassSource,
+        frontier: Option<Token>,
+        memory: &PassMemory,
+    ) -> Option<(Token, PullSelection)> {
+        // With another number of shards, this shard has other keys and another log.
+        let known = memory.positions.get(&source.to).filter(|(_, shards)| *shards == source.shards);
+        let position = known.map(|(position, _)| *position);
+        // A fetch comes first, because the cursor waits for it.
+        if let Some((marks, first)) = &source.fetch {
+            let mut prefixes: Vec<u64> = marks.iter().map(|mark| mark.prefix).collect();
+            prefixes.dedup();
+            let selection = match position {
+                Some(position) => PullSelection::ChangedPrefixes((position, prefixes)),
+                None => PullSelection::Prefixes(prefixes),
+            };
+            return Some((*first, selection));
         }
+        // The marks beyond the frontier stay in memory, so a fast source waits for the slowest one.
+        let is_near = Some(source.paged_from) <= frontier && source.marks.len() <= 2 * PULL_ITEMS_MAX;
+        let first = source.next.filter(|_| is_near)?;
+        let since = PullSince {
+            position,
+            watermark: self.base.watermark_of(source.to.node),
+            horizon: self.base.horizon,
+            passed_over: self.passed_over.clone(),
+        };
+        Some((first, PullSelection::Changes(since)))
     }
 
+    /// Sets the cursor of the tokens that are completely copied.
+    fn commit(&mut self, cx: &mut PassContext<'_>) {
+        let Some(first) = self.committed else { return };
+        // The first token of which an object is not received yet, or not held by a majority of the standby.
+        let copying = self.copies.first().filter(|_| !is_planted(Planted::CursorBeforeCopies));
+        let open = self.sources.iter().filter_map(PassSource::first_open).chain(copying).min();
+        if open.is_some_and(|open| open <= first) {
+            return;
+        }
+        self.committed = open;
+        let has_majority = self.has_majority(cx);
+        // The whole primary may have been restored. The cursors keep the watermarks by which its members notice that.
+        if !has_majority && !self.undone.is_empty() {
+            return;
+        }
+        let range = TokenRange { first, last: open.map_or(self.range.last, |open| Token(open.0 - 1)) };
+        debug_assert!(
+            is_any_planted() || self.copies.first().is_none_or(|pending| range.last < pending),
+            "invariant 2: a cursor advances over an object that no majority of the standby holds"
+        );
+        let cursor = self.cursor(has_majority, cx);
+        self.assert_claim(&cursor, cx);
+        cx.coverage.improve(range, &cursor);
+    }
+
+    /// The cursor of the tokens that this pass has copied. Without a majority, only the watermarks advance.
     fn cursor(&self, has_majority: bool, cx: &PassContext<'_>) -> StandbyCursor {
-        let (mut cursor, epoch) = (self.base.clone(), self.epochs.1);
+        let epoch = self.primary_epoch;
+        let mut cursor = self.base.clone();
         cursor.members.retain(|(node, _)| cx.primary.view.ring.node(*node).is_some());
         self.undone.iter().for_each(|node| cursor.forget(*node));
+        // A member's watermark is the earliest of its shards. It is 0 if the member knows that its clock is wrong.
         for shards in self.sources.chunk_by(|one, other| one.to.node == other.to.node) {
             let times = shards.iter().map(|source| source.first.as_ref().map_or(Hlc(0), |first| first.watermark));
             if let Some(time) = times.min().filter(|time| *time != Hlc(0)) {
@@ -279,24 +370,55 @@ impl Pass {
             // If this node's clock is ahead, that of the primary limits the claim.
             let wall = firsts().map(|first| first.wall).max().filter(|wall| *wall != Hlc(0));
             cursor.as_of = cursor.as_of.max(wall.map_or(self.asked_at, |wall| wall.min(self.asked_at)));
-            (cursor.epoch, cursor.horizon) = (epoch, cursor.horizon.max(cx.primary.topology.sweeps.horizon.time));
+            cursor.epoch = epoch;
+            cursor.horizon = cursor.horizon.max(cx.primary.topology.sweeps.horizon.time);
             cursor.latest = firsts().map(|first| first.latest).max().unwrap_or_default();
+            // One pass is not enough: a hint may move from a member that is not read yet to one that is.
             cursor.drained = if self.follows_full_read && self.has_read_all(cx) { epoch } else { 0 };
         }
         cursor
     }
 
-    fn has_majority(&self, cx: &PassContext<'_>) -> bool {
-        let view = &cx.primary.view;
-        let is_own = |vnode: VNode| view.ring.bits().tokens(vnode).intersection(self.range).is_some();
-        self.passed_over.is_empty()
-            || is_planted(Planted::ClaimNeedsNoMajority)
-            || view
-                .vnodes_without_quorum(|vnode, node| !is_own(vnode) || !self.passed_over.contains(&node))
-                .next()
-                .is_none()
+    /// Asserts that the answers of this pass support what `cursor` claims beyond `base`.
+    fn assert_claim(&self, cursor: &StandbyCursor, cx: &PassContext<'_>) {
+        let primary = &cx.primary.topology;
+        let has_answered = |node: NodeId| {
+            let shards = || self.sources.iter().filter(|source| source.to.node == node);
+            shards().next().is_some() && shards().all(|source| source.first.is_some())
+        };
+        // `has_majority` counts each member that is not passed over.
+        debug_assert!(
+            !self.is_outdated(cx)
+                && primary
+                    .members
+                    .iter()
+                    .map(Member::id)
+                    .all(|node| self.passed_over.contains(&node) || has_answered(node)),
+            "invariant 3: a member counts that has not answered in this epoch"
+        );
+        debug_assert!(
+            cursor.as_of <= self.base.as_of || cursor.as_of <= self.asked_at && self.has_majority(cx),
+            "invariant 3: a cursor claims a time after the first request, or without a majority"
+        );
+        debug_assert!(
+            cursor.drained <= self.base.drained
+                || self.follows_full_read && primary.present().map(Member::id).all(has_answered),
+            "invariant 7: a range counts as drained before two passes over all members"
+        );
     }
 
+    /// True if the members that are not passed over are a majority of the replicas of each key in the range.
+    fn has_majority(&self, cx: &PassContext<'_>) -> bool {
+        if self.passed_over.is_empty() || is_planted(Planted::ClaimNeedsNoMajority) {
+            return true;
+        }
+        let view = &cx.primary.view;
+        let is_outside = |vnode: VNode| view.ring.bits().tokens(vnode).intersection(self.range).is_none();
+        let counts = |vnode, node| is_outside(vnode) || !self.passed_over.contains(&node);
+        view.vnodes_without_quorum(counts).next().is_none()
+    }
+
+    /// True if the primary is paused, and this pass has left out none of its members.
     fn has_read_all(&self, cx: &PassContext<'_>) -> bool {
         let primary = &cx.primary.topology;
         matches!(primary.site.role, SiteRole::Paused(_))

@@ -45,7 +45,7 @@ pub(super) enum LinkProblem {
     NoKeeper,
 }
 
-/// Checks that the standby `own` may copy from `primary`.
+/// Checks that the standby `own` may copy from `primary`. The problems that need an operator come first.
 pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> Result<(), LinkProblem> {
     let saved = link.coverage.least(TokenRange::ALL).epoch;
     if link.stage == LinkStage::Halted {
@@ -53,12 +53,15 @@ pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> R
     } else if link.has_lost_copies {
         Err(LinkProblem::LostCopies)
     } else if primary.epoch < saved.max(link.mirrored) {
+        // The standby has seen a later epoch of this primary.
         Err(LinkProblem::Restored)
     } else if !primary.site.is_primary() || primary.site.term != own.site.term {
         Err(LinkProblem::RoleChanged)
     } else if saved < primary.sweeps.swept.epoch && !is_planted(Planted::ExpiredStandbyFollows) {
+        // Invariant 4: after two sweeps, the primary may have purged a tombstone that the standby lacks.
         Err(LinkProblem::Expired)
     } else if !own.mirrors(primary) {
+        // Invariant 6. The leader proposes the missing settings.
         Err(LinkProblem::Mirroring)
     } else {
         Ok(())

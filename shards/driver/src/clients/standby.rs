@@ -72,6 +72,7 @@ impl ReadOnly {
 }
 
 impl Connections {
+    /// Checks the version and the right of the connection. Returns `None` if the request is refused.
     pub(super) fn begin_standby(
         &mut self,
         client: Ticket,
@@ -95,7 +96,9 @@ impl Connections {
     }
 
     pub(super) fn answer_standby(&mut self, origin: Origin, reply: &StandbyReply, now: Instant) {
-        let (client, request_id) = (Ticket::from_u64(origin.0), origin.1 as u32);
+        // `begin_standby` has made the origin of these two.
+        let client = Ticket::from_u64(origin.0);
+        let request_id = origin.1 as u32;
         let Some(connection) = self.all.get_mut(client) else { return };
         connection.in_flight -= 1;
         let body = compressed(&reply.to_bytes());
@@ -119,6 +122,7 @@ fn compressed(bytes: &[u8]) -> Vec<u8> {
 /// # Errors
 /// The text says what is wrong with the body.
 pub fn decode_standby_reply(body: &[u8]) -> Result<StandbyReply, String> {
+    // The other cluster states the length, so it is bounded before the memory is allocated.
     let length = zstd_safe::get_frame_content_size(body).ok().flatten();
     let length =
         length.filter(|length| *length <= FRAME_BODY_BYTES_MAX as u64).ok_or("the reply has no valid length")?;

@@ -21,22 +21,35 @@ impl SiteDuties {
     /// Ends a pause that has lasted too long, or forgets a standby that has delayed a sweep for too long. `time` is one
     /// that most clocks have reached.
     pub(super) fn next_change(&mut self, topology: &Topology, time: Option<Hlc>, now: Instant) -> Option<SiteChange> {
-        let (site, latest) = (&topology.site, topology.sweeps.latest);
-        self.pause = match site.role {
+        self.note_pause(&topology.site.role, now);
+        // The node measures the pause with its own monotonic clock, so a wrong wall clock cannot prolong it.
+        if let Some((pause, since)) = self.pause
+            && since + PAUSE_MAX <= now
+        {
+            return Some(SiteChange::Resume(pause));
+        }
+        // A hold lasts for days and across restarts, so it needs the wall clock. Without `time`, no hold ends.
+        let latest = topology.sweeps.latest;
+        let mut awaited = topology.site.unconfirmed(latest.epoch);
+        let absent = awaited.find(|standby| time.is_some_and(|time| latest.time.plus(standby.hold()) < time))?;
+        Some(SiteChange::Forget { cluster_id: absent.cluster_id })
+    }
+
+    fn note_pause(&mut self, role: &SiteRole, now: Instant) {
+        self.pause = match *role {
             SiteRole::Paused(pause) => self.pause.filter(|(known, _)| *known == pause).or(Some((pause, now))),
             SiteRole::Primary | SiteRole::Fenced | SiteRole::Standby(_) => None,
         };
-        let resume =
-            self.pause.filter(|(_, since)| *since + PAUSE_MAX <= now).map(|(pause, _)| SiteChange::Resume(pause));
-        let mut absent = site.unconfirmed(latest.epoch).filter(|standby| Some(latest.time.plus(standby.hold())) < time);
-        resume.or(absent.next().map(|standby| SiteChange::Forget { cluster_id: standby.cluster_id }))
     }
 
     /// The time for the next sweep of a standby, if one is due. It is the horizon of the primary.
     pub(super) fn standby_sweep(&mut self, topology: &Topology, interval: Duration, now: Instant) -> Option<Hlc> {
         let link = topology.site.link().filter(|link| link.stage == LinkStage::Following)?;
-        let (epoch, horizon) = (topology.sweeps.latest.epoch, link.coverage.least(TokenRange::ALL).horizon);
-        let (_, since) = *self.sweep.insert(self.sweep.filter(|(known, _)| *known == epoch).unwrap_or((epoch, now)));
+        let epoch = topology.sweeps.latest.epoch;
+        // The time of a standby's sweep is far in the past, so the interval counts from when this node learnt of it.
+        let since = self.sweep.filter(|(known, _)| *known == epoch).map_or(now, |(_, since)| since);
+        self.sweep = Some((epoch, since));
+        let horizon = link.coverage.least(TokenRange::ALL).horizon;
         (since + interval <= now && topology.sweeps.horizon.time < horizon).then_some(horizon)
     }
 }

@@ -39,10 +39,14 @@ impl Shard {
         }
     }
 
-    /// Returns `None` on all shards but the first.
+    /// Describes this cluster, and proposes the change that `query` asks for. Returns `None` on all shards but the
+    /// first.
     fn describe(&mut self, now: Now, query: DescribeQuery, out: &mut Outputs) -> Option<SiteDescription> {
+        // Another cluster may have this address by now. It describes itself, so that the standby notices, and changes
+        // nothing.
         let is_meant = query.cluster_id == self.view().cluster_id;
         let wish = query.wish.filter(|_| is_meant);
+        // The reply does not wait for the proposal. The standby sees its effect in a later description.
         let objection =
             self.with_control(now, out, |control, cx| wish.and_then(|wish| control.grant(cx, wish).err()))?;
         let topology = self.decided()?;

@@ -1,4 +1,10 @@
 //! The objects of a pass that the standby's replicas do not hold yet. They are sent until a majority has them.
+//!
+//! ```text
+//! waiting ──most keepers allow its times──► at a shard of this node ──a majority has all objects──► removed
+//!    ▲                                               │
+//!    ╰───────after a pause, with the rest───────refused
+//! ```
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
@@ -22,6 +28,7 @@ struct PendingBatch {
     shard: ShardIndex,
     /// Empty while the shard has them.
     objects: Vec<KeyedObject>,
+    /// The lowest token and the latest time of the objects that the batch began with.
     first: Token,
     latest: Hlc,
     bytes: usize,
@@ -36,7 +43,9 @@ impl PendingCopies {
     pub(super) fn add(&mut self, objects: Vec<KeyedObject>, (bits, shards): (VNodeBits, NonZeroU16), now: Instant) {
         let mut batches: BTreeMap<ShardIndex, PendingBatch> = BTreeMap::new();
         for keyed in objects {
-            let (first, shard) = (keyed.key.token(), bits.shard_at(keyed.key.token(), shards));
+            // A page is in the order of tokens, so a shard's first object has its lowest one.
+            let first = keyed.key.token();
+            let shard = bits.shard_at(first, shards);
             let batch = batches.entry(shard).or_insert_with(|| PendingBatch {
                 shard,
                 objects: Vec::new(),
@@ -48,18 +57,27 @@ impl PendingCopies {
                 send_at: now,
                 refusal: None,
             });
-            (batch.latest, batch.bytes) = (batch.latest.max(keyed.object.latest()), batch.bytes + keyed.bytes());
+            batch.latest = batch.latest.max(keyed.object.latest());
+            batch.bytes += keyed.bytes();
             batch.objects.push(keyed);
         }
         self.0.extend(batches.into_values());
     }
 
     /// Sends the batches that are due, unless they have times beyond `grant`.
-    pub(super) fn send(&mut self, (epoch, grant): (u64, Hlc), actions: &mut Actions, now: Instant) {
+    pub(super) fn send(&mut self, epoch: u64, grant: Hlc, actions: &mut Actions, now: Instant) {
+        // Too few keepers have answered.
+        if grant == Hlc(0) {
+            return;
+        }
         let is_due = |batch: &&mut PendingBatch| batch.request.is_none() && batch.send_at <= now;
-        for batch in self.0.iter_mut().filter(is_due).filter(|batch| batch.latest <= grant && grant != Hlc(0)) {
-            let (shard, objects) = (batch.shard, core::mem::take(&mut batch.objects));
-            batch.request = Some(actions.begin(|id| StandbyAction::Copy { id, shard, epoch, objects }));
+        for batch in self.0.iter_mut().filter(is_due).filter(|batch| batch.latest <= grant) {
+            let objects = core::mem::take(&mut batch.objects);
+            debug_assert!(
+                objects.iter().all(|keyed| keyed.object.latest() <= grant),
+                "invariant 8: an object is copied beyond the time that most keepers allow"
+            );
+            batch.request = Some(actions.begin(|id| StandbyAction::Copy { id, shard: batch.shard, epoch, objects }));
         }
     }
 
@@ -69,7 +87,10 @@ impl PendingCopies {
         let batch = &mut self.0[index];
         // The pause grows with the time for which the batch has failed.
         let pause = ((now - batch.added_at) / 8).clamp(RETRY_PAUSE, SILENT_AFTER / 4);
-        (batch.objects, batch.request, batch.send_at, batch.refusal) = (objects, None, now + pause, Some(refusal));
+        batch.objects = objects;
+        batch.request = None;
+        batch.send_at = now + pause;
+        batch.refusal = Some(refusal);
     }
 
     pub(super) fn has_request(&self, id: u64) -> bool {
@@ -86,6 +107,7 @@ impl PendingCopies {
     }
 
     pub(in crate::standby::follower) fn problem(&self, now: Instant) -> Option<LinkProblem> {
+        // A batch that was neither refused nor sent waits for the keepers.
         let mut stuck = self.0.iter().filter(|batch| batch.added_at + SILENT_AFTER < now);
         stuck.find_map(|batch| {
             batch.refusal.map(LinkProblem::CopyRefused).or(batch.request.is_none().then_some(LinkProblem::NoGrant))

@@ -1,4 +1,13 @@
 //! The progress of a pass on one shard of the primary. It has one request at a time, for a page or for unknown marks.
+//!
+//! ```text
+//!   ╭────────────the pass takes the page (`advance`)────────────╮
+//!   ▼                                                           │
+//! idle ──the pass asks──► `request` is set ──a page──► `reply` is set
+//!   ▲                       │          │
+//!   ╰──busy, or in another──╯          ╰──any other refusal, an error, or busy for too long──► the pass drops all
+//!      epoch: a short pause                                                                    shards of the member
+//! ```
 
 use core::num::NonZeroU16;
 use std::collections::VecDeque;
@@ -27,6 +36,7 @@ pub(super) struct PassSource {
     pub(super) reply: Option<SourceReply>,
     /// When the first and the last of the current refusals arrived.
     refused: Option<(Instant, Instant)>,
+    /// True if the shard has refused the epoch, until the pass has noticed that.
     pub(super) has_other_epoch: bool,
 }
 
@@ -67,7 +77,8 @@ impl PassSource {
             Ok(StandbyReply::Pulled(PullOutcome::Refused(refusal @ (Refusal::Busy | Refusal::EpochTooOld))))
                 if now < since + RETRY_FOR =>
             {
-                (self.refused, self.has_other_epoch) = (Some((since, now)), refusal == Refusal::EpochTooOld);
+                self.refused = Some((since, now));
+                self.has_other_epoch = refusal == Refusal::EpochTooOld;
                 None
             }
             Ok(StandbyReply::Pulled(PullOutcome::Refused(refusal))) => {
@@ -80,12 +91,14 @@ impl PassSource {
 
     /// Takes a page whose objects the pass has removed.
     pub(super) fn advance(&mut self, mut page: Box<PullPage>) {
+        // The reply to a fetch may take several pages. It does not move the pages of changes.
         if let Some((marks, _)) = self.fetch.take() {
             self.fetch = page.next.map(|next| (marks, next));
             return;
         }
         self.marks.extend(core::mem::take(&mut page.marks));
-        (self.paged_from, self.next) = (self.next.unwrap_or_default(), page.next);
+        self.paged_from = self.next.unwrap_or_default();
+        self.next = page.next;
         self.first.get_or_insert(page);
     }
 
