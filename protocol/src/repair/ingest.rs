@@ -19,6 +19,20 @@
 //! 5. A fill that is interrupted keeps its pages, and goes on at the next token from any source. It is not exact then.
 //!
 //! No client relies on the range until the second pull has ended.
+//!
+//! For example, the source has checkpointed its log up to record 900, and the receiver already has a write of the key
+//! c:
+//!
+//! | Key | At the source | The pages bring | The second pull brings |
+//! |---|---|---|---|
+//! | a | record 700, in a run | a | nothing |
+//! | b | record 950, in the memtable | nothing | b, because 950 is after the cursor 900 |
+//! | c | record 800, in a run | c, which the receiver's record hides | c, because it is listed as hidden |
+//! | d | record 600, replaced by 990 after its page was read | the old d | the new d |
+//!
+//! `Ingest::note_page` asserts the receiver's part of invariant 1, `Ingest::end_step` asserts 2, and `end_fill` asserts
+//! 3 to 5. The simulator's checker `fills` compares the data of both replicas. [`fill`] has the states of one fill,
+//! [`lanes`] decides which fills share a file, and [`state`] queues the pages for the store.
 
 pub(crate) mod fill;
 pub(crate) mod lanes;
@@ -39,7 +53,7 @@ use crate::now::Instant;
 use crate::ring::VNode;
 use crate::ticket::Lsn;
 use crate::watch::feed;
-use fill::Fill;
+use fill::{Fill, WholeFill};
 use state::BulkWrite;
 
 /// Starts the fills that wait for a lane, and passes the next step of an import to the store.
@@ -60,11 +74,15 @@ fn start_fill(lane: usize, operations: &mut InFlight, cx: &mut Context<'_>) {
         let repair = &mut cx.state.repair;
         let may_start = !cx.state.is_stopping && !repair.ingest.delays_pulls();
         let next_kept = |vnode| repair.scheduler.vnode_after(vnode);
-        let neighbour = repair.ingest.lanes.take_neighbour(lane, next_kept, cx.now.instant).filter(|_| may_start);
-        if neighbour.is_none() {
+        let neighbour = repair.ingest.lanes.take_neighbour(lane, next_kept, cx.now.instant);
+        if neighbour.is_none() || !may_start {
             repair.ingest.end_piece(lane);
         }
-        let Some(group) = neighbour.or_else(|| may_start.then(|| repair.ingest.lanes.take_distant())?) else { return };
+        if !may_start {
+            return;
+        }
+        let Some(group) = neighbour.or_else(|| repair.ingest.lanes.take_distant()) else { return };
+        // The group may need no pull any more. The loop then tries the next one.
         if let Some(task) = repair.scheduler.start_waiting(group, cx.now.instant) {
             pull::begin(task, Some(lane), operations, cx);
         }
@@ -90,7 +108,9 @@ pub(super) fn take_page(
     is_exact: bool,
     cx: &mut Context<'_>,
 ) -> Option<Instant> {
-    let (now, bytes, repair) = (cx.now.instant, chunk.records.records.len() as u64, &mut cx.state.repair);
+    let now = cx.now.instant;
+    let bytes = chunk.records.records.len() as u64;
+    let repair = &mut cx.state.repair;
     repair.counters.repair_moved_bytes += bytes;
     if 0 < bytes {
         repair.wounds.on_pulled(chunk.group.vnode, true, true);
@@ -111,6 +131,8 @@ pub(super) fn save_cursor_early(task: PullTask, position: Option<PullPosition>, 
 /// Passes the next queued step of an import to the store, unless that is busy with a bulk change.
 pub(super) fn write_next(cx: &mut Context<'_>) {
     let Some(step) = cx.state.repair.ingest.take_step() else { return };
+    // The imported objects have no log records. The clock's bound in the log must cover their times, or the clock could
+    // start before them after a crash.
     if cx.state.durability.check_append(false).is_ok() {
         cx.raise_bound();
     }
@@ -121,22 +143,44 @@ pub(super) fn write_next(cx: &mut Context<'_>) {
 
 /// Lets the pulls run again whose pieces are all placed, or have failed.
 fn end_fills(cx: &mut Context<'_>) {
-    let repair = &mut cx.state.repair;
-    while let Some(fill) = repair.ingest.take_ended_fill() {
-        let Fill { task, has_failed, is_interrupted, rest, whole, hidden, is_exact, .. } = fill;
-        repair.ingest.unfinished.remove(&task.group);
-        repair.ingest.unfinished.extend(rest.filter(|_| !has_failed).map(|rest| (task.group, rest)));
-        let is_done = !has_failed && !is_interrupted;
-        repair.scheduler.filled(task, is_done, cx.now.instant);
-        let Some((whole, cursor)) = whole.filter(|_| is_done).and_then(|whole| Some((whole, whole.cursor?))) else {
-            continue;
-        };
-        let imported = Some((task.source, cursor.at(whole.lsn_max)));
-        repair.history.set_base(task.group, CursorBase { upto: whole.own, imported, older: None });
-        if is_exact {
-            repair.scheduler.continue_fill(task, PullPosition { cursor, own: whole.own }, hidden);
-        }
+    while let Some(fill) = cx.state.repair.ingest.take_ended_fill() {
+        end_fill(fill, cx);
     }
+}
+
+/// Tells the scheduler how the pull of `fill` continues. The table in [`fill`] has the cases.
+fn end_fill(fill: Fill, cx: &mut Context<'_>) {
+    let repair = &mut cx.state.repair;
+    let task = fill.task;
+    // After a failed piece, the tokens before the rest have a gap.
+    match fill.rest.filter(|_| !fill.has_failed) {
+        Some(rest) => repair.ingest.unfinished.insert(task.group, rest),
+        None => repair.ingest.unfinished.remove(&task.group),
+    };
+    let is_done = !fill.has_failed && !fill.is_interrupted;
+    repair.scheduler.filled(task, is_done, cx.now.instant);
+    if !is_done {
+        return;
+    }
+    let Some(WholeFill { cursor: Some(cursor), lsn_max, own }) = fill.whole else { return };
+    // Even a fill that is not exact knows where all its objects came from. Other replicas then need no comparison.
+    let imported = Some((task.source, cursor.at(lsn_max)));
+    repair.history.set_base(task.group, CursorBase { upto: own, imported, older: None });
+    if !fill.is_exact {
+        return;
+    }
+    debug_assert!(fill.has_ended(), "invariant 3: a fill counts as exact before all its pages are placed");
+    debug_assert!(
+        !repair.ingest.unfinished.contains_key(&task.group),
+        "invariant 5: an interrupted fill counts as exact"
+    );
+    let saved = repair.scheduler.position(task.group, task.source);
+    repair.scheduler.continue_fill(task, PullPosition { cursor, own }, fill.hidden);
+    debug_assert_eq!(
+        repair.scheduler.position(task.group, task.source),
+        saved,
+        "invariant 4: the cursor of a fill counts before its second pull"
+    );
 }
 
 /// Asks the store to drop all its data in `vnodes`. No other bulk write may be in progress.
@@ -155,6 +199,7 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
     let repair = &mut cx.state.repair;
     let Some(BulkWrite { changed, import, .. }) = repair.ingest.under_way.take() else { return false };
     let bits = cx.members.view().ring.bits();
+    // The fingerprints follow the log, which this write has bypassed. So do the feeds below.
     for vnode in &changed {
         repair.fingerprints.forget(*vnode, bits.tokens(*vnode));
     }
@@ -165,6 +210,7 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
                 feed::serve::filled(&changed.iter().copied().collect::<Vec<_>>(), operations, cx);
             }
             write_next(cx);
+            // These pulls may wait for space in the queue.
             for ticket in cx.state.repair.ingest.lanes.pulls() {
                 pull::on_store_progress(ticket, operations, cx);
             }

@@ -1,4 +1,22 @@
 //! The state of one fill, from its first page until its pull has run again.
+//!
+//! A fill copies the stored records of one replica group from another replica, the *source*. The store collects them in
+//! *pieces*, files that no read sees until they are *placed* among the runs. A piece may hold several fills, and a fill
+//! may need several pieces. So the last page does not end a fill:
+//!
+//! ```text
+//! receiving ──the last page──────────────► placing ──`open_pieces` is 0──► ended
+//!     ╰──────its pull fails: interrupted──────╯
+//! ```
+//!
+//! | The fill has ended | The next pull of the group |
+//! |---|---|
+//! | whole and exact | fetches the hidden keys, and what the source has stored since the cursor |
+//! | not whole, or not exact | compares the group |
+//! | interrupted | continues at [`FillRest::next`], from any source |
+//! | with a piece that the store has failed to write | starts again |
+//!
+//! The invariants are in [`super`].
 
 use crate::repair::messages::RepairCursor;
 use crate::repair::scheduler::PullTask;
@@ -8,7 +26,7 @@ use crate::ticket::Lsn;
 #[derive(Debug)]
 pub(crate) struct Fill {
     pub(super) task: PullTask,
-    /// `None` if the fill covers only the parts that a comparison has found empty.
+    /// `None` if the fill covers only a part of the group, or if no cursor describes its pages.
     pub(super) whole: Option<WholeFill>,
     /// False if the source or this replica has omitted a record, or if `hidden` is incomplete.
     pub(super) is_exact: bool,
@@ -22,13 +40,14 @@ pub(crate) struct Fill {
     pub(super) has_failed: bool,
     /// True if its pull has failed.
     pub(super) is_interrupted: bool,
+    /// Where the next pull continues, if this one was interrupted.
     pub(super) rest: Option<FillRest>,
 }
 
 /// The log positions of a fill of a whole replica group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WholeFill {
-    /// The source's cursor at the first page.
+    /// The source's cursor at the first page; `None` until that arrives.
     pub(super) cursor: Option<RepairCursor>,
     /// The latest record of the source that the pages have contained.
     pub(super) lsn_max: Lsn,
@@ -64,11 +83,21 @@ impl Fill {
     /// Notes the source's cursor and latest record of a page. A page without a cursor, or from another history of the
     /// source, leaves the content of the group unknown.
     pub(super) fn note_page(&mut self, cursor: Option<RepairCursor>, lsn_max: Lsn) {
-        self.whole = self.whole.zip(cursor).and_then(|(whole, cursor)| {
-            let first = whole.cursor.unwrap_or(cursor);
-            let lsn_max = whole.lsn_max.max(lsn_max);
-            first.is_of_history(cursor).then_some(WholeFill { cursor: Some(first), lsn_max, ..whole })
-        });
+        let Some(whole) = &mut self.whole else { return };
+        // Invariant 1: the first cursor stays. A later one would skip the writes to keys that earlier pages have
+        // passed.
+        let first = whole.cursor.or(cursor);
+        if first.zip(cursor).is_some_and(|(first, cursor)| first.is_of_history(cursor)) {
+            whole.cursor = first;
+            whole.lsn_max = whole.lsn_max.max(lsn_max);
+        } else {
+            self.whole = None;
+        }
+    }
+
+    /// The source's cursor from which the second pull would continue.
+    pub(super) fn cursor(&self) -> Option<RepairCursor> {
+        self.whole?.cursor
     }
 
     pub(super) fn has_ended(&self) -> bool {

@@ -2,6 +2,12 @@
 //!
 //! A piece covers one token range, and its records ascend. So a lane continues with the next virtual node of the shard.
 //! If that needs no fill, the lane ends its piece and starts again far from the other lanes.
+//!
+//! ```text
+//! waiting groups   0 ────────── 16 ────────── 32 ────────── 48 ────────── 63
+//! four writers     ├──piece──►  ├──piece──►   ├──piece──►   ├──piece──►
+//! ```
+//! If they took the groups 0, 1, 2 and 3 instead, each would find its neighbour taken, and write a file for each group.
 
 use std::collections::BTreeSet;
 
@@ -50,7 +56,9 @@ impl Lanes {
     /// Frees `lane`. `may_continue` is false if its pull may have left records in its group that are not in the piece.
     pub(crate) fn release(&mut self, lane: usize, may_continue: bool) {
         self.lanes[lane].pull = None;
-        self.lanes[lane].group.take_if(|_| !may_continue);
+        if !may_continue {
+            self.lanes[lane].group = None;
+        }
     }
 
     pub(super) fn is_free(&self, lane: usize) -> bool {
@@ -80,20 +88,25 @@ impl Lanes {
     ) -> Option<ReplicaGroup> {
         let Lane { group, piece, .. } = &mut self.lanes[lane];
         let last = group.take()?;
-        let is_young = piece.as_ref().is_none_or(|piece| now < piece.begun + FILL_PIECE_AGE_MAX);
-        self.waiting.take(&ReplicaGroup { vnode: next_kept(last.vnode).filter(|_| is_young)?, ..last })
+        if piece.as_ref().is_some_and(|piece| piece.begun + FILL_PIECE_AGE_MAX <= now) {
+            return None;
+        }
+        self.waiting.take(&ReplicaGroup { vnode: next_kept(last.vnode)?, ..last })
     }
 
     /// Takes the waiting group at which a lane has the longest way before it meets another one.
     pub(super) fn take_distant(&mut self) -> Option<ReplicaGroup> {
         let waiting: Vec<ReplicaGroup> = self.waiting.iter().copied().collect();
         let busy = self.lanes.iter().filter(|lane| lane.pull.is_some()).filter_map(|lane| lane.group);
+        // The indexes in `waiting` from which the busy ones work upwards, and the end.
         let mut starts: Vec<usize> = busy.map(|busy| waiting.partition_point(|group| *group < busy)).collect();
         starts.sort_unstable();
         starts.push(waiting.len());
-        // No lane approaches the groups before the first lane. Behind a lane, that lane takes the first half.
-        let halves = starts.windows(2).map(|way| ((way[1] - way[0]).div_ceil(2), way[0].midpoint(way[1])));
-        let (_, index) = halves.chain([(starts[0], 0)]).max_by_key(|(length, _)| *length)?;
+        // A candidate is the number of groups that it offers, and its index. No lane approaches the groups before the
+        // first lane, so they are all on offer. Between two starts, the lower lane keeps the first half.
+        let before_first = (starts[0], 0);
+        let second_halves = starts.windows(2).map(|gap| ((gap[1] - gap[0]).div_ceil(2), gap[0].midpoint(gap[1])));
+        let (_, index) = second_halves.chain([before_first]).max_by_key(|(length, _)| *length)?;
         self.waiting.take(waiting.get(index)?)
     }
 

@@ -1,4 +1,11 @@
 //! The state of a shard's bulk writes: its fills, the steps that wait for the store, and the write in progress.
+//!
+//! ```text
+//! add_page ───► queue: at most one step for each piece ──take_step──► under_way ──the store answers──► end_step
+//! end_piece ──►
+//! ```
+//! A *step* appends pages to one piece, and may place it. The store takes one step at a time. The pages that arrive
+//! meanwhile join the queued step of their piece, so a slow store gets fewer and larger writes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -40,7 +47,9 @@ pub(crate) struct Ingest {
 #[derive(Debug)]
 pub(super) struct QueuedStep {
     lane: usize,
+    /// [`Piece::number`].
     piece: u64,
+    /// True if the step begins the piece's file.
     is_first: bool,
     chunks: Vec<RecordChunk>,
     /// Set if the step ends the piece.
@@ -95,7 +104,12 @@ impl Ingest {
         is_exact: bool,
     ) {
         if let Some(fill) = self.fills.get_mut(&group) {
+            let first = fill.cursor();
             fill.note_page(cursor, lsn_max);
+            debug_assert!(
+                fill.cursor().is_none() || fill.cursor() == first.or(cursor),
+                "invariant 1: the cursor of a fill is not that of its first page"
+            );
             fill.is_exact &= is_exact;
         }
     }
@@ -105,14 +119,18 @@ impl Ingest {
         if chunk.records.records.is_empty() {
             return;
         }
+        // The records of a file must ascend.
         if self.lanes.piece(lane).as_ref().is_some_and(|piece| chunk.tokens.first <= piece.tokens.last) {
             self.end_piece(lane);
         }
         let is_first = self.lanes.piece(lane).is_none();
-        self.pieces_begun += u64::from(is_first);
+        if is_first {
+            self.pieces_begun += 1;
+        }
         let new = || Piece { number: self.pieces_begun, tokens: chunk.tokens, begun: now, groups: Vec::new() };
         let piece = self.lanes.piece(lane).get_or_insert_with(new);
         piece.tokens = TokenRange { last: chunk.tokens.last, ..piece.tokens };
+        // With its first page in this piece, the fill begins to wait for it.
         if piece.groups.last() != Some(&chunk.group) {
             if !piece.groups.is_empty() {
                 probe::reach(Probe::PieceContinued);
@@ -152,7 +170,9 @@ impl Ingest {
     /// Records that the pull of `group` has failed before `rest`. Returns false if it has no fill that waits for pages.
     pub(crate) fn interrupt(&mut self, group: ReplicaGroup, rest: Option<FillRest>) -> bool {
         let Some(fill) = self.fills.get_mut(&group).filter(|fill| !fill.has_all_pages) else { return false };
-        (fill.has_all_pages, fill.is_interrupted, fill.rest) = (true, true, rest);
+        fill.has_all_pages = true;
+        fill.is_interrupted = true;
+        fill.rest = rest;
         true
     }
 
@@ -184,35 +204,48 @@ impl Ingest {
 
 /// The steps at the store.
 impl Ingest {
+    /// Removes the oldest queued step, unless the store is busy.
     pub(super) fn take_step(&mut self) -> Option<QueuedStep> {
-        let step = if self.under_way.is_none() { self.queue.pop_front()? } else { return None };
+        if self.under_way.is_some() {
+            return None;
+        }
+        let step = self.queue.pop_front()?;
         self.queued_bytes -= step.chunks.iter().map(RecordChunk::bytes).sum::<usize>();
         Some(step)
     }
 
-    /// Applies the outcome of a step to its piece and its fills.
+    /// Applies the outcome of a step to its piece and its fills. `is_whole` is false if the step has failed.
     pub(super) fn end_step(&mut self, step: &RunningStep, is_whole: bool, imported: &Imported, bits: VNodeBits) {
         let is_open = self.lanes.piece(step.lane).as_ref().is_some_and(|piece| piece.number == step.piece);
+        // The groups that wait for this piece no more, because it is placed or lost.
         let mut ended = step.placed.clone();
         if !is_whole {
             ended.extend(self.discard_piece(step.lane, step.piece));
         } else if imported.is_full && is_open {
             self.end_piece(step.lane);
         }
-        for group in step.sent.iter().filter(|_| imported.has_rejected && !is_planted(Planted::RejectedRecordsIgnored))
-        {
-            self.fills.entry(*group).and_modify(|fill| fill.is_exact = false);
+        // The store does not say which page had the rejected record.
+        if imported.has_rejected && !is_planted(Planted::RejectedRecordsIgnored) {
+            for group in &step.sent {
+                self.fills.entry(*group).and_modify(|fill| fill.is_exact = false);
+            }
         }
         for group in ended {
             let Some(fill) = self.fills.get_mut(&group) else { continue };
             fill.open_pieces = fill.open_pieces.saturating_sub(1);
             fill.has_failed |= !is_whole;
             fill.is_exact &= !imported.hides_more;
-            fill.hidden.extend(imported.hidden.iter().filter(|token| bits.vnode(**token) == group.vnode));
+            let hidden = || imported.hidden.iter().filter(|token| bits.vnode(**token) == group.vnode);
+            fill.hidden.extend(hidden());
+            // The list is bounded. A comparison finds the same keys.
             if probe::small(FILL_HIDDEN_MAX) < fill.hidden.len() {
                 fill.is_exact = false;
                 fill.hidden.clear();
             }
+            debug_assert!(
+                !fill.is_exact || !imported.hides_more && hidden().count() <= fill.hidden.len(),
+                "invariant 2: an exact fill does not know all its hidden keys"
+            );
         }
     }
 
@@ -230,10 +263,13 @@ impl Ingest {
 
     /// Discards all fills, and the pieces that are not being placed. No pull may use a lane. Returns the fills' tasks.
     pub(crate) fn forget(&mut self) -> Vec<PullTask> {
-        let has_file = |ingest: &mut Ingest, lane| {
-            ingest.lanes.piece(lane).take().is_some() || ingest.queue.iter().any(|step| step.lane == lane)
-        };
-        let used: Vec<usize> = (0..FILL_LANES).filter(|lane| has_file(self, *lane)).collect();
+        let mut used = Vec::new();
+        for lane in 0..FILL_LANES {
+            let open = self.lanes.piece(lane).take();
+            if open.is_some() || self.queue.iter().any(|step| step.lane == lane) {
+                used.push(lane);
+            }
+        }
         self.queue.clear();
         self.queued_bytes = 0;
         // A first step without pages removes the lane's unfinished file.

@@ -1,5 +1,10 @@
 //! Passes repair's bulk operations between the protocol core and the store thread: exporting records, importing them,
 //! and dropping token ranges.
+//!
+//! ```text
+//! a step that places a piece ──► `held` ──the log is durable──► `unsent` ──flush──► store thread ──► end_change
+//! any other request ──────────────────────────────────────────────╯
+//! ```
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -102,13 +107,15 @@ impl BulkRequests {
         let pages =
             pages.map(|(page, chunk)| ImportedPage { records: chunk.records, is_examined: check.needs_objects(page) });
         let pages = pages.collect();
-        let (verdicts, outcome) = (Arc::new(Verdicts::default()), ImportReport::default());
+        let verdicts = Arc::new(Verdicts::default());
+        let outcome = ImportReport::default();
         self.pending =
             Some(PendingChange::Import { verdicts: Arc::clone(&verdicts), outcome: outcome.clone(), placed_at });
         let accept = Box::new(move |Offered { page, token, routed, object, purge_at }: Offered<'_>| {
             verdicts.add(check.check(page, token, routed, object, Hlc(purge_at)))
         });
         let change = BulkChange::Import(Import { lane, is_first, pages, placed_at, accept, outcome });
+        // No read sees an open piece, so only the step that places it needs what follows.
         let Some(tokens) = placed_at else { return self.push(StoreRequest::Ingest(change)) };
         if !is_planted(Planted::FloorForgetsFill) {
             // The time that a source states for its compressed objects may be short of them by the allowed clock skew.
