@@ -59,6 +59,7 @@ pub struct ExportedPage {
 /// One step of a fill: appends pages to the piece of a lane, and may make that piece live. A *piece* is a run that
 /// covers one token range. Each *lane* writes one piece at a time.
 pub struct Import {
+    /// Which of the shard's open pieces the step continues.
     pub lane: u8,
     /// True if the step begins a new piece. An unfinished piece of the lane is then discarded.
     pub is_first: bool,
@@ -145,6 +146,7 @@ impl RangeExport {
             ExportedPage { has_omitted: true, ..ExportedPage::default() }
         });
         let has_omitted = page.has_omitted && !is_planted(StorageBug::OmissionUnreported);
+        // The store has read all of `range`, which may be only the first part of what the receiver has asked for.
         let next = page.next.or_else(|| self.has_more.then(|| Token(self.range.last.0 + 1)));
         ExportedPage { tag: self.tag, checkpoint: self.checkpoint, has_omitted, next, ..page }
     }
@@ -155,7 +157,8 @@ impl RangeExport {
         let name = |prefix: &Vec<u8>| Bytes::copy_from_slice(keyspace_of(prefix).unwrap_or_default());
         let keyspaces: Vec<Bytes> = self.prefixes.iter().map(name).collect();
         let (tokens, next) = store.catalogue()?.list_if_few(&keyspaces, self.range, EXPORT_SEARCHES_MAX)?;
-        let (mut page, mut records) = (ExportedPage { next, ..ExportedPage::default() }, Vec::new());
+        let mut page = ExportedPage { next, ..ExportedPage::default() };
+        let mut records = Vec::new();
         let mut single = RangeExport { keeps_compression: false, ..self.clone() };
         for token in tokens {
             if !records.is_empty() && self.bytes_max <= records.len() {

@@ -210,8 +210,9 @@ impl<D: RunDisk> Files<'_, D> {
         write: impl FnOnce(&mut RunWriter<D>) -> io::Result<()>,
     ) -> Result<(), BackupError> {
         let token = token_at(key);
-        let is_full =
-            |(writer, file): &(RunWriter<D>, RunFile)| 1.0 <= writer.fill(0, self.to.run_bytes_max) && file.to < token;
+        let is_full = |(writer, file): &(RunWriter<D>, RunFile)| {
+            1.0 <= writer.fullness(0, self.to.run_bytes_max) && file.to < token
+        };
         if self.writer.as_ref().is_some_and(is_full) {
             self.finish()?;
         }

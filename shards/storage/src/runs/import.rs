@@ -1,10 +1,28 @@
 //! Writes the records of a fill into pieces, and places each piece below the store's other runs.
 //!
+//! A *piece* is a run that covers one token range. A shard writes up to four at once, and [`Import::lane`] says to
+//! which of them a step belongs.
+//!
 //! ```text
-//! pages ──► open piece, one for each lane ──► hidden keys are listed ──► placed
+//! no file ──first step──► open ──a step with `placed_at`──► finished ──hidden keys are listed──► placed
+//!    ▲                   │ ▲  │
+//!    │                   │ ╰──╯ further steps append their pages
+//!    ╰──an error, or a first step without pages
 //! ```
 //! A piece stays open across checkpoints and merges, so it depends on no other run until it ends. Its records have LSN
-//! 0. What is stored in its token range decides how it is placed:
+//! 0.
+//!
+//! Runs are ordered by age, which is counted in *positions*: position 1 is the oldest ([`super::layout`]). A piece
+//! takes that position, because a record that this shard has stored itself must win over the imported one:
+//!
+//! ```text
+//! position   before                                after
+//!    3     │ checkpoint                  │       │ checkpoint                  │
+//!    2     │ checkpoint                  │       │ checkpoint                  │
+//!    1     │ run without these tokens    │       │ run     │ piece │ same run  │
+//!          0 ────────── tokens ──────► max       0 ────────── tokens ──────► max
+//! ```
+//! What the oldest runs store in the piece's token range decides how it is placed:
 //!
 //! | The oldest runs have | The piece |
 //! |---|---|
@@ -12,7 +30,8 @@
 //! | fewer bytes than the piece | is merged with them |
 //! | more | is copied into a new newest run, without the keys that are stored |
 //!
-//! In each case a stored record hides the imported one of its key. The caller learns these keys, and merges them.
+//! In each case a stored record hides the imported one of its key. The store cannot tell which of the two objects is
+//! the newer one, so the caller learns these keys, and merges them.
 
 use super::RunDisk;
 use super::compaction::merge::{copy_record, records_of};
@@ -57,6 +76,7 @@ impl<D: RunDisk> StoreState<D> {
     pub(super) fn import(&self, import: Import) -> io::Result<()> {
         let lane = import.lane;
         let outcome = self.import_step(import);
+        // Unless the piece stays open, its temporary file is renamed, copied or useless by now.
         if !lock(&self.pieces).contains_key(&lane)
             && let Err(error) = remove_file(&self.disk, &file_of(lane))
         {
@@ -66,6 +86,7 @@ impl<D: RunDisk> StoreState<D> {
     }
 
     fn import_step(&self, Import { lane, is_first, pages, placed_at, mut accept, outcome }: Import) -> io::Result<()> {
+        // Only `keep_open` puts the writer back, so each early return discards the piece.
         let open = lock(&self.pieces).remove(&lane).filter(|_| !is_first);
         if is_first && pages.is_empty() {
             return Ok(());
@@ -102,13 +123,15 @@ impl<D: RunDisk> StoreState<D> {
         Ok(writer)
     }
 
+    /// Keeps `writer` for the next step, and tells the caller whether to end its piece.
     fn keep_open(&self, lane: u8, writer: RunWriter<D>) -> ImportOutcome {
         let mut pieces = lock(&self.pieces);
         let others = || pieces.values().map(RunWriter::summary_bytes);
         let own = writer.summary_bytes();
+        // An open piece keeps the entries of its keys in memory. If all pieces have too many, the largest one ends.
         let lacks_memory =
             FILL_SUMMARY_BYTES_MAX <= own + others().sum::<usize>() && others().all(|other| other <= own);
-        let is_full = lacks_memory || FULL_AT <= writer.fill(0, self.limits.piece_bytes);
+        let is_full = lacks_memory || FULL_AT <= writer.fullness(0, self.limits.piece_bytes);
         pieces.insert(lane, writer);
         ImportOutcome { is_full, ..ImportOutcome::default() }
     }
@@ -118,6 +141,7 @@ impl<D: RunDisk> StoreState<D> {
         if writer.last_token().is_none() {
             return Ok(ImportOutcome::default());
         }
+        // The records ascend, so the first and the last one tell whether all are in the range.
         let first = writer.entries().next().map(|(key, _)| token_at(key));
         if !first.into_iter().chain(writer.last_token()).all(|token| tokens.contains(token)) {
             return Err(bad_page("a record is outside the requested range"));
@@ -125,9 +149,11 @@ impl<D: RunDisk> StoreState<D> {
         let run_set = self.whole_run_set()?;
         let outcome = hidden_keys(&run_set, &writer, tokens)?;
         let area = oldest_area(&run_set, tokens);
+        // The piece stands in for the runs of the area, so it states their range of log records.
         let (since, upto) = records_of(&run_set, area);
         let written = writer.finish(since, upto)?;
-        let is_placed = !has_records(run_set.within(area), tokens) && self.replace(name, written, area, &run_set)?;
+        let is_vacant = !has_records(run_set.within(area), tokens);
+        let is_placed = if is_vacant { self.replace(name, written, area, &run_set)? } else { false };
         drop(run_set);
         if !is_placed {
             self.copy_piece(name, tokens)?;
@@ -136,7 +162,7 @@ impl<D: RunDisk> StoreState<D> {
         Ok(outcome)
     }
 
-    /// Returns false if compaction has changed the runs in `area` since `base`.
+    /// Makes `written` the live run of `area`. Returns false if compaction has changed the runs there since `base`.
     fn replace(&self, name: &str, written: WrittenRun<D>, area: Area, base: &RunSet<D>) -> io::Result<bool> {
         Ok(self.place(name, written, Placement::Rewritten(area), base)?.is_some())
     }
@@ -145,10 +171,12 @@ impl<D: RunDisk> StoreState<D> {
     fn copy_piece(&self, name: &str, tokens: TokenRange) -> io::Result<()> {
         let run_name = RunName { area: Area { first: 1, last: 1, tokens }, number: 0, shared: None };
         let piece = Source { run: Arc::new(Run::open(&self.disk, name, run_name)?), tokens: vec![tokens] };
+        // Compaction runs meanwhile. If it changes the oldest runs first, the merge is discarded and repeated.
         for _ in 0..REWRITE_ATTEMPTS_MAX {
             let run_set = self.whole_run_set()?;
             let area = oldest_area(&run_set, tokens);
             let stored = stored_bytes(run_set.within(area), tokens);
+            // A merge also rewrites the stored records. That may at most double the bytes to write.
             let is_merged = stored <= piece.run.record_bytes();
             if !self.has_room(piece.run.file_bytes() + u64::from(is_merged) * stored) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
@@ -163,13 +191,16 @@ impl<D: RunDisk> StoreState<D> {
         Err(too_many_attempts())
     }
 
+    /// Replaces the runs in `area` by their merge with `piece`. Returns false like [`StoreState::replace`].
     fn merge_with_oldest(&self, piece: Source<D>, area: Area, run_set: &RunSet<D>) -> io::Result<bool> {
         probe::reach(Probe::PieceMerged);
         let stored = run_set.within(area).map(|part| part.source(&[area.tokens]));
+        // The piece is the first source, that is, the oldest.
         let mut merged = Merged::new([piece].into_iter().chain(stored), MERGE_AHEAD_BYTES);
         self.write_run(NEW_RANGE, |mut writer| {
             writer.set_oldest();
             while let Some(newest) = merged.next()? {
+                // No run is below the result, so a removal has nothing left to hide.
                 if newest.entry.spot.kind != Kind::Removed {
                     copy_record(&mut merged, &newest, &mut writer)?;
                 }
@@ -180,6 +211,7 @@ impl<D: RunDisk> StoreState<D> {
         })
     }
 
+    /// Writes `piece` as the newest run. There it would hide stored records, so their keys are left out.
     fn copy_to_newest(&self, piece: Source<D>, run_set: &RunSet<D>) -> io::Result<()> {
         probe::reach(Probe::PieceCopied);
         let mut merged = Merged::new([piece], MERGE_AHEAD_BYTES);
@@ -189,6 +221,7 @@ impl<D: RunDisk> StoreState<D> {
                 match lookup.find(&newest.key, |_| true) {
                     Ok(None) => copy_record(&mut merged, &newest, &mut writer)?,
                     Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                    // A damaged record counts as stored: it may be newer than the imported one.
                     Ok(Some(_)) | Err(_) => {}
                 }
             }
@@ -198,6 +231,7 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
+/// Appends the records of `page` that `accept` takes. `index` is the page's index in its step.
 fn append_page<D: RunDisk>(
     writer: &mut RunWriter<D>,
     index: usize,
@@ -208,6 +242,7 @@ fn append_page<D: RunDisk>(
     for record in reader.records() {
         let record = record.map_err(bad_page)?;
         let PageRecord { key, payload, .. } = record;
+        // A compressed record is decompressed only if `accept` must see its object. Otherwise its entry has the facts.
         let unexamined = record.compressed.as_ref().filter(|_| !page.is_examined);
         let object = unexamined.is_none().then(|| reader.object(&record)).transpose().map_err(bad_page)?;
         let purge_at = match (unexamined, &object) {
@@ -226,6 +261,7 @@ fn append_page<D: RunDisk>(
         {
             continue;
         }
+        // The record is plain or examined, or the writer cannot take it with its dictionary.
         let object = object.map_or_else(|| reader.object(&record), Ok).map_err(bad_page)?;
         writer.append(key, Lsn(0), Kind::Object, &object)?;
     }
@@ -242,22 +278,27 @@ fn hidden_keys<D: RunDisk>(run_set: &RunSet<D>, piece: &RunWriter<D>, tokens: To
     for (key, imported) in piece.entries() {
         match lookup.find(key, |_| true) {
             Ok(None) => {}
+            // An equal object hides nothing.
             Ok(Some((_, stored))) if (stored.spot.kind, stored.digest) == (Kind::Object, imported.digest) => {}
             Ok(Some(_)) if outcome.hidden.len() < probe::small(HIDDEN_KEYS_MAX) => outcome.hidden.push(token_at(key)),
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+            // The list is full, or a stored record is damaged. The caller then compares the whole range.
             Ok(Some(_)) | Err(_) => return Ok(ImportOutcome { hides_more: true, ..ImportOutcome::default() }),
         }
     }
     Ok(outcome)
 }
 
-/// The smallest area that has position 1 of `tokens`, and consists of whole runs of each column.
+/// The positions in `tokens` that a piece replaces: position 1, and as many more as are needed to split no run by age.
+///
+/// For example, one run has the positions 1 to 3 in the lower half of `tokens`. In the upper half, one has 1 to 2 and
+/// another 3 to 4. The first run extends the area to 3, and the last one then extends it to 4.
 fn oldest_area<D: RunDisk>(run_set: &RunSet<D>, tokens: TokenRange) -> Area {
     let mut area = Area { first: 1, last: 1, tokens };
-    while let Some(last) =
-        run_set.within(area).map(|part| part.run.name.area.last).max().filter(|last| area.last < *last)
-    {
-        area.last = last;
+    loop {
+        match run_set.within(area).map(|part| part.run.name.area.last).max() {
+            Some(last) if area.last < last => area.last = last,
+            Some(_) | None => return area,
+        }
     }
-    area
 }

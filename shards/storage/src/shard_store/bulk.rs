@@ -33,12 +33,14 @@ impl ShardStore {
     pub fn exported_part(&self, range: TokenRange) -> TokenRange {
         let tables = [Some(&self.active), self.frozen.table()];
         let mut entries = 0;
-        let last = stripes_of(range).find(|stripe| {
-            let count = |table: &&Memtable| table.entries_of_stripe(*stripe, u64::MAX).count();
+        for stripe in stripes_of(range) {
+            let count = |table: &&Memtable| table.entries_of_stripe(stripe, u64::MAX).count();
             entries += tables.iter().flatten().map(count).sum::<usize>();
-            probe::small(EXPORT_MEMTABLE_ENTRIES_MAX) <= entries
-        });
-        TokenRange { last: last.map_or(range.last, |stripe| stripe.last), ..range }
+            if probe::small(EXPORT_MEMTABLE_ENTRIES_MAX) <= entries {
+                return TokenRange { last: stripe.last, ..range };
+            }
+        }
+        range
     }
 
     /// The last record whose entry is not in the memtables. [`ShardStore::tokens_in_memory`] lists only later ones.
@@ -56,7 +58,8 @@ impl ShardStore {
     /// Records that a bulk import into the token ranges `ranges` has started. The ranges must be ascending and
     /// disjoint.
     pub fn begin_import(&mut self, ranges: Vec<TokenRange>) {
-        (self.sorted_is_empty, self.importing) = (false, ranges);
+        self.sorted_is_empty = false;
+        self.importing = ranges;
     }
 
     /// Ends a bulk import. Invalidates the cache entries that mark keys in the imported ranges as absent, because those keys

@@ -39,8 +39,8 @@ pub(in crate::runs) struct Segment {
     /// True if the run does not match the compression settings, or has damaged dictionaries. On a full disk it is
     /// true only if compression may shrink the run.
     pub(in crate::runs) awaits_compression: bool,
-    /// The part of a piece that the segment's records and their entries would fill.
-    pub(in crate::runs) fill: f64,
+    /// The size of the segment's records and their entries, as a fraction of the largest file that a merge writes.
+    pub(in crate::runs) fullness: f64,
 }
 
 /// The reason why a merge is due. Variants are ordered most urgent first.
@@ -231,7 +231,7 @@ mod tests {
             lacks_filter: false,
             awaits_encryption: false,
             awaits_compression: false,
-            fill: 1.0,
+            fullness: 1.0,
         };
         let weigh = |run: usize, _| Weight { live: runs[run].1 * MIB, dead: runs[run].2 * MIB };
         let segments: Vec<Segment> = runs.iter().enumerate().map(segment).collect();

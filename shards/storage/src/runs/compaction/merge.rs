@@ -33,12 +33,12 @@ struct Cut {
 
 impl Cut {
     /// True if compaction must end its current output file before `token`. `last` is the last token written to the
-    /// file. `fill` is how full the file would be with the next record, where 1 means full.
-    fn is_before(&mut self, token: Token, last: Option<Token>, fill: f64) -> bool {
+    /// file. `fullness` is how full the file would be with the next record, where 1 means full.
+    fn is_before(&mut self, token: Token, last: Option<Token>, fullness: f64) -> bool {
         let Some(last) = last.filter(|last| *last < token) else { return false };
-        if 1.0 < fill && token <= self.tokens.last {
+        if 1.0 < fullness && token <= self.tokens.last {
             self.tokens.last = Token(last.0 | ((1 << (last.0 ^ token.0).ilog2()) - 1));
-        } else if 0.5 < fill && !core::mem::replace(&mut self.is_planned, true) {
+        } else if 0.5 < fullness && !core::mem::replace(&mut self.is_planned, true) {
             let width = 1 << (token.0 - self.tokens.first.0).ilog2();
             self.tokens.last = self.tokens.last.min(Token(token.0 | (width - 1)));
         }
@@ -81,11 +81,12 @@ impl<D: RunDisk> StoreState<D> {
                 {
                     writer.set_write_bytes(bytes);
                 }
-                if expansion == Expansion::Now && !is_short && 1.0 < writer.fill(0, check_at) {
+                if expansion == Expansion::Now && !is_short && 1.0 < writer.fullness(0, check_at) {
                     (check_at, is_short) = (check_at + GROWTH_CHECK_BYTES, self.is_below_reserve());
                 }
-                let fill = if is_short { f64::INFINITY } else { writer.fill(newest.entry.spot.bytes, bytes_max) };
-                if cut.is_before(newest.token, writer.last_token(), fill) {
+                let fullness =
+                    if is_short { f64::INFINITY } else { writer.fullness(newest.entry.spot.bytes, bytes_max) };
+                if cut.is_before(newest.token, writer.last_token(), fullness) {
                     break;
                 }
                 if drops_replaced && matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_))) {

@@ -150,7 +150,7 @@ fn segments_of<D: RunDisk>(
         } else {
             part.awaits_compression(settings) || part.awaits_expansion(settings)
         };
-        let fill_per_byte = fill_of(part, limits) / part.run.record_bytes() as f64;
+        let fullness_per_byte = fullness_of(part, limits) / part.run.record_bytes() as f64;
         segments.extend(part.live.iter().map(|&tokens| Segment {
             area: Area { tokens, ..area },
             run,
@@ -158,14 +158,14 @@ fn segments_of<D: RunDisk>(
             lacks_filter: part.index.is_filter_dropped,
             awaits_encryption: part.run.file().awaits_encryption(),
             awaits_compression,
-            fill: fill_per_byte * part.run.weight(tokens, 0).total() as f64,
+            fullness: fullness_per_byte * part.run.weight(tokens, 0).total() as f64,
         }));
     }
     segments
 }
 
 /// The part of a piece that the whole run fills, by its size or by that of its summary.
-fn fill_of<D: RunDisk>(part: &Part<D>, limits: &RunLimits) -> f64 {
+fn fullness_of<D: RunDisk>(part: &Part<D>, limits: &RunLimits) -> f64 {
     let summary_at = part.run.footer().summary_at;
     let summary =
         part.run.stretches().last().map_or(0, |last| last.summary_at + u64::from(last.summary_bytes) - summary_at);

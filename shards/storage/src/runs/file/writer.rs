@@ -123,7 +123,7 @@ impl<D: RunDisk> RunWriter<D> {
 
     /// Returns how full the run would be after adding `more` bytes, as a fraction of the limit `bytes_max` (1 means
     /// full).
-    pub(crate) fn fill(&self, more: u32, bytes_max: u64) -> f64 {
+    pub(crate) fn fullness(&self, more: u32, bytes_max: u64) -> f64 {
         let bytes = self.at - PAGE_BYTES as u64 + (self.pending.len() + self.summary.len()) as u64 + u64::from(more);
         (bytes as f64 / bytes_max as f64).max(self.summary.len() as f64 / RUN_SUMMARY_BYTES_MAX as f64)
     }

@@ -43,7 +43,7 @@ impl<D: RunDisk> PurgeList<D> {
 
     /// Notes that the merge drops the last record of `key`. Keys must ascend.
     pub(in crate::runs) fn add(&mut self, key: &[u8], lsn: Lsn) {
-        let has_space = self.writer.as_ref().is_none_or(|writer| writer.fill(0, PURGE_LIST_BYTES_MAX) < 1.0);
+        let has_space = self.writer.as_ref().is_none_or(|writer| writer.fullness(0, PURGE_LIST_BYTES_MAX) < 1.0);
         if !has_space || self.upto < lsn || self.after.is_none_or(|after| lsn <= after) {
             self.unlisted_upto = self.unlisted_upto.max(Some(lsn));
             return;
