@@ -4,6 +4,18 @@
 //! same outcome. A copy that is executed after its client id was used again is rejected, as is one whose outcome the
 //! register has forgotten.
 //!
+//! ```text
+//!                  ╭───────── a copy fails, and others are unanswered: note it ──────────╮
+//!                  ▼                                                                     │
+//! first copy ──► waiting ────────────────────────────────────────────────────────────────┤
+//!                 ▲   │ the check is due                  an outcome, or the last copy   │
+//!                 │   ▼                                   has ended                      ▼
+//!                 ╰─ if all awaited nodes are silent, send a copy to the next one      return
+//! ```
+//! For example, node A receives the change and hangs. Node B gets a copy, and refuses it as busy. The client does not
+//! return that refusal, because A may still apply the change. After the retry delay it sends another copy, and returns
+//! the first outcome that any node reports.
+//!
 //! Invariants:
 //!
 //! 1. A node is awaited until it answers or another one reports an outcome. Its reply may be the only one that can
@@ -26,6 +38,24 @@ use crate::race::Race;
 use crate::routing::Target;
 use crate::session::Answer;
 
+/// The copy that was sent last. It decides when the next one may follow.
+struct LatestCopy {
+    /// The index of its target.
+    target: usize,
+    /// When to check whether another copy is needed. No check is made at or after the deadline.
+    check_at: Instant,
+    /// True if this copy has failed, and the retry policy was asked for the next one already.
+    is_retry_decided: bool,
+}
+
+impl LatestCopy {
+    fn sent(target: usize, now: Instant, deadline: Instant) -> LatestCopy {
+        // With a short deadline, half of the time is left for the next copy.
+        let wait = CHANGE_REPEAT_AFTER.min(deadline.saturating_duration_since(now) / 2);
+        LatestCopy { target, check_at: now + wait, is_retry_decided: false }
+    }
+}
+
 impl Pool {
     /// Like [`Pool::ask`], for changes. `attempt` is the number of this attempt, and grows with each further copy.
     pub(crate) async fn ask_change(
@@ -40,6 +70,7 @@ impl Pool {
         let first_attempt = *attempt;
         while let Some((first, _)) = candidates.connect(deadline).await {
             match candidates.change(first, ask, attempt, deadline).await {
+                // Nothing was sent, so another target may be tried without a retry.
                 unsent if unsent.address.is_none() && *attempt == first_attempt => candidates.on_failure(unsent),
                 ended => return ended,
             }
@@ -51,41 +82,62 @@ impl Pool {
 impl Candidates<'_> {
     /// Begins with the target at the index `first`. Ends at the first outcome, or when no copy is unanswered.
     async fn change(&self, first: usize, ask: &Ask, attempt: &mut usize, deadline: Instant) -> Attempt {
-        let (pool, began_at) = (self.pool, Instant::now());
+        let pool = self.pool;
         let send = |index: usize| pool.send_to(self.targets[index].clone(), ask, self.lane, deadline);
-        let due_at = |now: Instant| now + CHANGE_REPEAT_AFTER.min(deadline.saturating_duration_since(now) / 2);
-        let (mut race, mut latest, mut check_at) = (Race::new(), first, due_at(began_at));
-        // `doubt` is the error of a copy that has failed, but may take effect.
-        let (mut doubt, mut is_granted) = (None, false);
+        let began_at = Instant::now();
+        let mut latest = LatestCopy::sent(first, began_at, deadline);
+        // The error of a copy that has failed, but may take effect.
+        let mut doubt = None;
+        let mut race = Race::new();
         race.start(first, send(first));
         loop {
-            if let Some((index, ended)) = race.next((check_at < deadline).then_some(check_at)).await {
-                let Some(open) = race.running().next() else { return ended.doubted(doubt) };
-                let errors = ended.errors_without_outcome();
-                let Some(error) = errors.iter().find(|error| error.is_retryable()).or(errors.first()) else {
-                    let (address, waited) = (self.targets[open].address.clone(), began_at.elapsed());
-                    return ended.doubted(Some(Error::NoAnswer { address, waited }));
-                };
-                doubt = errors.iter().copied().find(|error| error.changed() == Changed::Perhaps).cloned().or(doubt);
-                if index == latest {
-                    let delay = pool.retry_after(error, *attempt, self.lane, deadline);
-                    (check_at, is_granted) = (delay.map_or(deadline, |delay| Instant::now() + delay), true);
+            let until = (latest.check_at < deadline).then_some(latest.check_at);
+            let Some((index, ended)) = race.next(until).await else {
+                let now = Instant::now();
+                match self.next_target(latest.target, &race, now) {
+                    None => latest.check_at = now + self.patience.silent_after,
+                    Some(next) => {
+                        // Invariant 3. A copy for a silent node does not draw on the retry budget.
+                        let may_send = latest.is_retry_decided || pool.grant_free_retry(*attempt);
+                        if may_send {
+                            race.start(next, send(next));
+                            latest = LatestCopy::sent(next, now, deadline);
+                            *attempt += 1;
+                        } else {
+                            latest.check_at = deadline;
+                        }
+                    }
                 }
                 continue;
+            };
+            let Some(unanswered) = race.running().next() else { return ended.doubted(doubt) };
+            let errors = ended.errors_without_outcome();
+            let Some(error) = errors.iter().find(|error| error.is_retryable()).or(errors.first()) else {
+                // The node has reported an outcome. The unanswered copy may still apply what it has refused of a batch.
+                let address = self.targets[unanswered].address.clone();
+                return ended.doubted(Some(Error::NoAnswer { address, waited: began_at.elapsed() }));
+            };
+            // Invariant 1: a failure ends nothing while another node may answer.
+            if let Some(uncertain) = errors.iter().find(|error| error.changed() == Changed::Perhaps) {
+                doubt = Some(Error::clone(uncertain));
             }
-            let (now, count) = (Instant::now(), self.targets.len());
-            let is_answering = |index: &usize| self.standing(*index, now).is_answering();
-            let next = (1..=count).map(|step| (latest + step) % count).find(is_answering);
-            match next.filter(|next| !race.running().any(|index| index == *next || is_answering(&index))) {
-                Some(next) if is_granted || pool.grant_free_retry(*attempt) => {
-                    race.start(next, send(next));
-                    (latest, check_at, is_granted) = (next, due_at(now), false);
-                    *attempt += 1;
-                }
-                Some(_) => check_at = deadline,
-                None => check_at = now + self.patience.silent_after,
+            if index == latest.target {
+                let delay = pool.retry_after(error, *attempt, self.lane, deadline);
+                latest.check_at = delay.map_or(deadline, |delay| Instant::now() + delay);
+                latest.is_retry_decided = true;
             }
         }
+    }
+
+    /// The target of another copy: the first one after `latest` that answers. Returns `None` if there is none, or if a
+    /// node that has a copy still answers other requests. That node is slow, and another copy would only compete with
+    /// it.
+    fn next_target<F: Future>(&self, latest: usize, race: &Race<F>, now: Instant) -> Option<usize> {
+        let count = self.targets.len();
+        let is_answering = |index: &usize| self.standing(*index, now).is_answering();
+        let next = (1..=count).map(|step| (latest + step) % count).find(is_answering)?;
+        let is_awaited = race.running().any(|index| index == next || is_answering(&index));
+        (!is_awaited).then_some(next)
     }
 }
 
@@ -101,7 +153,7 @@ impl Attempt {
         }
     }
 
-    /// Puts `doubt` in place of each error that says that nothing has changed.
+    /// Puts `doubt` in place of each error that says that nothing has changed (invariant 2).
     fn doubted(mut self, doubt: Option<Error>) -> Attempt {
         let Some(doubt) = doubt else { return self };
         let replace = |error: &mut Error| {
@@ -114,6 +166,10 @@ impl Attempt {
             Ok(Answer::Batch(results)) => results.iter_mut().filter_map(|it| it.as_mut().err()).for_each(replace),
             Ok(Answer::Data(Ok(_)) | Answer::Pong | Answer::Topology(_) | Answer::NotUnderstood(_)) => {}
         }
+        debug_assert!(
+            self.errors_without_outcome().iter().all(|error| error.changed() != Changed::Nothing),
+            "invariant 2: a refusal is returned while another copy may take effect"
+        );
         self
     }
 }
