@@ -27,6 +27,10 @@
 //! 5. Nothing depends on the socket. If the client disconnects, the connection's state is kept until its commands have
 //!    run (`front`).
 //!
+//! For example, a client sends `SET a 1`, `INCR b`, `INCR a` and `GET a` at once. The three commands on `a` become one
+//! request, and `INCR b` another. An `INCR a` that arrives before the first request is answered waits for it. The
+//! replies are sent in the order of the commands, whichever request ends first.
+//!
 //! A change with an unknown outcome cannot take effect after a later, acknowledged change, because the later one has a
 //! higher ballot.
 
@@ -182,42 +186,71 @@ impl RedisConnection {
         self.lanes.has_ready() && (!self.is_congested() || connection.in_flight == 0)
     }
 
+    /// Tells the shard what the connection needs next, and how much memory it holds.
     fn demand(&self, connection: &Connection) -> Demand {
-        let (follow_up, has_input) =
-            (self.task.as_ref().and_then(|task| task.next.as_ref()), self.input.has_more(connection));
-        let wish = match (follow_up, &self.held) {
-            (Some(FollowUp::Script(_) | FollowUp::Rename(_)), _) => Wish::UrgentTurn,
-            _ if self.input.is_refused() && has_input => Wish::UrgentTurn,
-            (Some(FollowUp::Requests(_)), _) if self.quota_since.is_none() || self.is_woken => Wish::Turn,
-            _ if self.may_send(connection) && (self.room_until.is_none() || self.is_woken) => Wish::Turn,
-            (None, Some(_)) if self.is_woken => Wish::Turn,
-            // Reading notices a client that gives up.
-            _ if self.quota_since.is_some() && !has_input => Wish::Input,
-            (Some(FollowUp::Requests(_)), _) | (None, Some(_)) => Wish::Wait,
-            (None, None) if !self.may_begin() => Wish::Wait,
-            (None, None) if has_input || self.transaction.is_some() || self.input.owes_errors() => Wish::Turn,
-            (None, None) => Wish::Input,
+        let has_input = self.input.has_more(connection);
+        Demand {
+            wish: self.wish(connection, has_input),
+            bytes: self.bytes(),
+            has_work: has_input || self.has_unanswered() || self.input.owes_errors(),
+            reads_ahead: self.input.reads_ahead(),
+            needs_login: self.session.needs_login(),
+        }
+    }
+
+    /// The first case that applies decides: urgent work, work on the commands that have begun, and new commands.
+    #[inline]
+    fn wish(&self, connection: &Connection, has_input: bool) -> Wish {
+        let has_follow_up = match self.task.as_ref().and_then(|task| task.next.as_ref()) {
+            // Scripts of other clients may wait for this one, and a key has two names until its rename ends.
+            Some(FollowUp::Script(_) | FollowUp::Rename(_)) => return Wish::UrgentTurn,
+            Some(FollowUp::Requests(_)) => true,
+            None => false,
         };
-        let held_bytes = match &self.held {
+        // Answering refused input with errors frees its memory.
+        if self.input.is_refused() && has_input {
+            return Wish::UrgentTurn;
+        }
+        if self.may_continue(connection, has_follow_up) {
+            return Wish::Turn;
+        }
+        // A command waits for its quota. Reading notices a client that gives up.
+        if self.quota_since.is_some() && !has_input {
+            return Wish::Input;
+        }
+        // No command may overtake a blocked one, or exceed the limits.
+        if has_follow_up || self.held.is_some() || !self.may_begin() {
+            return Wish::Wait;
+        }
+        let has_command = has_input || self.transaction.is_some() || self.input.owes_errors();
+        if has_command { Wish::Turn } else { Wish::Input }
+    }
+
+    /// True if a command that has begun can take its next step. A step that was blocked is tried again only after an
+    /// event has woken the connection, or the shard would spin.
+    #[inline]
+    fn may_continue(&self, connection: &Connection, has_follow_up: bool) -> bool {
+        // The next requests of a task come before a held command.
+        let may_step = if has_follow_up {
+            self.quota_since.is_none() || self.is_woken
+        } else {
+            self.held.is_some() && self.is_woken
+        };
+        may_step || self.may_send(connection) && (self.room_until.is_none() || self.is_woken)
+    }
+
+    /// The memory that the connection's commands and replies take.
+    #[inline]
+    fn bytes(&self) -> usize {
+        let held = match &self.held {
             Some(Held::Arguments(arguments)) => arguments.size(),
             Some(Held::Step(step)) => step.size(),
             Some(Held::Items(items)) => items.bytes(),
             Some(Held::Malformed(_)) | None => 0,
         };
-        let transaction_bytes =
-            self.session.transaction_bytes() + self.transaction.as_ref().map_or(0, |rest| rest.size());
-        Demand {
-            wish,
-            bytes: self.input.bytes()
-                + held_bytes
-                + self.task.as_ref().map_or(0, Task::bytes)
-                + transaction_bytes
-                + self.lanes.unsent_bytes()
-                + self.replies.bytes(),
-            has_work: has_input || self.has_unanswered() || self.input.owes_errors(),
-            reads_ahead: self.input.reads_ahead(),
-            needs_login: self.session.needs_login(),
-        }
+        let task = self.task.as_ref().map_or(0, Task::bytes);
+        let transaction = self.session.transaction_bytes() + self.transaction.as_ref().map_or(0, |rest| rest.size());
+        self.input.bytes() + held + task + transaction + self.lanes.unsent_bytes() + self.replies.bytes()
     }
 }
 
