@@ -4,7 +4,8 @@
 //! or indirectly. None of them can be understood or changed without the rest.
 //!
 //! A file imports another if it names one of its items, or its module. A re-exported item counts for the file that
-//! defines it. A `mod` item is not an import, and tests do not count.
+//! defines it, and for none if that is in another crate of the workspace. A `mod` item is not an import, and tests do
+//! not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +81,7 @@ impl<'a> Modules<'a> {
                 "super" => drop(module.pop()),
                 "self" => {}
                 name if self.0.contains_key(&[&module[..], &[name]].concat()) => module.push(name),
+                name if index == 0 && name.starts_with("rondo_") => return None,
                 name => {
                     let Some(origin) = self.0.get(&module)?.paths.imported.get(name) else { break };
                     let path = [origin, &path[index + 1..]].concat();
@@ -120,6 +122,15 @@ mod tests {
             ("b.rs", "use crate::Inner;"),
         ]);
         assert_eq!(largest_circle(&sources), ["a/inner.rs", "b.rs"]);
+    }
+
+    #[test]
+    fn an_item_of_another_crate_closes_no_circle_through_the_file_that_reexports_it() {
+        let circle = |imported: &str| {
+            let root = "mod a; pub use a::A; pub use rondo_wire::node; struct Root;";
+            largest_circle(&sources(&[("lib.rs", root), ("a.rs", &format!("use crate::{imported};"))])).len()
+        };
+        assert_eq!(["node::NodeId", "Root"].map(circle), [1, 2]);
     }
 
     #[test]
