@@ -157,15 +157,13 @@ mod tests {
     use super::*;
     use core::num::NonZeroU16;
     use rondo_protocol::ring::{RingNode, Token, VNodeBits};
-    use rondo_protocol::view::ClusterView;
 
     /// Nodes a, b, c, each in its own rack; those named in `known` have an address and `shards` shards.
     fn routing(epoch: u64, known: &str, shards: u16) -> Routing {
         let ring_nodes = ["a", "b", "c"].map(|name| RingNode::new(name, name)).to_vec();
         let bits = VNodeBits::new(4).expect("4 is a number of bits");
         let ring = Ring::lay_out(bits, ring_nodes).expect("three nodes make a ring");
-        let view = ClusterView::new(epoch, 9, NodeId::of_name("a"), ring, Vec::new());
-        let topology = TopologyReply::of_view(&view, |node| {
+        let topology = TopologyReply::new(epoch, &ring, &[], |node| {
             if known.contains(&node.name) {
                 node.client_addr = Some(format!("{}:7600", node.name).into());
                 node.shards = NonZeroU16::new(shards);

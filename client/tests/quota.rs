@@ -13,7 +13,7 @@ use rondo_client::{Changed, Client, Error, KeysWanted, Operation, QuotaRefusal, 
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::{Ring, RingNode, VNodeBits};
-use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{
     ClientMessage, Decoded, Limits, ServerHello, TopologyReply, decode_client, encode_data_reply, encode_pong,
@@ -75,7 +75,6 @@ fn node_id() -> NodeId {
 
 fn welcome() -> ServerHello {
     let ring = Ring::lay_out(VNodeBits::new(6).expect("valid"), vec![RingNode::new("n", "rack")]).expect("a ring");
-    let view = ClusterView::new(1, 7, node_id(), ring, vec![Keyspace::new("default", 1, ConflictPolicy::Lww)]);
     ServerHello {
         version: 1,
         node: node_id(),
@@ -85,7 +84,7 @@ fn welcome() -> ServerHello {
         shards: 1,
         clock: Default::default(),
         limits: Limits::OURS,
-        topology: TopologyReply::of_view(&view, |_| {}),
+        topology: TopologyReply::new(1, &ring, &[Keyspace::new("default", 1, ConflictPolicy::Lww)], |_| {}),
         admin: None,
         troubles: Default::default(),
         extras: None,

@@ -4,13 +4,13 @@
 //! request against the user's rights. Other nodes do not check the request again.
 
 use core::fmt;
-use core::net::IpAddr;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use crate::encoding::{DecodeError, Field, Reader, fields, newtypes, optional};
+use crate::encoding::{DecodeError, Field, Reader, fields, newtypes};
 use crate::limits::{ACCESS_BYTES_MAX, USER_KEYSPACES_MAX, USER_NAME_BYTES_MAX, USERS_MAX};
+pub use crate::node::{NodeKey, is_same_machine};
 use crate::planted::{Planted, is_planted};
 
 /// The wildcard keyspace name that makes a right apply to all keyspaces.
@@ -108,13 +108,6 @@ pub struct Entrance {
     pub is_encrypted: bool,
     /// True if the node also admits remote clients without a login (the setting `insecure-no-auth`).
     pub is_open: bool,
-}
-
-/// True if a connection between the addresses `own` and `peer` does not leave the machine, so no other host can read
-/// it.
-pub fn is_same_machine(own: IpAddr, peer: IpAddr) -> bool {
-    let (own, peer) = (own.to_canonical(), peer.to_canonical());
-    peer.is_loopback() || peer == own
 }
 
 /// The credentials that another node presented and proved when it connected to this node.
@@ -326,7 +319,7 @@ fields!(Access: allows_anonymous, users, authorities);
 fields!(User: name, password, rights);
 fields!(KeyspaceRight: keyspace, may_write);
 fields!(Authority: certificate, private_key);
-newtypes!(PasswordHash, NodeKey);
+newtypes!(PasswordHash);
 
 /// The name under which [`Rights::standby`] is encoded among the keyspaces. No keyspace can have it, so it grants nothing
 /// in versions up to 0.3.0, and they keep it.
@@ -344,30 +337,6 @@ impl Field for Rights {
         let mut keyspaces: Vec<KeyspaceRight> = reader.read("keyspaces")?;
         let standby = keyspaces.extract_if(.., |right| right.keyspace == STANDBY_RIGHT).count() != 0;
         Ok(Rights { admin, monitor, standby, keyspaces })
-    }
-}
-
-/// The fingerprint of a node's TLS key: the SHA-256 hash of the public key (SubjectPublicKeyInfo) in its data
-/// directory. The topology records one fingerprint for each member. A node proves in the TLS handshake that it holds
-/// the matching private key.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeKey(pub [u8; 32]);
-
-optional!(NodeKey);
-
-impl Field for [u8; 32] {
-    fn append(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self);
-    }
-
-    fn read(reader: &mut Reader, what: &'static str) -> Result<[u8; 32], DecodeError> {
-        reader.array(what)
-    }
-}
-
-impl fmt::Debug for NodeKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
@@ -393,18 +362,6 @@ mod tests {
 
     fn right(keyspace: &str, may_write: bool) -> Rights {
         Rights { keyspaces: vec![KeyspaceRight { keyspace: keyspace.to_owned(), may_write }], ..Rights::default() }
-    }
-
-    #[test]
-    fn a_connection_stays_on_the_machine_whichever_way_its_addresses_are_written() {
-        let is_same = |own: &str, peer: &str| {
-            is_same_machine(own.parse().expect("an address"), peer.parse().expect("an address"))
-        };
-        for (own, peer) in [("127.0.0.1", "127.0.0.1"), ("::ffff:127.0.0.1", "::ffff:127.0.0.2"), ("::1", "::1")] {
-            assert!(is_same(own, peer), "{own} {peer}");
-        }
-        assert!(is_same("10.0.0.1", "::ffff:10.0.0.1") && is_same("2001:db8::1", "2001:db8::1"));
-        assert!(!is_same("10.0.0.1", "10.0.0.2") && !is_same("::ffff:10.0.0.1", "::ffff:10.0.0.2"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use core::ops::{Add, Sub};
 use core::time::Duration;
 
 use crate::causality::Hlc;
-use crate::encoding::newtypes;
+use crate::encoding::{newtypes, optional};
 
 const MILLI_NANOS: u64 = 1_000_000;
 
@@ -22,6 +22,7 @@ pub struct Now {
 }
 
 newtypes!(Instant);
+optional!(Instant);
 
 impl Instant {
     /// The instant that is `millis` milliseconds after the origin of the monotonic clock.

@@ -415,7 +415,7 @@ impl ShardCore {
     /// The facts that explain a trouble with this shard's clock.
     pub fn clock_report(&self, now: Now) -> ClockReport {
         let used_ahead_seconds = now.wall.seconds_until(self.state.clock.last());
-        let of_node = ClockReport::new(self.clock_ahead_millis(now), self.view().sweeps, now.wall);
+        let of_node = self.view().sweeps.clock_report(self.clock_ahead_millis(now), now.wall);
         ClockReport { used_ahead_seconds, ..of_node }
     }
 

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::encoding::{DecodeError, Field, Reader, newtypes};
+use crate::encoding::{DecodeError, Field, Reader, newtypes, optional};
 
 /// The handle of an operation in progress on one shard: a slab slot and the slot's generation. The generation keeps a
 /// late answer from reaching the next operation in the same slot.
@@ -46,6 +46,7 @@ impl Field for Ticket {
 }
 
 newtypes!(Lsn);
+optional!(Lsn);
 
 impl Lsn {
     /// The LSN of the following record.

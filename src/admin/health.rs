@@ -9,7 +9,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::verdict::MemberReport;
-use rondo_protocol::wire::{ClockReport, SyncState};
+use rondo_protocol::wire::SyncState;
 use rondo_shards::{DiskCondition, MemberSaid, NodeStatus, PeerStatus, Phase, ShardStatus, StartStep};
 
 use super::replicas::MissingReplicas;
@@ -112,7 +112,7 @@ pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     let missing = MissingReplicas::of(status);
     let own = MemberReport { troubles: own_troubles(status, &missing), sync: status.sync, unreachable: Vec::new() };
     let wall = Hlc::from_millis(unix_millis().saturating_add_signed(-i64::from(status.clock_ahead_millis)));
-    let clock = |ahead_millis| ClockReport::new(ahead_millis, status.view.sweeps, wall);
+    let clock = |ahead_millis| status.view.sweeps.clock_report(ahead_millis, wall);
     let own = Member {
         id: status.node,
         name: &status.name,

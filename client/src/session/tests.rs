@@ -6,7 +6,7 @@ use rondo_protocol::causality::{ActorId, Dot, Hlc, VersionVector};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::object::{EncodedObject, SiblingKind};
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
-use rondo_protocol::view::{ClusterView, ConflictPolicy};
+use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::{
     ErrorCode, ErrorReply, Limits, TopologyNode, TopologyReply, encode_data_reply, encode_pong,
@@ -18,20 +18,19 @@ const LATER: Instant = Instant(500_000_000);
 fn server_hello(in_flight_max: u32) -> ServerHello {
     let bits = VNodeBits::new(2).expect("2 is a number of bits");
     let ring = Ring::lay_out(bits, vec![RingNode::new("a", "r")]).expect("a ring");
-    let view = ClusterView::new(1, 9, NodeId::of_name("a"), ring, Vec::new());
     let known = |node: &mut TopologyNode| {
         (node.client_addr, node.shards, node.up) = (Some("127.0.0.1:7600".into()), NonZeroU16::new(1), true);
     };
     ServerHello {
         version: 1,
-        node: view.me,
+        node: NodeId::of_name("a"),
         node_name: "a".to_owned(),
         cluster_id: 9,
         shard: ShardIndex(0),
         shards: 1,
         clock: Instant::from_millis(70_000),
         limits: Limits { in_flight_max, ..Limits::OURS },
-        topology: TopologyReply::of_view(&view, known),
+        topology: TopologyReply::new(1, &ring, &[], known),
         admin: None,
         troubles: Default::default(),
         extras: None,

@@ -8,7 +8,6 @@ use rondo_client::blocking::Client;
 use rondo_client::{Error, Login, Routing};
 use rondo_command_line::LOGIN_REMEDY;
 use rondo_protocol::ring::{Ring, RingNode, VNodeBits};
-use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::TopologyReply;
 
 use crate::cli::CommonArguments;
@@ -81,10 +80,8 @@ fn meet_rondo(common: &CommonArguments, login: Login) -> io::Result<Arc<Routing>
 fn meet_redis(address: &str) -> io::Result<Routing> {
     try_redis(address).map_err(|error| io::Error::new(error.kind(), format!("{address}: {error}")))?;
     let node = RingNode::new("redis", "redis");
-    let me = node.id;
     let ring = Ring::lay_out(VNodeBits::DEFAULT, vec![node]).map_err(io::Error::other)?;
-    let view = ClusterView::new(0, 0, me, ring, Vec::new());
-    let topology = TopologyReply::of_view(&view, |node| node.client_addr = Some(address.into()));
+    let topology = TopologyReply::new(0, &ring, &[], |node| node.client_addr = Some(address.into()));
     Routing::new(0, topology).map_err(io::Error::other)
 }
 

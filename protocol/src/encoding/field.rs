@@ -21,6 +21,10 @@ pub(crate) trait Field: Sized {
     fn read(reader: &mut Reader, what: &'static str) -> Result<Self, DecodeError>;
 }
 
+/// A field whose `Option` is a field too: the byte 0 for `None`, and the byte 1 followed by the value for `Some`. Types
+/// with a spare value, such as a duration, encode `None` as that value instead.
+pub(crate) trait Optional: Field {}
+
 /// Reads a body that consists of one value.
 pub(crate) fn read_body<T: Field>(body: Bytes, what: &'static str) -> Result<T, DecodeError> {
     let mut reader = Reader::new(body);
@@ -149,25 +153,10 @@ macro_rules! newtypes {
     )*};
 }
 
-/// Implements `Field` for an `Option` of each listed type. `None` is encoded as the byte 0, and `Some` as the byte 1
-/// followed by the value.
+/// Implements [`Optional`] for each listed type.
 macro_rules! optional {
     ($($thing:ty),*) => {$(
-        impl $crate::encoding::Field for Option<$thing> {
-            #[inline]
-            fn append(&self, out: &mut Vec<u8>) {
-                $crate::encoding::Field::append(&self.is_some(), out);
-                self.iter().for_each(|thing| $crate::encoding::Field::append(thing, out));
-            }
-
-            #[inline]
-            fn read(
-                reader: &mut $crate::encoding::Reader,
-                what: &'static str,
-            ) -> Result<Option<$thing>, $crate::encoding::DecodeError> {
-                Ok(if reader.read(what)? { Some(reader.read(what)?) } else { None })
-            }
-        }
+        impl $crate::encoding::Optional for $thing {}
     )*};
 }
 
@@ -190,6 +179,23 @@ macro_rules! integers {
 }
 
 integers!(u8, u16, u32, u64, u128, i32, i64);
+
+optional!(u32, u64);
+
+impl<A: Field, B: Field> Optional for (A, B) {}
+
+impl<T: Optional> Field for Option<T> {
+    #[inline]
+    fn append(&self, out: &mut Vec<u8>) {
+        self.is_some().append(out);
+        self.iter().for_each(|thing| thing.append(out));
+    }
+
+    #[inline]
+    fn read(reader: &mut Reader, what: &'static str) -> Result<Option<T>, DecodeError> {
+        Ok(if reader.read(what)? { Some(reader.read(what)?) } else { None })
+    }
+}
 
 /// Encoded as one byte, 0 or 1.
 impl Field for bool {
@@ -263,6 +269,16 @@ impl<A: Field, B: Field> Field for (A, B) {
 
     fn read(reader: &mut Reader, what: &'static str) -> Result<(A, B), DecodeError> {
         Ok((reader.read(what)?, reader.read(what)?))
+    }
+}
+
+impl Field for [u8; 32] {
+    fn append(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn read(reader: &mut Reader, what: &'static str) -> Result<[u8; 32], DecodeError> {
+        reader.array(what)
     }
 }
 

@@ -8,5 +8,5 @@ mod field;
 mod reader;
 
 pub use decode_error::{DecodeError, EncodeError, ObjectDecodeError};
-pub(crate) use field::{Field, fields, kinds, newtypes, numbered, optional, read_body};
+pub(crate) use field::{Field, Optional, fields, kinds, newtypes, numbered, optional, read_body};
 pub(crate) use reader::Reader;

@@ -76,7 +76,7 @@ pub struct CursorBase {
 }
 
 fields!(CursorBase: upto, imported, older);
-optional!(CursorBase, (NodeId, RepairCursor), u64, u32, Lsn);
+optional!(CursorBase);
 
 /// The source's answer to a pull that has no cursor.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

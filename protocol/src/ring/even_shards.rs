@@ -50,7 +50,7 @@ fn held_by_shards(ring: &Ring, shards: NonZeroU16, copies: u8) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::topology::tests::nodes_in_racks;
+    use crate::ring::plan::tests::nodes_in_racks;
 
     /// The chosen bits for racks of these sizes, and the fullest shard relative to the mean of the cluster.
     fn founded(racks: &[usize], shards: u16) -> (u8, f64) {

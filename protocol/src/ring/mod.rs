@@ -20,5 +20,6 @@ pub use object_key::{KeyRef, ObjectKey};
 pub use plan::{CopyMove, PlannedShare, RingPlan, UnevenRack, plan, small_steps};
 pub use replica_group::{Copies, ReplicaGroup};
 pub use token::{Token, TokenRange};
+use topology::rack_indexes;
 pub use topology::{Ring, RingError, RingNode, RingShare};
 pub use vnode::{VNode, VNodeBits};

@@ -18,8 +18,7 @@ use quota::{UNIT, quotas};
 use shard_loads::ShardLoads;
 pub use steps::small_steps;
 
-use super::topology::stops;
-use super::{RingNode, VNode, VNodeBits};
+use super::{RingNode, VNode, VNodeBits, rack_indexes};
 use crate::limits::{REPLICAS_MAX, RING_STEPS_MAX};
 
 /// The steps of a ring change, and their effects. Nodes are identified by their index in the node list given to the
@@ -128,7 +127,7 @@ pub fn plan(
         return RingPlan::default();
     }
     let copies = usize::from(copies).clamp(1, REPLICAS_MAX);
-    let racks: Vec<u16> = stops(nodes).iter().map(|stop| stop.rack as u16).collect();
+    let racks = rack_indexes(nodes);
     let quotas = quotas(bits.count(), weights, &racks, copies);
     let loads = ShardLoads::new(bits, shards, &quotas);
     let draft_of = |owners: &[u16]| Draft::new(owners.to_vec(), racks.clone(), quotas.clone(), loads.clone(), copies);
@@ -350,4 +349,4 @@ fn uneven_racks(nodes: &[RingNode], shares: &[PlannedShare]) -> Vec<UnevenRack> 
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

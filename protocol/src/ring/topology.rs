@@ -5,9 +5,8 @@
 use super::preference_list::{PreferenceLists, Stop};
 use super::vnode_assignment::assign_vnodes;
 use super::{Token, VNode, VNodeBits};
-use crate::access::NodeKey;
 use crate::limits::{NODE_NAME_BYTES_MAX, REPLICAS_MAX};
-use crate::node::NodeId;
+use crate::node::{NodeId, NodeKey};
 
 /// A member of the ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -211,13 +210,17 @@ fn is_name(name: &str) -> bool {
     (1..=NODE_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_letter)
 }
 
-/// The ID and rack index of each node, for computing preference lists. Racks are numbered in name order.
-pub(super) fn stops(nodes: &[RingNode]) -> Vec<Stop> {
+/// The index of each node's rack. Racks are numbered in name order.
+pub(super) fn rack_indexes(nodes: &[RingNode]) -> Vec<u16> {
     let mut racks: Vec<&str> = nodes.iter().map(|node| node.rack.as_str()).collect();
     racks.sort_unstable();
     racks.dedup();
     let rack_of = |node: &RingNode| racks.binary_search(&node.rack.as_str()).expect("every rack is listed");
-    nodes.iter().map(|node| Stop { id: node.id, rack: rack_of(node) }).collect()
+    nodes.iter().map(|node| rack_of(node) as u16).collect()
+}
+
+fn stops(nodes: &[RingNode]) -> Vec<Stop> {
+    nodes.iter().zip(rack_indexes(nodes)).map(|(node, rack)| Stop { id: node.id, rack: rack.into() }).collect()
 }
 
 /// Hashes the ring's canonical encoding: `u8 bits | u16 nodes | nodes x (u16 length, name, u16 length, rack) | 2^b x

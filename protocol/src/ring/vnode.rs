@@ -97,6 +97,11 @@ impl VNodeBits {
         (0..self.count()).map(|vnode| VNode(vnode as u16))
     }
 
+    /// The virtual nodes that overlap `ranges`.
+    pub fn vnodes_in(self, ranges: &[TokenRange]) -> impl Iterator<Item = VNode> {
+        ranges.iter().flat_map(move |range| self.vnode(range.first).0..=self.vnode(range.last).0).map(VNode)
+    }
+
     /// The virtual nodes of the shard `own`, in ascending order.
     pub fn vnodes_of(self, own: ShardIndex, shards: NonZeroU16) -> impl Iterator<Item = VNode> + Clone {
         let unsplit = (usize::from(own.0)..self.unsplit().count()).step_by(shards.get().into());

@@ -4,7 +4,7 @@
 
 use super::limits::{CURSORS_APART_MAX, PIECES_MAX};
 use crate::causality::Hlc;
-use crate::encoding::{DecodeError, Field, Reader, fields, optional};
+use crate::encoding::{DecodeError, Field, Reader, fields};
 use crate::node::NodeId;
 use crate::ring::{Token, TokenRange};
 use crate::watch::feed::Watermark;
@@ -29,7 +29,6 @@ pub struct StandbyCursor {
 }
 
 fields!(StandbyCursor: epoch, as_of, horizon, drained, latest, members, others);
-optional!(Watermark);
 
 impl StandbyCursor {
     pub fn is_copied(&self) -> bool {

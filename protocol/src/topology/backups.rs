@@ -24,15 +24,6 @@ pub struct BackupSchedule {
     pub since_millis: u64,
 }
 
-/// How old the last good backup of the cluster is. Times are seconds since 1970.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct BackupAge {
-    /// The start time of the last backup that contains every key, or 0 if none is known.
-    pub good_at: u64,
-    /// The time from which the next backup counts as overdue, or 0 if there is no schedule.
-    pub overdue_at: u64,
-}
-
 /// The cluster settings that a backup stores beside the data: keyspaces, users and the backup schedule.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterSettings {
@@ -46,7 +37,6 @@ pub struct ClusterSettings {
 }
 
 fields!(BackupSchedule: to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis);
-fields!(BackupAge: good_at, overdue_at);
 optional!(BackupSchedule);
 
 impl BackupSchedule {

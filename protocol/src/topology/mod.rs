@@ -14,7 +14,6 @@ mod features;
 mod goal;
 mod growth;
 mod mirror;
-mod move_progress;
 mod quotas;
 mod readmission;
 pub mod site;
@@ -24,17 +23,17 @@ pub mod sweeps;
 #[cfg(test)]
 mod tests;
 
+pub use crate::wire::{BackupAge, MoveProgress};
 pub use agreement::{
     Agreement, AgreementAction, AgreementMessage, DurableState, NOBODY, TopologyBallot, TopologyVote, Undecided,
 };
 pub use availability::{Availability, RefusedDefault};
-pub use backups::{BackupAge, BackupSchedule, ClusterSettings};
+pub use backups::{BackupSchedule, ClusterSettings};
 pub use blocked::MoveBlockers;
 pub use change::{ChangeError, TopologyChange, Voters};
 pub use compression::CompressedKeyspace;
 pub use features::UsedFeatures;
 pub use goal::Goal;
-pub use move_progress::MoveProgress;
 pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
 pub use site::Site;
 pub use space::{MemberDisk, MemberSpace, MemberTraffic, SpaceDemand, SpaceNeed, SpaceVerdict};

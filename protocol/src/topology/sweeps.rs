@@ -51,6 +51,7 @@
 
 use crate::causality::Hlc;
 use crate::encoding::fields;
+use crate::wire::ClockReport;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sweep {
@@ -95,6 +96,16 @@ impl Sweeps {
     pub fn retracted(self, time: Hlc) -> Option<Sweeps> {
         let is_allowed = (self.swept.time..self.latest.time).contains(&time);
         is_allowed.then_some(Sweeps { latest: Sweep { time, ..self.latest }, ..self })
+    }
+
+    /// The report of a node whose wall clock shows `wall`, without the facts about a shard.
+    pub fn clock_report(self, ahead_millis: i32, wall: Hlc) -> ClockReport {
+        ClockReport {
+            ahead_millis,
+            used_ahead_seconds: 0,
+            sweep_ahead_seconds: wall.seconds_until(self.latest.time),
+            swept_ahead_seconds: wall.seconds_until(self.swept.time),
+        }
     }
 
     /// The times of the three sweeps, oldest first.

@@ -6,12 +6,9 @@ use bytes::Bytes;
 
 use super::feed::{FeedFilter, FeedProgress};
 use super::identity::StateIdentity;
-use crate::access::Principal;
 use crate::limits::FEED_NOTIFICATION_BYTES;
 use crate::ring::ObjectKey;
-use crate::ticket::Origin;
 use crate::wire::DataAnswer;
-use crate::wire::reply::Refusal;
 
 /// A `CHANGES` request: a long poll that asks one shard which keys have changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,17 +28,6 @@ pub enum ChangesFilter {
     /// Watches individual keys: 1 to [`crate::limits::WATCH_KEYS_MAX`] keys of one keyspace.
     Keys(Vec<ObjectKey>),
     Feed(Box<FeedFilter>),
-}
-
-/// A [`ChangesQuery`] together with the identity of its sender. It is served by the shard that holds the client's
-/// connection.
-#[derive(Clone, Debug)]
-pub struct ChangesRequest<Filter = ChangesFilter> {
-    /// The return address of the request. The shard passes it back unchanged with the reply, in
-    /// [`crate::Effect::Changes`].
-    pub origin: Origin,
-    pub principal: Principal,
-    pub query: ChangesQuery<Filter>,
 }
 
 /// The reply to a [`ChangesQuery`]. It lists the keys that may have changed on the shard since the query's resume
@@ -70,33 +56,12 @@ pub struct Notification {
     pub digest: u64,
 }
 
-/// A shard's answer to a [`ChangesRequest`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ChangesOutcome {
-    Reply(Box<ChangesReply>),
-    Refused(Refusal),
-    /// The shard has reached its limit of watches. A retry can succeed once other watches have ended.
-    TooManyWatches,
-}
-
 /// The reply to a `WATCH_GET` request, as decoded by a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchedAnswer {
     pub identity: StateIdentity,
     /// The result of the read: either [`DataAnswer::Found`] or [`DataAnswer::NotFound`].
     pub answer: DataAnswer,
-}
-
-impl<Filter> ChangesRequest<Filter> {
-    pub(super) fn take_filter(self) -> (ChangesRequest<()>, Filter) {
-        let ChangesRequest { origin, principal, query: ChangesQuery { epoch, wait, position, filter } } = self;
-        (ChangesRequest { origin, principal, query: ChangesQuery { epoch, wait, position, filter: () } }, filter)
-    }
-
-    pub(super) fn with_filter<Other>(self, filter: Other) -> ChangesRequest<Other> {
-        let ChangesRequest { origin, principal, query: ChangesQuery { epoch, wait, position, .. } } = self;
-        ChangesRequest { origin, principal, query: ChangesQuery { epoch, wait, position, filter } }
-    }
 }
 
 impl Notification {

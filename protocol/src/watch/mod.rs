@@ -38,6 +38,7 @@ mod following;
 mod identity;
 pub(crate) mod messages;
 pub(crate) mod reply;
+mod request;
 pub(crate) mod serve;
 pub(crate) mod state;
 mod tail;
@@ -46,9 +47,8 @@ pub(crate) mod watches;
 pub use follower::{Follower, FollowerEvent};
 pub use following::{FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId, Following};
 pub use identity::StateIdentity;
-pub use messages::{
-    ChangesFilter, ChangesOutcome, ChangesQuery, ChangesReply, ChangesRequest, Notification, WatchedAnswer,
-};
+pub use messages::{ChangesFilter, ChangesQuery, ChangesReply, Notification, WatchedAnswer};
+pub use request::{ChangesOutcome, ChangesRequest};
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;

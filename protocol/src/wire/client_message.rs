@@ -16,7 +16,6 @@ use super::{ClientHello, DecodeError, EncodeError, Header, Opcode, begin_frame, 
 use crate::encoding::{Field, Reader, numbered};
 use crate::key_list::{KeyCursor, KeyQuery};
 use crate::limits;
-use crate::standby::StandbyRequest;
 use crate::watch::ChangesQuery;
 
 /// The first version of the client protocol that supports listing keys.
@@ -38,8 +37,8 @@ pub enum ClientMessage {
     Keys(KeyQuery),
     /// Wait for notifications about keys. Since version [`super::WATCH_SINCE_VERSION`].
     Changes(ChangesQuery),
-    /// A request of a standby. Since version [`crate::standby::STANDBY_SINCE_VERSION`].
-    Standby(StandbyRequest),
+    /// The body of a standby's request, since version 5. Only nodes send one, and `StandbyRequest` decodes it.
+    Standby(Bytes),
 }
 
 numbered! {
@@ -94,9 +93,7 @@ pub fn decode_client(header: Header, body: Bytes) -> Result<Decoded, DecodeError
         Opcode::Keys => decode_keys(body),
         Opcode::KeyChanges => super::watch::decode_changes(body),
         Opcode::WatchGet => decode_watch_get(body),
-        Opcode::Standby => {
-            StandbyRequest::decode(body).map(|request| Decoded::Message(ClientMessage::Standby(request)))
-        }
+        Opcode::Standby => Ok(Decoded::Message(ClientMessage::Standby(body))),
         Opcode::Change => decode_data(BatchKind::Change, body),
         Opcode::BatchChange => decode_batch(BatchKind::Change, body),
         _ => Err(DecodeError::UnknownOpcode { found: header.opcode }),

@@ -10,14 +10,12 @@ use core::fmt;
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::{DecodeError, Opcode, TopologyReply, begin_frame};
-use crate::causality::Hlc;
+use super::{DecodeError, MoveProgress, Opcode, TopologyReply, begin_frame};
 use crate::encoding::{Field, Reader, fields};
 pub use crate::limits::HELLO_BODY_BYTES_MAX;
 use crate::limits::{self, CLIENT_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use crate::node::{NodeId, ShardIndex};
 use crate::now::Instant;
-use crate::topology::{BackupAge, MoveProgress, Sweeps};
 use crate::trouble::Troubles;
 
 pub const PROTOCOL_VERSION: u8 = 5;
@@ -180,6 +178,15 @@ pub struct HelloExtras {
     pub site: SiteSummary,
 }
 
+/// How old the last good backup of the cluster is. Times are seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BackupAge {
+    /// The start time of the last backup that contains every key, or 0 if none is known.
+    pub good_at: u64,
+    /// The time from which the next backup counts as overdue, or 0 if there is no schedule.
+    pub overdue_at: u64,
+}
+
 /// The sentences about standbys that `rondo status` prints.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SiteSummary {
@@ -204,20 +211,8 @@ pub struct ClockReport {
 
 fields!(HelloExtras: program, troubles_of_others, backup; clock, moving, site);
 fields!(SiteSummary: is_unwell, sentences);
-crate::encoding::optional!(MoveProgress);
+fields!(BackupAge: good_at, overdue_at);
 fields!(ClockReport: ahead_millis, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds);
-
-impl ClockReport {
-    /// The report of a node whose wall clock shows `wall`, without the facts about a shard.
-    pub fn new(ahead_millis: i32, sweeps: Sweeps, wall: Hlc) -> ClockReport {
-        ClockReport {
-            ahead_millis,
-            used_ahead_seconds: 0,
-            sweep_ahead_seconds: wall.seconds_until(sweeps.latest.time),
-            swept_ahead_seconds: wall.seconds_until(sweeps.swept.time),
-        }
-    }
-}
 
 impl ClientHello {
     pub fn encode(&self, request_id: u32, out: &mut Vec<u8>) {

@@ -11,10 +11,12 @@ pub mod client_message;
 pub mod client_reply;
 mod data_body;
 pub mod error_reply;
+mod forwarded;
 pub mod frame;
 mod get_frame;
 pub mod gossip;
 pub mod hello;
+mod move_progress;
 pub mod opcode;
 pub mod peer;
 pub mod peer_codec;
@@ -40,7 +42,8 @@ pub use client_reply::{
 pub use error_reply::{ErrorCode, ErrorReply};
 pub use frame::{Frame, FrameStart, HEADER_BYTES, Header, begin_frame, missing_bytes, next_frame};
 pub use get_frame::GetFrame;
-pub use hello::{AdminPort, ClientHello, ClockReport, HelloExtras, Limits, ServerHello, SiteSummary};
+pub use hello::{AdminPort, BackupAge, ClientHello, ClockReport, HelloExtras, Limits, ServerHello, SiteSummary};
+pub use move_progress::MoveProgress;
 pub use opcode::Opcode;
 pub use peer_codec::{PeerFrame, decode_message, decode_peer, encode_envelope};
 pub use peer_hello::{

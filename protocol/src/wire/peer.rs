@@ -413,7 +413,7 @@ pub struct CoverAsk {
 }
 
 fields!(CoverAsk: cursor, is_checked);
-optional!(CoverAsk, Instant);
+optional!(CoverAsk);
 
 impl Stamp {
     /// Creates the stamp (epoch and clock readings) for a message that was prepared in `epoch` and is sent `now`.

@@ -13,7 +13,7 @@ use crate::encoding::{Field, Reader, fields};
 use crate::limits::{KEYSPACES_MAX, NODES_MAX};
 use crate::node::NodeId;
 use crate::ring::{Ring, RingError, RingNode, VNodeBits};
-use crate::view::{ClusterView, Keyspace};
+use crate::view::Keyspace;
 use crate::wire::request::Level;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,9 +80,9 @@ pub struct TopologyReply {
 }
 
 impl TopologyReply {
-    /// Builds the topology reply for the cluster in `view`. `tell` is called for each node, to fill in what gossip has
-    /// reported about it.
-    pub fn of_view(view: &ClusterView, tell: impl Fn(&mut TopologyNode)) -> TopologyReply {
+    /// Builds the topology reply of `epoch`. `tell` is called for each node, to fill in what gossip has reported about
+    /// it.
+    pub fn new(epoch: u64, ring: &Ring, keyspaces: &[Keyspace], tell: impl Fn(&mut TopologyNode)) -> TopologyReply {
         let describe = |RingNode { id, name, rack, .. }: &RingNode| {
             let (name, rack) = (name.clone(), rack.clone());
             let mut node = TopologyNode { id: *id, name, rack, client_addr: None, shards: None, up: false };
@@ -90,12 +90,12 @@ impl TopologyReply {
             node
         };
         TopologyReply {
-            epoch: view.epoch,
+            epoch,
             sync: SyncState::default(),
-            vnode_bits: view.ring.bits(),
-            nodes: view.ring.nodes().iter().map(describe).collect(),
-            owners: view.ring.owners().to_vec(),
-            keyspaces: view.keyspaces.to_vec(),
+            vnode_bits: ring.bits(),
+            nodes: ring.nodes().iter().map(describe).collect(),
+            owners: ring.owners().to_vec(),
+            keyspaces: keyspaces.to_vec(),
         }
     }
 

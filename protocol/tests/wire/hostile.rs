@@ -7,17 +7,27 @@ use proptest::prelude::*;
 use rondo_protocol::limits::{BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX, KEY_BYTES_MAX, OBJECT_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::Token;
+use rondo_protocol::standby::StandbyRequest;
 use rondo_protocol::wire::frame::{FRAME_VERSION, MAGIC};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::*;
 
 use super::samples::{HLC_1, HLC_2, client_samples, frame_of, key, object, receipt, samples};
 
+/// Decodes a client's frame as a node does, with the body of a standby's request.
+fn decode_request(header: Header, body: Bytes) -> Result<Decoded, DecodeError> {
+    let decoded = decode_client(header, body)?;
+    if let Decoded::Message(ClientMessage::Standby(body)) = &decoded {
+        StandbyRequest::decode(body.clone())?;
+    }
+    Ok(decoded)
+}
+
 /// Decodes `body` as every kind of message. No decoder may panic.
 fn decode_as_all(body: &Bytes) {
     for opcode in 0..=u8::MAX {
         let header = Header { opcode, body_bytes: body.len() as u32, request_id: 1, flags: 0 };
-        let _ = decode_client(header, body.clone());
+        let _ = decode_request(header, body.clone());
         let _ = decode_reply(header, body.clone());
         for version in PeerVersion::ALL {
             let _ = decode_peer(version, header, body.clone());
@@ -29,7 +39,7 @@ fn decode_as_all(body: &Bytes) {
 
 fn says(opcode: Opcode, body: Vec<u8>) -> Result<Decoded, DecodeError> {
     let header = Header { opcode: opcode as u8, body_bytes: body.len() as u32, request_id: 1, flags: 0 };
-    decode_client(header, Bytes::from(body))
+    decode_request(header, Bytes::from(body))
 }
 
 #[test]
@@ -41,7 +51,7 @@ fn a_body_cut_anywhere_is_refused() {
         for end in 0..frame.body.len() {
             let cut = frame.body.slice(..end);
             let refused = [
-                decode_client(frame.header, cut.clone()).is_err(),
+                decode_request(frame.header, cut.clone()).is_err(),
                 decode_reply(frame.header, cut.clone()).is_err(),
                 decode_peer(sample.version(), frame.header, cut).is_err(),
             ];
@@ -55,7 +65,7 @@ fn bytes_after_a_body_are_refused_but_after_a_hello_skipped() {
     for sample in samples() {
         let frame = frame_of(&sample.frame);
         let longer = Bytes::from([&frame.body[..], b"\0"].concat());
-        let understood = decode_client(frame.header, longer.clone()).is_ok()
+        let understood = decode_request(frame.header, longer.clone()).is_ok()
             || decode_reply(frame.header, longer.clone()).is_ok()
             || decode_peer(sample.version(), frame.header, longer).is_ok();
         let may_grow = sample.name.starts_with("hello") || ["ping", "pong"].contains(&sample.name);
@@ -73,7 +83,7 @@ fn lengths_of_nothing_and_of_four_gigabytes_do_no_harm() {
                 bytes[at..at + 4].copy_from_slice(&length.to_le_bytes());
                 let bytes = Bytes::from(bytes);
                 let header = Header { opcode: sample.frame[3], body_bytes: 0, request_id: 0, flags: 0 };
-                let _ = decode_client(header, bytes.clone());
+                let _ = decode_request(header, bytes.clone());
                 let _ = decode_reply(header, bytes.clone());
                 let _ = decode_peer(sample.version(), header, bytes);
             }
@@ -152,7 +162,7 @@ fn unknown_opcodes_leave_the_connection_in_order() {
     for opcode in 0..=u8::MAX {
         let header = Header { opcode, body_bytes: 0, request_id: 1, flags: 0 };
         let known = (1..=3).contains(&opcode) || (0x10..=0x1b).contains(&opcode);
-        match decode_client(header, Bytes::new()) {
+        match decode_request(header, Bytes::new()) {
             Err(error @ DecodeError::UnknownOpcode { found }) => {
                 assert!(!known && found == opcode && !error.ends_connection());
                 assert_eq!(ErrorReply::of_decode(&error).code, ErrorCode::UnknownOpcode);
@@ -161,7 +171,7 @@ fn unknown_opcodes_leave_the_connection_in_order() {
         }
     }
     let flagged = Header { opcode: 1, body_bytes: 0, request_id: 1, flags: 1 };
-    assert_eq!(decode_client(flagged, Bytes::new()), Err(DecodeError::BadValue { what: "flags", found: 1 }));
+    assert_eq!(decode_request(flagged, Bytes::new()), Err(DecodeError::BadValue { what: "flags", found: 1 }));
 }
 
 /// The body of a put from its parts, which may be invalid.

@@ -246,12 +246,14 @@ pub fn client_samples() -> Vec<Sample> {
         bytes_max: 4096,
         progress: (3, Hlc(9)),
     }));
+    let pull_body = frame_of(&encoded(|out| pull.encode(5, out))).body;
+    assert_eq!(StandbyRequest::decode(pull_body.clone()).as_ref(), Ok(&pull));
     vec![
         sample(
             "standby_pull",
             "STANDBY, request 5: cluster 3 pulls the prefix 5 of the first half of the ring from node 7 of cluster 1",
             encoded(|out| pull.encode(5, out)),
-            ClientMessage::Standby(pull.clone()),
+            ClientMessage::Standby(pull_body),
         ),
         sample(
             "key_changes",

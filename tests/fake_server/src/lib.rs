@@ -25,7 +25,7 @@ use rondo_protocol::now;
 use rondo_protocol::object::{EncodedObject, SiblingKind};
 use rondo_protocol::register::{RegisterRecord, Verdict, Version};
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
-use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{Change, DataRequest};
 use rondo_protocol::wire::{
@@ -489,9 +489,8 @@ impl Node {
             Keyspace::new("siblings", 1, ConflictPolicy::Siblings),
         ];
         let epoch = self.cluster.epoch.load(Ordering::SeqCst);
-        let view = ClusterView::new(epoch, CLUSTER_ID, self.id, self.cluster.ring.clone(), keyspaces);
         let known = lock(&self.cluster.known);
-        TopologyReply::of_view(&view, |node| {
+        TopologyReply::new(epoch, &self.cluster.ring, &keyspaces, |node| {
             if let Some((client_addr, shards)) = known.get(&node.id) {
                 (node.client_addr, node.shards, node.up) =
                     (Some(Arc::clone(client_addr)), NonZeroU16::new(*shards), true);

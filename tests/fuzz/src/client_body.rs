@@ -1,6 +1,7 @@
 //! Fuzzes the decoding of client requests.
 
 use bytes::Bytes;
+use rondo_protocol::standby::StandbyRequest;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{
@@ -24,9 +25,10 @@ pub fn client_body(input: &[u8]) {
         ClientMessage::Keys(query) => encode_keys(1, &query.options, &query, &mut out),
         ClientMessage::Changes(query) => query.encode(1, &mut out),
         // Reserved bits are not kept, so only the meaning survives.
-        ClientMessage::Standby(request) => {
+        ClientMessage::Standby(body) => {
+            let Ok(request) = StandbyRequest::decode(body) else { return };
             request.encode(1, &mut out);
-            let again = rondo_protocol::standby::StandbyRequest::decode(out[HEADER_BYTES..].to_vec().into());
+            let again = StandbyRequest::decode(out[HEADER_BYTES..].to_vec().into());
             return assert_eq!(again, Ok(request));
         }
         ClientMessage::Hello(_) | ClientMessage::Ping { .. } | ClientMessage::Topology => return,

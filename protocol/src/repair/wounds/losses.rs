@@ -6,7 +6,7 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::wake;
 use crate::repair::{self, pull};
 use crate::ring::{ObjectKey, TokenRange, VNode};
-use crate::watch::feed::{self, timeline};
+use crate::watch::feed;
 
 /// Handles the store's report of corrupt ranges and keys. Most reports repeat known damage, because repair reads the
 /// corrupt local objects again.
@@ -38,7 +38,7 @@ pub(crate) fn on_loss(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut
         }
     }
     crate::watch::serve::restart_all(operations, cx);
-    let vnodes: Vec<VNode> = timeline::vnodes_of(ranges, cx.members.view().ring.bits()).collect();
+    let vnodes: Vec<VNode> = cx.members.view().ring.bits().vnodes_in(ranges).collect();
     feed::serve::filled(&vnodes, operations, cx);
     conclude(cx);
     repair::proceed(operations, cx);

@@ -5,8 +5,7 @@
 //! cut would send copies to nodes that do not keep them.
 
 use super::draft::{Draft, Row};
-use crate::ring::RingNode;
-use crate::ring::topology::stops;
+use crate::ring::{RingNode, rack_indexes};
 
 /// How many changes of owners are tried as the first one, and how many may follow before a step can end.
 const TRIALS_MAX: usize = 64;
@@ -20,7 +19,7 @@ pub fn small_steps(
     factors: &[u8],
     budget: &[usize],
 ) -> Vec<Vec<u16>> {
-    let racks: Vec<u16> = stops(nodes).iter().map(|stop| stop.rack as u16).collect();
+    let racks = rack_indexes(nodes);
     let mut walks: Vec<Walk> = factors.iter().map(|copies| Walk::new(&racks, before, after, *copies)).collect();
     let mut changed: Vec<usize> = (0..before.len()).rev().filter(|vnode| before[*vnode] != after[*vnode]).collect();
     let start = (0..changed.len().min(TRIALS_MAX)).find(|start| can_end(&mut walks, &changed[*start..], before, after));

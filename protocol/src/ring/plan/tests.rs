@@ -4,9 +4,17 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ring::Ring;
-use crate::ring::topology::tests::nodes_in_racks;
 
 const COPIES: u8 = 3;
+
+/// This many nodes in each rack, named after it.
+pub(in crate::ring) fn nodes_in_racks(racks: &[(&str, usize)]) -> Vec<RingNode> {
+    let rack_nodes = |(rack, count): &(&str, usize)| {
+        let rack = (*rack).to_owned();
+        (0..*count).map(move |place| RingNode::new(&format!("{rack}{place:03}"), &rack))
+    };
+    racks.iter().flat_map(rack_nodes).collect()
+}
 
 /// A cluster whose members change.
 struct Cluster {
@@ -201,7 +209,7 @@ proptest! {
     ) {
         let node = |(number, rack): (usize, &u8)| RingNode::new(&format!("n{number}"), &format!("r{rack}"));
         let nodes: Vec<RingNode> = racks.iter().enumerate().map(node).collect();
-        let racks: Vec<u16> = stops(&nodes).iter().map(|stop| stop.rack as u16).collect();
+        let racks = rack_indexes(&nodes);
         let mut draft = Draft::without_quotas(vec![0; 16], racks, copies);
         for (vnode, heir) in changes {
             draft.give(vnode, heir.index(nodes.len()) as u16);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::encoding::{DecodeError, Field, Reader, fields, optional, read_body};
+use crate::encoding::{DecodeError, Field, Reader, fields, read_body};
 use crate::node::NodeId;
 use crate::topology::readmission::number_of_copy;
 use crate::topology::{Member, Topology};
@@ -143,8 +143,6 @@ impl AgreementMessage {
 fields!(TopologyBallot: round, node, life);
 fields!(TopologyVote: recovery, promised, accepted);
 fields!(DurableState: disk, replaces, topology, vote);
-
-optional!((TopologyBallot, Topology));
 
 /// Encoded as `u8 kind`, followed by the fields.
 impl Field for AgreementMessage {

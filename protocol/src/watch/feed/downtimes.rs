@@ -12,7 +12,6 @@
 use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader};
 use crate::limits::FEED_DOWNTIMES_MAX;
-use crate::node::PeerShard;
 
 /// The end of the latest downtime until the shard has read its clock.
 const OPEN: Hlc = Hlc(u64::MAX);
@@ -58,19 +57,6 @@ impl Field for Downtimes {
     }
 }
 
-/// Returns the latest time up to `time` that has the signature of `shard`. It is less than a millisecond earlier.
-pub(super) fn signed(time: Hlc, shard: PeerShard) -> Hlc {
-    Hlc(time.0.saturating_sub((time.0 as u16).wrapping_sub(signature(shard)).into()))
-}
-
-pub(super) fn is_signed_by(watermark: Hlc, shard: PeerShard) -> bool {
-    watermark.0 as u16 == signature(shard)
-}
-
-fn signature(shard: PeerShard) -> u16 {
-    (shard.node.0 as u16).wrapping_add(shard.shard.0)
-}
-
 fn contains((start, end): &(Hlc, Hlc), time: Hlc) -> bool {
     *start < time && time < *end
 }
@@ -79,18 +65,6 @@ fn contains((start, end): &(Hlc, Hlc), time: Hlc) -> bool {
 mod tests {
     use super::*;
     use crate::encoding::read_body;
-    use crate::node::{NodeId, ShardIndex};
-
-    #[test]
-    fn a_signed_time_is_never_later_and_names_its_shard() {
-        let [own, other] = [0, 1].map(|index| PeerShard { node: NodeId::of_name("n1"), shard: ShardIndex(index) });
-        for time in (1 << 40..).step_by(9973).take(100).map(Hlc) {
-            let watermark = signed(time, own);
-            assert!(watermark <= time && time.millis() <= watermark.millis() + 1);
-            assert!(is_signed_by(watermark, own) && !is_signed_by(watermark, other));
-        }
-        assert_eq!(signed(Hlc(0), own), Hlc(0));
-    }
 
     #[test]
     fn no_issued_watermark_is_within_a_downtime() {

@@ -26,7 +26,7 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::downtimes::is_signed_by;
+use super::signature::is_signed_by;
 use super::{CursorError, FeedCursor, FeedSelection, FeedStatus, Watermark};
 use crate::causality::Hlc;
 use crate::limits::FEED_PROGRESS_INTERVAL;

@@ -93,7 +93,7 @@ kinds!(FeedStart: Now = 1, Listing = 2, After(resume) = 3);
 fields!(FeedResume: watermark, floor);
 fields!(Watermark: epoch, time);
 fields!(FeedProgress: status, watermark);
-optional!(FeedProgress);
+optional!(FeedProgress, Watermark);
 
 impl FeedSelection {
     /// Divides the ring into `count` equal token ranges, and returns the one at `index`. Returns `None` unless `index <

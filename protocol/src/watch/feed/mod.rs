@@ -45,6 +45,7 @@ mod follower;
 mod messages;
 pub(crate) mod scan;
 pub(crate) mod serve;
+mod signature;
 pub(crate) mod timeline;
 
 pub use cursor::{CursorError, FeedCursor};

@@ -16,9 +16,9 @@
 
 use bytes::Bytes;
 
-use super::downtimes::{is_signed_by, signed};
 use super::feeds::FeedRequest;
 use super::scan::operation::ScanPosition;
+use super::signature::{is_signed_by, signed};
 use super::{FeedFilter, FeedProgress, FeedStart, FeedStatus, scan};
 use crate::access::GuardedAction;
 use crate::causality::Hlc;

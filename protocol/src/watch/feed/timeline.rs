@@ -11,7 +11,7 @@ use crate::encoding::fields;
 use crate::limits::{FEED_OVERLAP, FEED_SAMPLE_INTERVAL, FEED_SAMPLES_MAX};
 use crate::planted::{Planted, is_planted};
 use crate::repair::view_change::ViewChange;
-use crate::ring::{ReplicaGroup, TokenRange, VNode, VNodeBits};
+use crate::ring::{ReplicaGroup, VNode};
 use crate::ticket::Lsn;
 
 use super::Watermark;
@@ -78,7 +78,7 @@ impl Timeline {
             (timeline.samples, timeline.begun) = (saved.samples, saved.begun);
             timeline.filled.extend(saved.filled);
         }
-        timeline.filled.extend(vnodes_of(&boot.wounded, view.ring.bits()).map(|vnode| (vnode, start)));
+        timeline.filled.extend(view.ring.bits().vnodes_in(&boot.wounded).map(|vnode| (vnode, start)));
         timeline
     }
 
@@ -174,11 +174,6 @@ impl Timeline {
             false => earlier.filter(|_| !is_unknown).map(|index| self.samples[index].1),
         }
     }
-}
-
-/// Returns the virtual nodes that overlap `ranges`.
-pub(crate) fn vnodes_of(ranges: &[TokenRange], bits: VNodeBits) -> impl Iterator<Item = VNode> {
-    ranges.iter().flat_map(move |range| bits.vnode(range.first).0..=bits.vnode(range.last).0).map(VNode)
 }
 
 #[cfg(test)]

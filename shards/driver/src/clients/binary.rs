@@ -68,7 +68,9 @@ pub(super) fn next_command(incoming: &mut BytesMut) -> Result<Option<Received>, 
         Ok(Decoded::Message(ClientMessage::Batch(batch))) => Command::Batch(batch),
         Ok(Decoded::Message(ClientMessage::Keys(query))) => Command::Keys(query),
         Ok(Decoded::Message(ClientMessage::Changes(query))) => Command::Changes(query),
-        Ok(Decoded::Message(ClientMessage::Standby(request))) => Command::Standby(request),
+        Ok(Decoded::Message(ClientMessage::Standby(body))) => {
+            Command::Standby(StandbyRequest::decode(body).map_err(|error| ErrorReply::of_decode(&error))?)
+        }
         Ok(Decoded::Message(ClientMessage::Ping { echo })) => Command::Ping { echo },
         Ok(Decoded::Message(ClientMessage::Topology)) => Command::Topology,
         Ok(Decoded::Message(ClientMessage::Hello(_))) => {

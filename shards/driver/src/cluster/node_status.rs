@@ -86,7 +86,7 @@ impl NodeStatus {
     /// Returns the cluster topology in the form that is sent to clients.
     pub(crate) fn topology(&self, introduction: &Introduction, view: &ClusterView, links: &Links) -> TopologyReply {
         let Introduction { shards, client_addr, .. } = introduction;
-        let topology = TopologyReply::of_view(view, |node| {
+        let topology = TopologyReply::new(view.epoch, &view.ring, &view.keyspaces, |node| {
             if node.id == view.me {
                 (node.client_addr, node.shards, node.up) = (client_addr.clone(), Some(*shards), true);
                 return;

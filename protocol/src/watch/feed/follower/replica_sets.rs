@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Ring, TokenRange};
-use crate::watch::feed::timeline::vnodes_of;
 
 #[derive(Debug, Default)]
 pub(super) struct ReplicaSets {
@@ -28,7 +27,7 @@ impl ReplicaSets {
                 false => ring.preference_list(vnode).iter().take(copies.into()).copied().collect(),
             }
         };
-        let sets: BTreeSet<BTreeSet<NodeId>> = vnodes_of(&[tokens], ring.bits()).map(set_of).collect();
+        let sets: BTreeSet<BTreeSet<NodeId>> = ring.bits().vnodes_in(&[tokens]).map(set_of).collect();
         let width = sets.first().map_or(0, BTreeSet::len);
         ReplicaSets { members: sets.into_iter().flatten().collect(), width, tolerated: usize::from(copies / 2) }
     }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::*;
 use crate::limits::{FEED_REPLY_BYTES_MIN, WATCH_READ_SLOW_AFTER};
 use crate::ring::{RingNode, VNodeBits};
-use crate::watch::feed::downtimes::signed;
+use crate::watch::feed::signature::signed;
 use crate::watch::feed::{FeedFilter, FeedProgress, FeedResume, FeedStart};
 use crate::watch::{ChangesFilter, ChangesQuery, FollowerQuery, StateIdentity};
 use crate::wire::reply::Receipt;

@@ -1,6 +1,6 @@
 //! The progress of a move, which nodes report to operators and clients.
 
-use crate::encoding::fields;
+use crate::encoding::{fields, optional};
 
 /// How far a move has come, as one member has observed it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -11,3 +11,4 @@ pub struct MoveProgress {
 }
 
 fields!(MoveProgress: done_permille, seconds_left);
+optional!(MoveProgress);
