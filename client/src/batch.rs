@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 use bytes::Bytes;
-use rondo_protocol::limits::{BATCH_ITEMS_MAX, REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX};
-use rondo_protocol::register::Version;
-use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::view::ConflictPolicy;
-use rondo_protocol::wire::BatchKind;
-use rondo_protocol::wire::client_message::batch_item_bytes;
-use rondo_protocol::wire::reply::Refusal;
-use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
+use rondo_wire::limits::{BATCH_ITEMS_MAX, REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX};
+use rondo_wire::message::BatchKind;
+use rondo_wire::message::client_message::batch_item_bytes;
+use rondo_wire::message::reply::Refusal;
+use rondo_wire::message::request::{Action, Change, Condition, DataRequest, RequestOptions};
+use rondo_wire::register::Version;
+use rondo_wire::ring::ObjectKey;
+use rondo_wire::view::ConflictPolicy;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -32,7 +32,7 @@ use bytes::Bytes;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::message::request::{Action, Condition};
 
 use crate::cache::CacheBounds;
 use crate::connection::unreachable;

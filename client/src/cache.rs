@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use ahash::AHashMap;
 use bytes::Bytes;
-use rondo_protocol::wire::request::{Level, QuorumKind};
+use rondo_wire::message::request::{Level, QuorumKind};
 use tokio::sync::watch;
 
 use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_ENTRY_BYTES};

@@ -32,10 +32,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use rondo_protocol::node::NodeId;
-use rondo_protocol::view::Keyspace;
-use rondo_protocol::wire::reply::Refusal;
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::message::reply::Refusal;
+use rondo_wire::message::request::{Action, Condition};
+use rondo_wire::node::NodeId;
+use rondo_wire::view::Keyspace;
 use tokio::time::{Instant, timeout_at};
 
 use crate::batch;

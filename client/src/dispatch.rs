@@ -1,6 +1,6 @@
 //! Sends one attempt of a request to the best node, without waiting for a late one.
 //!
-//! This performs the "Rules for clients" of `docs/spec/wire.md`, with the types of [`rondo_protocol::lateness`]. A read
+//! This performs the "Rules for clients" of `docs/spec/wire.md`, with the types of [`rondo_wire::lateness`]. A read
 //! may go to several nodes, and the first success counts. A write goes to one node only, but while it waits for a
 //! connection, nothing is sent, so other nodes may be tried. Retries are left to the caller, except those that
 //! [`change`] makes while a silent node has a change of a register.
@@ -10,10 +10,10 @@ mod change;
 use core::time::Duration;
 use std::sync::Arc;
 
-use rondo_protocol::lateness::HedgePolicy;
-use rondo_protocol::limits::BATCH_ITEMS_MAX;
-use rondo_protocol::wire::BatchKind;
-use rondo_protocol::wire::request::DataRequest;
+use rondo_wire::lateness::HedgePolicy;
+use rondo_wire::limits::BATCH_ITEMS_MAX;
+use rondo_wire::message::BatchKind;
+use rondo_wire::message::request::DataRequest;
 use tokio::time::Instant;
 
 use crate::connection::{Ask, Connection};

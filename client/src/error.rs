@@ -4,8 +4,8 @@ use core::fmt::Display;
 use core::time::Duration;
 use std::sync::Arc;
 
-use rondo_protocol::wire::quota::QuotaRefusal;
-use rondo_protocol::wire::reply::{Receipt, Refusal};
+use rondo_wire::message::quota::QuotaRefusal;
+use rondo_wire::message::reply::{Receipt, Refusal};
 
 /// The error of a failed operation.
 ///
@@ -83,32 +83,32 @@ pub enum Error {
 /// An invalid argument, detected by the client before it sends anything.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadInput {
-    /// The key's length is invalid: it must be 1 to [`rondo_protocol::limits::KEY_BYTES_MAX`] bytes.
+    /// The key's length is invalid: it must be 1 to [`rondo_wire::limits::KEY_BYTES_MAX`] bytes.
     #[error("a key must have 1 to 4096 bytes, this one has {bytes}")]
     Key {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// The value is longer than [`rondo_protocol::limits::VALUE_BYTES_MAX`] bytes.
+    /// The value is longer than [`rondo_wire::limits::VALUE_BYTES_MAX`] bytes.
     #[error("a value must have at most 1048576 bytes, this one has {bytes}")]
     Value {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// The length of the keyspace name is invalid: it must be 1 to [`rondo_protocol::limits::KEYSPACE_NAME_BYTES_MAX`]
+    /// The length of the keyspace name is invalid: it must be 1 to [`rondo_wire::limits::KEYSPACE_NAME_BYTES_MAX`]
     /// bytes.
     #[error("a keyspace name must have 1 to 64 bytes, this one has {bytes}")]
     Keyspace {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// The causal context is longer than [`rondo_protocol::limits::CONTEXT_BYTES_MAX`] bytes.
+    /// The causal context is longer than [`rondo_wire::limits::CONTEXT_BYTES_MAX`] bytes.
     #[error("a context must have at most 16448 bytes, this one has {bytes}")]
     Context {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// The timeout is zero or longer than [`rondo_protocol::limits::REQUEST_TIMEOUT_MAX`].
+    /// The timeout is zero or longer than [`rondo_wire::limits::REQUEST_TIMEOUT_MAX`].
     #[error("the timeout must be greater than 0 and at most 60 s, this one is {timeout:?}")]
     Timeout {
         /// The rejected timeout.

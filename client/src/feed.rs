@@ -4,12 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rondo_protocol::limits::{FEED_WAIT, KEY_BYTES_MAX};
-pub use rondo_protocol::watch::feed::{CursorError, FeedCursor};
-use rondo_protocol::watch::feed::{
-    FeedBeginning, FeedFollower, FeedFollowerEvent, FeedRoute, FeedSelection, RouteError,
-};
-use rondo_protocol::wire::reply::Refusal;
+use rondo_wire::limits::{FEED_WAIT, KEY_BYTES_MAX};
+use rondo_wire::message::reply::Refusal;
+pub use rondo_wire::watch::feed::{CursorError, FeedCursor};
+use rondo_wire::watch::feed::{FeedBeginning, FeedFollower, FeedFollowerEvent, FeedRoute, FeedSelection, RouteError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 

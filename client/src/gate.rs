@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use rondo_protocol::wire::reply::Refusal;
+use rondo_wire::message::reply::Refusal;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rondo_protocol::key_list::{KeyCursor, KeyQuery};
-use rondo_protocol::limits::{KEY_BYTES_MAX, KEY_PAGE_KEYS_MAX};
+use rondo_wire::key_list::{KeyCursor, KeyQuery};
+use rondo_wire::limits::{KEY_BYTES_MAX, KEY_PAGE_KEYS_MAX};
 use tokio::time::Instant;
 
 use crate::connection::Ask;

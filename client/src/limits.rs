@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 /// Maximum number of requests in flight per connection. At this limit, the server stops reading from the connection.
-pub const IN_FLIGHT_MAX: usize = rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
+pub const IN_FLIGHT_MAX: usize = rondo_wire::limits::CONNECTION_IN_FLIGHT_MAX;
 /// Maximum number of requests queued in this process per connection. Further callers wait, at most until their timeout.
 pub const QUEUED_PER_CONNECTION_MAX: usize = 1024;
 /// Maximum bytes of large requests queued per connection. Further callers wait, at most until their timeout. It bounds
@@ -100,9 +100,9 @@ pub const GATE_BATCH_ITEMS_MIN: usize = 2;
 pub const GATE_OPENS_AFTER: Duration = Duration::from_millis(1500);
 /// Time without a reply after which a change of a register is also sent to another node, if its own is silent. By then
 /// a working node has answered, unless it is the only replica.
-pub const CHANGE_REPEAT_AFTER: Duration = rondo_protocol::limits::REGISTER_TRY_MAX.saturating_add(ANSWER_GRACE);
+pub const CHANGE_REPEAT_AFTER: Duration = rondo_wire::limits::REGISTER_TRY_MAX.saturating_add(ANSWER_GRACE);
 /// Maximum bytes of requests per batch frame, well below the protocol's frame limit.
-pub const BATCH_FRAME_BYTES: usize = rondo_protocol::limits::FRAME_BODY_BYTES_MAX / 4;
+pub const BATCH_FRAME_BYTES: usize = rondo_wire::limits::FRAME_BODY_BYTES_MAX / 4;
 /// Maximum delay before the first retry of a register update that hit a conflict. The limit doubles with each further
 /// conflict.
 pub const CONFLICT_BACKOFF_FIRST: Duration = Duration::from_millis(2);
@@ -135,5 +135,5 @@ pub const LOCK_QUEUE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 /// The frames in a record of sent frames. A batch has one for each shard.
 pub(crate) const SENT_FRAMES_MAX: usize = 64;
 
-const _: () = assert!(rondo_protocol::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);
-const _: () = assert!(rondo_protocol::limits::FRAME_BODY_BYTES_MAX <= QUEUED_BYTES_PER_CONNECTION_MAX);
+const _: () = assert!(rondo_wire::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);
+const _: () = assert!(rondo_wire::limits::FRAME_BODY_BYTES_MAX <= QUEUED_BYTES_PER_CONNECTION_MAX);

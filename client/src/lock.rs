@@ -23,8 +23,8 @@ use core::time::Duration;
 use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
-use rondo_protocol::view::ConflictPolicy;
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::message::request::{Action, Condition};
+use rondo_wire::view::ConflictPolicy;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;

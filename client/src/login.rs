@@ -7,9 +7,9 @@ use std::io::{self, Read};
 use std::path::{self, Path};
 use std::sync::Arc;
 
-use rondo_protocol::access::is_same_machine;
-use rondo_protocol::text;
-use rondo_protocol::wire::hello::CLUSTER_CERTIFICATE_ALPN;
+use rondo_wire::message::hello::CLUSTER_CERTIFICATE_ALPN;
+use rondo_wire::node::is_same_machine;
+use rondo_wire::text;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::aws_lc_rs as library;
 use rustls::pki_types::CertificateDer;

@@ -5,8 +5,8 @@
 use core::time::Duration;
 use std::sync::{Arc, Mutex};
 
-use rondo_protocol::lateness::{Awaited, Lateness};
-use rondo_protocol::now;
+use rondo_wire::lateness::{Awaited, Lateness};
+use rondo_wire::now;
 use tokio::time::Instant;
 
 use crate::error::Error;

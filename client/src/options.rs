@@ -4,8 +4,8 @@ use core::time::Duration;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use rondo_protocol::limits::{KEYSPACE_NAME_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
-use rondo_protocol::wire::request::{Level, QuorumKind, RequestOptions};
+use rondo_wire::limits::{KEYSPACE_NAME_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
+use rondo_wire::message::request::{Level, QuorumKind, RequestOptions};
 
 use crate::error::BadInput;
 use crate::outcome::{Context, Get};

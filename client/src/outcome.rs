@@ -4,9 +4,9 @@ use core::time::Duration;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use rondo_protocol::limits::CONTEXT_BYTES_MAX;
-use rondo_protocol::wire::reply::{Receipt, Refusal};
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::limits::CONTEXT_BYTES_MAX;
+use rondo_wire::message::reply::{Receipt, Refusal};
+use rondo_wire::message::request::{Action, Condition};
 
 use crate::error::{BadInput, Error};
 

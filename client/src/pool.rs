@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use ahash::AHashMap;
-use rondo_protocol::lateness::Awaited;
-use rondo_protocol::node::NodeId;
-use rondo_protocol::ring::Token;
-use rondo_protocol::view::Keyspace;
+use rondo_wire::lateness::Awaited;
+use rondo_wire::node::NodeId;
+use rondo_wire::ring::Token;
+use rondo_wire::view::Keyspace;
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::Cache;

@@ -8,7 +8,7 @@
 use core::time::Duration;
 use std::hash::{BuildHasher, RandomState};
 
-use rondo_protocol::wire::reply::Refusal;
+use rondo_wire::message::reply::Refusal;
 
 use crate::error::{Changed, Error};
 use crate::limits::{ATTEMPTS_MAX, LAST_RETRY_TIME_MIN};
@@ -203,7 +203,7 @@ impl RetryBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rondo_protocol::wire::reply::Receipt;
+    use rondo_wire::message::reply::Receipt;
 
     const HALF: u64 = 1 << 63;
 

@@ -7,11 +7,11 @@
 
 use std::sync::Arc;
 
-use rondo_protocol::node::{NodeId, ShardIndex};
-use rondo_protocol::ring::{Ring, RingError, VNode};
-use rondo_protocol::trouble::Troubles;
-use rondo_protocol::view::{ConflictPolicy, Keyspace, Keyspaces};
-use rondo_protocol::wire::{HelloExtras, SyncState, TopologyNode, TopologyReply};
+use rondo_wire::message::{HelloExtras, SyncState, TopologyNode, TopologyReply};
+use rondo_wire::node::{NodeId, ShardIndex};
+use rondo_wire::ring::{Ring, RingError, VNode};
+use rondo_wire::trouble::Troubles;
+use rondo_wire::view::{ConflictPolicy, Keyspace, Keyspaces};
 
 /// An immutable snapshot of the cluster's topology. A newer one replaces it as a whole.
 #[derive(Clone, Debug)]
@@ -156,7 +156,7 @@ impl Routing {
 mod tests {
     use super::*;
     use core::num::NonZeroU16;
-    use rondo_protocol::ring::{RingNode, Token, VNodeBits};
+    use rondo_wire::ring::{RingNode, Token, VNodeBits};
 
     /// Nodes a, b, c, each in its own rack; those named in `known` have an address and `shards` shards.
     fn routing(epoch: u64, known: &str, shards: u16) -> Routing {

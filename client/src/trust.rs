@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use rondo_protocol::planted::{Planted, is_planted};
+use rondo_wire::planted::{Planted, is_planted};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -72,7 +72,7 @@ impl ServerCertVerifier for CaFileVerifier {
 #[cfg(test)]
 mod tests {
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
-    use rondo_protocol::planted::plant;
+    use rondo_wire::planted::plant;
     use rustls::RootCertStore;
 
     use super::*;

@@ -11,9 +11,9 @@
 //! ```
 
 use bytes::Bytes;
-use rondo_protocol::view::ConflictPolicy;
-use rondo_protocol::wire::reply::Refusal;
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::message::reply::Refusal;
+use rondo_wire::message::request::{Action, Condition};
+use rondo_wire::view::ConflictPolicy;
 use tokio::time::{Instant, sleep_until};
 
 use crate::client::Client;

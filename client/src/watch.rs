@@ -14,10 +14,10 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rondo_protocol::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, WATCH_WAIT_MAX};
-use rondo_protocol::now;
-use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::watch::{Follower, FollowerEvent, Following};
+use rondo_wire::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, WATCH_WAIT_MAX};
+use rondo_wire::now;
+use rondo_wire::ring::ObjectKey;
+use rondo_wire::watch::{Follower, FollowerEvent, Following};
 use tokio::sync::Semaphore;
 
 use crate::client::Client;

@@ -11,8 +11,8 @@ use rondo_client::{
     Refusal, blocking,
 };
 use rondo_fake_server::{Behaviour, FakeServer};
-use rondo_protocol::node::ShardIndex;
-use rondo_protocol::ring::ObjectKey;
+use rondo_wire::node::ShardIndex;
+use rondo_wire::ring::ObjectKey;
 
 fn options() -> Options {
     Options::new()

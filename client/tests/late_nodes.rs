@@ -5,7 +5,7 @@ use std::time::Duration;
 use rondo_client::retry::RetryPolicy;
 use rondo_client::{Action, Changed, Client, Condition, Error, KeysWanted, Login, Operation, Options, Refusal};
 use rondo_fake_server::{Behaviour, FakeServer};
-use rondo_protocol::ring::ObjectKey;
+use rondo_wire::ring::ObjectKey;
 use tokio::task::JoinSet;
 use tokio::time::{interval, timeout};
 

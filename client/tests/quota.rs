@@ -10,15 +10,15 @@ use std::time::Duration;
 use bytes::BytesMut;
 use rondo_client::retry::RetryPolicy;
 use rondo_client::{Changed, Client, Error, KeysWanted, Operation, QuotaRefusal, Refusal};
-use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
-use rondo_protocol::node::NodeId;
-use rondo_protocol::ring::{Ring, RingNode, VNodeBits};
-use rondo_protocol::view::{ConflictPolicy, Keyspace};
-use rondo_protocol::wire::reply::DataReply;
-use rondo_protocol::wire::{
+use rondo_wire::limits::FRAME_BODY_BYTES_MAX;
+use rondo_wire::message::reply::DataReply;
+use rondo_wire::message::{
     ClientMessage, Decoded, Limits, ServerHello, TopologyReply, decode_client, encode_data_reply, encode_pong,
     next_frame,
 };
+use rondo_wire::node::NodeId;
+use rondo_wire::ring::{Ring, RingNode, VNodeBits};
+use rondo_wire::view::{ConflictPolicy, Keyspace};
 
 use crate::late_nodes::{eventually, patient};
 

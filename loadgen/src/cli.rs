@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, value_parser};
 use rondo_client::Level;
 use rondo_command_line::host_and_port;
-use rondo_protocol::limits::{CONNECTION_IN_FLIGHT_MAX, REQUEST_TIMEOUT_MAX};
+use rondo_wire::limits::{CONNECTION_IN_FLIGHT_MAX, REQUEST_TIMEOUT_MAX};
 
 use crate::results::slo::Slo;
 use crate::units::{parse_duration, parse_share, parse_start};

@@ -11,7 +11,7 @@ use std::sync::{Mutex, OnceLock};
 use rondo_client::Login;
 use rondo_client::limits::ANSWER_GRACE;
 use rondo_command_line::login_of_environment;
-use rondo_protocol::wire::request::{QuorumKind, RequestOptions};
+use rondo_wire::message::request::{QuorumKind, RequestOptions};
 
 use crate::cli::{CommonArguments, RunArguments, TimedArguments, ValueArguments};
 use crate::file_error::of_file;

@@ -5,8 +5,8 @@ use std::time::UNIX_EPOCH;
 
 use rondo_client::Refusal;
 use rondo_fake_server::Behaviour;
-use rondo_protocol::wire::request::DataRequest;
 use rondo_test_common::eventually;
+use rondo_wire::message::request::DataRequest;
 use serde_json::json;
 
 use crate::support::{Lab, count, ends};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rondo_protocol::wire::request::DataRequest;
+use rondo_wire::message::request::DataRequest;
 
 use crate::parts::keys;
 use crate::support::{Lab, count};

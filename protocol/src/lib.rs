@@ -3,6 +3,8 @@
 //! This crate is pure: it has no I/O, clock, threads or randomness of its own. The caller passes events to
 //! [`ShardCore::handle`] and performs the resulting [`Effect`]s.
 //!
+//! What clients need too is in `rondo-wire`, and is re-exported here.
+//!
 //! The core has five layers. Imports point downwards, so that circles of imports stay small.
 //!
 //! | Layer | Modules |
@@ -21,36 +23,24 @@ extern crate rondo_time_limit;
 
 pub mod access;
 pub(crate) mod boot;
-pub mod causality;
 pub mod cluster;
 pub mod coordinator;
-pub mod deadline;
 pub mod effect;
-pub(crate) mod encoding;
 pub mod event;
 pub mod hot_keys;
 pub mod key_list;
 pub mod key_queue;
-pub mod lateness;
 pub mod limits;
 pub(crate) mod membership;
-pub mod node;
-pub mod now;
-pub mod object;
-pub mod planted;
 pub mod probe;
 pub mod register;
 pub mod repair;
 pub mod replica;
 pub mod ring;
 pub mod shard_core;
-pub mod slab;
 pub mod standby;
 pub mod stats;
-pub mod text;
-pub mod ticket;
 pub mod topology;
-pub mod trouble;
 pub mod verdict;
 pub mod view;
 pub mod watch;
@@ -58,4 +48,6 @@ pub mod wire;
 
 pub use effect::{Effect, Effects};
 pub use event::{ClientRequest, Event};
+pub(crate) use rondo_wire::encoding;
+pub use rondo_wire::{causality, deadline, lateness, node, now, object, planted, slab, text, ticket, trouble};
 pub use shard_core::ShardCore;

@@ -1,18 +1,13 @@
 //! The cluster as a shard's protocol state machine sees it. A view is immutable and is replaced as a whole.
 
-mod keyspace;
-mod keyspaces;
-
 use crate::access::Access;
 use crate::causality::Hlc;
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::node::NodeId;
-pub use crate::object::ConflictPolicy;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
 use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps};
-pub use keyspace::Keyspace;
-pub use keyspaces::Keyspaces;
+pub use rondo_wire::view::{ConflictPolicy, Keyspace, Keyspaces};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rondo_protocol::key_list::KeyQuery;
-use rondo_protocol::lateness::Awaited;
-use rondo_protocol::watch::FollowerQuery;
-use rondo_protocol::wire::BatchKind;
-use rondo_protocol::wire::client_message::batch_item_bytes;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_wire::key_list::KeyQuery;
+use rondo_wire::lateness::Awaited;
+use rondo_wire::message::BatchKind;
+use rondo_wire::message::client_message::batch_item_bytes;
+use rondo_wire::message::request::{DataRequest, RequestOptions};
+use rondo_wire::watch::FollowerQuery;
 
 use crate::sent_frames::{FrameId, SentFrames};
 use crate::session::RequestId;

@@ -2,8 +2,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use rondo_fake_server::{Behaviour, FakeServer};
-use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_wire::message::request::{DataRequest, RequestOptions};
+use rondo_wire::ring::ObjectKey;
 
 use super::*;
 

@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::message::request::{Action, Condition};
 
 use super::{FENCE_KEY, Lease};
 use crate::error::Error;

@@ -14,8 +14,8 @@
 use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
-use rondo_protocol::limits::KEY_BYTES_MAX;
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::limits::KEY_BYTES_MAX;
+use rondo_wire::message::request::{Action, Condition};
 use tokio::time::Instant;
 
 use super::Lease;

@@ -10,8 +10,8 @@
 //! of the program, and each of its requests has a timeout.
 
 use bytes::Bytes;
-use rondo_protocol::wire::reply::Refusal;
-use rondo_protocol::wire::request::{Action, Condition};
+use rondo_wire::message::reply::Refusal;
+use rondo_wire::message::request::{Action, Condition};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -4,9 +4,9 @@ use core::time::Duration;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use rondo_protocol::ring::RingError;
-use rondo_protocol::watch::{ChangesReply, WatchedAnswer};
-use rondo_protocol::wire::{DataAnswer, DecodeError, EncodeError, ErrorCode, ErrorReply, KeysReply};
+use rondo_wire::message::{DataAnswer, DecodeError, EncodeError, ErrorCode, ErrorReply, KeysReply};
+use rondo_wire::ring::RingError;
+use rondo_wire::watch::{ChangesReply, WatchedAnswer};
 
 use crate::error::Error;
 use crate::outcome::{Change, Context, Get, Outcome, Written};

@@ -1,8 +1,8 @@
 //! Zero-copy decoding of replies in the caller's own receive buffer. It is an alternative to [`Session::receive`] and
 //! [`Session::next_completed`] for callers that inspect values without keeping them.
 
-use rondo_protocol::now::Instant;
-use rondo_protocol::wire::{FoundValue, missing_bytes, take_found_value};
+use rondo_wire::message::{FoundValue, missing_bytes, take_found_value};
+use rondo_wire::now::Instant;
 
 use super::unanswered::{Asked, Expected};
 use super::{Completed, RequestId, Session, SessionError};

@@ -9,9 +9,9 @@
 //!
 //! ```
 //! use rondo_client::session::Session;
-//! use rondo_protocol::now::Instant;
-//! use rondo_protocol::ring::ObjectKey;
-//! use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+//! use rondo_wire::now::Instant;
+//! use rondo_wire::ring::ObjectKey;
+//! use rondo_wire::message::request::{DataRequest, RequestOptions};
 //!
 //! let mut out = Vec::new();
 //! let mut session: Session<&str> = Session::open(16, None, "example", &mut out);
@@ -30,18 +30,18 @@ mod tests;
 mod unanswered;
 
 use bytes::BytesMut;
-use rondo_protocol::deadline::RemoteClock;
-use rondo_protocol::key_list::KeyQuery;
-use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
-use rondo_protocol::node::ShardIndex;
-use rondo_protocol::now::Instant;
-use rondo_protocol::watch::FollowerQuery;
-use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_protocol::wire::{
+use rondo_wire::deadline::RemoteClock;
+use rondo_wire::key_list::KeyQuery;
+use rondo_wire::limits::FRAME_BODY_BYTES_MAX;
+use rondo_wire::message::client_message::{encode_ping, encode_topology_request};
+use rondo_wire::message::request::{DataRequest, RequestOptions};
+use rondo_wire::message::{
     AdminPort, BatchKind, ClientHello, ClientReply, DataAnswer, EncodeError, Frame, ServerHello, decode_reply,
     encode_batch, encode_data, encode_get, encode_keys, hello, next_frame,
 };
+use rondo_wire::node::ShardIndex;
+use rondo_wire::now::Instant;
+use rondo_wire::watch::FollowerQuery;
 
 use crate::limits::{CLOCK_AGE_MAX, IN_FLIGHT_MAX};
 use crate::login::Login;
@@ -264,7 +264,7 @@ impl<T> Session<T> {
     }
 
     /// Appends a get to `out`, like [`Session::request`] but with a borrowed key. `routed` is the key prefixed with its
-    /// keyspace, in the encoding of [`rondo_protocol::ring::ObjectKey`]. The caller must ensure that both lengths are
+    /// keyspace, in the encoding of [`rondo_wire::ring::ObjectKey`]. The caller must ensure that both lengths are
     /// valid. `until` is the deadline.
     ///
     /// # Errors

@@ -2,15 +2,13 @@
 
 use super::*;
 use core::num::NonZeroU16;
-use rondo_protocol::causality::{ActorId, Dot, Hlc, VersionVector};
-use rondo_protocol::node::NodeId;
-use rondo_protocol::object::{EncodedObject, SiblingKind};
-use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
-use rondo_protocol::view::ConflictPolicy;
-use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
-use rondo_protocol::wire::{
-    ErrorCode, ErrorReply, Limits, TopologyNode, TopologyReply, encode_data_reply, encode_pong,
-};
+use rondo_wire::causality::{ActorId, Dot, Hlc, VersionVector};
+use rondo_wire::message::reply::{DataReply, Receipt, Refusal};
+use rondo_wire::message::{ErrorCode, ErrorReply, Limits, TopologyNode, TopologyReply, encode_data_reply, encode_pong};
+use rondo_wire::node::NodeId;
+use rondo_wire::object::{EncodedObject, SiblingKind};
+use rondo_wire::ring::{ObjectKey, Ring, RingNode, VNodeBits};
+use rondo_wire::view::ConflictPolicy;
 
 const NOW: Instant = Instant(0);
 const LATER: Instant = Instant(500_000_000);
@@ -201,7 +199,7 @@ fn a_batch_has_as_many_answers_as_items_even_if_it_is_refused_as_a_whole() {
         other => panic!("{other:?}"),
     }
     bytes.clear();
-    rondo_protocol::wire::encode_batch_reply(short.0, [refused].iter(), &mut bytes);
+    rondo_wire::message::encode_batch_reply(short.0, [refused].iter(), &mut bytes);
     session.receive(&bytes);
     assert_eq!(session.next_completed(NOW).map(|_| ()), Err(SessionError::OtherKind { id: short.0 }));
 }

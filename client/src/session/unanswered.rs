@@ -1,7 +1,7 @@
 //! The table of requests in flight, by request id.
 
-use rondo_protocol::slab::Slab;
-use rondo_protocol::ticket::Ticket;
+use rondo_wire::slab::Slab;
+use rondo_wire::ticket::Ticket;
 
 use super::RequestId;
 

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 use bytes::Bytes;
-use rondo_protocol::node::NodeId;
-use rondo_protocol::now;
-use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::watch::{FollowerFailure, Following};
-use rondo_protocol::wire::DataAnswer;
-use rondo_protocol::wire::reply::Refusal;
+use rondo_wire::message::DataAnswer;
+use rondo_wire::message::reply::Refusal;
+use rondo_wire::node::NodeId;
+use rondo_wire::now;
+use rondo_wire::ring::ObjectKey;
+use rondo_wire::watch::{FollowerFailure, Following};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 

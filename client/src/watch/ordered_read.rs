@@ -3,8 +3,8 @@
 //! An ordinary get lacks that order: it can return a version that only a minority has, or ask a stale replica.
 
 use bytes::Bytes;
-use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::watch::FollowerQuery;
+use rondo_wire::ring::ObjectKey;
+use rondo_wire::watch::FollowerQuery;
 use tokio::time::Instant;
 
 use super::exchange::state_of;

@@ -8,10 +8,10 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rondo_protocol::node::NodeId;
-use rondo_protocol::watch::{FollowerQuery, FollowerRequest, FollowerRequestId};
-use rondo_protocol::wire::DataAnswer;
-use rondo_protocol::wire::reply::Refusal;
+use rondo_wire::message::DataAnswer;
+use rondo_wire::message::reply::Refusal;
+use rondo_wire::node::NodeId;
+use rondo_wire::watch::{FollowerQuery, FollowerRequest, FollowerRequestId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

@@ -15,10 +15,10 @@ use rondo_client::retry::{RetryBudget, RetryPolicy};
 use rondo_client::routing::{Routing, Target};
 use rondo_client::session::{Answer, Completed, NotEncoded, RequestId, Session, SessionError};
 use rondo_client::{Action, CacheBounds, Condition, Level, Options, QuorumKind, Receipt, Refusal, blocking};
-use rondo_protocol::now::Instant;
-use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::wire::BatchKind;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_wire::message::BatchKind;
+use rondo_wire::message::request::{DataRequest, RequestOptions};
+use rondo_wire::now::Instant;
+use rondo_wire::ring::ObjectKey;
 
 fn name_of_operation(operation: &Operation) -> &'static str {
     match operation {

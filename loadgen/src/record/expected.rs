@@ -10,9 +10,9 @@
 //! So writes of one key may overlap, and `--record` need not change the load.
 
 use bytes::Bytes;
-use rondo_protocol::causality::decode_context;
-use rondo_protocol::register::Version;
-use rondo_protocol::ring::Token;
+use rondo_wire::causality::decode_context;
+use rondo_wire::register::Version;
+use rondo_wire::ring::Token;
 
 use super::file::RecordedWrite;
 use crate::limits::CONCURRENT_WITHIN;

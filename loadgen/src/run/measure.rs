@@ -7,8 +7,8 @@ use std::sync::Arc;
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Login, Routing};
 use rondo_command_line::LOGIN_REMEDY;
-use rondo_protocol::ring::{Ring, RingNode, VNodeBits};
-use rondo_protocol::wire::TopologyReply;
+use rondo_wire::message::TopologyReply;
+use rondo_wire::ring::{Ring, RingNode, VNodeBits};
 
 use crate::cli::CommonArguments;
 use crate::interrupt;

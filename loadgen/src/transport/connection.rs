@@ -17,7 +17,7 @@ use rondo_client::Login;
 use rondo_client::routing::Target;
 use rondo_client::tls::ClientTls;
 use rondo_command_line::look_up;
-use rondo_protocol::now;
+use rondo_wire::now;
 use rustix::event::epoll;
 use rustix::fd::{AsFd, OwnedFd};
 use rustix::io::Errno;

@@ -7,9 +7,9 @@ use rondo_client::routing::Target;
 use rondo_client::session::{Completed, Session};
 use rondo_client::{Login, Routing, limits::IN_FLIGHT_MAX};
 use rondo_command_line::look_up;
-use rondo_protocol::now::Instant;
-use rondo_protocol::wire::FoundValue;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_wire::message::FoundValue;
+use rondo_wire::message::request::{DataRequest, RequestOptions};
+use rondo_wire::now::Instant;
 
 use crate::limits::CONNECT_TIMEOUT;
 use crate::transport::redis::RedisSession;

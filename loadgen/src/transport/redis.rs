@@ -10,8 +10,8 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use rondo_client::session::{Answer, Completed};
 use rondo_client::{Context, Error, Get, Outcome, Receipt, Refusal, Written};
-use rondo_protocol::limits::VALUE_BYTES_MAX;
-use rondo_protocol::wire::request::DataRequest;
+use rondo_wire::limits::VALUE_BYTES_MAX;
+use rondo_wire::message::request::DataRequest;
 
 use crate::limits::REDIS_LINE_BYTES_MAX;
 use crate::transport::dialogue::Found;
@@ -248,7 +248,7 @@ fn wrong(what: &str) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rondo_protocol::ring::ObjectKey;
+    use rondo_wire::ring::ObjectKey;
 
     fn welcome() -> RedisSession<char> {
         let mut session = RedisSession::open(&mut Vec::new());

@@ -4,7 +4,7 @@
 use ahash::AHashMap;
 use rondo_client::Routing;
 use rondo_client::routing::Target;
-use rondo_protocol::ring::{Token, VNode, VNodeBits};
+use rondo_wire::ring::{Token, VNode, VNodeBits};
 
 use crate::cli::CommonArguments;
 

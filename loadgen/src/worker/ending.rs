@@ -8,7 +8,7 @@ use rand::RngExt;
 use rondo_client::retry::RetryPolicy;
 use rondo_client::session::{Answer, Completed};
 use rondo_client::{Changed, Error, Outcome};
-use rondo_protocol::ring::Token;
+use rondo_wire::ring::Token;
 
 use super::{Operation, Worker};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};

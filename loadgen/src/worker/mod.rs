@@ -32,8 +32,8 @@ use rand::rngs::SmallRng;
 use rondo_client::Routing;
 use rondo_client::routing::Target;
 use rondo_client::session::Answer;
-use rondo_protocol::now::Instant;
-use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_wire::now::Instant;
+use rondo_wire::view::{ConflictPolicy, Keyspace};
 
 use crate::limits::{OUT_BYTES_MAX, TOGETHER_MAX};
 use crate::plan::Plan;

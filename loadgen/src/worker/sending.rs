@@ -1,9 +1,9 @@
 //! Sends operations as requests, each on the best connection with free capacity.
 
 use rondo_client::limits::{ANSWER_GRACE, IN_FLIGHT_MAX};
-use rondo_protocol::now::Instant;
-use rondo_protocol::ring::{ObjectKey, Token};
-use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
+use rondo_wire::message::request::{Action, Change, Condition, DataRequest, RequestOptions};
+use rondo_wire::now::Instant;
+use rondo_wire::ring::{ObjectKey, Token};
 
 use super::{Lane, Operation, Worker};
 use crate::limits::{BACKOFF_FIRST, TICK};

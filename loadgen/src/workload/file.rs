@@ -8,7 +8,7 @@ use core::str::FromStr;
 use std::path::{Path, PathBuf};
 
 use rondo_command_line::{TextFileError, expand_home, name_odd_character, read_text_file};
-use rondo_protocol::limits::BATCH_ITEMS_MAX;
+use rondo_wire::limits::BATCH_ITEMS_MAX;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 

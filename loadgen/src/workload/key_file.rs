@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ahash::AHashSet;
 use rondo_command_line::read_text_file;
-use rondo_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use rondo_wire::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use twox_hash::XxHash3_64;
 
 use crate::limits::KEYS_FILE_BYTES_MAX;

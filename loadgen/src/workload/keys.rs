@@ -2,7 +2,7 @@
 //! The keys of `--keys-file` take the first numbers.
 
 use bytes::Bytes;
-use rondo_protocol::ring::{ObjectKey, Token};
+use rondo_wire::ring::{ObjectKey, Token};
 
 use super::key_file::KeyFile;
 

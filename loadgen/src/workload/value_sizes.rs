@@ -7,7 +7,7 @@ use core::fmt;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand_distr::{Distribution, LogNormal};
-use rondo_protocol::limits::VALUE_BYTES_MAX;
+use rondo_wire::limits::VALUE_BYTES_MAX;
 
 use crate::limits::STAMP_BYTES;
 

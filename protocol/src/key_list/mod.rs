@@ -16,12 +16,9 @@
 //! - `replica` scans the local store.
 
 mod builder;
-pub mod cursor;
 pub(crate) mod messages;
-pub mod page;
 pub mod replica;
 pub(crate) mod scan;
 
 pub use builder::KeyPageBuilder;
-pub use cursor::KeyCursor;
-pub use page::{KeyPage, KeyQuery};
+pub use rondo_wire::key_list::{KeyCursor, KeyPage, KeyQuery, cursor, page};

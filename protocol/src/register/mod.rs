@@ -12,15 +12,11 @@
 //! - `coordinator/register` implements the coordinator's role.
 
 pub(crate) mod acceptor;
-mod as_object;
-pub mod edit;
-pub mod older;
-pub mod record;
 pub(crate) mod table;
 pub mod vote;
 pub(crate) mod voting;
 
-pub use edit::{Edit, Held};
-pub use older::OlderOutcomes;
-pub use record::{RegisterRecord, Rejection, Verdict, Version};
+pub use rondo_wire::register::{
+    Edit, Held, OlderOutcomes, RegisterRecord, Rejection, Verdict, Version, edit, older, record,
+};
 pub(crate) use table::Registers;

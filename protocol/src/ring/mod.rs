@@ -1,25 +1,13 @@
-//! The ring: which nodes keep a key.
-//!
-//! The token space is divided into 2^b equal virtual nodes, each with an owner. The replicas of a key are the owner of
-//! its virtual node and the next distinct nodes on the ring, from distinct racks as far as possible.
+//! The ring ([`rondo_wire::ring`]), and the plans by which a cluster changes it.
 
 mod even_shards;
 mod next_ring;
-pub mod object_key;
 mod plan;
-mod preference_list;
-pub mod replica_group;
-pub mod token;
-mod topology;
-pub mod vnode;
-mod vnode_assignment;
 
 pub use even_shards::bits_for_even_shards;
 pub use next_ring::NextRing;
-pub use object_key::{KeyRef, ObjectKey};
 pub use plan::{CopyMove, PlannedShare, RingPlan, UnevenRack, plan, small_steps};
-pub use replica_group::{Copies, ReplicaGroup};
-pub use token::{Token, TokenRange};
-use topology::rack_indexes;
-pub use topology::{Ring, RingError, RingNode, RingShare};
-pub use vnode::{VNode, VNodeBits};
+pub use rondo_wire::ring::{
+    Copies, KeyRef, ObjectKey, ReplicaGroup, Ring, RingError, RingNode, RingShare, Token, TokenRange, VNode, VNodeBits,
+    object_key, rack_indexes, replica_group, token, vnode,
+};

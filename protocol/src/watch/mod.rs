@@ -33,10 +33,6 @@
 //! The simulator's checker `watch` detects violations of all five. [`feed`] extends watches to key prefixes.
 
 pub mod feed;
-pub mod follower;
-mod following;
-mod identity;
-pub(crate) mod messages;
 pub(crate) mod reply;
 mod request;
 pub(crate) mod serve;
@@ -44,11 +40,11 @@ pub(crate) mod state;
 mod tail;
 pub(crate) mod watches;
 
-pub use follower::{Follower, FollowerEvent};
-pub use following::{FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId, Following};
-pub use identity::StateIdentity;
-pub use messages::{ChangesFilter, ChangesQuery, ChangesReply, Notification, WatchedAnswer};
 pub use request::{ChangesOutcome, ChangesRequest};
+pub use rondo_wire::watch::{
+    ChangesFilter, ChangesQuery, ChangesReply, Follower, FollowerEvent, FollowerFailure, FollowerQuery,
+    FollowerRequest, FollowerRequestId, Following, Notification, StateIdentity, WatchedAnswer, follower,
+};
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;

@@ -1,55 +1,25 @@
 //! The encoding of messages. No other module knows the bytes on the wire.
 //!
-//! [`frame`] has the header and the checksum of every message. The bodies are encoded by [`client_message`] and
-//! [`client_reply`] between clients and nodes, and by [`peer_codec`] between nodes. `docs/spec/wire.md` describes the
-//! same bytes in tables, and golden files check both.
-//!
-//! Decoders trust no input: lengths are checked before memory is reserved, bytes are sliced instead of copied, and
-//! bytes left over at the end of a body are an error.
+//! [`rondo_wire::message`] has the frames and the messages between clients and nodes. This module re-exports them, and
+//! adds the messages between nodes, which [`peer_codec`] encodes by the same rules.
 
-pub mod client_message;
-pub mod client_reply;
-mod data_body;
-pub mod error_reply;
-mod forwarded;
-pub mod frame;
-mod get_frame;
 pub mod gossip;
-pub mod hello;
-mod move_progress;
-pub mod opcode;
 pub mod peer;
 pub mod peer_codec;
 pub mod peer_hello;
 mod peer_version;
-pub mod quota;
-pub mod refusal_cause;
-pub mod reply;
-pub mod request;
-pub mod shard_aliases;
-mod topology_reply;
-mod watch;
 
-pub use crate::encoding::{DecodeError, EncodeError};
-pub use client_message::{
-    BatchKind, BatchRequest, ClientMessage, Decoded, KEYS_SINCE_VERSION, decode_client, encode_batch, encode_data,
-    encode_get, encode_keys,
-};
-pub use client_reply::{
-    ClientReply, DataAnswer, FoundValue, KeysReply, decode_reply, encode_batch_reply, encode_data_reply,
-    encode_keys_reply, encode_own_copy, encode_pong, take_found_value,
-};
-pub use error_reply::{ErrorCode, ErrorReply};
-pub use frame::{Frame, FrameStart, HEADER_BYTES, Header, begin_frame, missing_bytes, next_frame};
-pub use get_frame::GetFrame;
-pub use hello::{AdminPort, BackupAge, ClientHello, ClockReport, HelloExtras, Limits, ServerHello, SiteSummary};
-pub use move_progress::MoveProgress;
-pub use opcode::Opcode;
 pub use peer_codec::{PeerFrame, decode_message, decode_peer, encode_envelope};
 pub use peer_hello::{
     PeerAdmitted, PeerGreeting, PeerHello, PeerJoin, PeerProof, PeerReject, PeerWelcome, RejectReason,
 };
 pub use peer_version::PeerVersion;
-pub use shard_aliases::{SPLIT_SINCE_VERSION, ShardAliases};
-pub use topology_reply::{SyncState, TopologyNode, TopologyReply};
-pub use watch::WATCH_SINCE_VERSION;
+pub use rondo_wire::message::{
+    AdminPort, BackupAge, BatchKind, BatchRequest, ClientHello, ClientMessage, ClientReply, ClockReport, DataAnswer,
+    DecodeError, Decoded, EncodeError, ErrorCode, ErrorReply, FoundValue, Frame, FrameStart, GetFrame, HEADER_BYTES,
+    Header, HelloExtras, KEYS_SINCE_VERSION, KeysReply, Limits, MoveProgress, Opcode, SPLIT_SINCE_VERSION, ServerHello,
+    ShardAliases, SiteSummary, SyncState, TopologyNode, TopologyReply, WATCH_SINCE_VERSION, begin_frame,
+    client_message, client_reply, decode_client, decode_reply, encode_batch, encode_batch_reply, encode_data,
+    encode_data_reply, encode_get, encode_keys, encode_keys_reply, encode_own_copy, encode_pong, error_reply, frame,
+    hello, missing_bytes, next_frame, opcode, quota, refusal_cause, reply, request, shard_aliases, take_found_value,
+};

@@ -77,6 +77,7 @@ macro_rules! rocksdb_tests {
         Cargo(concat!(
             "test --lib --features rondo-storage/rocksdb -p rondo-storage -p rondo -p rondo-loadgen -p rondo-faults \
              -p xtask --config=profile.dev.package.rondo-storage.opt-level=0 \
+             --config=profile.dev.package.rondo-wire.opt-level=0 \
              --config=profile.dev.package.rondo-protocol.opt-level=0 ",
             $arguments
         ))
@@ -127,7 +128,8 @@ pub const STEPS: &[Step] = &[
         "package",
         Background,
         Cargo(
-            "package -q --allow-dirty --no-verify -p rondo-checksum -p rondo-prefetch -p rondo-protocol -p rondo-client",
+            "package -q --allow-dirty --no-verify -p rondo-checksum -p rondo-prefetch -p rondo-wire -p rondo-protocol \
+             -p rondo-client",
         ),
     ),
     full("rocksdb-build", Background, rocksdb_tests!("--no-run -q")),

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ahash::AHashMap;
 use bytes::Bytes;
-use rondo_protocol::limits::{KEY_BYTES_MAX, WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX};
-use rondo_protocol::wire::request::Level;
+use rondo_wire::limits::{KEY_BYTES_MAX, WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX};
+use rondo_wire::message::request::Level;
 use tokio::sync::Notify;
 
 use super::entry::{EntryStage, WatchedEntry};

@@ -38,16 +38,13 @@
 //!
 //! The simulator's checker `feed` detects violations of these invariants.
 
-mod cursor;
 mod downtimes;
 pub(crate) mod feeds;
-mod follower;
-mod messages;
 pub(crate) mod scan;
 pub(crate) mod serve;
-mod signature;
 pub(crate) mod timeline;
 
-pub use cursor::{CursorError, FeedCursor};
-pub use follower::{FeedBeginning, FeedFollower, FeedFollowerEvent, FeedRoute, RouteError};
-pub use messages::{FeedFilter, FeedProgress, FeedResume, FeedSelection, FeedStart, FeedStatus, Watermark};
+pub use rondo_wire::watch::feed::{
+    CursorError, FeedBeginning, FeedCursor, FeedFilter, FeedFollower, FeedFollowerEvent, FeedProgress, FeedResume,
+    FeedRoute, FeedSelection, FeedStart, FeedStatus, RouteError, Watermark, signature,
+};

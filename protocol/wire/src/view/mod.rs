@@ -1,0 +1,8 @@
+//! The settings of a cluster that its clients see too: the keyspaces.
+
+mod keyspace;
+mod keyspaces;
+
+pub use crate::object::ConflictPolicy;
+pub use keyspace::Keyspace;
+pub use keyspaces::Keyspaces;
