@@ -18,6 +18,7 @@ impl Deadline {
     pub const UNSAID: Deadline = Deadline(0);
 
     /// Creates a deadline from `instant`, a time on the receiving node's clock.
+    #[inline]
     pub fn at(instant: Instant) -> Deadline {
         // 0 means "no deadline", so a time that wraps to 0 (once in 49 days) is rounded up by one millisecond.
         Deadline((instant.millis() as u32).max(1))
@@ -25,6 +26,7 @@ impl Deadline {
 
     /// Expands the 32-bit deadline to a full instant, given the current time `now` on the receiver's clock. Returns
     /// `None` if there is no deadline. The result is correct only if the deadline is within 24 days of `now`.
+    #[inline]
     pub fn instant(self, now: Instant) -> Option<Instant> {
         if self == Deadline::UNSAID {
             return None;
@@ -51,6 +53,7 @@ pub const RATE_ERROR_PART: u64 = 1000;
 
 impl RemoteClock {
     /// Records a reading of the remote clock: a message sent at remote time `theirs` arrived at local time `now`.
+    #[inline]
     pub fn on_clock(&mut self, theirs: Instant, now: Instant) {
         let ahead = theirs.0.wrapping_sub(now.0).cast_signed();
         if self.ahead(now).is_none_or(|known| known <= ahead) {
@@ -60,22 +63,26 @@ impl RemoteClock {
 
     /// Converts the local time `ours` to the remote node's clock. The result is a lower bound. Returns `None` if no
     /// message has arrived from that node.
+    #[inline]
     pub fn when(&self, ours: Instant) -> Option<Instant> {
         self.ahead(ours).map(|ahead| Instant(ours.0.wrapping_add_signed(ahead)))
     }
 
     /// Converts the local deadline `end` to the remote clock. Returns `UNSAID` (no deadline) if no message has arrived
     /// from that node.
+    #[inline]
     pub fn deadline(&self, end: Instant) -> Deadline {
         self.when(end).map_or(Deadline::UNSAID, Deadline::at)
     }
 
     /// Returns the time since the arrival of the message on which this clock estimate is based. Returns `None` if no
     /// message has arrived.
+    #[inline]
     pub fn age(&self, now: Instant) -> Option<Duration> {
         self.reading.map(|(_, read)| now - read)
     }
 
+    #[inline]
     fn ahead(&self, now: Instant) -> Option<i64> {
         let (ahead, read) = self.reading?;
         let doubt = now.0.saturating_sub(read.0) / RATE_ERROR_PART;

@@ -51,6 +51,7 @@ impl HedgePolicy {
         HedgePolicy::scaled(2)
     }
 
+    #[inline]
     fn scaled(scale: u32) -> HedgePolicy {
         HedgePolicy { scale, delay: HEDGE_DELAY_MAX * scale, credit: CREDIT_MAX, latencies: [0; BUCKETS], samples: 0 }
     }
@@ -63,6 +64,7 @@ impl HedgePolicy {
 
     /// Takes one hedge from the budget. Returns false if the budget is too low: the get then tries again when it has
     /// waited twice as long.
+    #[inline]
     pub fn spend(&mut self) -> bool {
         let left = self.credit.checked_sub(READS_PER_HEDGE);
         self.credit = left.unwrap_or(self.credit);
@@ -70,6 +72,7 @@ impl HedgePolicy {
     }
 
     /// Returns a useful hedge to the budget: the get has completed while a node asked earlier had not answered.
+    #[inline]
     pub fn refund(&mut self) {
         self.credit = (self.credit + READS_PER_HEDGE).min(CREDIT_MAX);
     }
@@ -147,12 +150,14 @@ impl Lateness {
     }
 
     /// Forgets all requests, because their connection has closed.
+    #[inline]
     pub fn clear(&mut self) {
         self.gets.0.clear();
         self.writes.0.clear();
     }
 
     /// Forgets the requests that were sent before `time`. For an owner whose requests or answers can get lost.
+    #[inline]
     pub fn forget_before(&mut self, time: Instant) {
         for Unanswered(groups) in [&mut self.gets, &mut self.writes] {
             while groups.front().is_some_and(|(sent, _)| *sent < time) {

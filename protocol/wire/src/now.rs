@@ -26,11 +26,13 @@ optional!(Instant);
 
 impl Instant {
     /// The instant that is `millis` milliseconds after the origin of the monotonic clock.
+    #[inline]
     pub fn from_millis(millis: u64) -> Instant {
         Instant(millis.saturating_mul(MILLI_NANOS))
     }
 
     /// The whole milliseconds since the origin of the monotonic clock.
+    #[inline]
     pub fn millis(self) -> u64 {
         self.0 / MILLI_NANOS
     }
@@ -38,6 +40,7 @@ impl Instant {
 
 impl Add<Duration> for Instant {
     type Output = Instant;
+    #[inline]
     fn add(self, later: Duration) -> Instant {
         Instant(self.0.saturating_add(u64::try_from(later.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -46,6 +49,7 @@ impl Add<Duration> for Instant {
 impl Sub for Instant {
     type Output = Duration;
     /// The duration from `earlier` to `self`; zero if `earlier` is later.
+    #[inline]
     fn sub(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

@@ -25,21 +25,25 @@ pub struct Lsn(pub u64);
 
 impl Ticket {
     /// The ticket as a number, for the wire.
+    #[inline]
     pub fn to_u64(self) -> u64 {
         (u64::from(self.index) << 32) | u64::from(self.generation)
     }
 
     /// The inverse of [`Ticket::to_u64`].
+    #[inline]
     pub fn from_u64(number: u64) -> Ticket {
         Ticket { index: (number >> 32) as u32, generation: number as u32 }
     }
 }
 
 impl Field for Ticket {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         self.to_u64().append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<Ticket, DecodeError> {
         reader.read(what).map(Ticket::from_u64)
     }
@@ -50,6 +54,7 @@ optional!(Lsn);
 
 impl Lsn {
     /// The LSN of the following record.
+    #[inline]
     pub fn next(self) -> Lsn {
         Lsn(self.0 + 1)
     }

@@ -19,21 +19,25 @@ newtypes!(Incarnation);
 
 impl ActorId {
     /// Packs the actor into a `u64`, with the node ID in the upper 32 bits.
+    #[inline]
     pub fn to_u64(self) -> u64 {
         (u64::from(self.node.0) << 32) | u64::from(self.incarnation.0)
     }
 
     /// Unpacks an actor ID from a `u64` that [`ActorId::to_u64`] has returned.
+    #[inline]
     pub fn from_u64(number: u64) -> ActorId {
         ActorId { node: NodeId((number >> 32) as u32), incarnation: Incarnation(number as u32) }
     }
 }
 
 impl Field for ActorId {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         self.to_u64().append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<ActorId, DecodeError> {
         reader.read(what).map(ActorId::from_u64)
     }

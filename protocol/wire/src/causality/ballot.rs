@@ -21,6 +21,7 @@ impl Ballot {
     /// Returns the next ballot of the same coordinator. If a quorum has accepted this ballot, the next one can skip the
     /// Paxos prepare phase.
     #[must_use]
+    #[inline]
     pub fn successor(mut self) -> Ballot {
         self.dot.hlc.0 = self.dot.hlc.0.saturating_add(1);
         self
@@ -33,6 +34,7 @@ impl Ballot {
     /// It is this ballot with its actor ID lowered by one. It still sorts after all versions from before the attempt,
     /// because no other actor of the same node has used the ballot's timestamp.
     #[must_use]
+    #[inline]
     pub fn replaced(mut self) -> Ballot {
         self.dot.actor = ActorId::from_u64(self.dot.actor.to_u64().saturating_sub(1));
         self

@@ -31,6 +31,7 @@ newtypes!(Hlc);
 impl Hlc {
     /// The timestamp at the start of the Unix millisecond `millis`. Values that exceed 48 bits (the year 10889)
     /// saturate.
+    #[inline]
     pub fn from_millis(millis: u64) -> Hlc {
         Hlc(millis.min(MILLIS_MAX) << FRACTION_BITS)
     }
@@ -44,6 +45,7 @@ impl Hlc {
 
     /// Returns the expiry time `ttl` after this time, rounded up to a whole millisecond. Returns `None`, meaning that
     /// the value never expires, if the milliseconds exceed 48 bits.
+    #[inline]
     pub fn expiry_after(self, ttl: Duration) -> Option<Hlc> {
         let millis = u64::try_from(ttl.as_nanos().div_ceil(MILLI_NANOS.into())).unwrap_or(u64::MAX);
         let expiry = millis.saturating_add(self.0.div_ceil(1 << FRACTION_BITS));
@@ -51,25 +53,30 @@ impl Hlc {
     }
 
     /// True if `millis` is a valid expiry time: not 0, and within 48 bits.
+    #[inline]
     pub(crate) fn is_expiry(millis: u64) -> bool {
         (1..=MILLIS_MAX).contains(&millis)
     }
 
+    #[inline]
     pub fn millis(self) -> u64 {
         self.0 >> FRACTION_BITS
     }
 
     /// The whole seconds from this time until `later`; 0 if that is earlier.
+    #[inline]
     pub fn seconds_until(self, later: Hlc) -> u64 {
         later.millis().saturating_sub(self.millis()) / 1000
     }
 
     /// Subtracts the duration `earlier`, saturating at zero.
+    #[inline]
     pub fn minus(self, earlier: Duration) -> Hlc {
         Hlc(self.0.saturating_sub(Hlc::from_millis(earlier.as_millis() as u64).0))
     }
 
     /// Adds the whole milliseconds of `later`, saturating at the largest time.
+    #[inline]
     pub fn plus(self, later: Duration) -> Hlc {
         Hlc(self.0.saturating_add(Hlc::from_millis(later.as_millis() as u64).0))
     }
@@ -112,6 +119,7 @@ impl HybridClock {
     ///
     /// Fails with `BoundReached` if the timestamp would exceed the upper bound stored on disk. Fails with `TooFarAhead`
     /// if it would be more than [`CLOCK_SKEW_MAX`] ahead of the wall clock, because peers would refuse it.
+    #[inline]
     pub fn tick(&mut self, now: Now) -> Result<Hlc, ClockError> {
         let next = self.next(now);
         check_skew(now, next)?;
@@ -131,6 +139,7 @@ impl HybridClock {
     /// writer's causal context. Observed times are not persisted, so after a restart the clock may be behind them.
     ///
     /// [`EncodedObject::latest`]: crate::object::EncodedObject::latest
+    #[inline]
     pub fn observe(&mut self, now: Now, seen: Hlc) -> Result<(), ClockError> {
         check_skew(now, seen)?;
         self.last = self.last.max(seen);
@@ -139,11 +148,13 @@ impl HybridClock {
 
     /// Advances the clock so that all future timestamps are later than `seen`, without checking for clock skew. If
     /// `seen` is too far ahead, the clock issues no timestamps until the wall clock has caught up.
+    #[inline]
     pub fn pass(&mut self, seen: Hlc) {
         self.last = self.last.max(seen);
     }
 
     /// Makes the clock issue only timestamps later than `floor`, in place of the previous floor.
+    #[inline]
     pub fn set_floor(&mut self, floor: Hlc) {
         self.floor = if is_planted(Planted::RetractedSweepBinds) { self.floor.max(floor) } else { floor };
     }
@@ -156,6 +167,7 @@ impl HybridClock {
     /// Returns a new, higher limit for the clock's timestamps if one is due. The caller must persist it. A new limit is
     /// due when the clock is close to the current one: within half of [`HLC_BOUND_AHEAD`], plus the margin for a slow
     /// disk. After a `BoundReached` error the result is always `Some`.
+    #[inline]
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
         // Cap the new bound at the tolerated clock skew, as `tick` does, so that a node that restarts at its bound can
@@ -175,35 +187,42 @@ impl HybridClock {
     }
 
     /// Would every tick fail because the clock is too far ahead of the wall clock?
+    #[inline]
     pub fn is_ahead(&self, now: Now) -> bool {
         check_skew(now, self.next(now)).is_err()
     }
 
     /// The latest timestamp that this clock has issued or observed.
+    #[inline]
     pub fn last(&self) -> Hlc {
         self.last
     }
 
     /// The clock's upper bound, as stored on disk. The clock issues no later timestamp.
+    #[inline]
     pub fn bound(&self) -> Hlc {
         self.bound
     }
 
     /// Raises the clock's upper bound to `bound`, which must be durable.
+    #[inline]
     pub fn raise_bound(&mut self, bound: Hlc) {
         self.bound = self.bound.max(bound);
     }
 
+    #[inline]
     fn next(&self, now: Now) -> Hlc {
         let wall = if is_planted(Planted::CoarseClock) { Hlc::from_millis(now.wall.millis()) } else { now.wall };
         Hlc(self.last.max(self.floor).0.saturating_add(1)).max(wall)
     }
 }
 
+#[inline]
 fn latest_tolerated(now: Now) -> Hlc {
     now.wall.plus(CLOCK_SKEW_MAX)
 }
 
+#[inline]
 fn check_skew(now: Now, time: Hlc) -> Result<(), ClockError> {
     if time <= latest_tolerated(now) { Ok(()) } else { Err(ClockError::TooFarAhead) }
 }

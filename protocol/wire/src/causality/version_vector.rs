@@ -18,25 +18,30 @@ pub struct VersionVector(Bytes);
 
 impl VersionVector {
     /// Creates a version vector from encoded `entries`, which the caller has already validated.
+    #[inline]
     pub(crate) fn from_checked(entries: Bytes) -> VersionVector {
         VersionVector(entries)
     }
 
     /// True if this version vector includes the write `dot`: its entry for the dot's actor is at least the dot's time.
+    #[inline]
     pub fn covers(&self, dot: Dot) -> bool {
         EncodedVector::from_checked(&self.0).covers(dot)
     }
 
     /// The entries, ascending by actor.
+    #[inline]
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (ActorId, Hlc)> + Clone {
         EncodedVector::from_checked(&self.0).entries()
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The latest time of all entries; zero if there are none.
+    #[inline]
     pub fn latest(&self) -> Hlc {
         self.entries().map(|(_, hlc)| hlc).max().unwrap_or_default()
     }

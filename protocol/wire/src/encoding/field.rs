@@ -218,10 +218,12 @@ impl Field for bool {
 }
 
 impl Field for NonZeroU16 {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         self.get().append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<NonZeroU16, DecodeError> {
         NonZeroU16::new(reader.read(what)?).ok_or(DecodeError::BadValue { what, found: 0 })
     }
@@ -276,10 +278,12 @@ impl<A: Field, B: Field> Field for (A, B) {
 }
 
 impl Field for [u8; 32] {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<[u8; 32], DecodeError> {
         reader.array(what)
     }
@@ -301,10 +305,12 @@ impl<const N: usize> Field for [u64; N] {
 
 /// Encoded as `u32 milliseconds`, rounded up so that a short duration does not become 0.
 impl Field for Duration {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         u32::try_from(self.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX).append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<Duration, DecodeError> {
         reader.read(what).map(|millis: u32| Duration::from_millis(millis.into()))
     }
@@ -312,11 +318,13 @@ impl Field for Duration {
 
 /// Encoded as `u64 milliseconds`, rounded up; 0 means `None`.
 impl Field for Option<Duration> {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         let millis = |time: Duration| u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
         self.map_or(0, millis).append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<Option<Duration>, DecodeError> {
         reader.read(what).map(|millis: u64| (millis != 0).then(|| Duration::from_millis(millis)))
     }
@@ -350,10 +358,12 @@ impl Field for Option<Arc<str>> {
 
 /// Encoded as a `u16`; 0 means `None`.
 impl Field for Option<NonZeroU16> {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         self.map_or(0, NonZeroU16::get).append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<Option<NonZeroU16>, DecodeError> {
         reader.read(what).map(NonZeroU16::new)
     }

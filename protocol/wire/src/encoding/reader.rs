@@ -15,14 +15,17 @@ pub struct Reader {
 }
 
 impl Reader {
+    #[inline]
     pub fn new(body: Bytes) -> Reader {
         Reader { body, offset: 0 }
     }
 
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.body.len() - self.offset
     }
 
+    #[inline]
     pub fn array<const N: usize>(&mut self, what: &'static str) -> Result<[u8; N], DecodeError> {
         let rest = &self.body[self.offset..];
         let Some(bytes) = rest.first_chunk::<N>() else {
@@ -33,16 +36,19 @@ impl Reader {
     }
 
     /// Reads the next field.
+    #[inline]
     pub fn read<T: Field>(&mut self, what: &'static str) -> Result<T, DecodeError> {
         T::read(self, what)
     }
 
     /// Reads a `u32` length or count.
+    #[inline]
     pub fn length(&mut self, what: &'static str) -> Result<usize, DecodeError> {
         self.read(what).map(|length: u32| length as usize)
     }
 
     /// Reads `length` bytes, as a slice of the body.
+    #[inline]
     pub fn bytes(&mut self, length: usize, what: &'static str) -> Result<Bytes, DecodeError> {
         if length > self.remaining() {
             return Err(DecodeError::Truncated { what, offset: self.offset });
@@ -54,6 +60,7 @@ impl Reader {
 
     /// Reads a byte string that is prefixed with its `u32` length. Returns a slice of the message body, without
     /// copying.
+    #[inline]
     pub fn run(&mut self, what: &'static str) -> Result<Bytes, DecodeError> {
         let length = self.length(what)?;
         self.bytes(length, what)
@@ -74,6 +81,7 @@ impl Reader {
     }
 
     /// Skips `length` bytes, which must be zero.
+    #[inline]
     pub fn zeros(&mut self, length: usize, what: &'static str) -> Result<(), DecodeError> {
         for _ in 0..length {
             let found: u8 = self.read(what)?;
@@ -105,6 +113,7 @@ impl Reader {
     }
 
     /// Checks that the whole body was read.
+    #[inline]
     pub fn finish(self) -> Result<(), DecodeError> {
         match self.remaining() {
             0 => Ok(()),

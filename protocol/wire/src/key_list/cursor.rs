@@ -29,28 +29,33 @@ impl KeyCursor {
     }
 
     /// True if this cursor, taken from an answer, means that there are no more keys.
+    #[inline]
     pub fn is_end(self) -> bool {
         self == KeyCursor::START
     }
 
     /// The first token at or after the cursor.
+    #[inline]
     pub fn token(self) -> Token {
         Token(u128::from(self.0) << CUT_BITS)
     }
 
     /// Returns the cursor position of `token`. Tokens with the same top 63 bits share a position.
+    #[inline]
     pub fn at(token: Token) -> KeyCursor {
         KeyCursor((token.0 >> CUT_BITS) as u64)
     }
 
     /// Returns the cursor that resumes a key listing after `token`. A cursor holds only a token's top 63 bits, so it
     /// also skips all tokens that share them. Returns the end-of-listing cursor if no later token exists.
+    #[inline]
     pub fn behind(token: Token) -> KeyCursor {
         KeyCursor((KeyCursor::at(token).0 + 1) & (u64::MAX >> 1))
     }
 }
 
 /// True if the two tokens have different cursor positions, so that a page can end between their keys.
+#[inline]
 pub fn are_apart(first: Token, second: Token) -> bool {
     first.0 >> CUT_BITS != second.0 >> CUT_BITS
 }

@@ -115,6 +115,7 @@ impl Header {
     ///
     /// # Errors
     /// The opcode is unknown, or a flag is set. Version 1 defines no flags.
+    #[inline]
     pub fn known_opcode(&self) -> Result<Opcode, DecodeError> {
         if self.flags != 0 {
             return Err(DecodeError::BadValue { what: "flags", found: u64::from(self.flags) });
@@ -137,6 +138,7 @@ pub struct FrameStart {
 }
 
 /// Appends a header to `out`. The caller appends the body and then calls [`FrameStart::finish`].
+#[inline]
 pub fn begin_frame(out: &mut Vec<u8>, opcode: Opcode, request_id: u32) -> FrameStart {
     let at = out.len();
     let mut head = [0; HEADER_BYTES];
@@ -157,11 +159,13 @@ pub fn append_frame(opcode: Opcode, request_id: u32, body: &impl Field, out: &mu
 
 impl FrameStart {
     /// Returns the number of body bytes appended to the frame so far.
+    #[inline]
     pub fn body_bytes(&self, out: &[u8]) -> usize {
         out.len() - self.at - HEADER_BYTES
     }
 
     /// Fills in length and checksum. The frame ends at the end of `out`.
+    #[inline]
     pub fn finish(self, out: &mut [u8]) {
         self.finish_with(out, checksum);
     }
@@ -178,6 +182,7 @@ impl FrameStart {
         });
     }
 
+    #[inline]
     fn finish_with(self, out: &mut [u8], checksum: impl FnOnce(&[u8]) -> u32) {
         let body_bytes = self.body_bytes(out);
         let whole = &mut out[self.at..];

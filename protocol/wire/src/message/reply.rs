@@ -105,6 +105,7 @@ pub enum DataReply {
 
 impl DataReply {
     /// The object of the reply, and the low 32 bits of the key's token.
+    #[inline]
     pub fn object(&self) -> Option<(&EncodedObject, u32)> {
         match self {
             DataReply::Found { object, token_low, .. }
@@ -180,10 +181,12 @@ numbered! {
 
 /// Encoded as the `u16` code of the refusal; 0 means `Ok`.
 impl Field for Result<(), Refusal> {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         self.err().map_or(0, |refusal| refusal as u16).append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<Result<(), Refusal>, DecodeError> {
         match reader.read(what)? {
             0 => Ok(Ok(())),

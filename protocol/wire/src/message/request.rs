@@ -181,6 +181,7 @@ pub enum Action {
 
 impl Change {
     /// The total size in bytes of the change's context, expected value and new value.
+    #[inline]
     pub fn payload_bytes(&self) -> usize {
         let expected = if let Condition::Value(value) = &self.condition { value.len() } else { 0 };
         let value = if let Action::Put(value) = &self.action { value.len() } else { 0 };
@@ -189,6 +190,7 @@ impl Change {
 }
 
 impl DataRequest {
+    #[inline]
     pub fn key(&self) -> &ObjectKey {
         match self {
             DataRequest::Get { key, .. }
@@ -202,6 +204,7 @@ impl DataRequest {
     }
 
     /// The total size in bytes of the request's context and value.
+    #[inline]
     pub fn payload_bytes(&self) -> usize {
         match self {
             DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => 0,
@@ -213,6 +216,7 @@ impl DataRequest {
     }
 
     /// True if the request may make its keyspace larger.
+    #[inline]
     pub fn may_add(&self) -> bool {
         match self {
             DataRequest::Get { .. }
@@ -225,6 +229,7 @@ impl DataRequest {
         }
     }
 
+    #[inline]
     pub fn options(&self) -> &RequestOptions {
         match self {
             DataRequest::Get { options, .. }
@@ -237,6 +242,7 @@ impl DataRequest {
         }
     }
 
+    #[inline]
     pub fn options_mut(&mut self) -> &mut RequestOptions {
         match self {
             DataRequest::Get { options, .. }

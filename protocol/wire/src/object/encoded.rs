@@ -84,6 +84,7 @@ pub enum ObjectTooLarge {
 impl EncodedObject {
     /// Validates `bytes` as an encoded object (sort order, lengths, limits, version vector coverage), and wraps them
     /// without a copy.
+    #[inline]
     pub fn decode(bytes: Bytes) -> Result<EncodedObject, ObjectDecodeError> {
         EncodedObject::check(&bytes)?;
         Ok(EncodedObject(bytes))
@@ -91,6 +92,7 @@ impl EncodedObject {
 
     /// Validates `bytes` as an encoded object: sort order, lengths, size limits, and that the version vector covers
     /// every sibling.
+    #[inline]
     pub fn check(bytes: &Bytes) -> Result<(), ObjectDecodeError> {
         match bytes.first() {
             Some(&record::LAYOUT) => RegisterRecord::check(bytes),
@@ -105,6 +107,7 @@ impl EncodedObject {
     }
 
     /// Wraps an encoded register.
+    #[inline]
     pub(crate) fn from_register(bytes: Bytes) -> EncodedObject {
         EncodedObject(bytes)
     }
@@ -115,6 +118,7 @@ impl EncodedObject {
     }
 
     /// The object's digest: XXH3-64 of its encoded bytes.
+    #[inline]
     pub fn digest(&self) -> u64 {
         xxhash_rust::xxh3::xxh3_64(&self.0)
     }
@@ -137,6 +141,7 @@ impl EncodedObject {
     }
 
     /// True if all versions are tombstones. An expired value does not count as a tombstone here.
+    #[inline]
     pub fn is_deleted(&self) -> bool {
         self.siblings().all(|sibling| sibling.kind.value().is_none())
     }
@@ -149,6 +154,7 @@ impl EncodedObject {
     }
 
     /// The time from which the deleted or expired object can be purged; see [`purge_at`].
+    #[inline]
     pub fn purge_at(&self) -> Option<Hlc> {
         purge_at(&self.0)
     }
@@ -190,6 +196,7 @@ impl EncodedObject {
     }
 
     /// The object's version vector: the writes that it has seen.
+    #[inline]
     pub fn seen(&self) -> VersionVector {
         VersionVector::from_checked(self.0.slice(vector_place(&self.0)))
     }
@@ -206,6 +213,7 @@ impl EncodedObject {
     /// Checks that the object is small enough to be stored and sent. The result of a put always is. The result of a
     /// merge must be checked before it is stored: versions that replicas accepted separately may together exceed the
     /// limits, and the merge itself does not check them.
+    #[inline]
     pub fn check_limits(&self) -> Result<(), ObjectTooLarge> {
         let counts = self.counts();
         if SIBLINGS_STORED_MAX < counts.siblings {
@@ -229,10 +237,12 @@ impl EncodedObject {
 }
 
 impl Field for EncodedObject {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         self.bytes().append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<EncodedObject, DecodeError> {
         Ok(EncodedObject::decode(reader.run(what)?)?)
     }

@@ -15,6 +15,7 @@ fields!(KeyedObject: key, object);
 
 impl KeyedObject {
     /// The combined size of key and object, in bytes.
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.key.routed().len() + self.object.bytes().len()
     }

@@ -116,12 +116,14 @@ impl Version {
 }
 
 impl RegisterRecord {
+    #[inline]
     pub fn has_expired(&self, now: Hlc) -> bool {
         self.expires_at.is_some_and(|expiry| expiry <= now) && !is_planted(Planted::ExpiredIsServed)
     }
 
     /// Deletes the value if it has expired by `now`. The coordinator includes this deletion in the record that it
     /// proposes. Once the replicas agree on that record, the value is gone even for nodes whose clocks are behind.
+    #[inline]
     pub fn expire(&mut self, now: Hlc) {
         if self.has_expired(now) {
             (self.value, self.expires_at, self.written) = (None, None, Ballot::default());
@@ -228,6 +230,7 @@ impl RegisterRecord {
     /// Returns `None` if the offered value is newer, but its ballot is lower than this replica has promised. Taking the
     /// value would break the promise, so the replicas must run a new Paxos round instead. The check is skipped if
     /// `votes` is false, which means that this replica does not vote in Paxos rounds.
+    #[inline]
     pub fn meet(&self, offered: &RegisterRecord, votes: bool) -> Option<RegisterRecord> {
         let promised = self.promised.max(offered.promised);
         let newer = if self.accepted < offered.accepted { offered } else { self };
@@ -278,6 +281,7 @@ impl RegisterRecord {
     }
 
     /// Decodes the register in the bytes of an object; `None` if it holds none.
+    #[inline]
     pub(crate) fn of_bytes(object: &Bytes) -> Option<RegisterRecord> {
         if object.first() != Some(&LAYOUT) {
             return None;
@@ -326,6 +330,7 @@ impl RegisterRecord {
 
     /// Returns the register's version for a client. It consists of the ballot that last changed the value, and the last
     /// accepted ballot.
+    #[inline]
     pub(crate) fn version(&self) -> Version {
         Version { written: self.written, seen: self.accepted }
     }

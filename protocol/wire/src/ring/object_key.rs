@@ -43,6 +43,7 @@ impl<'a> KeyRef<'a> {
     }
 
     /// Copies the borrowed key into an owned `ObjectKey`.
+    #[inline]
     pub fn to_owned(self) -> ObjectKey {
         ObjectKey { token: self.token, routed: Bytes::copy_from_slice(self.routed) }
     }
@@ -66,6 +67,7 @@ pub struct ObjectKey {
 impl ObjectKey {
     /// Accepts `u16-LE keyspace length | keyspace | key` without a copy. `None` if the length is invalid, or if
     /// keyspace or key is empty or too long.
+    #[inline]
     pub fn from_routed(routed: Bytes) -> Option<ObjectKey> {
         is_routed(&routed).then(|| ObjectKey { token: Token::of_routed(&routed), routed })
     }
@@ -96,11 +98,13 @@ impl ObjectKey {
     }
 
     /// Copies the key into `arena`, so that it does not keep a larger buffer alive.
+    #[inline]
     pub fn copied_to(&self, arena: &mut BytesMut) -> ObjectKey {
         self.borrowed().copied_to(arena)
     }
 
     /// Copies the key into its own allocation, so that a long-running operation does not keep a larger buffer alive.
+    #[inline]
     pub fn copied(&self) -> ObjectKey {
         ObjectKey { token: self.token, routed: Bytes::copy_from_slice(&self.routed) }
     }
@@ -160,10 +164,12 @@ fn append_routed(keyspace: &[u8], key: &[u8], out: &mut BytesMut) {
 }
 
 impl Field for ObjectKey {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         self.routed.append(out);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, _: &'static str) -> Result<ObjectKey, DecodeError> {
         let routed = reader.run("routed key")?;
         let found = routed.len() as u64;

@@ -50,6 +50,7 @@ impl PreferenceLists {
         &self.nodes[vnode * self.length..][..self.length]
     }
 
+    #[inline]
     pub(super) fn length(&self) -> usize {
         self.length
     }

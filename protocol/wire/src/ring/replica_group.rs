@@ -23,6 +23,7 @@ fields!(ReplicaGroup: vnode, copies);
 
 impl Copies {
     /// A replica count that is the same in the current and the next ring.
+    #[inline]
     pub const fn steady(copies: u8) -> Copies {
         Copies { ring: copies, next: copies }
     }

@@ -13,17 +13,20 @@ impl Token {
     pub const MAX: Token = Token(u128::MAX);
 
     /// The token of a key in routed form (`u16-LE keyspace length | keyspace | key`).
+    #[inline]
     pub fn of_routed(routed: &[u8]) -> Token {
         Token(xxhash_rust::xxh3::xxh3_128(routed))
     }
 
     /// The low 32 bits of the token. They are embedded in a causal context to identify the key for which that context
     /// was issued.
+    #[inline]
     pub fn low32(self) -> u32 {
         self.0 as u32
     }
 
     /// The next token, or `None` at the end of the ring.
+    #[inline]
     pub fn successor(self) -> Option<Token> {
         self.0.checked_add(1).map(Token)
     }
@@ -49,19 +52,23 @@ fields!(TokenRange: first, last);
 impl TokenRange {
     pub const ALL: TokenRange = TokenRange { first: Token::MIN, last: Token::MAX };
 
+    #[inline]
     pub const fn new(first: u128, last: u128) -> TokenRange {
         TokenRange { first: Token(first), last: Token(last) }
     }
 
+    #[inline]
     pub const fn single(token: Token) -> TokenRange {
         TokenRange { first: token, last: token }
     }
 
+    #[inline]
     pub fn contains(self, token: Token) -> bool {
         self.first <= token && token <= self.last
     }
 
     /// Returns the tokens of both ranges, or `None` if they do not overlap.
+    #[inline]
     pub fn intersection(self, other: TokenRange) -> Option<TokenRange> {
         let (first, last) = (self.first.max(other.first), self.last.min(other.last));
         (first <= last).then_some(TokenRange { first, last })

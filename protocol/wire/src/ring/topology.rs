@@ -110,19 +110,23 @@ impl Ring {
         Ring { bits, nodes, by_number, owners, lists, fingerprint }
     }
 
+    #[inline]
     pub fn bits(&self) -> VNodeBits {
         self.bits
     }
 
     /// Members, sorted by name.
+    #[inline]
     pub fn nodes(&self) -> &[RingNode] {
         &self.nodes
     }
 
+    #[inline]
     pub fn node(&self, id: NodeId) -> Option<&RingNode> {
         self.nodes.get(self.place(id)?)
     }
 
+    #[inline]
     pub fn place(&self, id: NodeId) -> Option<usize> {
         let place = self.by_number.binary_search_by_key(&id, |(number, _)| *number).ok()?;
         Some(self.by_number[place].1.into())
@@ -136,6 +140,7 @@ impl Ring {
 
     /// Returns the owner of each vnode, as an index in [`Ring::nodes`]. Passing the result to [`Ring::from_owners`]
     /// recreates the ring.
+    #[inline]
     pub fn owners(&self) -> &[u16] {
         &self.owners
     }
@@ -156,6 +161,7 @@ impl Ring {
     }
 
     /// The largest possible number of replicas: the length of a preference list.
+    #[inline]
     pub fn copies_max(&self) -> u8 {
         u8::try_from(self.lists.length()).expect("at most sixteen")
     }
@@ -176,6 +182,7 @@ impl Ring {
     }
 
     /// A hash (XXH3-64) of the ring. It is equal for rings with equal vnode bits, node names, racks and owners.
+    #[inline]
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
     }

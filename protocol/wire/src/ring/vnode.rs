@@ -28,12 +28,14 @@ newtypes!(VNode);
 
 impl VNode {
     /// The virtual nodes that this one becomes when the ring gains `split` bits.
+    #[inline]
     pub fn parts(self, split: u8) -> impl Iterator<Item = VNode> + Clone {
         (0..1 << split).map(move |part: u32| VNode(((u32::from(self.0) << split) | part) as u16))
     }
 
     /// The virtual node that this one was part of before the ring gained `split` bits.
     #[must_use]
+    #[inline]
     pub fn whole(self, split: u8) -> VNode {
         VNode(self.0 >> split)
     }
@@ -61,6 +63,7 @@ impl VNodeBits {
 
     /// The bits with which the cluster was created. Data directories and backups have these.
     #[must_use]
+    #[inline]
     pub fn unsplit(self) -> VNodeBits {
         VNodeBits { bits: self.bits - self.split, split: 0 }
     }
@@ -73,10 +76,12 @@ impl VNodeBits {
         VNodeBits { bits: first + split, split }
     }
 
+    #[inline]
     pub fn get(self) -> u8 {
         self.bits
     }
 
+    #[inline]
     pub fn split(self) -> u8 {
         self.split
     }
@@ -93,6 +98,7 @@ impl VNodeBits {
         self.shard_of(self.vnode(token), shards)
     }
 
+    #[inline]
     pub fn vnodes(self) -> impl ExactSizeIterator<Item = VNode> + Clone {
         (0..self.count()).map(|vnode| VNode(vnode as u16))
     }
@@ -116,16 +122,19 @@ impl VNodeBits {
     }
 
     /// The number of virtual nodes, 2^b.
+    #[inline]
     pub fn count(self) -> usize {
         1 << self.bits
     }
 
     /// The virtual node of a token.
+    #[inline]
     pub fn vnode(self, token: Token) -> VNode {
         VNode((token.0 >> (128 - u32::from(self.bits))) as u16)
     }
 
     /// The tokens of a virtual node.
+    #[inline]
     pub fn tokens(self, vnode: VNode) -> TokenRange {
         let first = u128::from(vnode.0) << (128 - u32::from(self.bits));
         TokenRange { first: Token(first), last: Token(first | (u128::MAX >> self.bits)) }

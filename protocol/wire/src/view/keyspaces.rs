@@ -41,6 +41,7 @@ impl Keyspaces {
     }
 
     /// The distinct replication factors while the ring does not change, in ascending order.
+    #[inline]
     pub fn factors(&self) -> &[Copies] {
         &self.factors
     }
@@ -77,6 +78,7 @@ impl<'a> IntoIterator for &'a Keyspaces {
     type Item = &'a Keyspace;
     type IntoIter = core::slice::Iter<'a, Keyspace>;
 
+    #[inline]
     fn into_iter(self) -> Self::IntoIter {
         self.all.iter()
     }

@@ -66,6 +66,7 @@ pub struct WatchedAnswer {
 
 impl Notification {
     /// Returns the memory, in bytes, that one notification for `key` takes in the client of a change feed.
+    #[inline]
     pub fn cost(key: &[u8]) -> usize {
         FEED_NOTIFICATION_BYTES + key.len()
     }

@@ -105,6 +105,7 @@ impl FeedSelection {
         Some(TokenRange { first: Token(first), last: Token(last) })
     }
 
+    #[inline]
     pub fn contains(&self, key: &ObjectKey) -> bool {
         self.tokens.contains(key.token()) && key.keyspace() == self.keyspace && key.key().starts_with(&self.prefix)
     }
