@@ -112,8 +112,12 @@ mod tests {
         let (from, target) = (peer(1), peer(0));
         let stamp = Stamp { epoch: view.epoch, ..Stamp::default() };
         view.me = from.node;
-        let mut hello =
-            hello(PeerGreeting { stamp, from, shards: shards(1), life: 1, client_addr: None }, target, &view, "ours");
+        let mut hello = hello(
+            PeerGreeting { stamp, from, shards: shards(1), life: 1, client_addr: None, features: Default::default() },
+            target,
+            &view,
+            "ours",
+        );
         change(&mut hello);
         view.me = target.node;
         assert_eq!(judge(&hello, &proved(None), false, &view, "ours").map_err(|reject| reject.reason), expected);
@@ -144,7 +148,14 @@ mod tests {
         let nodes = view.ring.nodes().iter().cloned().map(|node| RingNode { key: Some(NodeKey([1; 32])), ..node });
         view.ring = Ring::lay_out(VNodeBits::DEFAULT, nodes.collect()).expect("a ring");
         let [target, from] = [0, 1].map(|place| PeerShard { node: view.ring.nodes()[place].id, shard: ShardIndex(0) });
-        let greeting = PeerGreeting { stamp: Stamp::default(), from, shards: shards(1), life: 1, client_addr: None };
+        let greeting = PeerGreeting {
+            stamp: Stamp::default(),
+            from,
+            shards: shards(1),
+            life: 1,
+            client_addr: None,
+            features: Default::default(),
+        };
         let hello = hello(greeting, target, &view, "ours");
         view.me = target.node;
         let judge = |credentials: &PeerCredentials, needs_cluster_key, access: Access| {

@@ -32,7 +32,7 @@ use crate::slab::Slab;
 use crate::ticket::Ticket;
 use crate::view::ClusterView;
 use crate::wire::peer::{PeerMessage, Stamp};
-use crate::wire::{PeerGreeting, PeerVersion};
+use crate::wire::{PeerAbilities, PeerGreeting, PeerVersion};
 use attention::Attention;
 pub use dial_failure::DialFailure;
 use link::Link;
@@ -128,8 +128,8 @@ struct Node {
     life: Option<u64>,
     clock: RemoteClock,
     client_addr: Option<Arc<str>>,
-    /// The protocol version of the latest link to the node.
-    version: Option<PeerVersion>,
+    /// The protocol version of the latest link to the node, and the features that the node has named on it.
+    abilities: Option<PeerAbilities>,
     /// True if the node has refused a dial without TLS; see [`Links::has_refused_plain`].
     has_refused: bool,
 }
@@ -169,7 +169,7 @@ impl Links {
                 life: None,
                 clock: RemoteClock::default(),
                 client_addr: None,
-                version: None,
+                abilities: None,
                 has_refused: false,
             };
             self.nodes.entry(node.id).or_insert(unknown);

@@ -1,9 +1,12 @@
-//! The features of a cluster that older versions of rondo cannot read in its topology.
+//! The features of a cluster that not all versions of rondo have, and what each needs of a member: the table `FEATURES`.
 //!
-//! No member is older than the features in use. Three rules keep this true, also if a node joins while a feature is
+//! A node states its [`PeerAbilities`] in each handshake: its peer version, and the features that it names. A named
+//! feature needs no new peer version.
+//!
+//! No member lacks a feature that is in use. Three rules keep this true, also if a node joins while a feature is
 //! turned on:
 //!
-//! 1. A member refuses a join request, and a link, if the other node is too old for the latest topology.
+//! 1. A member refuses a join request, and a link, if the other node lacks a feature of the latest topology.
 //! 2. A pending join is dropped when a topology with newer features is decided. The node asks again, and rule 1 applies.
 //! 3. A change that turns a feature on names the members whose versions were checked
 //!    ([`TopologyChange::Checked`](super::TopologyChange::Checked)). It fails if another one has joined since.
@@ -11,46 +14,91 @@
 //! The topology does not record the members' versions, because released versions could not read that either. TLS keys
 //! and users need no rule here: a node without a key is refused as soon as the members have keys.
 
-use super::{BackupSchedule, CompressedKeyspace, Member, Topology};
-use crate::access::Access;
+use super::Topology;
 use crate::planted::{Planted, is_planted};
-use crate::ring::VNodeBits;
-use crate::view::ClusterView;
-use crate::wire::{PeerReject, PeerVersion, RejectReason};
+use crate::wire::{NamedFeatures, PeerAbilities, PeerReject, PeerVersion, RejectReason};
 
-/// The features in use that not all released versions know.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct UsedFeatures {
-    has_backups: bool,
-    has_compression: bool,
-    has_quotas: bool,
-    is_split: bool,
-    has_site: bool,
+/// A part of the topology that all members must understand before it is used.
+struct Feature {
+    /// Completes "this cluster uses …".
+    name: &'static str,
+    /// The first release that has the feature.
+    release: &'static str,
+    /// The lowest peer version of a node that has the feature.
+    version: PeerVersion,
+    /// The bit that a node must also name, if the version does not imply the feature.
+    named: NamedFeatures,
+    is_used: fn(&Topology) -> bool,
 }
 
+/// All features, oldest first. docs/spec/wire.md, "Features", lists the same.
+const FEATURES: &[Feature] = &[
+    Feature {
+        name: "a backup schedule",
+        release: "0.2.0",
+        version: PeerVersion::Four,
+        named: NamedFeatures::NONE,
+        is_used: |topology| topology.backups.is_some(),
+    },
+    Feature {
+        name: "compression",
+        release: "0.3.0",
+        version: PeerVersion::Five,
+        named: NamedFeatures::NONE,
+        is_used: |topology| !topology.compressed.is_empty(),
+    },
+    Feature {
+        name: "quotas or suspensions",
+        release: "0.3.0",
+        version: PeerVersion::Five,
+        named: NamedFeatures::NONE,
+        is_used: |topology| !topology.quotas.is_empty(),
+    },
+    Feature {
+        name: "split virtual nodes",
+        release: "0.4.0",
+        version: PeerVersion::Six,
+        named: NamedFeatures::NONE,
+        is_used: |topology| 0 < topology.vnode_bits.split(),
+    },
+    Feature {
+        name: "a standby",
+        release: "0.4.0",
+        version: PeerVersion::Six,
+        named: NamedFeatures::NONE,
+        is_used: |topology| topology.site.is_used(),
+    },
+];
+
+const _: () = assert!(FEATURES.len() <= u64::BITS as usize);
+
+/// The features that a topology uses: a bit for each row of the table. It is never encoded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct UsedFeatures(u64);
+
 impl UsedFeatures {
-    /// The features that a view shows, which excludes the backup schedule.
-    pub fn of_view(view: &ClusterView) -> UsedFeatures {
-        let (has_compression, has_quotas) = (!view.compressed.is_empty(), !view.quotas.is_empty());
-        let (is_split, has_site) = (0 < view.ring.bits().split(), view.site.is_used());
-        UsedFeatures { has_backups: false, has_compression, has_quotas, is_split, has_site }
+    /// The features that this build names in its handshakes.
+    pub fn offered() -> NamedFeatures {
+        UsedFeatures(u64::MAX).named()
     }
 
     /// The peer version of the oldest release that knows all these features.
     pub fn version_needed(self) -> PeerVersion {
-        self.used().map(|(version, ..)| version).max().unwrap_or(PeerVersion::LOWEST)
+        self.rows().map(|feature| feature.version).max().unwrap_or(PeerVersion::LOWEST)
     }
 
-    /// Checks that the node `name`, whose highest peer version is `version`, knows all these features.
+    /// Those of the features that a node must name.
+    pub fn named(self) -> NamedFeatures {
+        self.rows().fold(NamedFeatures::NONE, |all, feature| all.and(feature.named))
+    }
+
+    /// Checks that the node `name` has all these features.
     ///
     /// # Errors
     /// The refusal names the features that the node lacks, and the release that has them.
-    pub fn check(self, name: &str, version: PeerVersion) -> Result<(), PeerReject> {
-        let lacking: Vec<_> = self.used().filter(|(needed, ..)| version < *needed).collect();
-        let Some((_, release, _)) = lacking.last().filter(|_| !is_planted(Planted::OldVersionAdmitted)) else {
-            return Ok(());
-        };
-        let features = lacking.iter().map(|(.., feature)| *feature).collect::<Vec<_>>().join(" and ");
+    pub fn check(self, name: &str, abilities: PeerAbilities) -> Result<(), PeerReject> {
+        let lacking = self.lacking(abilities).filter(|_| !is_planted(Planted::OldVersionAdmitted));
+        let Some((features, release)) = lacking else { return Ok(()) };
         let message = format!(
             "this cluster uses {features}, which the version of {name} does not support: upgrade that node to rondo \
              {release} or later"
@@ -58,52 +106,45 @@ impl UsedFeatures {
         Err(PeerReject { reason: RejectReason::Version, message })
     }
 
-    /// The peer version, first release and name of each feature in use, oldest first.
-    fn used(self) -> impl Iterator<Item = (PeerVersion, &'static str, &'static str)> {
-        let features = [
-            self.has_backups.then_some((PeerVersion::Four, "0.2.0", "a backup schedule")),
-            self.has_compression.then_some((PeerVersion::Five, "0.3.0", "compression")),
-            self.has_quotas.then_some((PeerVersion::Five, "0.3.0", "quotas or suspensions")),
-            self.is_split.then_some((PeerVersion::Six, "0.4.0", "split virtual nodes")),
-            self.has_site.then_some((PeerVersion::Six, "0.4.0", "a standby")),
-        ];
-        features.into_iter().flatten()
+    /// The names of the features that a node lacks, and the first release that has them all. `None` if it lacks none.
+    fn lacking(self, abilities: PeerAbilities) -> Option<(String, &'static str)> {
+        let is_lacking =
+            |feature: &&Feature| abilities.version < feature.version || !abilities.features.has_all(feature.named);
+        let lacking: Vec<&Feature> = self.rows().filter(is_lacking).collect();
+        let names: Vec<&str> = lacking.iter().map(|feature| feature.name).collect();
+        Some((names.join(" and "), lacking.last()?.release))
+    }
+
+    fn rows(self) -> impl Iterator<Item = &'static Feature> {
+        FEATURES.iter().enumerate().filter(move |(row, _)| self.0 & (1 << row) != 0).map(|(_, feature)| feature)
     }
 }
 
 impl Topology {
     pub fn features(&self) -> UsedFeatures {
-        let (has_compression, has_quotas) = (!self.compressed.is_empty(), !self.quotas.is_empty());
-        UsedFeatures {
-            has_backups: self.backups.is_some(),
-            has_compression,
-            has_quotas,
-            is_split: 0 < self.vnode_bits.split(),
-            has_site: self.site.is_used(),
-        }
+        let used = FEATURES.iter().enumerate().filter(|(_, feature)| (feature.is_used)(self));
+        UsedFeatures(used.fold(0, |rows, (row, _)| rows | (1 << row)))
     }
 
-    /// True if some version of rondo can read `earlier`, but not this topology.
+    /// True if some version of rondo has the features of `earlier`, but not those of this topology.
     pub fn needs_newer_version_than(&self, earlier: &Topology) -> bool {
-        earlier.features().version_needed() < self.features().version_needed()
+        let before = earlier.features();
+        let after = self.features();
+        before.version_needed() < after.version_needed() || !before.named().has_all(after.named())
     }
+}
 
-    /// A topology without secrets for each value of [`UsedFeatures::version_needed`] up to 5, highest first. Releases up to 0.3.0
-    /// do not state their version when they ask to join, so a member finds out which of these they can read.
-    pub fn version_samples() -> [Topology; 3] {
-        let name = || "sample".to_owned();
-        let member = Member { name: name(), disk: 1, rack: name(), peer_addr: name(), weight: 1, since: 0, key: None };
-        let plain = Topology::found((1, "sample"), VNodeBits::DEFAULT, vec![member], Vec::new(), Access::default())
-            .expect("one member forms a ring");
-        let schedule = BackupSchedule {
-            to: name(),
-            every_seconds: 1,
-            offset_seconds: 0,
-            full_every_seconds: 1,
-            keep_seconds: 1,
-            since_millis: 0,
-        };
-        let compressed = vec![CompressedKeyspace { name: name(), since: 1 }];
-        [Topology { compressed, ..plain.clone() }, Topology { backups: Some(schedule), ..plain.clone() }, plain]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_two_features_have_the_same_bit_and_the_oldest_is_first() {
+        let mut taken = NamedFeatures::NONE;
+        for feature in FEATURES.iter().filter(|feature| feature.named != NamedFeatures::NONE) {
+            assert!(!taken.has_all(feature.named) && PeerVersion::Seven <= feature.version, "{}", feature.name);
+            taken = taken.and(feature.named);
+        }
+        assert!(FEATURES.is_sorted_by_key(|feature| feature.version));
     }
 }

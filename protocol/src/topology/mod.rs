@@ -16,6 +16,7 @@ mod growth;
 mod mirror;
 mod quotas;
 mod readmission;
+mod samples;
 pub mod site;
 mod site_changes;
 mod space;
@@ -320,6 +321,7 @@ impl Topology {
             access,
             compressed,
             quotas,
+            features: self.features(),
             writable_from: self.site.writable_from(),
             is_copying: self.site.is_copying(),
             site: Arc::new(self.site.clone()),

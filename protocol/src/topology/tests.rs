@@ -17,7 +17,9 @@ use crate::standby::{RingCoverage, StandbyCursor};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 use crate::wire::request::{Level, QuorumKind};
-use crate::wire::{Frame, Header, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame};
+use crate::wire::{
+    Frame, Header, NamedFeatures, PeerAbilities, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame,
+};
 
 fn member(number: usize) -> Member {
     let name = format!("n{number}");
@@ -352,17 +354,25 @@ fn a_feature_is_not_turned_on_if_a_member_or_a_disk_has_joined_since_the_check()
 fn a_version_is_refused_with_the_features_that_it_lacks() {
     use PeerVersion::{Five, Four, One, Three};
     let all = features().iter().fold(with_carts(), |topology, change| topology.amended(change).expect("valid"));
-    let refusal = |version| all.features().check("n4", version).err().map(|reject| reject.message);
+    let refusal =
+        |version| all.features().check("n4", PeerAbilities::of_version(version)).err().map(|reject| reject.message);
     assert_eq!(refusal(Five), None);
     assert!(refusal(Four).is_some_and(|said| said.contains("uses compression and quotas") && said.contains("0.3.0")));
     assert!(refusal(Three).is_some_and(|said| said.contains("uses a backup schedule and") && said.contains("0.3.0")));
-    assert_eq!(with_carts().features().check("n4", One), Ok(()));
+    assert_eq!(with_carts().features().check("n4", PeerAbilities::of_version(One)), Ok(()));
     assert_eq!(Topology::version_samples().map(|sample| sample.features().version_needed()), [Five, Four, One]);
 }
 
 #[test]
 fn a_join_request_states_its_version_outside_the_body_that_releases_know() {
-    let request = |version| PeerJoin { cluster: "c".to_owned(), cluster_id: 0, former: 0, member: member(4), version };
+    let request = |version| PeerJoin {
+        cluster: "c".to_owned(),
+        cluster_id: 0,
+        former: 0,
+        member: member(4),
+        version,
+        features: NamedFeatures::NONE,
+    };
     let [unstated, stated] = [None, Some(PeerVersion::HIGHEST)].map(|version| {
         let mut bytes = Vec::new();
         request(version).encode(&mut bytes);
@@ -371,7 +381,7 @@ fn a_join_request_states_its_version_outside_the_body_that_releases_know() {
         (header, body)
     });
     assert_eq!(unstated.1, stated.1);
-    let later = decode_peer(PeerVersion::LOWEST, Header { request_id: 999, ..stated.0 }, stated.1);
+    let later = decode_peer(PeerVersion::LOWEST, Header { request_id: 99, ..stated.0 }, stated.1);
     assert_eq!(later, Ok(PeerFrame::Join(request(Some(PeerVersion::HIGHEST)))));
 }
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::peer::{PeerMessage, Stamp};
 use super::{
-    DecodeError, Header, Opcode, PeerAdmitted, PeerHello, PeerJoin, PeerProof, PeerReject, PeerVersion, PeerWelcome,
-    begin_frame,
+    DecodeError, Header, NamedFeatures, Opcode, PeerAdmitted, PeerHello, PeerJoin, PeerProof, PeerReject, PeerVersion,
+    PeerWelcome, begin_frame,
 };
 use crate::deadline::{Deadline, RemoteClock};
 use crate::encoding::{Field, Reader, read_body};
@@ -45,13 +45,22 @@ pub enum PeerFrame {
 /// # Errors
 /// The body is invalid, or peers do not send this opcode in this version.
 pub fn decode_peer(version: PeerVersion, header: Header, body: Bytes) -> Result<PeerFrame, DecodeError> {
+    let features = NamedFeatures::of_request_id(header.request_id);
     match header.known_opcode()? {
-        Opcode::PeerHello => read_body(body, "hello").map(PeerFrame::Hello),
-        Opcode::PeerWelcome => read_body(body, "welcome").map(PeerFrame::Welcome),
+        Opcode::PeerHello => {
+            let mut hello: PeerHello = read_body(body, "hello")?;
+            hello.greeting.features = features;
+            Ok(PeerFrame::Hello(hello))
+        }
+        Opcode::PeerWelcome => {
+            let mut welcome: PeerWelcome = read_body(body, "welcome")?;
+            welcome.greeting.features = features;
+            Ok(PeerFrame::Welcome(welcome))
+        }
         Opcode::PeerReject => read_body(body, "reject").map(PeerFrame::Reject),
         Opcode::PeerJoin => {
-            let version = PeerVersion::common(0, u8::try_from(header.request_id).unwrap_or(u8::MAX));
-            read_body(body, "join").map(|join| PeerFrame::Join(PeerJoin { version, ..join }))
+            let version = PeerVersion::common(0, header.request_id as u8);
+            read_body(body, "join").map(|join| PeerFrame::Join(PeerJoin { version, features, ..join }))
         }
         Opcode::PeerAdmitted => read_body(body, "topology").map(PeerFrame::Admitted),
         Opcode::PeerProof => read_body(body, "proof").map(PeerFrame::Proof),

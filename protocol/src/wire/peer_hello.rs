@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::frame::append_frame;
 use super::peer::Stamp;
-use super::{Opcode, PeerVersion};
+use super::{NamedFeatures, Opcode, PeerVersion};
 use crate::encoding::{fields, numbered};
 pub use crate::limits::PEER_HELLO_BODY_BYTES_MAX;
 use crate::node::PeerShard;
@@ -26,6 +26,7 @@ pub struct PeerGreeting {
     pub life: u64,
     /// The address at which clients reach the sender; `None` if it is not configured.
     pub client_addr: Option<Arc<str>>,
+    pub features: NamedFeatures,
 }
 
 /// The first message of the node that opens a link.
@@ -64,9 +65,10 @@ pub struct PeerJoin {
     /// does not ask to join. It only asks whether it is still a member.
     pub former: u64,
     pub member: Member,
-    /// The highest peer version of the node; `None` for releases up to 0.3.0. It is sent as the frame's request ID,
-    /// which these releases ignore, because they refuse a longer body.
+    /// The highest peer version of the node; `None` for releases up to 0.3.0. It is the low byte of the frame's
+    /// request ID, which these releases ignore, because they refuse a longer body.
     pub version: Option<PeerVersion>,
+    pub features: NamedFeatures,
 }
 
 /// The proof that the sender knows the cluster key. The called node answers a valid proof with its own.
@@ -113,11 +115,11 @@ pub struct PeerReject {
     pub message: String,
 }
 
-fields!(PeerGreeting: stamp, from, shards, life, client_addr);
+fields!(PeerGreeting: stamp, from, shards, life, client_addr; features);
 fields!(PeerHello: version_min, version_max, cluster_id, cluster, name, rack, greeting, target);
 fields!(PeerWelcome: version, greeting);
 fields!(PeerReject: reason, message);
-fields!(PeerJoin: cluster, cluster_id, former, member; version);
+fields!(PeerJoin: cluster, cluster_id, former, member; version, features);
 fields!(PeerAdmitted: topology);
 fields!(PeerProof: proof);
 
@@ -133,10 +135,23 @@ macro_rules! frames {
     )*};
 }
 
-frames!(PeerHello, PeerWelcome, PeerReject, PeerAdmitted, PeerProof);
+frames!(PeerReject, PeerAdmitted, PeerProof);
+
+impl PeerHello {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        append_frame(Opcode::PeerHello, self.greeting.features.to_request_id(), self, out);
+    }
+}
+
+impl PeerWelcome {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        append_frame(Opcode::PeerWelcome, self.greeting.features.to_request_id(), self, out);
+    }
+}
 
 impl PeerJoin {
     pub fn encode(&self, out: &mut Vec<u8>) {
-        append_frame(Opcode::PeerJoin, self.version.map_or(0, |version| version as u32), self, out);
+        let version = self.version.map_or(0, |version| version as u32);
+        append_frame(Opcode::PeerJoin, self.features.to_request_id() | version, self, out);
     }
 }

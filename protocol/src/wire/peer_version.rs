@@ -1,4 +1,4 @@
-//! The versions of the protocol between nodes.
+//! The versions of the protocol between nodes, and the features that a node names beside its version.
 
 use crate::encoding::numbered;
 
@@ -19,9 +19,24 @@ numbered! {
         Five = 5,
         /// Adds the notice of a stop, fills that end with cursors, and topologies with split virtual nodes.
         Six = 6,
-        /// Adds the status of a scan for repair, a requested size and a preview for its answers, and the echo in heartbeats.
+        /// Adds the status of a scan for repair, a requested size and a preview for its answers, the echo in heartbeats,
+        /// and named features.
         Seven = 7,
     }
+}
+
+/// The features that a node names in its handshakes, a bit for each. `topology/features.rs` assigns the bits. Releases up
+/// to 0.4.0 name none.
+///
+/// They are sent in the upper 24 bits of the frame's request ID, because these releases refuse a longer body.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct NamedFeatures(u32);
+
+/// What a node has stated in a handshake.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeerAbilities {
+    pub version: PeerVersion,
+    pub features: NamedFeatures,
 }
 
 impl PeerVersion {
@@ -33,5 +48,42 @@ impl PeerVersion {
     pub fn common(lowest: u8, highest: u8) -> Option<PeerVersion> {
         let version = PeerVersion::from_number(highest.min(PeerVersion::HIGHEST as u8))?;
         (lowest <= version as u8).then_some(version)
+    }
+}
+
+impl NamedFeatures {
+    pub const NONE: NamedFeatures = NamedFeatures(0);
+    /// The low bits of a request ID, in which a join request states its version.
+    const VERSION_BITS: u32 = u8::BITS;
+
+    /// The feature with this bit, from 0 to 23.
+    pub const fn bit(bit: u32) -> NamedFeatures {
+        assert!(bit < u32::BITS - NamedFeatures::VERSION_BITS);
+        NamedFeatures(1 << bit)
+    }
+
+    /// The union of the two sets.
+    #[must_use]
+    pub fn and(self, other: NamedFeatures) -> NamedFeatures {
+        NamedFeatures(self.0 | other.0)
+    }
+
+    pub fn has_all(self, other: NamedFeatures) -> bool {
+        self.and(other) == self
+    }
+
+    pub(super) fn to_request_id(self) -> u32 {
+        self.0 << NamedFeatures::VERSION_BITS
+    }
+
+    pub(super) fn of_request_id(request_id: u32) -> NamedFeatures {
+        NamedFeatures(request_id >> NamedFeatures::VERSION_BITS)
+    }
+}
+
+impl PeerAbilities {
+    /// The abilities of a node that names no features.
+    pub fn of_version(version: PeerVersion) -> PeerAbilities {
+        PeerAbilities { version, features: NamedFeatures::NONE }
     }
 }

@@ -550,6 +550,7 @@ fn greeting(node: &str, shard: u16) -> PeerGreeting {
         shards: NonZeroU16::new(2).expect("two"),
         life: 0x0123_4567_89ab_cdef,
         client_addr: Some("127.0.0.1:7600".into()),
+        features: Default::default(),
     }
 }
 
@@ -561,7 +562,14 @@ pub fn peer_samples() -> Vec<Sample> {
     let welcome = PeerWelcome { version: PeerVersion::One, greeting: greeting("n2", 0) };
     let reject = PeerReject { reason: RejectReason::WrongTarget, message: "this is n2".to_owned() };
     let member = agreed().members[1].clone();
-    let join = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 1, former: 0, member, version: None };
+    let join = PeerJoin {
+        cluster: "rondo".to_owned(),
+        cluster_id: 1,
+        former: 0,
+        member,
+        version: None,
+        features: Default::default(),
+    };
     let admitted = PeerAdmitted { topology: agreed() };
     let compressed = vec![topology::CompressedKeyspace { name: "carts".to_owned(), since: 7 }];
     let compressing = PeerAdmitted { topology: Topology { compressed, ..agreed() } };

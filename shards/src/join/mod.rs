@@ -26,8 +26,8 @@ use flume::{Receiver, Sender};
 use rondo_protocol::access::Access;
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_protocol::ring::{RingNode, VNodeBits, bits_for_even_shards};
-use rondo_protocol::topology::{CompressedKeyspace, Member, Topology};
-use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
+use rondo_protocol::topology::{CompressedKeyspace, Member, Topology, UsedFeatures};
+use rondo_protocol::wire::{PeerAbilities, PeerJoin, PeerReject, PeerVersion, RejectReason};
 use rondo_storage::{Identity, disk_number};
 
 use crate::config::NodeConfig;
@@ -79,7 +79,14 @@ pub(crate) fn enter(
     let peer_addr = config.peer_addr.clone().unwrap_or_else(|| bound.to_string());
     let cluster_id = cluster_id.unwrap_or_default();
     let (cluster, version) = (config.cluster.clone(), Some(PeerVersion::HIGHEST));
-    let request = PeerJoin { cluster, cluster_id, former: 0, member: member(peer_addr), version };
+    let request = PeerJoin {
+        cluster,
+        cluster_id,
+        former: 0,
+        member: member(peer_addr),
+        version,
+        features: UsedFeatures::offered(),
+    };
     let proof = ClusterProof::new(config.cluster_keys.as_ref());
     let newcomer = Newcomer { join: &config.join, tls: &tls, proof: &proof, request };
     thread::scope(|scope| {
@@ -242,10 +249,10 @@ fn check_founders(topology: &Topology, answers: &[(String, JoinAnswer)]) -> Resu
         return Ok(());
     }
     for (address, answer) in answers {
-        let JoinAnswer::Waits(PeerJoin { member, version, .. }) = answer else { continue };
+        let JoinAnswer::Waits(PeerJoin { member, version, features: named, .. }) = answer else { continue };
         let version = version.map_or_else(|| probe_version(address), Ok);
         let version = version.map_err(|error| format!("cannot check the version of {address}: {error}; try again"))?;
-        features.check(&member.name, version).map_err(|reject| reject.message)?;
+        features.check(&member.name, PeerAbilities { version, features: *named }).map_err(|reject| reject.message)?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@
 use std::thread;
 use std::time::Instant;
 
-use rondo_protocol::topology::{Member, Topology, TopologyChange};
+use rondo_protocol::topology::{Member, Topology, TopologyChange, UsedFeatures};
 use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
 
 use super::newcomer::{JoinAnswer, Newcomer};
@@ -41,7 +41,14 @@ pub(crate) fn rejoin_with_new_disk(
     }
     let (cluster, cluster_id) = (known.cluster.clone(), known.cluster_id);
     let proof = ClusterProof::new(config.cluster_keys.as_ref());
-    let request = PeerJoin { cluster, cluster_id, former, member: own.clone(), version: Some(PeerVersion::HIGHEST) };
+    let request = PeerJoin {
+        cluster,
+        cluster_id,
+        former,
+        member: own.clone(),
+        version: Some(PeerVersion::HIGHEST),
+        features: UsedFeatures::offered(),
+    };
     let newcomer = Newcomer { join: &join, tls, proof: &proof, request };
     let began = Instant::now();
     loop {

@@ -279,7 +279,14 @@ mod tests {
         let peer_addr = listener.local_addr().expect("it is bound").to_string();
         let (name, rack) = ("n1".to_owned(), "r1".to_owned());
         let member = Member { name, disk: 1, rack, peer_addr: peer_addr.clone(), weight: 1, since: 0, key: None };
-        let request = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 0, former: 0, member, version: None };
+        let request = PeerJoin {
+            cluster: "rondo".to_owned(),
+            cluster_id: 0,
+            former: 0,
+            member,
+            version: None,
+            features: Default::default(),
+        };
         let node = Newcomer { join: &[], tls: &tls, proof: &proof, request };
         thread::scope(|scope| {
             scope.spawn(|| {

@@ -140,7 +140,7 @@ async fn greet(
     }
     match answer {
         PeerFrame::Welcome(PeerWelcome { greeting, version }) if greeting.from.node == to.node => {
-            reactor.with(|reactor| reactor.driver.check_version(to.node, version)).map_err(DialError::Rejected)?;
+            reactor.with(|reactor| reactor.driver.check_version(&greeting, version)).map_err(DialError::Rejected)?;
             Ok((socket, (greeting, version), received))
         }
         PeerFrame::Reject(reject) => Err(DialError::Rejected(reject)),

@@ -61,7 +61,14 @@ fn shard(name: &str) -> PeerShard {
 fn greeting(epoch: u64, name: &str) -> PeerGreeting {
     let wall = Hlc::from_unix(SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970"));
     let stamp = Stamp { epoch, wall, ..Stamp::default() };
-    PeerGreeting { stamp, from: shard(name), shards: NonZeroU16::MIN, life: 1, client_addr: None }
+    PeerGreeting {
+        stamp,
+        from: shard(name),
+        shards: NonZeroU16::MIN,
+        life: 1,
+        client_addr: None,
+        features: Default::default(),
+    }
 }
 
 /// A greeting of member `name` to `a`, and a newer value for the key `kept` right behind it.
@@ -194,7 +201,15 @@ fn a_proof_of_the_cluster_key_that_is_passed_on_lets_nobody_in() {
         };
         let mut message = Vec::new();
         proof.encode(&mut message);
-        PeerJoin { cluster: "test".to_owned(), cluster_id: 0, former: 0, member, version: None }.encode(&mut message);
+        PeerJoin {
+            cluster: "test".to_owned(),
+            cluster_id: 0,
+            former: 0,
+            member,
+            version: None,
+            features: Default::default(),
+        }
+        .encode(&mut message);
         far.write_all(&message).expect("it reads");
         let answer = receive(&mut far, &mut BytesMut::new());
 

@@ -73,6 +73,7 @@ fn a_false_member_that_proves_no_key_gets_no_link() {
             shards: NonZeroU16::MIN,
             life: 1,
             client_addr: None,
+            features: Default::default(),
         },
         target: shard("a"),
     };

@@ -13,8 +13,8 @@ use crate::limits::{LINK_PAUSE_MAX, LINK_PAUSE_MIN};
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
 use crate::ticket::Ticket;
-use crate::wire::PeerGreeting;
 use crate::wire::peer::{PeerMessage, Stamp};
+use crate::wire::{PeerAbilities, PeerGreeting};
 
 impl Links {
     /// Registers an incoming connection from a peer, and returns its handle. The actions that this call appends to
@@ -102,9 +102,9 @@ impl Links {
         now: Instant,
         actions: &mut Vec<LinkAction>,
     ) -> Ticket {
-        let PeerGreeting { from: peer, shards, stamp: Stamp { clock: greeted, .. }, .. } = greeting;
+        let PeerGreeting { from: peer, shards, features, stamp: Stamp { clock: greeted, .. }, .. } = greeting;
         let waiting = self.meet(greeting, now, actions);
-        self.nodes.entry(peer.node).and_modify(|node| node.version = Some(version));
+        self.nodes.entry(peer.node).and_modify(|node| node.abilities = Some(PeerAbilities { version, features }));
         self.addresses.end_search(peer.node);
         let new = Link::new((peer, version), is_dialled_here, greeted, now, self.attention.until(now));
         let link = self.open.insert(new);

@@ -39,7 +39,12 @@ impl Links {
 
     /// The protocol version that `node` had at its latest handshake with this shard.
     pub fn last_version(&self, node: NodeId) -> Option<crate::wire::PeerVersion> {
-        self.nodes.get(&node)?.version
+        self.last_abilities(node).map(|abilities| abilities.version)
+    }
+
+    /// What `node` has stated at its latest handshake with this shard.
+    pub fn last_abilities(&self, node: NodeId) -> Option<crate::wire::PeerAbilities> {
+        self.nodes.get(&node)?.abilities
     }
 
     /// True if every shard of `node` that this shard communicates with is up. A shard is up if its link works, or if it

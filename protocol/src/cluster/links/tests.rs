@@ -58,7 +58,14 @@ impl Desk {
 
     fn greeting(&self, shard: u16, of: u16, life: u64) -> PeerGreeting {
         let stamp = Stamp { clock: self.now, ..Stamp::default() };
-        PeerGreeting { stamp, from: self.peer(shard), shards: shards(of), life, client_addr: None }
+        PeerGreeting {
+            stamp,
+            from: self.peer(shard),
+            shards: shards(of),
+            life,
+            client_addr: None,
+            features: Default::default(),
+        }
     }
 
     fn accept(&mut self, greeting: PeerGreeting) -> Ticket {

@@ -6,7 +6,7 @@ use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::{Gossip, Links, handshake};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Agreement, Member, TopologyChange};
-use rondo_protocol::wire::{PeerAdmitted, PeerJoin, PeerReject, PeerVersion, RejectReason};
+use rondo_protocol::wire::{PeerAbilities, PeerAdmitted, PeerJoin, PeerReject, PeerVersion, RejectReason};
 
 use crate::limits::HEARD_WITHIN;
 
@@ -120,7 +120,8 @@ impl JoinCheck<'_> {
         match (join.version, self.probed) {
             _ if features.version_needed() == PeerVersion::LOWEST => Ok(()),
             (Some(version), _) | (None, ProbedVersion::AtLeast(version)) => {
-                features.check(&join.member.name, version).map_err(JoinRefusal::Rejected)
+                let abilities = PeerAbilities { version, features: join.features };
+                features.check(&join.member.name, abilities).map_err(JoinRefusal::Rejected)
             }
             // A node answers probes only until it has a topology. The answer to these requests changes nothing, and the
             // handshake of the node's links checks its version.

@@ -176,10 +176,10 @@ impl Control {
         };
         let others = topology.present().filter(|member| member.id() != cx.core.view().me);
         for Member { name, .. } in others.filter(|_| amended.needs_newer_version_than(topology)) {
-            let version = cx.peers.links().last_version(NodeId::of_name(name));
-            let version =
-                version.ok_or_else(|| format!("the version of its member {name} is unknown: start that node"))?;
-            amended.features().check(name, version).map_err(|reject| reject.message)?;
+            let abilities = cx.peers.links().last_abilities(NodeId::of_name(name));
+            let abilities =
+                abilities.ok_or_else(|| format!("the version of its member {name} is unknown: start that node"))?;
+            amended.features().check(name, abilities).map_err(|reject| reject.message)?;
         }
         let disks = topology.members.iter().map(|member| member.disk).collect();
         if !self.agreement.is_busy() {

@@ -8,6 +8,7 @@ use rondo_protocol::access::{Entrance, NodeKey};
 use rondo_protocol::cluster::{KnownAddresses, Links};
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::now::Now;
+use rondo_protocol::topology::UsedFeatures;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::Stamp;
 use rondo_protocol::wire::{AdminPort, PeerGreeting};
@@ -75,7 +76,14 @@ impl Introduction {
         let Introduction { shards, life, client_addr, .. } = self;
         let from = PeerShard { node: view.me, shard: index };
         let stamp = Stamp::new(view.epoch, now);
-        PeerGreeting { stamp, from, shards: *shards, life: *life, client_addr: client_addr.clone() }
+        PeerGreeting {
+            stamp,
+            from,
+            shards: *shards,
+            life: *life,
+            client_addr: client_addr.clone(),
+            features: UsedFeatures::offered(),
+        }
     }
 
     /// See [`Shard::expected_key`](crate::Shard::expected_key).

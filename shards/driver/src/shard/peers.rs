@@ -11,10 +11,10 @@ use rondo_protocol::cluster::{Links, handshake};
 use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::topology::{Sweeps, Topology, UsedFeatures};
+use rondo_protocol::topology::{Sweeps, Topology};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
-use rondo_protocol::wire::{PeerGreeting, PeerHello, PeerReject, PeerVersion};
+use rondo_protocol::wire::{PeerAbilities, PeerGreeting, PeerHello, PeerReject, PeerVersion};
 use rondo_storage::Wound;
 
 use super::Shard;
@@ -130,15 +130,16 @@ impl Shard {
     pub fn judge(&self, hello: &PeerHello, credentials: &PeerCredentials) -> Result<PeerVersion, PeerReject> {
         let Introduction { has_cluster_key, cluster, .. } = &self.introduction;
         let version = handshake::judge(hello, credentials, *has_cluster_key, self.view(), cluster)?;
-        self.check_version(hello.greeting.from.node, version).map(|()| version)
+        self.check_version(&hello.greeting, version).map(|()| version)
     }
 
-    /// Checks that the member `node`, with which a link would have `version`, supports the features in use.
+    /// Checks that the sender of `greeting`, with which a link would have `version`, supports the features in use.
     ///
     /// # Errors
     /// Why the link is refused.
-    pub fn check_version(&self, node: NodeId, version: PeerVersion) -> Result<(), PeerReject> {
-        let features = self.decided().map_or_else(|| UsedFeatures::of_view(self.view()), Topology::features);
-        features.check(self.view().ring.node(node).map_or("?", |node| &node.name), version)
+    pub fn check_version(&self, greeting: &PeerGreeting, version: PeerVersion) -> Result<(), PeerReject> {
+        let features = self.decided().map_or(self.view().features, Topology::features);
+        let name = self.view().ring.node(greeting.from.node).map_or("?", |node| &node.name);
+        features.check(name, PeerAbilities { version, features: greeting.features })
     }
 }

@@ -261,7 +261,14 @@ impl World {
 
         let (key, of) = (cluster::node_key(1), ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) });
         let member = Member { name: "stranger".to_owned(), key: Some(key), ..cluster::member(seat, 1, 1) };
-        let join = PeerJoin { cluster: "sim".to_owned(), cluster_id: 0, former: 0, member, version: None };
+        let join = PeerJoin {
+            cluster: "sim".to_owned(),
+            cluster_id: 0,
+            former: 0,
+            member,
+            version: None,
+            features: Default::default(),
+        };
         let (me, mut answers) = (self.cluster.id(seat), Vec::new());
         self.drive(of, "stranger", |driver, now, out| {
             let needs_five =

@@ -203,7 +203,17 @@ impl World {
         let node = self.wires[end.0].nodes[end.1];
         let (from, life) = (self.shard(node), self.nodes[node].life);
         let stamp = Stamp { clock, ..Stamp::default() };
-        self.say(end, Packet::PeerGreeting(PeerGreeting { stamp, from, shards: shards(1), life, client_addr: None }));
+        self.say(
+            end,
+            Packet::PeerGreeting(PeerGreeting {
+                stamp,
+                from,
+                shards: shards(1),
+                life,
+                client_addr: None,
+                features: Default::default(),
+            }),
+        );
     }
 
     /// Sends a packet from one end to the other.
