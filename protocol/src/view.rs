@@ -6,8 +6,8 @@ use crate::coordinator::replica_set::ReplicaSet;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
-use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps, UsedFeatures};
-pub use rondo_wire::view::{ConflictPolicy, Keyspace, Keyspaces};
+use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps, TopologyOptions, UsedFeatures};
+pub use rondo_wire::view::{ConflictPolicy, Keyspace, KeyspaceOptions, Keyspaces};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -33,6 +33,7 @@ pub struct ClusterView {
     pub compressed: Vec<CompressedKeyspace>,
     pub quotas: Arc<Quotas>,
     pub site: Arc<Site>,
+    pub options: TopologyOptions,
     pub features: UsedFeatures,
     /// [`Site::writable_from`] and [`Site::is_copying`], which each request checks.
     pub writable_from: Hlc,
@@ -84,6 +85,7 @@ impl ClusterView {
             compressed,
             quotas,
             site: Arc::default(),
+            options: TopologyOptions::default(),
             features: UsedFeatures::default(),
             writable_from: Hlc(0),
             is_copying: false,

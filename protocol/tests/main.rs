@@ -9,6 +9,7 @@ mod key_listing;
 mod known_objects;
 mod laws;
 mod missed_changes;
+mod options;
 mod register_changes;
 mod register_votes;
 mod repair;

@@ -61,6 +61,7 @@ pub(crate) fn with_defaults(name: &str) -> Keyspace {
         policy: ConflictPolicy::Lww,
         ttl: None,
         ttl_max: None,
+        options: Default::default(),
     }
 }
 

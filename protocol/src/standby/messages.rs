@@ -44,7 +44,7 @@ pub struct SiteDescription {
     pub epoch: u64,
     /// The node that answers.
     pub node: NodeId,
-    /// `None` if the sender knows this epoch. It has the users, but not the login of a link.
+    /// `None` if the sender knows this epoch. It has the users, but neither options nor the login of a link.
     pub topology: Option<Box<Topology>>,
     pub nodes: Vec<TopologyNode>,
     /// How far each link with another cluster is.

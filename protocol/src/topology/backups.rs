@@ -5,6 +5,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::Quotas;
+use super::options::{keyspace_options, read_keyspace_options};
 use crate::access::Access;
 use crate::encoding::{DecodeError, Field, Reader, fields, optional};
 use crate::view::Keyspace;
@@ -30,9 +31,9 @@ pub struct ClusterSettings {
     pub keyspaces: Vec<Keyspace>,
     pub access: Access,
     pub schedule: Option<BackupSchedule>,
-    /// The names of the compressed keyspaces. They follow the other fields, if there are any, or quotas.
+    /// The names of the compressed keyspaces. They follow the other fields, if they or any later part are not empty.
     pub compressed: Vec<String>,
-    /// They come last, if there are any.
+    /// They follow in the same way. The options of the keyspaces come last, if there are any.
     pub quotas: Quotas,
 }
 
@@ -62,11 +63,15 @@ impl ClusterSettings {
         self.keyspaces.append(&mut bytes);
         self.access.append(&mut bytes);
         self.schedule.append(&mut bytes);
-        if !self.compressed.is_empty() || !self.quotas.is_empty() {
+        let options = keyspace_options(&self.keyspaces);
+        if !self.compressed.is_empty() || !self.quotas.is_empty() || !options.is_empty() {
             self.compressed.append(&mut bytes);
         }
-        if !self.quotas.is_empty() {
+        if !self.quotas.is_empty() || !options.is_empty() {
             self.quotas.append(&mut bytes);
+        }
+        if !options.is_empty() {
+            options.append(&mut bytes);
         }
         bytes
     }
@@ -82,6 +87,9 @@ impl ClusterSettings {
         }
         if reader.remaining() != 0 {
             settings.quotas = reader.read("quotas")?;
+        }
+        if reader.remaining() != 0 {
+            read_keyspace_options(&mut settings.keyspaces, &mut reader)?;
         }
         Ok(settings)
     }

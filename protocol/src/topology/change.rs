@@ -12,7 +12,7 @@ use core::time::Duration;
 
 use super::readmission::readmission_epoch;
 use super::site::{PrimaryLink, SiteChange, SiteError};
-use super::{BackupSchedule, Goal, LostDisk, Member, QuotaChange, Topology};
+use super::{BackupSchedule, Goal, LostDisk, Member, QuotaChange, Topology, TopologyOptions};
 use crate::access::{Access, AccessError, NodeKey};
 use crate::causality::Hlc;
 use crate::encoding::Field;
@@ -128,6 +128,12 @@ pub enum TopologyChange {
     },
     /// Requires that no member runs version 0.2.0 or an earlier one.
     SetQuota(QuotaChange),
+    /// Replaces the options of the cluster.
+    SetOptions {
+        /// The options at the time of the request, to detect a concurrent change.
+        known: TopologyOptions,
+        wanted: TopologyOptions,
+    },
     /// Changes the role of the cluster, or its standbys. Requires that no member runs version 0.3.0 or an earlier one.
     Site(SiteChange),
     /// Drops all keyspaces of a fenced cluster or a standby, and makes it follow `primary`.
@@ -247,6 +253,15 @@ pub enum ChangeError {
     /// The member may run a version that lacks the feature. A new request checks it.
     #[error("nothing was changed, because {name} joined while the versions of the members were checked: try again")]
     UncheckedMember { name: String },
+    /// The member has had no link to this node since this node started.
+    #[error("nothing was changed, because the version of {name} is unknown: start that node, and try again")]
+    UnknownVersion { name: String },
+    #[error(
+        "nothing was changed, because {name} does not support {features}: upgrade that node to rondo {release} or later"
+    )]
+    OldMember { name: String, features: String, release: &'static str },
+    #[error("nothing was changed, because the options of the cluster were changed concurrently: try again")]
+    OptionsChangedBefore,
     #[error(transparent)]
     Access(#[from] AccessError),
     #[error(transparent)]
@@ -344,6 +359,7 @@ impl Topology {
             TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
             TopologyChange::SetCompression { name, is_on } => topology.set_compression(name, *is_on)?,
             TopologyChange::SetQuota(change) => topology.set_quota(change)?,
+            TopologyChange::SetOptions { known, wanted } => topology.set_options(known, wanted)?,
             TopologyChange::Site(change) => topology.change_site(change)?,
             TopologyChange::Follow { link, primary } => topology.follow(link, primary)?,
             TopologyChange::Mirror(primary) => topology.mirror(primary)?,

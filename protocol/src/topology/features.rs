@@ -68,6 +68,13 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::NONE,
         is_used: |topology| topology.site.is_used(),
     },
+    Feature {
+        name: "options",
+        release: "0.5.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::NONE,
+        is_used: Topology::has_options,
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);
@@ -107,7 +114,7 @@ impl UsedFeatures {
     }
 
     /// The names of the features that a node lacks, and the first release that has them all. `None` if it lacks none.
-    fn lacking(self, abilities: PeerAbilities) -> Option<(String, &'static str)> {
+    pub(super) fn lacking(self, abilities: PeerAbilities) -> Option<(String, &'static str)> {
         let is_lacking =
             |feature: &&Feature| abilities.version < feature.version || !abilities.features.has_all(feature.named);
         let lacking: Vec<&Feature> = self.rows().filter(is_lacking).collect();

@@ -87,8 +87,9 @@ impl Topology {
                 let replicas = self.keyspaces[index].replicas;
                 let fewest = self.next.as_ref().map_or(replicas, |goal| goal.replicas[index].min(replicas));
                 let fit = |level| if let Level::Count(count) = level { Level::Count(count.min(fewest)) } else { level };
+                let options = self.keyspaces[index].options.clone();
                 self.keyspaces[index] =
-                    Keyspace { replicas, read: fit(wanted.read), write: fit(wanted.write), ..wanted };
+                    Keyspace { replicas, read: fit(wanted.read), write: fit(wanted.write), options, ..wanted };
             } else if !self.dropped.contains(&wanted.name) {
                 self.create(&wanted)?;
                 if primary.compressed.iter().any(|known| known.name == wanted.name) {

@@ -14,6 +14,7 @@ mod features;
 mod goal;
 mod growth;
 mod mirror;
+mod options;
 mod quotas;
 mod readmission;
 mod samples;
@@ -23,6 +24,7 @@ mod space;
 pub mod sweeps;
 #[cfg(test)]
 mod tests;
+mod with_options;
 
 pub use crate::wire::{BackupAge, MoveProgress};
 pub use agreement::{
@@ -35,6 +37,7 @@ pub use change::{ChangeError, TopologyChange, Voters};
 pub use compression::CompressedKeyspace;
 pub use features::UsedFeatures;
 pub use goal::Goal;
+pub use options::TopologyOptions;
 pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
 pub use site::Site;
 pub use space::{MemberDisk, MemberSpace, MemberTraffic, SpaceDemand, SpaceNeed, SpaceVerdict};
@@ -102,6 +105,7 @@ pub struct Topology {
     pub compressed: Vec<CompressedKeyspace>,
     pub quotas: Quotas,
     pub site: Site,
+    pub options: TopologyOptions,
 }
 
 /// A data directory that an operator has declared permanently lost.
@@ -133,10 +137,13 @@ const MORE_SPLIT: u8 = 0x04;
 
 /// A further flag: the role among the sites follows. Versions up to 0.3.0 do not know this flag.
 const MORE_SITE: u8 = 0x08;
+/// A further flag: the options follow. Versions up to 0.4.0 do not know this flag. A new setting is an option, and needs
+/// no flag of its own.
+const MORE_OPTIONS: u8 = 0x10;
 
 /// The encoding starts with the regular fields, in order. In a cluster with TLS, the members' TLS keys follow in member
-/// order, and then the access settings. The backup schedule, the compressed keyspaces, the quotas, the split and the
-/// site come last.
+/// order, and then the access settings. The backup schedule, the compressed keyspaces, the quotas, the split, the
+/// site and the options come last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
         let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
@@ -172,6 +179,9 @@ impl Field for Topology {
         if self.site.is_used() {
             self.site.append(out);
         }
+        if self.has_options() {
+            self.append_options(out);
+        }
     }
 
     fn read(reader: &mut Reader, _: &'static str) -> Result<Topology, DecodeError> {
@@ -196,6 +206,7 @@ impl Field for Topology {
             compressed: Vec::new(),
             quotas: Quotas::default(),
             site: Site::default(),
+            options: TopologyOptions::default(),
         };
         if has_keys {
             for member in &mut topology.members {
@@ -221,6 +232,9 @@ impl Field for Topology {
             }
             if more & MORE_SITE != 0 {
                 topology.site = reader.read("site")?;
+            }
+            if more & MORE_OPTIONS != 0 {
+                topology.read_options(reader)?;
             }
             if more == 0 || more != topology.further_flags() {
                 return Err(DecodeError::BadValue { what: "further flags", found: more.into() });
@@ -278,6 +292,7 @@ impl Topology {
             compressed: Vec::new(),
             quotas: Quotas::default(),
             site: Site::default(),
+            options: TopologyOptions::default(),
         };
         if cluster_id == 0 {
             let mut bytes = Vec::new();
@@ -321,6 +336,7 @@ impl Topology {
             access,
             compressed,
             quotas,
+            options: self.options.clone(),
             features: self.features(),
             writable_from: self.site.writable_from(),
             is_copying: self.site.is_copying(),
@@ -337,7 +353,8 @@ impl Topology {
         let compression = if self.compressed.is_empty() { 0 } else { MORE_COMPRESSION };
         let split = if self.vnode_bits.split() == 0 { 0 } else { MORE_SPLIT };
         let site = if self.site.is_used() { MORE_SITE } else { 0 };
-        compression | split | site | if self.quotas.is_empty() { 0 } else { MORE_QUOTAS }
+        let options = if self.has_options() { MORE_OPTIONS } else { 0 };
+        compression | split | site | options | if self.quotas.is_empty() { 0 } else { MORE_QUOTAS }
     }
 
     /// Returns the member's entry in the list of lost data directories, if its current directory was declared lost.

@@ -23,7 +23,7 @@ impl Topology {
             // The keys of the members are the standby's own.
             TopologyChange::SetAccess { known, wanted, .. } => known != wanted,
             TopologyChange::AlterKeyspace { known, wanted } => {
-                *known != Keyspace { replicas: known.replicas, ..wanted.clone() }
+                *known != Keyspace { replicas: known.replicas, options: known.options.clone(), ..wanted.clone() }
             }
             TopologyChange::Sweep { time, .. } => {
                 let is_copied = |link: &PrimaryLink| {

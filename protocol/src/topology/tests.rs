@@ -16,7 +16,7 @@ use crate::ring::VNodeBits;
 use crate::standby::{RingCoverage, StandbyCursor};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
-use crate::wire::request::{Level, QuorumKind};
+use crate::wire::request::Level;
 use crate::wire::{
     Frame, Header, NamedFeatures, PeerAbilities, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame,
 };
@@ -29,17 +29,7 @@ fn member(number: usize) -> Member {
 }
 
 fn keyspace(name: &str) -> Keyspace {
-    let (read, write, quorum) = (Level::Quorum, Level::Quorum, QuorumKind::Strict);
-    Keyspace {
-        name: name.to_owned(),
-        replicas: 3,
-        read,
-        write,
-        quorum,
-        policy: ConflictPolicy::Lww,
-        ttl: None,
-        ttl_max: None,
-    }
+    Keyspace::new(name, 3, ConflictPolicy::Lww)
 }
 
 fn founded(members: usize) -> Topology {

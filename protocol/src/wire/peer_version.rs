@@ -1,6 +1,6 @@
 //! The versions of the protocol between nodes, and the features that a node names beside its version.
 
-use crate::encoding::numbered;
+use crate::encoding::{newtypes, numbered};
 
 numbered! {
     /// The versions of the peer protocol. A link uses the highest one that both sides support.
@@ -20,7 +20,7 @@ numbered! {
         /// Adds the notice of a stop, fills that end with cursors, and topologies with split virtual nodes.
         Six = 6,
         /// Adds the status of a scan for repair, a requested size and a preview for its answers, the echo in heartbeats,
-        /// and named features.
+        /// named features, and topologies with options.
         Seven = 7,
     }
 }
@@ -38,6 +38,8 @@ pub struct PeerAbilities {
     pub version: PeerVersion,
     pub features: NamedFeatures,
 }
+
+newtypes!(NamedFeatures);
 
 impl PeerVersion {
     /// The lowest version that this code supports.
@@ -60,6 +62,10 @@ impl NamedFeatures {
     pub const fn bit(bit: u32) -> NamedFeatures {
         assert!(bit < u32::BITS - NamedFeatures::VERSION_BITS);
         NamedFeatures(1 << bit)
+    }
+
+    pub fn bits(self) -> u32 {
+        self.0
     }
 
     /// The union of the two sets.

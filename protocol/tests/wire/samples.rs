@@ -844,6 +844,7 @@ fn agreed() -> Topology {
     };
     Topology {
         site: Default::default(),
+        options: Default::default(),
         cluster_id: 1,
         cluster: "rondo".to_owned(),
         epoch: 8,

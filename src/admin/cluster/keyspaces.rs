@@ -22,7 +22,7 @@ pub(super) fn keyspace_settings(topology: &Topology) -> Vec<KeyspaceSettings> {
     let goal = topology.goal();
     let keyspaces = topology.keyspaces.iter().zip(goal.replicas);
     let settings = |(keyspace, then): (&Keyspace, u8)| {
-        let Keyspace { name, policy, replicas, read, write, quorum, ttl, ttl_max } = keyspace;
+        let Keyspace { name, policy, replicas, read, write, quorum, ttl, ttl_max, .. } = keyspace;
         let is_register = *policy == ConflictPolicy::Register;
         let write = if is_register { Level::Quorum } else { *write };
         let read = if is_register && *read != Level::One { Level::Quorum } else { *read };

@@ -6,8 +6,10 @@
 mod decode_error;
 mod field;
 mod reader;
+mod tagged_fields;
 
-pub use crate::{fields, kinds, newtypes, numbered, optional};
+pub use crate::{fields, kinds, newtypes, numbered, optional, tagged};
 pub use decode_error::{DecodeError, EncodeError, ObjectDecodeError};
 pub use field::{Field, Optional, read_body};
 pub use reader::Reader;
+pub use tagged_fields::TaggedFields;

@@ -115,7 +115,7 @@ impl TopologyReply {
 }
 
 fields!(TopologyNode: id, shards, up + 1, name, rack, client_addr);
-fields!(Keyspace: replicas, read, write, quorum, policy, name, ttl, ttl_max);
+fields!(Keyspace: replicas, read, write, quorum, policy, name, ttl, ttl_max; options);
 
 /// Encoded as `u64 epoch | u8 b | u8 zero | u16 nodes | u16 keyspaces | u8 split | u8 zero | sync state`, then nodes, keyspaces
 /// and owners.

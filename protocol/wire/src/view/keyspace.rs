@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use crate::encoding::tagged;
 use crate::message::reply::Refusal;
 use crate::message::request::{Level, QuorumKind};
 use crate::object::ConflictPolicy;
@@ -24,6 +25,13 @@ pub struct Keyspace {
     pub ttl: Option<Duration>,
     /// The maximum time to live of a value; `None` means unlimited.
     pub ttl_max: Option<Duration>,
+    pub options: KeyspaceOptions,
+}
+
+tagged! {
+    /// The place for further settings of a keyspace: the fields of [`Keyspace`] are encoded by position, and cannot grow.
+    /// The members agree on them, and backups store them. Clients and standbys do not receive them.
+    KeyspaceOptions {}
 }
 
 impl Keyspace {
@@ -38,6 +46,7 @@ impl Keyspace {
             policy,
             ttl: None,
             ttl_max: None,
+            options: KeyspaceOptions::default(),
         }
     }
 

@@ -4,5 +4,5 @@ mod keyspace;
 mod keyspaces;
 
 pub use crate::object::ConflictPolicy;
-pub use keyspace::Keyspace;
+pub use keyspace::{Keyspace, KeyspaceOptions};
 pub use keyspaces::Keyspaces;

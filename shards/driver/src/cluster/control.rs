@@ -156,8 +156,14 @@ impl Control {
 
 /// The topology consensus.
 impl Control {
+    /// Proposes `change`, unless it has options that a member lacks.
     pub(crate) fn request(&mut self, cx: &mut ControlContext<'_>, id: u64, change: TopologyChange) {
-        self.agree(cx, |agreement, now, actions| agreement.request(id, change, now, actions));
+        let abilities_of = |node| cx.peers.links().last_abilities(node);
+        let checked = self.topology().with_members_checked(change, cx.core.view().me, abilities_of);
+        self.agree(cx, |agreement, now, actions| match checked {
+            Ok(change) => agreement.request(id, change, now, actions),
+            Err(error) => actions.push(AgreementAction::Tell(id, Err(error.into()))),
+        });
     }
 
     pub(crate) fn hold_move(&mut self, until: Instant) {

@@ -4,7 +4,6 @@ use rondo_protocol::Event;
 use rondo_protocol::now::Now;
 use rondo_protocol::standby::{DescribeQuery, PullOutcome, SiteDescription, StandbyReply, StandbyRequest, StandbyTask};
 use rondo_protocol::ticket::Origin;
-use rondo_protocol::topology::Topology;
 use rondo_protocol::wire::SiteSummary;
 use rondo_protocol::wire::reply::Refusal;
 
@@ -51,8 +50,7 @@ impl Shard {
             cluster_id: topology.cluster_id,
             epoch: topology.epoch,
             node: self.view().me,
-            topology: (!is_known)
-                .then(|| Box::new(Topology { site: topology.site.without_login(), ..topology.clone() })),
+            topology: (!is_known).then(|| Box::new(topology.for_other_site())),
             nodes: self.topology().nodes,
             progress: self.core.site_progress(),
             objection: objection.unwrap_or_default(),

@@ -1,0 +1,35 @@
+//! The options of a cluster and of its keyspaces: the settings that are encoded as tagged fields.
+//!
+//! A topology without options has the encoding that releases up to 0.4.0 read. With any option it needs peer version 7.
+//! From there on, a member keeps the options that it does not know. An option that all members must apply is also a
+//! named feature (`features.rs`).
+//!
+//! Options are a site's own: a standby neither receives nor takes those of its primary.
+
+use crate::encoding::{DecodeError, Reader, tagged};
+use crate::view::{Keyspace, KeyspaceOptions};
+
+tagged! {
+    /// The options of the whole cluster. docs/spec/wire.md, "Options", lists the tags.
+    TopologyOptions {}
+}
+
+/// The names and options of the keyspaces that have any.
+pub(super) fn keyspace_options(keyspaces: &[Keyspace]) -> Vec<(String, KeyspaceOptions)> {
+    let with_options = keyspaces.iter().filter(|keyspace| !keyspace.options.is_empty());
+    with_options.map(|keyspace| (keyspace.name.clone(), keyspace.options.clone())).collect()
+}
+
+/// Reads the result of [`keyspace_options`], and gives each of `keyspaces` its options.
+pub(super) fn read_keyspace_options(keyspaces: &mut [Keyspace], reader: &mut Reader) -> Result<(), DecodeError> {
+    let listed: Vec<(String, KeyspaceOptions)> = reader.read("options of keyspaces")?;
+    // Both lists are in the same order, so one pass finds all names. It also refuses a name that is listed twice.
+    let mut rest = keyspaces.iter_mut();
+    for (index, (name, options)) in listed.into_iter().enumerate() {
+        match rest.find(|keyspace| keyspace.name == name) {
+            Some(keyspace) if !options.is_empty() => keyspace.options = options,
+            Some(_) | None => return Err(DecodeError::BadValue { what: "options of keyspaces", found: index as u64 }),
+        }
+    }
+    Ok(())
+}
