@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use rondo_protocol::access::Access;
+use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNodeBits;
+use rondo_protocol::topology::site::Enrolment;
 use rondo_protocol::topology::{
     ChangeError, ClusterSettings, DurableState, Member, Topology, TopologyChange, TopologyOptions, UsedFeatures,
 };
@@ -169,4 +171,41 @@ fn a_join_request_names_its_features_beside_its_version() {
     let frame = next_frame(&mut bytes[..].into(), 1000).expect("valid").expect("complete");
     assert_eq!(frame.header.request_id, 0x8000_0107);
     assert_eq!(decode_peer(PeerVersion::LOWEST, frame.header, frame.body), Ok(PeerFrame::Join(join)));
+}
+
+fn hold_limit(seconds: u32) -> TopologyChange {
+    set(TopologyOptions { hold_max_seconds: Some(seconds), ..TopologyOptions::default() })
+}
+
+#[test]
+fn an_absent_standby_is_overdue_after_its_hold_or_the_limit_whichever_is_shorter() {
+    let second = |number: u64| Hlc::from_millis(1000 * number);
+    let mut unlimited = founded();
+    unlimited.site.standbys.push(Enrolment {
+        cluster_id: 8,
+        address: "b:7600".to_owned(),
+        hold_seconds: 100,
+        confirmed: 1,
+        last_switch: 0,
+    });
+    unlimited.sweeps = unlimited.sweeps.with(2, second(1000));
+    let first_overdue =
+        |topology: &Topology| (1000..2000).find(|time| topology.overdue_standby(second(*time)).is_some());
+    let limited = |seconds| unlimited.amended(&hold_limit(seconds)).expect("a valid change");
+    assert_eq!([&unlimited, &limited(10), &limited(500)].map(first_overdue), [Some(1101), Some(1011), Some(1101)]);
+    let mut present = limited(10);
+    present.site.standbys[0].confirmed = 2;
+    assert_eq!(first_overdue(&present), None);
+}
+
+#[test]
+fn a_node_of_the_same_version_that_does_not_name_a_feature_lacks_it() {
+    let silent = PeerAbilities::of_version(PeerVersion::HIGHEST);
+    let refusal = checked(hold_limit(10), Some(silent)).expect_err("n2 would not apply the limit");
+    assert!(refusal.to_string().contains("n2 does not support a limit on the hold of standbys"), "{refusal}");
+    let limited = founded().amended(&hold_limit(10)).expect("a valid change");
+    assert!(limited.needs_newer_version_than(&with_unknown_options()));
+    assert!(limited.features().check("n3", silent).is_err());
+    assert_eq!(limited.features().check("n3", this_build()), Ok(()));
+    assert_eq!(with_unknown_options().features().check("n3", silent), Ok(()));
 }

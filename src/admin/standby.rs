@@ -13,7 +13,7 @@ use rondo_protocol::standby::DescribeQuery;
 use rondo_protocol::standby::follower::{KeeperAnswer, promotion};
 use rondo_protocol::standby::limits::{HURRIED_INTERVAL, LINK_ADDRESSES_MAX, SWITCH_WITHIN};
 use rondo_protocol::topology::site::{LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole};
-use rondo_protocol::topology::{Topology, TopologyChange};
+use rondo_protocol::topology::{Topology, TopologyChange, TopologyOptions};
 use rondo_shards::Node;
 use tokio::runtime::Handle;
 
@@ -65,7 +65,16 @@ fn obey(node: &Node, order: StandbyOrder) -> Result<(), Refusal> {
                 standby.ok_or_else(|| refusal(StatusCode::NOT_FOUND, SiteError::UnknownStandby))?.cluster_id;
             change_site(node, SiteChange::Forget { cluster_id })
         }
+        StandbyOrder::Limit(order) => limit(node, topology.options.clone(), order.hold_seconds),
     }
+}
+
+fn limit(node: &Node, known: TopologyOptions, hold_max_seconds: Option<u32>) -> Result<(), Refusal> {
+    if hold_max_seconds == Some(0) {
+        return Err(refusal(StatusCode::BAD_REQUEST, "the hold must be at least 1 second; null removes the limit"));
+    }
+    let wanted = TopologyOptions { hold_max_seconds, ..known.clone() };
+    decide(node, TopologyChange::SetOptions { known, wanted }).map(drop)
 }
 
 fn change_site(node: &Node, change: SiteChange) -> Result<(), Refusal> {

@@ -18,6 +18,8 @@ pub(crate) const PROMOTE: Route<PromoteOrder, SiteReport> =
     command(|path, order| HttpRequest::post(path, &StandbyOrder::Promote(order)));
 pub(crate) const FORGET: Route<String, SiteReport> =
     command(|path, name| HttpRequest::post(path, &StandbyOrder::Forget { name }));
+pub(crate) const LIMIT: Route<LimitOrder, SiteReport> =
+    command(|path, order| HttpRequest::post(path, &StandbyOrder::Limit(order)));
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
@@ -32,6 +34,7 @@ pub(crate) enum StandbyOrder {
     Forget {
         name: String,
     },
+    Limit(LimitOrder),
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
@@ -70,6 +73,14 @@ pub(crate) struct PromoteOrder {
     pub(crate) even_if_incomplete: bool,
 }
 
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LimitOrder {
+    /// The longest hold that the cluster grants a standby; `None` removes the limit.
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) hold_seconds: Option<u32>,
+}
+
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub(crate) struct SiteReport {
     pub(crate) cluster_id: String,
@@ -86,6 +97,9 @@ pub(crate) struct SiteReport {
     /// Set if this term began with a promotion. It is 0 if the first copy was incomplete.
     #[serde(deserialize_with = "nullable")]
     pub(crate) missing_from_unix_ms: Option<u64>,
+    /// The longest hold that this cluster grants a standby, if it has a limit.
+    #[serde(default)]
+    pub(crate) hold_max_seconds: Option<u32>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

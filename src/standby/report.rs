@@ -45,6 +45,7 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
         takes_writes: site.writable_from() <= Hlc::from_millis(now_ms),
         is_well: true,
         missing_from_unix_ms: site.promotion.map(|promotion| promotion.as_of.millis()),
+        hold_max_seconds: view.options.hold_max_seconds,
         ..SiteReport::default()
     };
     let (role, remark) = match &site.role {
@@ -70,7 +71,7 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
     };
     report.role = role.to_owned();
     report.sentences.extend(remark.map(str::to_owned));
-    site.standbys.iter().for_each(|standby| report.add_standby(standby, known, now_ms));
+    site.standbys.iter().for_each(|standby| report.add_standby(standby, view.options.hold_of(standby), known, now_ms));
     report
 }
 
@@ -105,7 +106,7 @@ impl SiteReport {
         });
     }
 
-    fn add_standby(&mut self, standby: &Enrolment, known: &LinkProgress, now_ms: u64) {
+    fn add_standby(&mut self, standby: &Enrolment, hold: Duration, known: &LinkProgress, now_ms: u64) {
         let said = match known {
             LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
             LinkProgress::Standby { .. } => None,
@@ -125,7 +126,7 @@ impl SiteReport {
             as_of_unix_ms: as_of,
             copied_permille: None,
             problem: None,
-            hold_seconds: standby.hold_seconds,
+            hold_seconds: hold.as_secs() as u32,
         });
     }
 }

@@ -175,3 +175,37 @@ fn a_member_of_an_earlier_version_is_named() {
     shell.expect("rondo standby status --addr @OLD", 3, "does not support standbys");
     shell.run("rondo put key value && rondo put key value --addr @B");
 }
+
+#[test]
+fn a_primary_limits_the_hold_that_a_standby_has_asked_for() {
+    let (primary, standby) = (TestCluster::start(2, 1), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
+    shell.run("rondo standby follow @A --hold 2d --addr @B");
+    await_copy(&shell);
+    let hold = || {
+        let site: serde_json::Value =
+            serde_json::from_str(&shell.run("rondo standby status --json || true")).expect("JSON");
+        site["links"][0]["hold_seconds"].as_u64()
+    };
+    shell.expect("rondo standby limit --hold 0", 2, "between");
+    shell.expect("rondo standby limit --hold 1h", 0, "for at most 1h");
+    assert_eq!(hold(), Some(3600));
+    shell.run("rondo put key later");
+    shell.wait_for("rondo get key --addr @B", 0, "later");
+    shell.run("rondo standby limit --hold none");
+    assert_eq!(hold(), Some(2 * 24 * 3600));
+}
+
+#[test]
+#[ignore = "second tier: needs a released program"]
+fn a_limit_needs_new_members_but_no_new_standby() {
+    let Some(folder) = released("ed1d7901") else { return };
+    let (primary, mut mixed) = (TestCluster::start(1, 1), TestCluster::lay_out(2, 1));
+    mixed.node(1).program = unpack_program(&folder, mixed.directory.path());
+    mixed.found();
+    let shell = shell_of(&primary, &mixed);
+    shell.wait_for("rondo standby limit --hold 1h --addr @B", 3, "n1 does not support");
+    shell.run("rondo standby limit --hold 1h && rondo put key value && rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    shell.expect("rondo get key --addr @B", 0, "value");
+}

@@ -75,6 +75,13 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::NONE,
         is_used: Topology::has_options,
     },
+    Feature {
+        name: "a limit on the hold of standbys",
+        release: "0.5.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(0),
+        is_used: |topology| topology.options.hold_max_seconds.is_some(),
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);

@@ -6,12 +6,26 @@
 //!
 //! Options are a site's own: a standby neither receives nor takes those of its primary.
 
+use core::time::Duration;
+
+use super::site::Enrolment;
 use crate::encoding::{DecodeError, Reader, tagged};
 use crate::view::{Keyspace, KeyspaceOptions};
 
 tagged! {
     /// The options of the whole cluster. docs/spec/wire.md, "Options", lists the tags.
-    TopologyOptions {}
+    TopologyOptions {
+        /// The longest hold that this cluster grants a standby while it is the primary. Without it, the standby chooses.
+        hold_max_seconds: u32 = 1,
+    }
+}
+
+impl TopologyOptions {
+    /// How long `standby` may delay a sweep: the hold that it has asked for, up to the limit.
+    pub fn hold_of(&self, standby: &Enrolment) -> Duration {
+        let limit = self.hold_max_seconds.map_or(Duration::MAX, |seconds| Duration::from_secs(seconds.into()));
+        standby.hold().min(limit)
+    }
 }
 
 /// The names and options of the keyspaces that have any.

@@ -1,13 +1,21 @@
 //! What a topology does with its options (`options.rs`): it checks the members for them, changes them and encodes them.
 
 use super::options::{TopologyOptions, keyspace_options, read_keyspace_options};
+use super::site::Enrolment;
 use super::{ChangeError, Topology, TopologyChange, UsedFeatures};
+use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader};
 use crate::node::NodeId;
 use crate::view::KeyspaceOptions;
 use crate::wire::{NamedFeatures, PeerAbilities};
 
 impl Topology {
+    /// A standby that has delayed the next sweep for longer than its hold, at `time`.
+    pub fn overdue_standby(&self, time: Hlc) -> Option<&Enrolment> {
+        let latest = self.sweeps.latest;
+        self.site.unconfirmed(latest.epoch).find(|standby| latest.time.plus(self.options.hold_of(standby)) < time)
+    }
+
     /// True if an option of the cluster or of a keyspace is set.
     pub fn has_options(&self) -> bool {
         !self.options.is_empty() || self.keyspaces.iter().any(|keyspace| !keyspace.options.is_empty())

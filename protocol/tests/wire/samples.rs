@@ -39,6 +39,7 @@ use rondo_protocol::wire::peer::{CoverAsk, FetchAnswer, PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Level, QuorumKind, RequestOptions};
 use rondo_protocol::wire::*;
+use rondo_wire::encoding::TaggedFields;
 
 /// A frame and its meaning.
 pub struct Sample {
@@ -577,6 +578,13 @@ pub fn peer_samples() -> Vec<Sample> {
     let keyspaces = vec![topology::KeyspaceQuota { name: "carts".to_owned(), bytes_max: 1 << 30 }];
     let limiting =
         PeerAdmitted { topology: Topology { quotas: topology::Quotas { users: vec![user], keyspaces }, ..agreed() } };
+    let options = topology::TopologyOptions { hold_max_seconds: Some(3600), ..Default::default() };
+    let mut with_options = PeerAdmitted { topology: Topology { options, ..agreed() } };
+    with_options.topology.keyspaces.push(Keyspace::new("carts", 3, ConflictPolicy::Lww));
+    with_options.topology.keyspaces[0].options.unknown = TaggedFields::default().with(60_000, Some(&5u8));
+    let naming = PeerGreeting { features: NamedFeatures::bit(0), ..greeting("n2", 0) };
+    let naming_hello = PeerHello { version_max: 7, greeting: naming.clone(), ..peer_hello() };
+    let naming_welcome = PeerWelcome { version: PeerVersion::Seven, greeting: naming };
     let (secured, proof) = (PeerAdmitted { topology: secured() }, PeerProof { proof: [0xab; 32] });
     let mut all = vec![
         sample(
@@ -612,6 +620,24 @@ pub fn peer_samples() -> Vec<Sample> {
             "PEER_ADMITTED with quotas for anonymous and for the keyspace carts",
             encoded(|out| limiting.encode(out)),
             PeerFrame::Admitted(limiting.clone()),
+        ),
+        sample(
+            "peer_admitted_7",
+            "PEER_ADMITTED with a hold of at most an hour, and the unknown option 60000 of the keyspace carts",
+            encoded(|out| with_options.encode(out)),
+            PeerFrame::Admitted(with_options.clone()),
+        ),
+        sample(
+            "peer_hello_7",
+            "PEER_HELLO that names feature 0",
+            encoded(|out| naming_hello.encode(out)),
+            PeerFrame::Hello(naming_hello.clone()),
+        ),
+        sample(
+            "peer_welcome_7",
+            "PEER_WELCOME that names feature 0",
+            encoded(|out| naming_welcome.encode(out)),
+            PeerFrame::Welcome(naming_welcome.clone()),
         ),
         sample("peer_proof", "PEER_PROOF", encoded(|out| proof.encode(out)), PeerFrame::Proof(proof)),
     ];

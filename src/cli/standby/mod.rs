@@ -23,11 +23,11 @@ use super::connection::http_client::AdminAddress;
 use super::transfer::bad_input;
 use super::{Exit, Failure, Outcome};
 use crate::admin_api::standby::{
-    FOLLOW, FORGET, FollowOrder, PROMOTE, PromoteOrder, SITE, SWITCH, SiteReport, SwitchOrder,
+    FOLLOW, FORGET, FollowOrder, LIMIT, LimitOrder, PROMOTE, PromoteOrder, SITE, SWITCH, SiteReport, SwitchOrder,
 };
 use crate::limits::{ORDER_BYTES_MAX, SITE_CHANGE_WITHIN};
 use crate::standby::time_text;
-use crate::text::parse_time;
+use crate::text::{parse_time, ttl_word};
 
 /// The subcommands of `rondo standby`.
 #[derive(clap::Subcommand, Debug)]
@@ -55,6 +55,9 @@ pub(crate) enum StandbyCommand {
         after_help = "Example, at the primary:\n  rondo standby forget 10.1.0.1:7600\nA standby that still runs enrols again."
     )]
     Forget(NodeOrder<NamedStandby>),
+    /// Limit how long this cluster keeps deletes for an absent standby
+    #[command(after_help = LIMIT_HELP)]
+    Limit(NodeOrder<LimitArguments>),
 }
 
 const FOLLOW_HELP: &str = "Examples:
@@ -78,6 +81,12 @@ run. If the switch fails, the primary goes on.";
 const PROMOTE_HELP: &str = "Example, at the standby:
   rondo standby promote
 Nothing stops programs that can still reach the former primary: what they write there is not copied. `rondo standby rejoin` saves it.";
+
+const LIMIT_HELP: &str = "Examples, at the primary:
+  rondo standby limit --hold 12h
+  rondo standby limit --hold none
+The limit also applies to the standbys that follow already, whatever hold they have asked for. A standby that is away for longer is
+forgotten, and may need a new copy.";
 
 /// How to reach the primary.
 #[derive(clap::Args, Debug)]
@@ -135,6 +144,13 @@ pub(crate) struct NamedStandby {
     name: String,
 }
 
+#[derive(clap::Args, Debug)]
+pub(crate) struct LimitArguments {
+    /// The longest hold that a standby gets, or `none`
+    #[arg(long, value_name = "TIME", value_parser = parse_limit)]
+    hold: LimitOrder,
+}
+
 pub(crate) fn run(command: StandbyCommand) -> Outcome {
     match command {
         StandbyCommand::Follow(NodeOrder { order: FollowArguments { primary, keyspace, discard }, target }) => {
@@ -150,6 +166,7 @@ pub(crate) fn run(command: StandbyCommand) -> Outcome {
         StandbyCommand::Promote(NodeOrder { order, target }) => promote(&order, &target),
         StandbyCommand::Rejoin(NodeOrder { order, target }) => rejoin::rejoin(&order, &target),
         StandbyCommand::Forget(NodeOrder { order, target }) => target.order(&FORGET, order.name, print_site),
+        StandbyCommand::Limit(NodeOrder { order, target }) => target.order(&LIMIT, order.hold, print_site),
     }
 }
 
@@ -184,6 +201,11 @@ fn parse_hold(typed: &str) -> Result<u32, String> {
     seconds.ok_or_else(|| "the hold must be between 1s and 49710d".to_owned())
 }
 
+fn parse_limit(typed: &str) -> Result<LimitOrder, String> {
+    let hold_seconds = if typed == "none" { None } else { Some(parse_hold(typed)?) };
+    Ok(LimitOrder { hold_seconds })
+}
+
 fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
     if site.role == "primary" {
         writeln!(
@@ -193,6 +215,10 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
         )?;
     }
     site.sentences.iter().try_for_each(|sentence| writeln!(out, "{sentence}"))?;
+    if let Some(seconds) = site.hold_max_seconds {
+        let limit = ttl_word(Some(Duration::from_secs(seconds.into())));
+        writeln!(out, "As a primary, this cluster keeps deletes for an absent standby for at most {limit}.")?;
+    }
     match site.missing_from_unix_ms {
         Some(0) => writeln!(out, "It was promoted with an incomplete copy: keys of any age may be missing."),
         Some(time) => writeln!(

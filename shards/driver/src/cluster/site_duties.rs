@@ -21,15 +21,14 @@ impl SiteDuties {
     /// Ends a pause that has lasted too long, or forgets a standby that has delayed a sweep for too long. `time` is one
     /// that most clocks have reached.
     pub(super) fn next_change(&mut self, topology: &Topology, time: Option<Hlc>, now: Instant) -> Option<SiteChange> {
-        let (site, latest) = (&topology.site, topology.sweeps.latest);
-        self.pause = match site.role {
+        self.pause = match topology.site.role {
             SiteRole::Paused(pause) => self.pause.filter(|(known, _)| *known == pause).or(Some((pause, now))),
             SiteRole::Primary | SiteRole::Fenced | SiteRole::Standby(_) => None,
         };
         let resume =
             self.pause.filter(|(_, since)| *since + PAUSE_MAX <= now).map(|(pause, _)| SiteChange::Resume(pause));
-        let mut absent = site.unconfirmed(latest.epoch).filter(|standby| Some(latest.time.plus(standby.hold())) < time);
-        resume.or(absent.next().map(|standby| SiteChange::Forget { cluster_id: standby.cluster_id }))
+        let overdue = time.and_then(|time| topology.overdue_standby(time));
+        resume.or(overdue.map(|standby| SiteChange::Forget { cluster_id: standby.cluster_id }))
     }
 
     /// The time for the next sweep of a standby, if one is due. It is the horizon of the primary.
