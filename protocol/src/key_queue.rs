@@ -15,11 +15,11 @@
 
 pub(crate) mod load;
 
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::event::LoadResult;
 use crate::limits::WRITERS_PER_KEY_MAX;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 use load::KeyLoad;

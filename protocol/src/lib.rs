@@ -9,11 +9,11 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | routing of events | `shard_core`, `coordinator/wake`, `coordinator/answers` |
+//! | routing of events | `shard_core`, `operations/wake`, `operations/answers` |
 //! | functions that start, find and end operations | `coordinator/get`, `repair/pull`, `watch/serve`, ... |
-//! | the table of operations | `coordinator/in_flight` |
+//! | the table of operations | `operations/in_flight` |
 //! | one operation, which knows no other | `coordinator/get/operation`, `replica/merge`, `register/voting`, ... |
-//! | the state of the shard | `coordinator/context`, `membership`, `repair/state`, `register/table`, ... |
+//! | the state of the shard | `shard_state/context`, `membership`, `repair/state`, `register/table`, ... |
 
 #![forbid(unsafe_code)]
 
@@ -32,12 +32,14 @@ pub mod key_list;
 pub mod key_queue;
 pub mod limits;
 pub(crate) mod membership;
+pub(crate) mod operations;
 pub mod probe;
 pub mod register;
 pub mod repair;
 pub mod replica;
 pub mod ring;
 pub mod shard_core;
+pub(crate) mod shard_state;
 pub mod standby;
 pub mod stats;
 pub mod topology;

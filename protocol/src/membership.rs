@@ -6,9 +6,9 @@
 use core::num::NonZeroU16;
 use std::sync::Arc;
 
-use crate::coordinator::reach::Reach;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::ring::{KeyRef, ObjectKey, ReplicaGroup, VNode};
+use crate::shard_state::reach::Reach;
 use crate::view::{ClusterView, Keyspace};
 
 #[derive(Debug)]

@@ -18,13 +18,13 @@ pub(crate) mod merge;
 pub(crate) mod peer_request;
 pub(crate) mod serve_fetch;
 
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::event::LoadResult;
 use crate::key_queue;
 use crate::limits::PEER_WAIT_MAX;
 use crate::object::EncodedObject;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
 use crate::wire::peer::FetchAnswer;

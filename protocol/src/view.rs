@@ -2,9 +2,9 @@
 
 use crate::access::Access;
 use crate::causality::Hlc;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
 use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps, TopologyOptions, UsedFeatures};
 pub use rondo_wire::view::{ConflictPolicy, Keyspace, KeyspaceOptions, Keyspaces};

@@ -20,15 +20,15 @@
 
 pub(crate) mod operation;
 
-use super::context::Context;
-use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
-use super::progress::Progress;
 use super::put::operation::WhenStuck;
-use super::replica_set::ReplicaSet;
 use super::requester::Requester;
 use super::{put, start_over};
 use crate::node::PeerShard;
+use crate::operations::in_flight::{InFlight, Operation};
+use crate::operations::progress::Progress;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;

@@ -24,15 +24,15 @@ mod asking;
 mod cover;
 pub(crate) mod operation;
 
-use super::context::Context;
-use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
-use super::replica_set::ReplicaSet;
 use super::requester::Requester;
 use crate::event::OwnCopy;
 use crate::limits::KEY_COPIED_AFTER;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::ring::ObjectKey;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::wire::reply::Refusal;
 use cover::Covers;
 use operation::{Get, Hedge};

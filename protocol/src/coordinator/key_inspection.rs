@@ -11,13 +11,13 @@
 
 pub(crate) mod operation;
 
-use super::context::Context;
-use super::in_flight::{InFlight, Operation};
-use super::replica_set::ReplicaSet;
 use crate::effect::{Effect, Holding};
 use crate::limits::KEY_INSPECTION_WITHIN;
 use crate::node::NodeId;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::ring::ObjectKey;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Origin;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::Refusal;

@@ -17,8 +17,6 @@ pub(crate) mod operation;
 
 use bytes::Bytes;
 
-use super::context::Context;
-use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
 use super::requester::Requester;
 use crate::key_list::messages::{KeyAnswer, KeyAsk};
@@ -26,7 +24,9 @@ use crate::key_list::scan::KeyAsker;
 use crate::key_list::{KeyCursor, replica};
 use crate::limits::KEY_LIST_SILENT_AFTER;
 use crate::node::PeerShard;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::{DataReply, Refusal};

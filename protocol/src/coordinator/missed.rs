@@ -5,13 +5,13 @@
 //! until every replica has answered or the deadline passes. Then each replica that lacks the write is told from which
 //! node to fetch it. A replica that [flow control](super::flow) has left behind gets one notice for many writes.
 
-use super::context::Context;
 use super::plan::Plan;
-use super::progress::Progress;
 use crate::node::{NodeId, PeerShard};
+use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
 use crate::repair::read_repair::state::Finding;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 
 /// Tracks a write to a register after the client has its reply, while some replicas have not acknowledged it yet.
 #[derive(Debug)]

@@ -2,17 +2,12 @@
 //!
 //! Each kind of request has its own module with a state diagram. A request is first turned into a `plan` (which
 //! replicas, how many answers, which deadline). Planning also refuses as many requests as possible, before any work is
-//! done. All requests share the state in `context`.
+//! done. All requests share the state in `shard_state`.
 
-pub(crate) mod answers;
-pub(crate) mod clock_skew;
-pub(crate) mod context;
 pub(crate) mod counted_cover;
-pub(crate) mod durability;
 pub(crate) mod flow;
 pub(crate) mod forward;
 pub(crate) mod get;
-pub(crate) mod in_flight;
 pub mod key_inspection;
 pub(crate) mod key_list;
 pub(crate) mod late_replicas;
@@ -20,18 +15,12 @@ pub(crate) mod lifetime;
 pub(crate) mod missed;
 pub(crate) mod own_read;
 pub(crate) mod plan;
-pub(crate) mod progress;
 pub(crate) mod put;
 pub(crate) mod quorum;
-pub(crate) mod reach;
 pub(crate) mod register;
-pub(crate) mod replica_set;
 pub(crate) mod requester;
-pub(crate) mod shard_clock;
 pub(crate) mod sharing;
 pub(crate) mod shedding;
-pub(crate) mod stop_notice;
-pub(crate) mod wake;
 pub(crate) mod write_back;
 
 use crate::access::GuardedAction;
@@ -39,14 +28,14 @@ use crate::deadline::Deadline;
 use crate::event::{ClientRequest, OwnCopy};
 use crate::limits::{REQUESTS_IN_FLIGHT_MAX, VALUE_BYTES_MAX};
 use crate::now::Instant;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 use crate::ticket::{Origin, Ticket};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 use crate::wire::request::{DataRequest, Level, QuorumKind, RequestOptions};
-use context::Context;
-use in_flight::{InFlight, Operation};
 use plan::{Access, Plan};
 use put::operation::WhenStuck;
 use requester::Requester;

@@ -1,9 +1,7 @@
 //! Plans a request before any work: selects its replicas, quorum and deadline, or refuses it.
 
-use super::context::Context;
 use super::lifetime::ValueLifetime;
 use super::quorum::{Quorum, Side};
-use super::replica_set::ReplicaSet;
 use crate::causality::Hlc;
 use crate::deadline::Deadline;
 use crate::limits::{REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
@@ -12,7 +10,9 @@ use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
 use crate::repair::LocalReplica;
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{KeyRef, ReplicaGroup};
+use crate::shard_state::context::Context;
 use crate::view::{ClusterView, ConflictPolicy, Keyspace};
 use crate::wire::reply::{Receipt, Refusal};
 use crate::wire::request::{Level, QuorumKind, RequestOptions};

@@ -26,14 +26,14 @@ pub(crate) mod operation;
 mod resend;
 mod version;
 
-use super::context::Context;
-use super::in_flight::{InFlight, Operation};
 use super::late_replicas::stuck_at;
 use super::plan::{Access, Plan};
 use super::requester::Requester;
 use crate::causality::decode_context;
 use crate::key_queue;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;

@@ -2,7 +2,7 @@
 //!
 //! A replica counts once, however often it answers. An answer after a failure still counts.
 
-use super::replica_set::ReplicaSet;
+use crate::ring::replica_set::ReplicaSet;
 
 /// Tracks which nodes have answered a request, and whether they form a quorum. Nodes are identified by their index in
 /// the preference list. In a sloppy quorum, a fallback node counts like a replica once it has been asked.

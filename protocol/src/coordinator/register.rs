@@ -49,18 +49,18 @@ mod rounds;
 
 use core::time::Duration;
 
-use super::context::Context;
 use super::flow::obstacle::is_any_silent;
-use super::in_flight::{InFlight, Operation};
 use super::plan::{Access, Plan};
 use super::quorum::Quorum;
-use super::replica_set::ReplicaSet;
 use super::requester::Requester;
 use crate::causality::Ballot;
 use crate::limits::{REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::register::record::Version;
 use crate::register::table::RegisterWork;
 use crate::ring::ObjectKey;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 use crate::wire::request::DataRequest;

@@ -14,10 +14,10 @@
 
 pub(crate) mod operation;
 
-use super::context::Context;
-use super::in_flight::{InFlight, Operation};
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::replica;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 use operation::{WriteBack, WriteBackStep};

@@ -9,11 +9,11 @@
 
 pub use super::messages::{HeldKey, HeldKeys, KeyAnswer, KeyAsk};
 use super::scan::{KeyAsker, KeyScan, skip_to};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::event::ScannedPage;
 use crate::limits::{KEY_LIST_VNODES_MAX, PEER_WAIT_MAX};
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::ring::{ReplicaGroup, TokenRange, VNode};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;

@@ -5,12 +5,12 @@
 
 use super::vote::Vote;
 use super::voting::{Ask, Asker, Voting};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::key_queue;
 use crate::limits::PEER_WAIT_MAX;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::shard_state::context::Context;
 use crate::topology::site::SiteRole;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;

@@ -3,13 +3,13 @@
 use super::RegisterRecord;
 use super::vote::Vote;
 use crate::causality::Ballot;
-use crate::coordinator::context::Context;
-use crate::coordinator::progress::Progress;
 use crate::event::LoadResult;
 use crate::object::EncodedObject;
+use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;

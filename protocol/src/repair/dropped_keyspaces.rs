@@ -12,10 +12,10 @@ pub(crate) mod state;
 
 use super::store_scan;
 use super::store_scan::operation::{ScanRequester, Task};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::InFlight;
 use crate::limits::REMOVAL_PAUSE;
+use crate::operations::in_flight::InFlight;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 
 /// Starts removing the keys of the next dropped keyspace.

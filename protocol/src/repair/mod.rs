@@ -48,10 +48,10 @@ pub mod tree_node;
 pub(crate) mod view_change;
 pub(crate) mod wounds;
 
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::now::Instant;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::ring::ReplicaGroup;
+use crate::shard_state::context::Context;
 pub use behind_cause::BehindCause;
 pub use command::RepairCommand;
 use state::RepairState;

@@ -2,10 +2,10 @@
 
 use super::store_scan::PeerAsk;
 use super::{hints, pull, store_scan};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::InFlight;
 use crate::node::PeerShard;
+use crate::operations::in_flight::InFlight;
 use crate::replica::peer_request::PeerRequest;
+use crate::shard_state::context::Context;
 use crate::wire::peer::PeerMessage;
 
 pub(crate) fn deliver(

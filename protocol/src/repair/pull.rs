@@ -25,14 +25,14 @@ use super::scheduler::PullTask;
 use super::store_scan;
 use super::store_scan::operation::{ScanRequester, Task};
 use super::tree_node::NodeDigest;
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{
     FILL_RETRY_PAUSE, FULL_DISK_PAUSE, LANE_WAIT_MAX, PULL_AGAIN_AFTER, PULL_TIME_MAX, SCAN_STATUS_INTERVAL,
 };
 use crate::node::PeerShard;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::ring::ReplicaGroup;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use ending::{postpone, take};

@@ -7,12 +7,12 @@
 pub(crate) mod operation;
 pub(crate) mod state;
 
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::PEER_WAIT_MAX;
 use crate::node::{NodeId, PeerShard};
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::replica;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use operation::{ReadRepair, compare, compare_with_all};

@@ -11,12 +11,12 @@ pub(crate) mod losses;
 pub(crate) mod state;
 
 use super::state::RepairState;
-use crate::coordinator::context::Context;
 use crate::effect::Effect;
 use crate::limits::DAMAGED_KEYS_MAX;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ring::{ObjectKey, ReplicaGroup, TokenRange, VNode};
+use crate::shard_state::context::Context;
 use state::Wounds;
 
 pub(super) fn is_wounded(vnode: VNode, cx: &Context<'_>) -> bool {

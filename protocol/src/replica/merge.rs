@@ -2,15 +2,15 @@
 //! once the result is durable.
 
 use super::peer_request::PeerRequest;
-use crate::coordinator::context::Context;
-use crate::coordinator::progress::Progress;
 use crate::coordinator::write_back::operation::WriteBackStep;
 use crate::event::LoadResult;
 use crate::limits::SIBLINGS_WARN;
 use crate::object::EncodedObject;
+use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
 use crate::register::RegisterRecord;
 use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;

@@ -1,7 +1,7 @@
 //! The identity of a peer's request, which its answer repeats.
 
-use crate::coordinator::context::Context;
 use crate::node::PeerShard;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;

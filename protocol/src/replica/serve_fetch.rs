@@ -1,11 +1,11 @@
 //! The state machine of one fetch at a replica: answers with the loaded object once it is durable.
 
 use super::peer_request::PeerRequest;
-use crate::coordinator::context::Context;
-use crate::coordinator::progress::Progress;
 use crate::event::LoadResult;
 use crate::object::EncodedObject;
+use crate::operations::progress::Progress;
 use crate::ring::VNode;
+use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::Refusal;

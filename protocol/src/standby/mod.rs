@@ -52,8 +52,8 @@ pub use pages::{
     StandbyTask,
 };
 
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::InFlight;
+use crate::operations::in_flight::InFlight;
+use crate::shard_state::context::Context;
 use crate::ticket::Origin;
 
 /// Starts a shard's part of the work for a standby.

@@ -2,16 +2,16 @@
 
 use super::limits::COPY_GRACE;
 use super::pages::{PullOutcome, PullPage, PullQuery, StandbyOutcome};
-use crate::coordinator::context::Context;
 use crate::coordinator::missed;
 use crate::coordinator::plan::Plan;
-use crate::coordinator::progress::Progress;
 use crate::effect::Effect;
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::KeyedObject;
+use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Token, TokenRange};
+use crate::shard_state::context::Context;
 use crate::ticket::Origin;
 use crate::wire::reply::Refusal;
 

@@ -12,15 +12,15 @@ use super::pages::{
     ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,
 };
 use crate::causality::Hlc;
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::coordinator::progress::Progress;
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{PEER_WAIT_MAX, SCAN_RANGES_MAX};
 use crate::object::KeyedObject;
+use crate::operations::in_flight::{InFlight, Operation};
+use crate::operations::progress::Progress;
 use crate::probe;
 use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode};
+use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Origin, Ticket};
 use crate::view::ClusterView;
 use crate::watch::feed::serve as feed;

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::{Goal, Topology};
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::node::NodeId;
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{ReplicaGroup, RingError};
 use crate::view::{ClusterView, Placement};
 

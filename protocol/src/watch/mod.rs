@@ -46,8 +46,8 @@ pub use rondo_wire::watch::{
     FollowerRequest, FollowerRequestId, Following, Notification, StateIdentity, WatchedAnswer, follower,
 };
 
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::InFlight;
+use crate::operations::in_flight::InFlight;
+use crate::shard_state::context::Context;
 
 /// Starts a client's `CHANGES` request.
 pub(crate) fn begin(request: ChangesRequest, operations: &mut InFlight, cx: &mut Context<'_>) {

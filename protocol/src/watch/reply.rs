@@ -7,10 +7,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::StateIdentity;
 use super::state::{ballot_digest, digest};
 use crate::causality::Hlc;
-use crate::coordinator::context::{Context, refused};
 use crate::object::EncodedObject;
 use crate::register::RegisterRecord;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::{Context, refused};
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 
 /// Builds the reply to a `WATCH_GET` from the object `stored`. A majority of the key's replicas must hold that object's

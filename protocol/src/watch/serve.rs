@@ -21,10 +21,10 @@
 use super::watches::{KeysRequest, Opened};
 use super::{ChangesOutcome, ChangesRequest};
 use crate::access::GuardedAction;
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::LoadResult;
+use crate::operations::in_flight::{InFlight, Operation};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 

@@ -1,9 +1,9 @@
 //! A write that waits for flow control.
 
-use crate::coordinator::context::Context;
 use crate::coordinator::plan::{Access, Plan};
 use crate::coordinator::requester::Requester;
 use crate::now::Instant;
+use crate::shard_state::context::Context;
 use crate::wire::request::DataRequest;
 
 /// A write that flow control has not started yet.

@@ -30,13 +30,13 @@ mod windows;
 use core::time::Duration;
 
 use super::begin;
-use super::context::Context;
-use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
-use super::progress::Progress;
 use super::requester::Requester;
 use crate::limits::PEER_SILENT_AFTER;
+use crate::operations::in_flight::{InFlight, Operation};
+use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;

@@ -1,10 +1,10 @@
 //! Checks the windows of a request's replicas for closed windows and silent peers.
 
 use super::window;
-use crate::coordinator::context::Context;
 use crate::coordinator::plan::Plan;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::planted::{Planted, is_planted};
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 
 /// The reason why a write cannot start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

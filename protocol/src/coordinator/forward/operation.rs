@@ -1,13 +1,13 @@
 //! The state of one forwarded write, and the choice of its next target.
 
-use crate::coordinator::context::Context;
 use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::plan::Plan;
-use crate::coordinator::progress::Progress;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::coordinator::requester::Requester;
 use crate::node::NodeId;
 use crate::now::Instant;
+use crate::operations::progress::Progress;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::{DataReply, Refusal};

@@ -23,13 +23,13 @@
 //! Nor is it a subset of `asked`, because that answer may arrive after the cursors are withdrawn.
 
 use super::operation::{Get, Hedge};
-use crate::coordinator::context::Context;
 use crate::coordinator::late_replicas::LateRank;
-use crate::coordinator::progress::Progress;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::event::OwnCopy;
 use crate::limits::EPOCH_RETRY_AFTER;
+use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;

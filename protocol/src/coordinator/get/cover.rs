@@ -16,12 +16,12 @@
 //! One get in [`COVERS_PER_CHECK`] asks for the object behind a covered answer, and compares it with the local copy.
 
 use super::operation::Get;
-use crate::coordinator::context::Context;
 use crate::coordinator::counted_cover::CountedCover;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::limits::COVERS_PER_CHECK;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
 use crate::wire::peer::CoverAsk;

@@ -1,11 +1,8 @@
 //! The state machine of one get: counts and merges the answers of the replicas, and replies.
 
 use super::cover::Covers;
-use crate::coordinator::context::{Context, refused};
 use crate::coordinator::flow::obstacle::is_any_silent;
 use crate::coordinator::plan::Plan;
-use crate::coordinator::progress::Progress;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::coordinator::requester::Requester;
 use crate::coordinator::write_back::operation::{WriteBack, WriteBackStep};
 use crate::event::{LoadResult, OwnCopy};
@@ -13,9 +10,12 @@ use crate::limits::READ_DEADLINES_APART_MAX;
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::EncodedObject;
+use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
 use crate::repair::read_repair::state::Finding;
 use crate::ring::ObjectKey;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::{Context, refused};
 use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
 use crate::watch::reply::reply_of_versions;

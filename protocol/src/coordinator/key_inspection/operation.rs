@@ -1,13 +1,13 @@
 //! The state machine of one key inspection: collects digests and objects, and reports them.
 
-use crate::coordinator::context::Context;
-use crate::coordinator::progress::Progress;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::effect::{Effect, Holding};
 use crate::event::LoadResult;
 use crate::node::NodeId;
 use crate::object::EncodedObject;
+use crate::operations::progress::Progress;
 use crate::ring::ObjectKey;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::{Origin, Ticket};
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::Refusal;

@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::coordinator::context::{Context, refused};
 use crate::coordinator::plan::{Access, Plan};
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::coordinator::requester::Requester;
 use crate::key_list::KeyCursor;
 use crate::key_list::messages::{HeldKeys, KeyAsk};
@@ -12,7 +10,9 @@ use crate::limits::{KEY_LIST_BYTES_MAX, KEY_LIST_CONTINUED_WITHIN, KEY_LIST_DOUB
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{ObjectKey, Token, VNode, VNodeBits};
+use crate::shard_state::context::{Context, refused};
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 use crate::wire::request::RequestOptions;
 

@@ -9,11 +9,11 @@
 //! If the coordinator is the one that is behind, [`super::view_changed`] sends the write in the new epoch.
 
 use super::operation::{Put, PutStage, push};
-use crate::coordinator::context::Context;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::limits::{BROKEN_LINK_AWAITED_FOR, EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, WINDOW_BUSY_PAUSE};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 
 #[derive(Debug, Default)]

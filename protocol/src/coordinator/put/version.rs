@@ -2,12 +2,12 @@
 
 use super::operation::{Put, PutStage};
 use crate::causality::{ClockError, Dot, VersionVector};
-use crate::coordinator::context::Context;
 use crate::coordinator::plan::Plan;
 use crate::event::LoadResult;
 use crate::limits::SIBLINGS_WARN;
 use crate::object::{EncodedObject, SiblingKind};
 use crate::planted::is_any_planted;
+use crate::shard_state::context::Context;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 

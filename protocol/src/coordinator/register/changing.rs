@@ -6,15 +6,15 @@ use super::requests::{EditsMade, Effect, Failure};
 use super::rounds::{accept, ask};
 use super::{attempt_time, get_mut, replan, take};
 use crate::causality::{Ballot, ClockError};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::REGISTER_CLIENTS_MAX;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::register::OlderOutcomes;
 use crate::register::edit::EditId;
 use crate::register::record::RegisterRecord;
 use crate::register::voting::Ask;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 

@@ -3,13 +3,13 @@
 use super::operation::Register;
 use super::{get_mut, has_majority, pause, take};
 use crate::causality::Ballot;
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::missed::Outstanding;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
 use crate::register::record::RegisterRecord;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 

@@ -4,15 +4,15 @@ use core::time::Duration;
 
 use super::requests::{Failure, RegisterRequest};
 use crate::causality::Ballot;
-use crate::coordinator::context::Context;
 use crate::coordinator::plan::Plan;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::limits::REGISTER_PAUSE;
 use crate::now::Instant;
 use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
 use crate::register::record::RegisterRecord;
 use crate::ring::ObjectKey;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::wire::reply::Refusal;
 
 #[derive(Debug)]

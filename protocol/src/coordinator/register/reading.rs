@@ -7,12 +7,12 @@ use super::requests::RegisterRequest;
 use super::rounds::{accept, ask};
 use super::{has_majority, take};
 use crate::causality::Ballot;
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::coordinator::replica_set::ReplicaSet;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::register::record::RegisterRecord;
 use crate::register::voting::Ask;
+use crate::ring::replica_set::ReplicaSet;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 
 /// Asks the replicas of a register for their state. The first round (`is_first`) asks only as many replicas as a quorum

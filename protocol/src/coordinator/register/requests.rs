@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::causality::Ballot;
-use crate::coordinator::context::{Context, refused};
 use crate::coordinator::lifetime::ValueLifetime;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::requester::Requester;
@@ -16,6 +15,7 @@ use crate::register::edit::{Edit, Edited};
 use crate::register::record::{RegisterRecord, Rejection, Verdict, Version};
 use crate::repair::read_repair::operation::compare_with_all;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::{Context, refused};
 use crate::ticket::Ticket;
 use crate::watch::reply::reply_of_register;
 use crate::wire::reply::{DataReply, Receipt, Refusal};

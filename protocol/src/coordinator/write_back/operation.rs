@@ -1,12 +1,12 @@
 //! The state machine of one write-back: replicates the object, counts acknowledgements, and replies.
 
-use crate::coordinator::context::{Context, refused};
 use crate::coordinator::plan::Plan;
-use crate::coordinator::progress::Progress;
 use crate::coordinator::requester::Requester;
 use crate::node::NodeId;
 use crate::object::EncodedObject;
+use crate::operations::progress::Progress;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::{Context, refused};
 use crate::ticket::Ticket;
 use crate::watch::reply::reply_of_versions;
 use crate::wire::peer::PeerMessage;

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
-use crate::coordinator::context::Context;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAsk, ChangePreview};
 use crate::repair::scheduler::{Milestone, PullPosition};
 use crate::ring::{Token, TokenRange};
+use crate::shard_state::context::Context;
 
 #[derive(Debug)]
 pub(super) struct ChangePull {

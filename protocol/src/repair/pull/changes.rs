@@ -6,13 +6,13 @@
 
 use super::operation::{Phase, PullStage};
 use super::{fail, go_on, merging, waiting};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
+use crate::operations::in_flight::InFlight;
 use crate::probe::{self, Probe};
 use crate::repair::messages::{ChangeAnswer, SourceState};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 
 /// Handles the answer to an incremental repair request, which holds the objects that the other replica has written

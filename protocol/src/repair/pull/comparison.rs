@@ -3,16 +3,16 @@
 
 use super::operation::{Phase, Pull, PullStage, WantedNode};
 use super::{fail, go_on, merging, opening, waiting};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{FEW_OBJECTS, PART_LEVEL_MAX, WANTED_OBJECTS};
 use crate::node::PeerShard;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::messages::SourceState;
 use crate::repair::store_scan::operation::Task;
 use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::repair::{ingest, wounds};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 
 /// Repair imports a token range in bulk, without merging, if the source replica has at least this many times as many

@@ -10,10 +10,9 @@
 use core::time::Duration;
 
 use super::operation::{Phase, Pull, PullStage};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{FULL_DISK_PAUSE, REFUSED_KEYS_MAX, REFUSED_PAUSES};
 use crate::now::Instant;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::ingest::fill::FillRest;
@@ -21,6 +20,7 @@ use crate::repair::messages::SourceState;
 use crate::repair::scheduler::{Audit, PullPosition, PullTask, Urgency, WalkPace};
 use crate::repair::stalls::Stall;
 use crate::repair::wounds;
+use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::Trouble;
 use crate::wire::peer::PeerMessage;

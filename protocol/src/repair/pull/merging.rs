@@ -8,12 +8,11 @@
 
 use super::operation::{Phase, Pull, PullStage, WantedNode};
 use super::{fail, go_on, waiting};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::limits::{MERGED_OBJECTS_MAX, PEER_WAIT_MAX, PULL_TIME_MAX, PULL_UNSYNCED_BYTES, REFUSED_KEYS_MAX};
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::repair::messages::SourceState;
@@ -26,6 +25,7 @@ use crate::repair::tree_node::TreeNode;
 use crate::replica;
 use crate::replica::merge::PulledBy;
 use crate::ring::Token;
+use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;

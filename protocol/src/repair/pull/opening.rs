@@ -9,10 +9,9 @@
 
 use super::operation::{Phase, Pull, PullStage};
 use super::{fail, go_on, postpone, waiting};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{HEAR_WHOLE_AFTER, HINTS_FETCHED_MAX, PULL_AGAIN_AFTER, WOUNDED_FETCHED_MAX};
 use crate::node::{NodeId, PeerShard};
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::ingest::fill::FillRest;
@@ -21,6 +20,7 @@ use crate::repair::scheduler::{PullPosition, PullTask, Urgency};
 use crate::repair::store_scan::operation::Survey;
 use crate::repair::wounds;
 use crate::ring::{ReplicaGroup, TokenRange};
+use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 
 /// True if `task` may import records without merging them: no request relies on this replica for its group. That holds

@@ -19,12 +19,12 @@ use super::change_pull::ChangePull;
 use super::operation::{Phase, Pull};
 use super::requests::{Step, parts_at};
 use super::walk::Walk;
-use crate::coordinator::context::Context;
 use crate::limits::{PULL_TIME_MAX, PULL_TURN_MAX, PULL_TURN_MIN, WANTED_OBJECTS};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::scheduler::{Audit, Pass, PullPosition, PullProgress, Urgency};
 use crate::ring::{Token, TokenRange};
+use crate::shard_state::context::Context;
 
 impl Pull {
     /// Chooses the next step. `has_filled` is true if the pull has begun a fill.

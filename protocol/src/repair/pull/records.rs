@@ -3,10 +3,9 @@
 
 use super::operation::{Pull, PullStage};
 use super::{fail, go_on, waiting};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::InFlight;
 use crate::limits::PULL_TIME_MAX;
 use crate::node::PeerShard;
+use crate::operations::in_flight::InFlight;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::ingest;
@@ -14,6 +13,7 @@ use crate::repair::messages::{FillPage, SourceState};
 use crate::repair::record_check::RecordChunk;
 use crate::repair::scheduler::PullPosition;
 use crate::ring::{Token, TokenRange, VNodeBits};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 
 impl Pull {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::operation::{Pull, WantedNode};
-use crate::coordinator::context::Context;
 use crate::limits::{COMPARE_PARTS_MAX, PART_LEVEL_MAX, PART_OBJECTS_MAX, WANTED_OBJECTS, WANTED_PARTS_MAX};
 use crate::object::KeyedObject;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAsk, Wanted};
 use crate::repair::tree_node::{TreeNode, mark_of, place_of};
 use crate::ring::{Token, TokenRange, VNodeBits};
+use crate::shard_state::context::Context;
 
 pub(super) enum Step {
     Start,

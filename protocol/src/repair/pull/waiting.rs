@@ -11,16 +11,16 @@
 
 use super::operation::{Pull, PullStage, SourceRequest};
 use super::{comparison, fail, go_on};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{
     FILL_RETRY_PAUSE, FILL_SOURCE_AWAITED_FOR, REQUEST_REPEAT_AFTER, REQUEST_REPEATS_MAX, SCAN_STATUS_INTERVAL,
     SILENT_SOURCE_PAUSE_MAX, SLOW_LINK_SILENCE_MAX,
 };
 use crate::node::PeerShard;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::tree_node::NodeDigest;
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;

@@ -1,9 +1,9 @@
 //! The fetch of one stale key, and the fallback to a pull of its replica group.
 
-use crate::coordinator::context::Context;
-use crate::coordinator::progress::Progress;
 use crate::node::NodeId;
+use crate::operations::progress::Progress;
 use crate::ring::ObjectKey;
+use crate::shard_state::context::Context;
 
 /// A read repair in progress: the fetch of `key` from `holder`, a replica with a newer version.
 #[derive(Debug)]

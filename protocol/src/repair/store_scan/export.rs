@@ -3,15 +3,15 @@
 use super::go_on;
 use super::operation::{RecordExport, StoreScan, Task};
 use super::peers::{charge_page, reserve_page};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::{Effect, ExportAsk};
 use crate::event::ExportedRecords;
 use crate::limits::{ANSWER_BYTES_MIN, RECORDS_BYTES_MAX};
 use crate::now::Instant;
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::repair::messages::{FillPage, StoredRecords};
 use crate::repair::rate_limiter::{RepairRateLimiter, RepairTraffic};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 
 impl StoreScan {

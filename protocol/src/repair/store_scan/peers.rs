@@ -3,9 +3,8 @@
 use super::begin;
 use super::operation::{RecordExport, ScanRequester, StoreScan, Task};
 use super::peer_scan::PeerScan;
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{PEER_SCANS_BYTES_MAX, PEER_SCANS_MAX, SCAN_HUNG_AFTER, SCANS_PER_PEER_MAX};
+use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::change_scan::ChangeScan;
@@ -14,6 +13,7 @@ use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, TokenRange};
+use crate::shard_state::context::Context;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 

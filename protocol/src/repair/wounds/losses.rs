@@ -1,11 +1,11 @@
 //! Handles data loss that is detected at run time: records the wounds, and ends or restarts the affected operations.
 
 use super::{clean_up, conclude, is_wounded, note_damage, open};
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::coordinator::wake;
+use crate::operations::in_flight::{InFlight, Operation};
+use crate::operations::wake;
 use crate::repair::{self, pull};
 use crate::ring::{ObjectKey, TokenRange, VNode};
+use crate::shard_state::context::Context;
 use crate::watch::feed;
 
 /// Handles the store's report of corrupt ranges and keys. Most reports repeat known damage, because repair reads the

@@ -7,18 +7,17 @@
 //! A second array tracks the bytes that each write holds in memory. These bytes stop counting as soon as the requester
 //! is answered.
 
-use super::context::Context;
-use super::flow::held_write::HeldWrite;
-use super::forward::operation::Forward;
-use super::get::operation::Get;
-use super::key_inspection::operation::KeyInspection;
-use super::key_list::operation::KeyList;
-use super::missed::Outstanding;
-use super::plan::Plan;
 use super::progress::Progress;
-use super::put::operation::Put;
-use super::register::operation::Register;
-use super::write_back::operation::WriteBack;
+use crate::coordinator::flow::held_write::HeldWrite;
+use crate::coordinator::forward::operation::Forward;
+use crate::coordinator::get::operation::Get;
+use crate::coordinator::key_inspection::operation::KeyInspection;
+use crate::coordinator::key_list::operation::KeyList;
+use crate::coordinator::missed::Outstanding;
+use crate::coordinator::plan::Plan;
+use crate::coordinator::put::operation::Put;
+use crate::coordinator::register::operation::Register;
+use crate::coordinator::write_back::operation::WriteBack;
 use crate::key_list::scan::KeyScan;
 use crate::key_queue::load::KeyLoad;
 use crate::limits::{REPLIED_IN_FLIGHT_MAX, REQUESTS_IN_FLIGHT_MAX, WRITE_BYTES_IN_FLIGHT_MAX, WRITES_IN_FLIGHT_MAX};
@@ -30,6 +29,7 @@ use crate::repair::read_repair::operation::ReadRepair;
 use crate::repair::store_scan::operation::StoreScan;
 use crate::replica::merge::Merge;
 use crate::replica::serve_fetch::ServeFetch;
+use crate::shard_state::context::Context;
 use crate::slab::Slab;
 use crate::standby::operation::{ObjectCopy, PageRead};
 use crate::ticket::Ticket;

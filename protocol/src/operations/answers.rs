@@ -2,14 +2,14 @@
 //!
 //! Each match names all kinds of operations, so that a new kind does not compile until it is handled for each answer.
 
-use super::context::Context;
 use super::in_flight::{InFlight, Operation};
-use super::key_list;
+use crate::coordinator::key_list;
 use crate::event::{LoadResult, ScannedPage};
 use crate::key_list::replica as held_keys;
 use crate::key_queue;
 use crate::node::PeerShard;
 use crate::repair::{pull, read_repair, store_scan};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::watch::serve as watch;
 use crate::wire::peer::FetchAnswer;

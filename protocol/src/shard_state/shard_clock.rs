@@ -141,7 +141,7 @@ impl ShardClock {
     }
 
     /// Issues a new dot, later than all dots issued or observed so far.
-    pub(super) fn next_dot(&mut self, now: Now) -> Result<Dot, ClockError> {
+    pub(crate) fn next_dot(&mut self, now: Now) -> Result<Dot, ClockError> {
         if is_planted(Planted::DotReuseAfterRestart) {
             self.given += 1;
             return Ok(Dot { hlc: Hlc(self.given), actor: self.actor });
@@ -152,7 +152,7 @@ impl ShardClock {
     /// Reserves the timestamp in `dot` for a Paxos ballot, so that this clock never issues it. It must directly follow
     /// a timestamp that this clock has issued. Returns false if it cannot be reserved. For example, a timestamp above
     /// the clock's persisted limit could be issued again after a restart.
-    pub(super) fn take_next(&mut self, now: Now, dot: Dot) -> bool {
+    pub(crate) fn take_next(&mut self, now: Now, dot: Dot) -> bool {
         dot.actor == self.actor && dot.hlc <= self.clock.bound() && self.clock.observe(now, dot.hlc).is_ok()
     }
 
@@ -183,7 +183,7 @@ impl ShardClock {
 
     /// Advances the clock so that future dots are later than `seen`. Fails if `seen` is too far ahead of the wall
     /// clock.
-    pub(super) fn observe(&mut self, now: Now, seen: Hlc) -> Result<(), ClockError> {
+    pub(crate) fn observe(&mut self, now: Now, seen: Hlc) -> Result<(), ClockError> {
         self.clock.observe(now, seen)
     }
 
@@ -200,7 +200,7 @@ impl ShardClock {
 
     /// Returns a new, higher limit for the clock's timestamps if one is needed. The caller must append it to the log.
     /// The logged limit then exceeds every timestamp that the clock has issued or observed.
-    pub(super) fn take_bound_to_append(&mut self, now: Now) -> Option<Hlc> {
+    pub(crate) fn take_bound_to_append(&mut self, now: Now) -> Option<Hlc> {
         let wanted = self.clock.bound_wanted(now).unwrap_or_default();
         let reached = self.clock.last().max(now.wall);
         let is_short = self.bound_appended <= reached;
@@ -218,7 +218,7 @@ impl ShardClock {
     }
 
     /// Lets the clock advance up to the new upper limit `bound`. Called when the bound's log record has become durable.
-    pub(super) fn raise_bound(&mut self, bound: Hlc, now: Instant) {
+    pub(crate) fn raise_bound(&mut self, bound: Hlc, now: Instant) {
         self.clock.raise_bound(bound);
         let Some((_, appended_at)) = self.timed.take_if(|(timed, _)| *timed <= bound) else { return };
         self.lag = now - appended_at;
@@ -229,7 +229,7 @@ impl ShardClock {
 
     /// True if the clock's next timestamp limit should be logged right away. That is the case on a slow disk, as soon
     /// as the previous limit is durable.
-    pub(super) fn wants_renewal(&self) -> bool {
+    pub(crate) fn wants_renewal(&self) -> bool {
         self.is_lagging() && self.timed.is_none()
     }
 
@@ -244,12 +244,12 @@ impl ShardClock {
 
     /// Queues the write identified by `ticket`, which cannot get a timestamp until a higher upper bound of the clock is
     /// durable.
-    pub(super) fn await_bound(&mut self, ticket: Ticket) {
+    pub(crate) fn await_bound(&mut self, ticket: Ticket) {
         self.waiting.push(ticket);
     }
 
     /// Removes and returns the writes that are waiting for the clock's upper bound to be raised, in arrival order.
-    pub(super) fn take_waiting(&mut self) -> Vec<Ticket> {
+    pub(crate) fn take_waiting(&mut self) -> Vec<Ticket> {
         core::mem::take(&mut self.waiting)
     }
 }

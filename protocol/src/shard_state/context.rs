@@ -8,19 +8,18 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 
 use super::clock_skew::ClockSkew;
-use super::counted_cover::CountedCover;
 use super::durability::{Durability, Waiter};
-use super::flow::state::Flow;
-use super::late_replicas::{LateRank, LateReplicas, stuck_at};
-use super::plan::Plan;
-use super::replica_set::ReplicaSet;
-use super::requester::Requester;
 use super::shard_clock::ShardClock;
-use super::sharing::Sharing;
-use super::shedding::Shedding;
 use super::stop_notice::StopNotice;
-use super::write_back::operation::WriteBackStep;
 use crate::causality::{ClockError, Hlc};
+use crate::coordinator::counted_cover::CountedCover;
+use crate::coordinator::flow::state::Flow;
+use crate::coordinator::late_replicas::{LateRank, LateReplicas, stuck_at};
+use crate::coordinator::plan::Plan;
+use crate::coordinator::requester::Requester;
+use crate::coordinator::sharing::Sharing;
+use crate::coordinator::shedding::Shedding;
+use crate::coordinator::write_back::operation::WriteBackStep;
 use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::event::LoadResult;
 use crate::hot_keys::HotKeys;
@@ -35,6 +34,7 @@ use crate::register::Registers;
 use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
 use crate::repair::{DroppedKeyspaces, LocalReplica};
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
 use crate::standby::state::StandbyState;
 use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, WriteCounters};
@@ -264,7 +264,7 @@ impl Context<'_> {
     }
 
     /// Resumes the operation of `ticket` when the hybrid clock has a higher durable bound, or the disk refuses writes.
-    pub(super) fn await_bound(&mut self, ticket: Ticket) {
+    pub(crate) fn await_bound(&mut self, ticket: Ticket) {
         self.state.clock.await_bound(ticket);
     }
 

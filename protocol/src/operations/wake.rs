@@ -7,16 +7,16 @@
 
 use core::num::NonZeroU16;
 
-use super::context::Context;
-use super::durability::Waiter;
 use super::in_flight::{InFlight, Operation};
-use super::plan::Plan;
 use super::progress::Progress;
-use super::{flow, forward, key_list, put, register, start_over};
+use crate::coordinator::plan::Plan;
+use crate::coordinator::{flow, forward, key_list, put, register, start_over};
 use crate::event::DiskState;
 use crate::key_queue;
 use crate::node::PeerShard;
 use crate::repair::{pull, store_scan};
+use crate::shard_state::context::Context;
+use crate::shard_state::durability::Waiter;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 

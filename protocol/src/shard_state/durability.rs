@@ -77,7 +77,7 @@ impl Durability {
     }
 
     /// Removes and returns the next waiter whose log record is durable.
-    pub(super) fn pop_durable(&mut self) -> Option<Waiter> {
+    pub(crate) fn pop_durable(&mut self) -> Option<Waiter> {
         let (lsn, _) = self.parked.front()?;
         if self.durable < *lsn {
             return None;
@@ -87,11 +87,11 @@ impl Durability {
 
     /// Peeks at the queue of waiters: returns the one that has `others` waiters ahead of it.
     #[inline]
-    pub(super) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
+    pub(crate) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
         self.parked.get(others).map(|(_, waiter)| *waiter)
     }
 
-    pub(super) fn change_disk(&mut self, state: DiskState) {
+    pub(crate) fn change_disk(&mut self, state: DiskState) {
         self.disk = state;
     }
 
