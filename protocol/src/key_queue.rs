@@ -18,7 +18,6 @@ pub(crate) mod load;
 use crate::event::LoadResult;
 use crate::limits::WRITERS_PER_KEY_MAX;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::ring::ObjectKey;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
@@ -37,7 +36,10 @@ pub(crate) fn begin_knowing(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let Some((key, needs_load)) = writer(ticket, operations) else { return };
+    // The operation may have ended, for example at its deadline.
+    let Some((key, needs_load)) = operations.get_mut(ticket).and_then(|operation| operation.written_key()) else {
+        return;
+    };
     let token = key.token();
     match (cx.state.loading.get(&token).copied(), known) {
         (Some(load), _) => enqueue(load, ticket, operations, cx),
@@ -61,34 +63,6 @@ pub(crate) fn loaded(load: Ticket, mut found: LoadResult, operations: &mut InFli
     others.into_iter().for_each(|ticket| apply(ticket, Some(&mut found), operations, cx));
 }
 
-/// Returns the key that the write operation with the ID `ticket` writes, and whether the stored object must be loaded
-/// first. Returns `None` if the operation has ended, for example at its deadline.
-fn writer(ticket: Ticket, operations: &mut InFlight) -> Option<(&ObjectKey, bool)> {
-    match operations.get_mut(ticket)? {
-        Operation::Put(put) => put.wants(),
-        Operation::Merge(merge) => Some((merge.key(), true)),
-        Operation::Voting(voting) => Some((voting.key(), true)),
-        Operation::Get(_)
-        | Operation::Held(_)
-        | Operation::Forward(_)
-        | Operation::ServeFetch(_)
-        | Operation::KeyLoad(_)
-        | Operation::Pull(_)
-        | Operation::StoreScan(_)
-        | Operation::ReadRepair(_)
-        | Operation::KeyInspection(_)
-        | Operation::KeyList(_)
-        | Operation::KeyScan(_)
-        | Operation::Register(_)
-        | Operation::Outstanding(_)
-        | Operation::WriteBack(_)
-        | Operation::WatchLoad(_)
-        | Operation::StandbyPull(_)
-        | Operation::StandbyCopy(_)
-        | Operation::FeedScan(_) => None,
-    }
-}
-
 fn enqueue(load: Ticket, ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyLoad(queue)) = operations.get_mut(load) else { return };
     if queue.others.len() < WRITERS_PER_KEY_MAX - 1 {
@@ -104,31 +78,7 @@ fn enqueue(load: Ticket, ticket: Ticket, operations: &mut InFlight, cx: &mut Con
 /// Applies the write operation of `ticket`. `current` is the key's stored state and is updated in place; it is `None`
 /// if the write does not depend on it.
 fn apply(ticket: Ticket, current: Option<&mut LoadResult>, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let progress = match operations.get_mut(ticket) {
-        Some(Operation::Put(put)) => put.apply(ticket, current, cx),
-        Some(Operation::Merge(merge)) => merge.apply(ticket, current, cx),
-        Some(Operation::Voting(voting)) => voting.apply(ticket, current, cx),
-        Some(
-            Operation::Get(_)
-            | Operation::Held(_)
-            | Operation::Forward(_)
-            | Operation::ServeFetch(_)
-            | Operation::KeyLoad(_)
-            | Operation::Pull(_)
-            | Operation::StoreScan(_)
-            | Operation::ReadRepair(_)
-            | Operation::KeyInspection(_)
-            | Operation::KeyList(_)
-            | Operation::KeyScan(_)
-            | Operation::Register(_)
-            | Operation::Outstanding(_)
-            | Operation::WriteBack(_)
-            | Operation::WatchLoad(_)
-            | Operation::StandbyPull(_)
-            | Operation::StandbyCopy(_)
-            | Operation::FeedScan(_),
-        )
-        | None => return,
-    };
+    let Some(writer) = operations.get_mut(ticket) else { return };
+    let progress = writer.on_key_ready(ticket, current, cx);
     operations.settle(ticket, progress);
 }

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | routing of events | `shard_core`, `operations/wake`, `operations/answers` |
 //! | functions that start, find and end operations | `coordinator/get`, `repair/pull`, `watch/serve`, ... |
-//! | the table of operations | `operations/in_flight` |
+//! | the table of operations, and what it asks of each | `operations/in_flight`, `operations/kinds` |
 //! | one operation, which knows no other | `coordinator/get/operation`, `replica/merge`, `register/voting`, ... |
 //! | the state of the shard | `shard_state/context`, `membership`, `repair/state`, `register/table`, ... |
 

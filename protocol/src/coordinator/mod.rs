@@ -134,33 +134,7 @@ pub(crate) fn forwarded_request(
 /// Restarts the request with the ID `ticket` and selects its replicas and quorum again, for example after a topology
 /// change. The request must have had no effect yet.
 pub(crate) fn start_over(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let restarted = match operations.remove(ticket) {
-        Some(Operation::Get(get)) => Some(get.into_request()),
-        Some(Operation::Put(put)) => put.into_request(),
-        Some(Operation::Forward(forward)) => Some(forward.into_request()),
-        Some(
-            Operation::Held(_)
-            | Operation::ServeFetch(_)
-            | Operation::Merge(_)
-            | Operation::KeyLoad(_)
-            | Operation::Pull(_)
-            | Operation::StoreScan(_)
-            | Operation::ReadRepair(_)
-            | Operation::KeyInspection(_)
-            | Operation::KeyList(_)
-            | Operation::KeyScan(_)
-            | Operation::Register(_)
-            | Operation::Outstanding(_)
-            | Operation::Voting(_)
-            | Operation::WriteBack(_)
-            | Operation::WatchLoad(_)
-            | Operation::StandbyPull(_)
-            | Operation::StandbyCopy(_)
-            | Operation::FeedScan(_),
-        )
-        | None => None,
-    };
-    let Some((requesters, request)) = restarted else { return };
+    let Some((requesters, request)) = operations.remove(ticket).and_then(Operation::into_restart) else { return };
     for requester in requesters {
         begin(requester, cx.now.instant, request.clone(), operations, cx);
     }

@@ -7,80 +7,13 @@
 //! A second array tracks the bytes that each write holds in memory. These bytes stop counting as soon as the requester
 //! is answered.
 
+pub(crate) use super::operation::Operation;
 use super::progress::Progress;
-use crate::coordinator::flow::held_write::HeldWrite;
-use crate::coordinator::forward::operation::Forward;
-use crate::coordinator::get::operation::Get;
-use crate::coordinator::key_inspection::operation::KeyInspection;
-use crate::coordinator::key_list::operation::KeyList;
-use crate::coordinator::missed::Outstanding;
-use crate::coordinator::plan::Plan;
-use crate::coordinator::put::operation::Put;
-use crate::coordinator::register::operation::Register;
-use crate::coordinator::write_back::operation::WriteBack;
-use crate::key_list::scan::KeyScan;
-use crate::key_queue::load::KeyLoad;
 use crate::limits::{REPLIED_IN_FLIGHT_MAX, REQUESTS_IN_FLIGHT_MAX, WRITE_BYTES_IN_FLIGHT_MAX, WRITES_IN_FLIGHT_MAX};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::register::voting::Voting;
-use crate::repair::pull::operation::Pull;
-use crate::repair::read_repair::operation::ReadRepair;
-use crate::repair::store_scan::operation::StoreScan;
-use crate::replica::merge::Merge;
-use crate::replica::serve_fetch::ServeFetch;
-use crate::shard_state::context::Context;
 use crate::slab::Slab;
-use crate::standby::operation::{ObjectCopy, PageRead};
 use crate::ticket::Ticket;
-use crate::watch::feed::scan::operation::FeedScan;
-use crate::wire::reply::Refusal;
-
-/// An operation in progress, which is waiting for the disk, a peer or a timer.
-#[derive(Debug)]
-pub(crate) enum Operation {
-    Get(Get),
-    /// A put or delete that this shard coordinates.
-    Put(Put),
-    /// A write that flow control has not started yet.
-    Held(Box<HeldWrite>),
-    /// A put or delete that this shard has forwarded to another node to coordinate.
-    Forward(Forward),
-    ServeFetch(ServeFetch),
-    /// An operation that merges an object from a peer into the local store.
-    Merge(Merge),
-    /// A read of a key's stored object, on behalf of the writes that are queued for that key.
-    KeyLoad(KeyLoad),
-    /// An anti-entropy pull, which fetches the objects that this replica lacks from another replica.
-    Pull(Box<Pull>),
-    /// A scan of the local store for repair.
-    StoreScan(Box<StoreScan>),
-    /// A read repair, which fetches a key whose local copy is stale.
-    ReadRepair(ReadRepair),
-    /// An operator's query for each replica's copy of a key.
-    KeyInspection(KeyInspection),
-    /// A key listing that this shard coordinates for a client.
-    KeyList(Box<KeyList>),
-    /// A scan of this shard's keys, requested by the coordinator of a key listing.
-    KeyScan(Box<KeyScan>),
-    /// A Paxos operation on a register, started by a client's request or by repair.
-    Register(Box<Register>),
-    /// A register change that was reported to the client, but that some replicas have not acknowledged yet.
-    Outstanding(Box<Outstanding>),
-    /// A Paxos request that this shard serves as an acceptor of a register.
-    Voting(Voting),
-    /// A write-back: it stores the result of a quorum read of a watched key on a majority of the replicas.
-    WriteBack(Box<WriteBack>),
-    /// A load of a watched key from the store. Holds the ID of the client's long-poll request (`CHANGES`) that needs
-    /// the key.
-    WatchLoad(Ticket),
-    /// A scan that reads one page of objects from the store for a change feed.
-    FeedScan(Box<FeedScan>),
-    /// The read of a page for a standby.
-    StandbyPull(Box<PageRead>),
-    /// The merge of one of the primary's objects into the replicas of this standby.
-    StandbyCopy(ObjectCopy),
-}
 
 const NEVER: Instant = Instant(u64::MAX);
 /// The granularity of wake times. Rounding them up limits scans for due operations to a thousand a second.
@@ -107,90 +40,6 @@ pub(crate) struct InFlight {
     cut_short: Vec<Operation>,
 }
 
-impl Operation {
-    /// The replicas, quorum and deadline of the operation, if it coordinates or forwards a request for one key.
-    pub(crate) fn plan(&self) -> Option<&Plan> {
-        match self {
-            Operation::Get(get) => Some(&get.plan),
-            Operation::Put(put) => Some(&put.plan),
-            Operation::Forward(forward) => Some(&forward.plan),
-            Operation::Register(register) => Some(&register.plan),
-            Operation::Outstanding(change) => Some(change.plan()),
-            Operation::WriteBack(write_back) => Some(&write_back.plan),
-            Operation::StandbyCopy(copy) => Some(&copy.plan),
-            Operation::Held(_)
-            | Operation::ServeFetch(_)
-            | Operation::Merge(_)
-            | Operation::KeyLoad(_)
-            | Operation::WatchLoad(_)
-            | Operation::FeedScan(_)
-            | Operation::Pull(_)
-            | Operation::StoreScan(_)
-            | Operation::ReadRepair(_)
-            | Operation::KeyInspection(_)
-            | Operation::KeyList(_)
-            | Operation::KeyScan(_)
-            | Operation::StandbyPull(_)
-            | Operation::Voting(_) => None,
-        }
-    }
-
-    /// Fails the operation with `refusal` because of a problem on this shard. This applies only to puts, merges,
-    /// write-backs, Paxos votes, key scans and reads served for peers. Other operations keep waiting.
-    pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
-        match self {
-            Operation::Put(put) => put.refuse(refusal, cx),
-            Operation::ServeFetch(serve) => serve.refuse(refusal, cx),
-            Operation::Merge(merge) => merge.refuse(refusal, cx),
-            Operation::Voting(voting) => voting.refuse(refusal, cx),
-            Operation::KeyScan(scan) => scan.refuse(refusal, cx),
-            Operation::WriteBack(write_back) => write_back.refuse(refusal, cx),
-            Operation::StandbyPull(read) => read.refuse(refusal, cx),
-            Operation::Get(_)
-            | Operation::Held(_)
-            | Operation::Forward(_)
-            | Operation::KeyLoad(_)
-            | Operation::Pull(_)
-            | Operation::StoreScan(_)
-            | Operation::ReadRepair(_)
-            | Operation::KeyInspection(_)
-            | Operation::KeyList(_)
-            | Operation::Register(_)
-            | Operation::Outstanding(_)
-            | Operation::WatchLoad(_)
-            | Operation::StandbyCopy(_)
-            | Operation::FeedScan(_) => Progress::Waits,
-        }
-    }
-
-    /// Bytes that a write holds in memory.
-    fn write_bytes(&self) -> usize {
-        match self {
-            Operation::Put(put) => put.bytes(),
-            Operation::Held(held) => held.bytes(),
-            Operation::Forward(forward) => forward.bytes(),
-            Operation::Merge(merge) => merge.bytes(),
-            Operation::Register(register) => register.bytes(),
-            Operation::Voting(voting) => voting.bytes(),
-            Operation::WriteBack(write_back) => write_back.bytes(),
-            Operation::Get(_)
-            | Operation::ServeFetch(_)
-            | Operation::KeyLoad(_)
-            | Operation::WatchLoad(_)
-            | Operation::FeedScan(_)
-            | Operation::Pull(_)
-            | Operation::StoreScan(_)
-            | Operation::ReadRepair(_)
-            | Operation::Outstanding(_)
-            | Operation::KeyInspection(_)
-            | Operation::KeyList(_)
-            | Operation::StandbyPull(_)
-            | Operation::StandbyCopy(_)
-            | Operation::KeyScan(_) => 0,
-        }
-    }
-}
-
 impl InFlight {
     /// Creates an empty table. `salt` seeds the tickets. It must differ between starts, because peers may still answer
     /// requests from before the restart.
@@ -209,29 +58,7 @@ impl InFlight {
 
     /// True if a write that a peer has forwarded has no reply yet.
     pub(crate) fn has_forwarded_writes(&self) -> bool {
-        self.tickets().filter_map(|ticket| self.operations.get(ticket)).any(|operation| match operation {
-            Operation::Put(put) => put.is_awaited_by_peer(),
-            Operation::Held(held) => held.requester.is_peer(),
-            Operation::Forward(forward) => forward.requester.is_peer(),
-            Operation::Get(_)
-            | Operation::ServeFetch(_)
-            | Operation::Merge(_)
-            | Operation::KeyLoad(_)
-            | Operation::Pull(_)
-            | Operation::StoreScan(_)
-            | Operation::ReadRepair(_)
-            | Operation::KeyInspection(_)
-            | Operation::KeyList(_)
-            | Operation::KeyScan(_)
-            | Operation::Register(_)
-            | Operation::Outstanding(_)
-            | Operation::Voting(_)
-            | Operation::WriteBack(_)
-            | Operation::WatchLoad(_)
-            | Operation::StandbyPull(_)
-            | Operation::StandbyCopy(_)
-            | Operation::FeedScan(_) => false,
-        })
+        self.tickets().filter_map(|ticket| self.operations.get(ticket)).any(Operation::has_waiting_peer)
     }
 
     /// Is there capacity for another request? Operations that have replied do not count.
@@ -356,9 +183,7 @@ impl InFlight {
     /// repair sessions and their store scans.
     pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
         let tickets = (0..self.places()).filter_map(|index| self.ticket_at(index));
-        tickets.filter(|ticket| {
-            !matches!(self.operations.get(*ticket), Some(Operation::Pull(_) | Operation::StoreScan(_)))
-        })
+        tickets.filter(|ticket| self.operations.get(*ticket).is_none_or(Operation::may_hold_version))
     }
 
     /// The number of slots in the table of operations, used or vacant. Indexes passed to [`InFlight::ticket_at`] are
@@ -382,10 +207,7 @@ impl InFlight {
 
     /// The number of operations that are not part of repair.
     pub(crate) fn requests(&self) -> usize {
-        let is_repair = |operation: &Operation| {
-            matches!(operation, Operation::Pull(_) | Operation::StoreScan(_) | Operation::ReadRepair(_))
-        };
-        self.operations.iter().filter(|operation| !is_repair(operation)).count()
+        self.operations.iter().filter(|operation| !operation.is_repair()).count()
     }
 
     /// Recomputes the earliest wake time after all due operations were woken.

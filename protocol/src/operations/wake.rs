@@ -3,12 +3,11 @@
 //! This module finds the operations and removes those that end. Each operation's own module decides what the event
 //! means for it.
 //!
-//! Each match names all kinds of operations, so that a new kind does not compile until it is handled for each event.
+//! A match names only the kinds whose step needs the table of operations. All others handle the event themselves (`kinds`).
 
 use core::num::NonZeroU16;
 
 use super::in_flight::{InFlight, Operation};
-use super::progress::Progress;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::{flow, forward, key_list, put, register, start_over};
 use crate::event::DiskState;
@@ -40,14 +39,6 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
             }
         };
         let progress = match operations.get_mut(ticket) {
-            Some(Operation::Get(get)) => get.durable(ticket, cx),
-            Some(Operation::Put(put)) => put.durable(ticket, cx),
-            Some(Operation::ServeFetch(serve)) => serve.durable(cx),
-            Some(Operation::Merge(merge)) => merge.durable(cx),
-            Some(Operation::Voting(voting)) => voting.durable(cx),
-            Some(Operation::KeyScan(scan)) => scan.durable(cx),
-            Some(Operation::StandbyPull(read)) => read.durable(cx),
-            Some(Operation::KeyInspection(call)) => call.durable(ticket, cx),
             Some(Operation::StoreScan(_)) => {
                 store_scan::answer(ticket, operations, cx);
                 continue;
@@ -56,20 +47,8 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
                 pull::on_durable(ticket, operations, cx);
                 continue;
             }
-            Some(
-                Operation::Held(_)
-                | Operation::Forward(_)
-                | Operation::StandbyCopy(_)
-                | Operation::KeyLoad(_)
-                | Operation::ReadRepair(_)
-                | Operation::KeyList(_)
-                | Operation::Register(_)
-                | Operation::Outstanding(_)
-                | Operation::WriteBack(_)
-                | Operation::WatchLoad(_)
-                | Operation::FeedScan(_),
-            )
-            | None => continue,
+            Some(operation) => operation.on_durable(ticket, cx),
+            None => continue,
         };
         operations.settle(ticket, progress);
     }
@@ -96,11 +75,6 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
         let Some(ticket) = operations.ticket_at(index) else { continue };
         let progress = match operations.get_mut(ticket) {
             Some(operation) if operation.plan().is_some_and(is_elsewhere) => continue,
-            Some(Operation::Get(get)) => get.link_down(ticket, peer.node, cx),
-            Some(Operation::Put(put)) => put.link_down(ticket, peer.node, cx),
-            Some(Operation::Forward(forward)) => forward.link_down(peer.node, cx),
-            Some(Operation::ReadRepair(repair)) => repair.link_down(peer.node, cx),
-            Some(Operation::KeyInspection(call)) => call.on_answer(ticket, peer.node, None, cx),
             Some(Operation::Register(_)) => {
                 register::link_down(ticket, peer.node, operations, cx);
                 continue;
@@ -109,27 +83,12 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
                 key_list::link_down(ticket, peer, operations, cx);
                 continue;
             }
-            Some(Operation::WriteBack(write_back)) => write_back.link_down(peer.node, cx),
-            Some(Operation::Outstanding(change)) => change.link_down(peer.node, cx),
-            Some(Operation::StandbyCopy(copy)) => copy.link_down(peer.node, cx),
             Some(Operation::Pull(pull)) if pull.source() == peer => {
                 pull::link_down(ticket, operations, cx);
                 continue;
             }
-            Some(
-                Operation::Held(_)
-                | Operation::ServeFetch(_)
-                | Operation::Merge(_)
-                | Operation::StandbyPull(_)
-                | Operation::KeyLoad(_)
-                | Operation::Pull(_)
-                | Operation::StoreScan(_)
-                | Operation::KeyScan(_)
-                | Operation::Voting(_)
-                | Operation::WatchLoad(_)
-                | Operation::FeedScan(_),
-            )
-            | None => continue,
+            Some(operation) => operation.on_link_down(ticket, peer.node, cx),
+            None => continue,
         };
         operations.settle(ticket, progress);
     }
@@ -148,29 +107,11 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
             Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
             Some(Operation::Register(_)) => register::view_changed(ticket, operations, cx),
             Some(Operation::KeyList(_)) => key_list::view_changed(ticket, operations, cx),
-            Some(Operation::WriteBack(write_back)) => {
-                let progress = write_back.refuse(Refusal::EpochTooOld, cx);
+            Some(operation) => {
+                let progress = operation.on_view_change(cx);
                 operations.settle(ticket, progress);
             }
-            Some(
-                Operation::Held(_)
-                | Operation::Forward(_)
-                | Operation::ServeFetch(_)
-                | Operation::Merge(_)
-                | Operation::StandbyPull(_)
-                | Operation::StandbyCopy(_)
-                | Operation::KeyLoad(_)
-                | Operation::Pull(_)
-                | Operation::StoreScan(_)
-                | Operation::ReadRepair(_)
-                | Operation::KeyInspection(_)
-                | Operation::KeyScan(_)
-                | Operation::Outstanding(_)
-                | Operation::Voting(_)
-                | Operation::WatchLoad(_)
-                | Operation::FeedScan(_),
-            )
-            | None => {}
+            None => {}
         }
     }
 }
@@ -204,25 +145,12 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             progress
         }
         Some(Operation::Held(_)) => return flow::woken(ticket, operations, cx),
-        Some(Operation::Forward(forward)) => forward.woken(cx),
-        // These operations time out when the disk is too slow to load the key or to sync their log record.
-        Some(
-            operation @ (Operation::StandbyPull(_)
-            | Operation::ServeFetch(_)
-            | Operation::Merge(_)
-            | Operation::Voting(_)
-            | Operation::KeyScan(_)),
-        ) => operation.refuse(Refusal::DiskFailed, cx),
         Some(Operation::Register(_)) => return register::woken(ticket, operations, cx),
         Some(Operation::KeyList(_)) => return key_list::woken(ticket, operations, cx),
-        Some(Operation::ReadRepair(repair)) => repair.woken(cx),
-        Some(Operation::Outstanding(change)) => change.end(cx),
-        Some(Operation::StandbyCopy(copy)) => copy.end(cx),
-        Some(Operation::KeyInspection(call)) => call.reply(cx),
         Some(Operation::StoreScan(_)) => return store_scan::go_on(ticket, operations, cx),
         Some(Operation::Pull(_)) => return pull::woken(ticket, operations, cx),
-        Some(Operation::WriteBack(write_back)) => write_back.refuse(Refusal::NotEnoughReplicas, cx),
-        Some(Operation::KeyLoad(_) | Operation::WatchLoad(_) | Operation::FeedScan(_)) | None => return,
+        Some(operation) => operation.on_timer(cx),
+        None => return,
     };
     operations.settle(ticket, progress);
 }
@@ -233,29 +161,8 @@ fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
     for ticket in cx.state.clock.take_waiting() {
         match operations.get_mut(ticket) {
             Some(Operation::Register(_)) => register::woken(ticket, operations, cx),
-            Some(Operation::Put(_) | Operation::Merge(_) | Operation::Voting(_)) => {
-                key_queue::begin(ticket, operations, cx)
-            }
-            Some(
-                Operation::Get(_)
-                | Operation::Held(_)
-                | Operation::Forward(_)
-                | Operation::ServeFetch(_)
-                | Operation::StandbyPull(_)
-                | Operation::StandbyCopy(_)
-                | Operation::KeyLoad(_)
-                | Operation::Pull(_)
-                | Operation::StoreScan(_)
-                | Operation::ReadRepair(_)
-                | Operation::KeyInspection(_)
-                | Operation::KeyList(_)
-                | Operation::KeyScan(_)
-                | Operation::Outstanding(_)
-                | Operation::WriteBack(_)
-                | Operation::WatchLoad(_)
-                | Operation::FeedScan(_),
-            )
-            | None => {}
+            Some(_) => key_queue::begin(ticket, operations, cx),
+            None => {}
         }
     }
 }
@@ -267,8 +174,7 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         let Some(operation) = operations.get_mut(ticket) else { continue };
-        let progress =
-            if let Operation::StandbyCopy(copy) = operation { copy.end(cx) } else { end_if_replied(operation, cx) };
+        let progress = operation.on_epoch_end(cx);
         operations.settle(ticket, progress);
     }
 }
@@ -278,33 +184,6 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
 #[inline]
 pub(crate) fn end_cut_short(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(operation) = operations.take_cut_short() {
-        let _ = end_if_replied(&operation, cx);
-    }
-}
-
-/// Ends `operation` if it is a write that has already replied, and repairs the replicas that missed the write.
-fn end_if_replied(operation: &Operation, cx: &mut Context<'_>) -> Progress {
-    match operation {
-        Operation::Put(put) => put.end_if_replied(cx),
-        Operation::Outstanding(change) => change.end(cx),
-        Operation::Get(_)
-        | Operation::Held(_)
-        | Operation::Forward(_)
-        | Operation::ServeFetch(_)
-        | Operation::Merge(_)
-        | Operation::StandbyPull(_)
-        | Operation::StandbyCopy(_)
-        | Operation::KeyLoad(_)
-        | Operation::Pull(_)
-        | Operation::StoreScan(_)
-        | Operation::ReadRepair(_)
-        | Operation::KeyInspection(_)
-        | Operation::KeyList(_)
-        | Operation::KeyScan(_)
-        | Operation::Register(_)
-        | Operation::Voting(_)
-        | Operation::WriteBack(_)
-        | Operation::WatchLoad(_)
-        | Operation::FeedScan(_) => Progress::Waits,
+        operation.on_cut_short(cx);
     }
 }
