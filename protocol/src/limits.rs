@@ -1,4 +1,5 @@
-//! Every limit of the protocol, with its unit and its reason. Those that clients know too are in [`rondo_wire::limits`].
+//! Every limit of the protocol, with its unit and its reason. Those that clients know too are in
+//! [`rondo_wire::limits`].
 
 use core::time::Duration;
 

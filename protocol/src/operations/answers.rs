@@ -1,6 +1,7 @@
 //! Delivers the answers of the store and of peers to the operations that have asked for them.
 //!
-//! A match names only the kinds whose step needs the table of operations. All others handle the answer themselves (`kinds`).
+//! A match names only the kinds whose step needs the table of operations. All others handle the answer themselves
+//! (`kinds`).
 
 use super::in_flight::{InFlight, Operation};
 use super::kind::late_answer;

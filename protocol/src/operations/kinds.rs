@@ -1,7 +1,7 @@
 //! What each kind of operation answers to the questions and events of [`OperationKind`].
 //!
-//! A kind that refuses with `DiskFailed` at its wake time waits only for the local disk, which was too slow to load its key
-//! or to sync its log record.
+//! A kind that refuses with `DiskFailed` at its wake time waits only for the local disk, which was too slow to load its
+//! key or to sync its log record.
 
 use super::kind::OperationKind;
 use super::progress::Progress;

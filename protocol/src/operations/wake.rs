@@ -3,7 +3,8 @@
 //! This module finds the operations and removes those that end. Each operation's own module decides what the event
 //! means for it.
 //!
-//! A match names only the kinds whose step needs the table of operations. All others handle the event themselves (`kinds`).
+//! A match names only the kinds whose step needs the table of operations. All others handle the event themselves
+//! (`kinds`).
 
 use core::num::NonZeroU16;
 

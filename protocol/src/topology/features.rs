@@ -1,4 +1,5 @@
-//! The features of a cluster that not all versions of rondo have, and what each needs of a member: the table `FEATURES`.
+//! The features of a cluster that not all versions of rondo have, and what each needs of a member: the table
+//! `FEATURES`.
 //!
 //! A node states its [`PeerAbilities`] in each handshake: its peer version, and the features that it names. A named
 //! feature needs no new peer version.

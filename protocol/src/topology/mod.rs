@@ -137,8 +137,8 @@ const MORE_SPLIT: u8 = 0x04;
 
 /// A further flag: the role among the sites follows. Versions up to 0.3.0 do not know this flag.
 const MORE_SITE: u8 = 0x08;
-/// A further flag: the options follow. Versions up to 0.4.0 do not know this flag. A new setting is an option, and needs
-/// no flag of its own.
+/// A further flag: the options follow. Versions up to 0.4.0 do not know this flag. A new setting is an option, and
+/// needs no flag of its own.
 const MORE_OPTIONS: u8 = 0x10;
 
 /// The encoding starts with the regular fields, in order. In a cluster with TLS, the members' TLS keys follow in member

@@ -15,7 +15,8 @@ use crate::view::{Keyspace, KeyspaceOptions};
 tagged! {
     /// The options of the whole cluster. docs/spec/wire.md, "Options", lists the tags.
     TopologyOptions {
-        /// The longest hold that this cluster grants a standby while it is the primary. Without it, the standby chooses.
+        /// The longest hold that this cluster grants a standby while it is the primary. Without it, the standby
+        /// chooses.
         hold_max_seconds: u32 = 1,
     }
 }

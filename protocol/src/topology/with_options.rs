@@ -21,8 +21,8 @@ impl Topology {
         !self.options.is_empty() || self.keyspaces.iter().any(|keyspace| !keyspace.options.is_empty())
     }
 
-    /// The topology as another site receives it: without the login of a link, and without options. The other site may run
-    /// version 0.4.0.
+    /// The topology as another site receives it: without the login of a link, and without options. The other site may
+    /// run version 0.4.0.
     #[must_use]
     pub fn for_other_site(&self) -> Topology {
         let mut topology =
@@ -32,7 +32,8 @@ impl Topology {
     }
 
     /// Checks that all members have the features that the options in `change` need, and restricts the change to these
-    /// members. Returns a change without options as it is. `abilities_of` tells what a member other than `me` has stated.
+    /// members. Returns a change without options as it is. `abilities_of` tells what a member other than `me` has
+    /// stated.
     ///
     /// # Errors
     /// The change is not possible, or a member lacks a feature or has stated nothing.
@@ -57,7 +58,8 @@ impl Topology {
                 }
             }
         }
-        // Features that are in use are restricted too: they may be turned off, and an old node may join, before this change.
+        // Features that are in use are restricted too: they may be turned off, and an old node may join, before this
+        // change.
         let disks = self.members.iter().map(|member| member.disk).collect();
         Ok(TopologyChange::Checked { disks, change: Box::new(change) })
     }

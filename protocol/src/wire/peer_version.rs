@@ -19,14 +19,14 @@ numbered! {
         Five = 5,
         /// Adds the notice of a stop, fills that end with cursors, and topologies with split virtual nodes.
         Six = 6,
-        /// Adds the status of a scan for repair, a requested size and a preview for its answers, the echo in heartbeats,
-        /// named features, and topologies with options.
+        /// Adds the status of a scan for repair, a requested size and a preview for its answers, the echo in
+        /// heartbeats, named features, and topologies with options.
         Seven = 7,
     }
 }
 
-/// The features that a node names in its handshakes, a bit for each. `topology/features.rs` assigns the bits. Releases up
-/// to 0.4.0 name none.
+/// The features that a node names in its handshakes, a bit for each. `topology/features.rs` assigns the bits. Releases
+/// up to 0.4.0 name none.
 ///
 /// They are sent in the upper 24 bits of the frame's request ID, because these releases refuse a longer body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

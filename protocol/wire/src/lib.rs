@@ -9,8 +9,8 @@
 //! | follow a watch or a feed, and list keys | [`watch`], [`key_list`] |
 //! | time requests, and hedge them | [`now`], [`deadline`], [`lateness`] |
 //!
-//! Messages between nodes, and the decisions of a node, belong in `rondo-protocol`. That crate re-exports each module of
-//! this one under the same name, and adds the node's part to it. Only [`message`] is called `wire` there.
+//! Messages between nodes, and the decisions of a node, belong in `rondo-protocol`. That crate re-exports each module
+//! of this one under the same name, and adds the node's part to it. Only [`message`] is called `wire` there.
 //!
 //! A node calls many small functions of this crate for each request. They are marked `#[inline]`, because a release
 //! build does not inline others across crates.

@@ -3,8 +3,9 @@
 //! ```text
 //! u32 count | count x (u16 tag | u32 length | value), strictly ascending by tag
 //! ```
-//! A reader keeps the fields whose tags it does not know, and writes them again. So an older node that changes one field
-//! does not erase those of a newer one. A released tag keeps its type for ever, and is never used for another field.
+//! A reader keeps the fields whose tags it does not know, and writes them again. So an older node that changes one
+//! field does not erase those of a newer one. A released tag keeps its type for ever, and is never used for another
+//! field.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The encoding of frames, and of the messages between clients and nodes.
 //!
-//! [`frame`] has the header and the checksum of every message. [`client_message`] and [`client_reply`] encode the bodies.
-//! `docs/spec/wire.md` describes the same bytes in tables, and golden files check both.
+//! [`frame`] has the header and the checksum of every message. [`client_message`] and [`client_reply`] encode the
+//! bodies. `docs/spec/wire.md` describes the same bytes in tables, and golden files check both.
 //!
 //! Decoders trust no input: lengths are checked before memory is reserved, bytes are sliced instead of copied, and
 //! bytes left over at the end of a body are an error.

@@ -1,5 +1,5 @@
-//! The record that a replica stores for a register, and the changes that can be applied to it. `rondo_protocol::register`
-//! describes how the replicas agree on them.
+//! The record that a replica stores for a register, and the changes that can be applied to it.
+//! `rondo_protocol::register` describes how the replicas agree on them.
 
 mod as_object;
 pub mod edit;

@@ -29,8 +29,8 @@ pub struct Keyspace {
 }
 
 tagged! {
-    /// The place for further settings of a keyspace: the fields of [`Keyspace`] are encoded by position, and cannot grow.
-    /// The members agree on them, and backups store them. Clients and standbys do not receive them.
+    /// The place for further settings of a keyspace: the fields of [`Keyspace`] are encoded by position, and cannot
+    /// grow. The members agree on them, and backups store them. Clients and standbys do not receive them.
     KeyspaceOptions {}
 }
 

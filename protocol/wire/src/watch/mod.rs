@@ -1,5 +1,5 @@
-//! The messages of watches and feeds, and their client side: the [`Follower`] of keys, and the [`feed::FeedFollower`] of
-//! a prefix. `rondo_protocol::watch` describes the protocol, and numbers its invariants.
+//! The messages of watches and feeds, and their client side: the [`Follower`] of keys, and the [`feed::FeedFollower`]
+//! of a prefix. `rondo_protocol::watch` describes the protocol, and numbers its invariants.
 
 pub mod feed;
 pub mod follower;

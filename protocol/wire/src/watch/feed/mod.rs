@@ -1,5 +1,5 @@
-//! The messages, the cursor and the client side of change feeds. `rondo_protocol::watch::feed` describes the protocol, and
-//! numbers its invariants.
+//! The messages, the cursor and the client side of change feeds. `rondo_protocol::watch::feed` describes the protocol,
+//! and numbers its invariants.
 
 mod cursor;
 mod follower;

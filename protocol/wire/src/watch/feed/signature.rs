@@ -1,5 +1,5 @@
-//! The signature by which a shard recognises its own watermarks: their fraction of a millisecond is derived from its node
-//! and its index.
+//! The signature by which a shard recognises its own watermarks: their fraction of a millisecond is derived from its
+//! node and its index.
 
 use crate::causality::Hlc;
 use crate::node::PeerShard;
