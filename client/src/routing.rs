@@ -7,11 +7,11 @@
 
 use std::sync::Arc;
 
-use rondo_protocol::node::{NodeId, ShardIndex};
-use rondo_protocol::ring::{Ring, RingError, VNode};
-use rondo_protocol::trouble::Troubles;
-use rondo_protocol::view::{ConflictPolicy, Keyspace, Keyspaces};
-use rondo_protocol::wire::{HelloExtras, SyncState, TopologyNode, TopologyReply};
+use rondo_wire::message::{HelloExtras, SyncState, TopologyNode, TopologyReply};
+use rondo_wire::node::{NodeId, ShardIndex};
+use rondo_wire::ring::{Ring, RingError, VNode};
+use rondo_wire::trouble::Troubles;
+use rondo_wire::view::{ConflictPolicy, Keyspace, Keyspaces};
 
 /// An immutable snapshot of the cluster's topology. A newer one replaces it as a whole.
 #[derive(Clone, Debug)]
@@ -156,16 +156,14 @@ impl Routing {
 mod tests {
     use super::*;
     use core::num::NonZeroU16;
-    use rondo_protocol::ring::{RingNode, Token, VNodeBits};
-    use rondo_protocol::view::ClusterView;
+    use rondo_wire::ring::{RingNode, Token, VNodeBits};
 
     /// Nodes a, b, c, each in its own rack; those named in `known` have an address and `shards` shards.
     fn routing(epoch: u64, known: &str, shards: u16) -> Routing {
         let ring_nodes = ["a", "b", "c"].map(|name| RingNode::new(name, name)).to_vec();
         let bits = VNodeBits::new(4).expect("4 is a number of bits");
         let ring = Ring::lay_out(bits, ring_nodes).expect("three nodes make a ring");
-        let view = ClusterView::new(epoch, 9, NodeId::of_name("a"), ring, Vec::new());
-        let topology = TopologyReply::of_view(&view, |node| {
+        let topology = TopologyReply::new(epoch, &ring, &[], |node| {
             if known.contains(&node.name) {
                 node.client_addr = Some(format!("{}:7600", node.name).into());
                 node.shards = NonZeroU16::new(shards);

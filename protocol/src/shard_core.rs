@@ -10,17 +10,11 @@ use std::sync::Arc;
 use bytes::BytesMut;
 
 use crate::causality::{ActorId, Hlc};
-use crate::coordinator::clock_skew::ClockSkew;
-use crate::coordinator::context::{Context, CoreState};
-use crate::coordinator::durability::Durability;
 use crate::coordinator::flow::state::Flow;
-use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::late_replicas::LateReplicas;
-use crate::coordinator::shard_clock::ShardClock;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::shedding::Shedding;
-use crate::coordinator::stop_notice::StopNotice;
-use crate::coordinator::{answers, flow, forward, key_inspection, key_list, register, wake, write_back};
+use crate::coordinator::{flow, forward, key_inspection, key_list, register, write_back};
 use crate::effect::{Effect, Effects};
 use crate::event::{ClientRequest, Event, LoadResult, OwnCopy};
 use crate::hot_keys::HotKeys;
@@ -31,6 +25,8 @@ use crate::limits::{COMPARE_PARTS_MAX, FILL_DICTIONARIES_MAX, LIST_ITEMS_MAX, NA
 use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
+use crate::operations::in_flight::{InFlight, Operation};
+use crate::operations::{answers, wake};
 use crate::planted::{Planted, is_planted};
 use crate::register::voting::{Ask, Asker};
 use crate::register::{Registers, acceptor};
@@ -41,6 +37,11 @@ use crate::repair::wounds::losses;
 use crate::repair::{DroppedKeyspaces, Wounded, read_repair, store_scan};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
+use crate::shard_state::clock_skew::ClockSkew;
+use crate::shard_state::context::{Context, CoreState};
+use crate::shard_state::durability::Durability;
+use crate::shard_state::shard_clock::ShardClock;
+use crate::shard_state::stop_notice::StopNotice;
 use crate::standby::state::StandbyState;
 use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, Stats, WriteCounters};
 use crate::ticket::Ticket;
@@ -415,7 +416,7 @@ impl ShardCore {
     /// The facts that explain a trouble with this shard's clock.
     pub fn clock_report(&self, now: Now) -> ClockReport {
         let used_ahead_seconds = now.wall.seconds_until(self.state.clock.last());
-        let of_node = ClockReport::new(self.clock_ahead_millis(now), self.view().sweeps, now.wall);
+        let of_node = self.view().sweeps.clock_report(self.clock_ahead_millis(now), now.wall);
         ClockReport { used_ahead_seconds, ..of_node }
     }
 

@@ -1,18 +1,13 @@
 //! The cluster as a shard's protocol state machine sees it. A view is immutable and is replaced as a whole.
 
-mod keyspace;
-mod keyspaces;
-
 use crate::access::Access;
 use crate::causality::Hlc;
-use crate::coordinator::replica_set::ReplicaSet;
 use crate::node::NodeId;
-pub use crate::object::ConflictPolicy;
 use crate::planted::{Planted, is_planted};
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
-use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps};
-pub use keyspace::Keyspace;
-pub use keyspaces::Keyspaces;
+use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps, TopologyOptions, UsedFeatures};
+pub use rondo_wire::view::{ConflictPolicy, Keyspace, KeyspaceOptions, Keyspaces};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -38,6 +33,8 @@ pub struct ClusterView {
     pub compressed: Vec<CompressedKeyspace>,
     pub quotas: Arc<Quotas>,
     pub site: Arc<Site>,
+    pub options: TopologyOptions,
+    pub features: UsedFeatures,
     /// [`Site::writable_from`] and [`Site::is_copying`], which each request checks.
     pub writable_from: Hlc,
     pub is_copying: bool,
@@ -88,6 +85,8 @@ impl ClusterView {
             compressed,
             quotas,
             site: Arc::default(),
+            options: TopologyOptions::default(),
+            features: UsedFeatures::default(),
             writable_from: Hlc(0),
             is_copying: false,
         }

@@ -38,6 +38,7 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
         takes_writes: site.writable_from() <= Hlc::from_millis(now_ms),
         is_well: true,
         missing_from_unix_ms: site.promotion.map(|promotion| promotion.as_of.millis()),
+        hold_max_seconds: view.options.hold_max_seconds,
         ..SiteReport::default()
     };
     let (role, remark) = match &site.role {
@@ -63,7 +64,9 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
     };
     report.role = role.to_owned();
     report.sentences.extend(remark.map(str::to_owned));
-    site.standbys.iter().for_each(|standby| add_standby(&mut report, standby, known, now_ms));
+    site.standbys
+        .iter()
+        .for_each(|standby| add_standby(&mut report, standby, view.options.hold_of(standby), known, now_ms));
     report
 }
 
@@ -96,7 +99,7 @@ fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress
     });
 }
 
-fn add_standby(report: &mut SiteReport, standby: &Enrolment, known: &LinkProgress, now_ms: u64) {
+fn add_standby(report: &mut SiteReport, standby: &Enrolment, hold: Duration, known: &LinkProgress, now_ms: u64) {
     let said = match known {
         LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
         LinkProgress::Standby { .. } => None,
@@ -116,7 +119,7 @@ fn add_standby(report: &mut SiteReport, standby: &Enrolment, known: &LinkProgres
         as_of_unix_ms: as_of,
         copied_permille: None,
         problem: None,
-        hold_seconds: standby.hold_seconds,
+        hold_seconds: hold.as_secs() as u32,
     });
 }
 

@@ -137,12 +137,14 @@ impl Topology {
         Ok(())
     }
 
-    /// Gives the keyspace at `index` the settings of `wanted`, but keeps its replication factor.
+    /// Gives the keyspace at `index` the settings of `wanted`, but keeps its replication factor and options.
     fn alter_to(&mut self, index: usize, wanted: Keyspace) {
         let replicas = self.keyspaces[index].replicas;
         // The standby may have fewer replicas than a level of the primary counts, now or at the end of a move.
         let fewest = self.next.as_ref().map_or(replicas, |goal| goal.replicas[index].min(replicas));
         let fit = |level| if let Level::Count(count) = level { Level::Count(count.min(fewest)) } else { level };
-        self.keyspaces[index] = Keyspace { replicas, read: fit(wanted.read), write: fit(wanted.write), ..wanted };
+        let options = self.keyspaces[index].options.clone();
+        self.keyspaces[index] =
+            Keyspace { replicas, read: fit(wanted.read), write: fit(wanted.write), options, ..wanted };
     }
 }

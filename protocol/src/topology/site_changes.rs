@@ -229,9 +229,9 @@ fn is_mirrored(change: &TopologyChange) -> bool {
         TopologyChange::CreateKeyspace(_) | TopologyChange::DropKeyspace { .. } | TopologyChange::SetQuota(_) => true,
         // With equal users the change only sets the keys of the members, which are the standby's own.
         TopologyChange::SetAccess { known, wanted, .. } => known != wanted,
-        // The replication factor is the standby's own too.
+        // The replication factor and the options are the standby's own too.
         TopologyChange::AlterKeyspace { known, wanted } => {
-            *known != Keyspace { replicas: known.replicas, ..wanted.clone() }
+            *known != Keyspace { replicas: known.replicas, options: known.options.clone(), ..wanted.clone() }
         }
         _ => false,
     }

@@ -39,6 +39,7 @@ use rondo_protocol::wire::peer::{CoverAsk, FetchAnswer, PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Level, QuorumKind, RequestOptions};
 use rondo_protocol::wire::*;
+use rondo_wire::encoding::TaggedFields;
 
 /// A frame and its meaning.
 pub struct Sample {
@@ -246,12 +247,14 @@ pub fn client_samples() -> Vec<Sample> {
         bytes_max: 4096,
         progress: (3, Hlc(9)),
     }));
+    let pull_body = frame_of(&encoded(|out| pull.encode(5, out))).body;
+    assert_eq!(StandbyRequest::decode(pull_body.clone()).as_ref(), Ok(&pull));
     vec![
         sample(
             "standby_pull",
             "STANDBY, request 5: cluster 3 pulls the prefix 5 of the first half of the ring from node 7 of cluster 1",
             encoded(|out| pull.encode(5, out)),
-            ClientMessage::Standby(pull.clone()),
+            ClientMessage::Standby(pull_body),
         ),
         sample(
             "key_changes",
@@ -548,6 +551,7 @@ fn greeting(node: &str, shard: u16) -> PeerGreeting {
         shards: NonZeroU16::new(2).expect("two"),
         life: 0x0123_4567_89ab_cdef,
         client_addr: Some("127.0.0.1:7600".into()),
+        features: Default::default(),
     }
 }
 
@@ -559,7 +563,14 @@ pub fn peer_samples() -> Vec<Sample> {
     let welcome = PeerWelcome { version: PeerVersion::One, greeting: greeting("n2", 0) };
     let reject = PeerReject { reason: RejectReason::WrongTarget, message: "this is n2".to_owned() };
     let member = agreed().members[1].clone();
-    let join = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 1, former: 0, member, version: None };
+    let join = PeerJoin {
+        cluster: "rondo".to_owned(),
+        cluster_id: 1,
+        former: 0,
+        member,
+        version: None,
+        features: Default::default(),
+    };
     let admitted = PeerAdmitted { topology: agreed() };
     let compressed = vec![topology::CompressedKeyspace { name: "carts".to_owned(), since: 7 }];
     let compressing = PeerAdmitted { topology: Topology { compressed, ..agreed() } };
@@ -567,6 +578,13 @@ pub fn peer_samples() -> Vec<Sample> {
     let keyspaces = vec![topology::KeyspaceQuota { name: "carts".to_owned(), bytes_max: 1 << 30 }];
     let limiting =
         PeerAdmitted { topology: Topology { quotas: topology::Quotas { users: vec![user], keyspaces }, ..agreed() } };
+    let options = topology::TopologyOptions { hold_max_seconds: Some(3600), ..Default::default() };
+    let mut with_options = PeerAdmitted { topology: Topology { options, ..agreed() } };
+    with_options.topology.keyspaces.push(Keyspace::new("carts", 3, ConflictPolicy::Lww));
+    with_options.topology.keyspaces[0].options.unknown = TaggedFields::default().with(60_000, Some(&5u8));
+    let naming = PeerGreeting { features: NamedFeatures::bit(0), ..greeting("n2", 0) };
+    let naming_hello = PeerHello { version_max: 7, greeting: naming.clone(), ..peer_hello() };
+    let naming_welcome = PeerWelcome { version: PeerVersion::Seven, greeting: naming };
     let (secured, proof) = (PeerAdmitted { topology: secured() }, PeerProof { proof: [0xab; 32] });
     let mut all = vec![
         sample(
@@ -602,6 +620,24 @@ pub fn peer_samples() -> Vec<Sample> {
             "PEER_ADMITTED with quotas for anonymous and for the keyspace carts",
             encoded(|out| limiting.encode(out)),
             PeerFrame::Admitted(limiting.clone()),
+        ),
+        sample(
+            "peer_admitted_7",
+            "PEER_ADMITTED with a hold of at most an hour, and the unknown option 60000 of the keyspace carts",
+            encoded(|out| with_options.encode(out)),
+            PeerFrame::Admitted(with_options.clone()),
+        ),
+        sample(
+            "peer_hello_7",
+            "PEER_HELLO that names feature 0",
+            encoded(|out| naming_hello.encode(out)),
+            PeerFrame::Hello(naming_hello.clone()),
+        ),
+        sample(
+            "peer_welcome_7",
+            "PEER_WELCOME that names feature 0",
+            encoded(|out| naming_welcome.encode(out)),
+            PeerFrame::Welcome(naming_welcome.clone()),
         ),
         sample("peer_proof", "PEER_PROOF", encoded(|out| proof.encode(out)), PeerFrame::Proof(proof)),
     ];
@@ -834,6 +870,7 @@ fn agreed() -> Topology {
     };
     Topology {
         site: Default::default(),
+        options: Default::default(),
         cluster_id: 1,
         cluster: "rondo".to_owned(),
         epoch: 8,

@@ -16,20 +16,20 @@
 
 use bytes::Bytes;
 
-use super::downtimes::{is_signed_by, signed};
 use super::feeds::FeedRequest;
 use super::scan::operation::ScanPosition;
+use super::signature::{is_signed_by, signed};
 use super::{FeedFilter, FeedProgress, FeedStart, FeedStatus, scan};
 use crate::access::GuardedAction;
 use crate::causality::Hlc;
-use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::encoding::{Field, kinds, read_body};
 use crate::limits::{FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AFTER};
+use crate::operations::in_flight::InFlight;
 use crate::planted::{Planted, is_planted};
 use crate::repair::view_change::ViewChange;
 use crate::ring::{ObjectKey, VNode};
+use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::watch::tail::TailPosition;
 use crate::watch::{ChangesOutcome, ChangesReply, ChangesRequest, Notification};

@@ -156,8 +156,14 @@ impl Control {
 
 /// The topology consensus.
 impl Control {
+    /// Proposes `change`, unless it has options that a member lacks.
     pub(crate) fn request(&mut self, cx: &mut ControlContext<'_>, id: u64, change: TopologyChange) {
-        self.agree(cx, |agreement, now, actions| agreement.request(id, change, now, actions));
+        let abilities_of = |node| cx.peers.links().last_abilities(node);
+        let checked = self.topology().with_members_checked(change, cx.core.view().me, abilities_of);
+        self.agree(cx, |agreement, now, actions| match checked {
+            Ok(change) => agreement.request(id, change, now, actions),
+            Err(error) => actions.push(AgreementAction::Tell(id, Err(error.into()))),
+        });
     }
 
     pub(crate) fn hold_move(&mut self, until: Instant) {
@@ -176,10 +182,10 @@ impl Control {
         };
         let others = topology.present().filter(|member| member.id() != cx.core.view().me);
         for Member { name, .. } in others.filter(|_| amended.needs_newer_version_than(topology)) {
-            let version = cx.peers.links().last_version(NodeId::of_name(name));
-            let version =
-                version.ok_or_else(|| format!("the version of its member {name} is unknown: start that node"))?;
-            amended.features().check(name, version).map_err(|reject| reject.message)?;
+            let abilities = cx.peers.links().last_abilities(NodeId::of_name(name));
+            let abilities =
+                abilities.ok_or_else(|| format!("the version of its member {name} is unknown: start that node"))?;
+            amended.features().check(name, abilities).map_err(|reject| reject.message)?;
         }
         let disks = topology.members.iter().map(|member| member.disk).collect();
         if !self.agreement.is_busy() {

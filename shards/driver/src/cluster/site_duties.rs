@@ -29,10 +29,8 @@ impl SiteDuties {
             return Some(SiteChange::Resume(pause));
         }
         // A hold lasts for days and across restarts, so it needs the wall clock. Without `time`, no hold ends.
-        let latest = topology.sweeps.latest;
-        let mut awaited = topology.site.unconfirmed(latest.epoch);
-        let absent = awaited.find(|standby| time.is_some_and(|time| latest.time.plus(standby.hold()) < time))?;
-        Some(SiteChange::Forget { cluster_id: absent.cluster_id })
+        let overdue = topology.overdue_standby(time?)?;
+        Some(SiteChange::Forget { cluster_id: overdue.cluster_id })
     }
 
     fn note_pause(&mut self, role: &SiteRole, now: Instant) {

@@ -18,6 +18,8 @@ pub const PROMOTE: Route<PromoteOrder, SiteReport> =
     command(|path, order| HttpRequest::post(path, &StandbyOrder::Promote(order)));
 pub const FORGET: Route<String, SiteReport> =
     command(|path, name| HttpRequest::post(path, &StandbyOrder::Forget { name }));
+pub const LIMIT: Route<LimitOrder, SiteReport> =
+    command(|path, order| HttpRequest::post(path, &StandbyOrder::Limit(order)));
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
@@ -32,6 +34,7 @@ pub enum StandbyOrder {
     Forget {
         name: String,
     },
+    Limit(LimitOrder),
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
@@ -70,6 +73,14 @@ pub struct PromoteOrder {
     pub even_if_incomplete: bool,
 }
 
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct LimitOrder {
+    /// The longest hold that the cluster grants a standby; `None` removes the limit.
+    #[serde(deserialize_with = "nullable")]
+    pub hold_seconds: Option<u32>,
+}
+
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct SiteReport {
     pub cluster_id: String,
@@ -86,6 +97,9 @@ pub struct SiteReport {
     /// Set if this term began with a promotion. It is 0 if the first copy was incomplete.
     #[serde(deserialize_with = "nullable")]
     pub missing_from_unix_ms: Option<u64>,
+    /// The longest hold that this cluster grants a standby, if it has a limit.
+    #[serde(default)]
+    pub hold_max_seconds: Option<u32>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

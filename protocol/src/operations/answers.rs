@@ -1,0 +1,87 @@
+//! Delivers the answers of the store and of peers to the operations that have asked for them.
+//!
+//! A match names only the kinds whose step needs the table of operations. All others handle the answer themselves
+//! (`kinds`).
+
+use super::in_flight::{InFlight, Operation};
+use super::kind::late_answer;
+use crate::coordinator::key_list;
+use crate::event::{LoadResult, ScannedPage};
+use crate::key_list::replica as held_keys;
+use crate::key_queue;
+use crate::node::PeerShard;
+use crate::repair::{pull, read_repair, store_scan};
+use crate::shard_state::context::Context;
+use crate::ticket::Ticket;
+use crate::watch::serve as watch;
+use crate::wire::peer::FetchAnswer;
+use crate::wire::reply::Refusal;
+
+/// Delivers what the store holds for a key.
+#[inline]
+pub(crate) fn loaded(ticket: Ticket, found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
+    cx.state.late.on_loaded();
+    let found = cx.unless_purged(found);
+    let progress = match operations.get_mut(ticket) {
+        Some(Operation::WatchLoad(_)) => return watch::loaded(ticket, &found, operations, cx),
+        Some(Operation::KeyLoad(_)) => return key_queue::loaded(ticket, found, operations, cx),
+        Some(operation) => operation.on_loaded(ticket, found, cx),
+        None => late_answer(cx),
+    };
+    operations.settle(ticket, progress);
+}
+
+/// Delivers a page that the store has read.
+pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
+    match operations.get_mut(ticket) {
+        Some(Operation::KeyScan(_)) => held_keys::scanned(ticket, page, operations, cx),
+        Some(Operation::FeedScan(_)) => crate::watch::feed::scan::scanned(ticket, page, operations, cx),
+        Some(Operation::StandbyPull(_)) => crate::standby::serve::scanned(ticket, page, operations, cx),
+        Some(Operation::StoreScan(_)) => store_scan::scanned(ticket, page, operations, cx),
+        Some(_) | None => {}
+    }
+}
+
+/// Delivers a replica's answer to a replicated object.
+#[inline]
+pub(crate) fn replicated(
+    ticket: Ticket,
+    (peer, epoch): (PeerShard, u64),
+    outcome: Result<(), Refusal>,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let progress = match operations.get_mut(ticket) {
+        Some(operation) => operation.on_replicated(ticket, (peer.node, epoch), outcome, cx),
+        None => late_answer(cx),
+    };
+    operations.settle(ticket, progress);
+}
+
+/// Delivers a replica's answer to a fetch.
+#[inline]
+pub(crate) fn fetched(
+    ticket: Ticket,
+    (peer, epoch): (PeerShard, u64),
+    answer: FetchAnswer,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let from = (peer.node, epoch);
+    let progress = match operations.get_mut(ticket) {
+        Some(Operation::ReadRepair(_)) => return read_repair::fetched(ticket, from, answer, operations, cx),
+        Some(operation) => operation.on_fetched(ticket, from, answer, cx),
+        None => late_answer(cx),
+    };
+    operations.settle(ticket, progress);
+}
+
+/// Reports that the version of `peer` does not support the request that the operation has sent.
+pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
+    match operations.get_mut(ticket) {
+        // The request of a pull has a ticket of its own.
+        Some(Operation::Pull(_)) | None => pull::peer_too_old(ticket, peer, operations, cx),
+        Some(Operation::KeyList(_)) => key_list::peer_too_old(ticket, peer, operations, cx),
+        Some(_) => {}
+    }
+}
