@@ -167,7 +167,7 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
 /// Each purchase is at the new primary. One that may be lost is there or in the saved files.
 fn check_purchases(shell: &Shell, client: &Client, purchases: &[Purchase], is_lost: impl Fn(&Purchase) -> bool) {
     let cart = numbers_in(&client.get("cart", &options("carts")).expect("it is read").values);
-    let (saved_orders, saved_cart) = (saved(shell, "missing/default"), saved(shell, "missing/carts"));
+    let (saved_orders, saved_cart) = (saved(shell, "missing/default"), saved(shell, "conflicts/carts"));
     for made @ Purchase { number, .. } in purchases {
         let has_order = client.get(format!("order-{number}"), &options("default")).expect("it is read").is_found();
         assert!(has_order || is_lost(made) && saved_orders.contains(number), "the order of {made:?}");

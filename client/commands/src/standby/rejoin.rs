@@ -41,12 +41,13 @@ use crate::transfer::{ExpiringValue, ProgressFile, Record, bad_input};
 
 pub(super) const HELP: &str = "Example, at the former primary:
   rondo standby rejoin 10.1.0.1 --save unsent --user link --password-file link.password --ca ca.pem
-The directory gets up to five files for each keyspace. Nothing of them is applied:
+The directory gets up to six files for each keyspace. Nothing of them is applied:
   missing/KEYSPACE.jsonl            values that the new primary lacks; `rondo import` reads this
+  conflicts/KEYSPACE.jsonl          values that it lacks, of keys that it has written too
   doubtful/KEYSPACE.jsonl           values that it lacks, and may have deleted
   replaced/KEYSPACE.jsonl           values that it may have never had, and has overwritten or deleted
   deleted/KEYSPACE.jsonl            deletes that it lacks; `rondo batch` reads this
-  doubtful-deletes/KEYSPACE.jsonl   deletes of keys that it has, and that this cluster may have deleted long ago
+  doubtful-deletes/KEYSPACE.jsonl   deletes of keys that it has written since, or that this cluster may have deleted long ago
 Then this cluster drops its keys, and copies those of the new primary.";
 
 const PROGRESS: &str = "rejoin.progress";

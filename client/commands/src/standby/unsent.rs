@@ -14,13 +14,16 @@ use serde::{Deserialize, Serialize};
 pub(super) enum UnsentKind {
     /// The new primary lacks the value, and cannot have deleted it.
     Missing,
+    /// Both sites have written the key, and the new primary lacks the value of the former one.
+    Conflict,
     /// The new primary lacks the value, and has deleted the key or may have.
     Doubtful,
     /// The new primary has a later write, which may not have seen this value.
     Replaced,
     /// The new primary lacks the delete.
     Deleted,
-    /// The former primary has no trace of the key. It may have deleted it, and purged the tombstone.
+    /// The former primary has deleted a key that the new one has written since. Or it has no trace of the key, and may
+    /// have purged its tombstone.
     DoubtfulDelete,
 }
 
@@ -40,8 +43,9 @@ pub(super) struct UnsentRules {
 }
 
 impl UnsentKind {
-    pub(super) const ALL: [UnsentKind; 5] = [
+    pub(super) const ALL: [UnsentKind; 6] = [
         UnsentKind::Missing,
+        UnsentKind::Conflict,
         UnsentKind::Doubtful,
         UnsentKind::Replaced,
         UnsentKind::Deleted,
@@ -51,6 +55,7 @@ impl UnsentKind {
     pub(super) fn directory(self) -> &'static str {
         match self {
             UnsentKind::Missing => "missing",
+            UnsentKind::Conflict => "conflicts",
             UnsentKind::Doubtful => "doubtful",
             UnsentKind::Replaced => "replaced",
             UnsentKind::Deleted => "deleted",
@@ -60,7 +65,7 @@ impl UnsentKind {
 
     pub(super) fn is_delete(self) -> bool {
         match self {
-            UnsentKind::Missing | UnsentKind::Doubtful | UnsentKind::Replaced => false,
+            UnsentKind::Missing | UnsentKind::Conflict | UnsentKind::Doubtful | UnsentKind::Replaced => false,
             UnsentKind::Deleted | UnsentKind::DoubtfulDelete => true,
         }
     }
@@ -69,9 +74,14 @@ impl UnsentKind {
     pub(super) fn warning(self) -> Option<&'static str> {
         match self {
             UnsentKind::Missing | UnsentKind::Deleted => None,
+            UnsentKind::Conflict => {
+                Some("both sites have written them: an import would replace the new primary's values")
+            }
             UnsentKind::Doubtful => Some("the new primary may have deleted them: an import would bring them back"),
             UnsentKind::Replaced => Some("the new primary has later writes: an import would undo those"),
-            UnsentKind::DoubtfulDelete => Some("this cluster may have deleted them, or may have never had them"),
+            UnsentKind::DoubtfulDelete => {
+                Some("this cluster may have never had them, or the new primary has written them since")
+            }
         }
     }
 }
@@ -93,9 +103,13 @@ impl UnsentRules {
             let differs = held.is_some_and(|held| !live_values(own, now).eq(live_values(held, now)));
             return (has_value && differs && policy != ConflictPolicy::Siblings).then_some(UnsentKind::Replaced);
         }
+        // Applying `missing` and `deleted` must undo no write of the new primary.
+        let is_written_there = held.is_some_and(|held| self.writes_from < held.touched());
         Some(match has_value {
+            false if is_written_there => UnsentKind::DoubtfulDelete,
             false => UnsentKind::Deleted,
             true if self.may_have_deleted(own, held) => UnsentKind::Doubtful,
+            true if is_written_there => UnsentKind::Conflict,
             true => UnsentKind::Missing,
         })
     }
@@ -180,6 +194,17 @@ mod tests {
         }
         let swept = UnsentRules { primary_horizon: second(1500), ..rules(ConflictPolicy::Siblings) };
         assert_eq!(swept.judge(Some(&value(1)), Some(&value(2000))), Some(UnsentKind::Doubtful));
+    }
+
+    #[test]
+    fn a_key_that_both_sites_have_written_is_neither_missing_nor_deleted() {
+        for policy in POLICIES {
+            assert_eq!(rules(policy).judge(Some(&value(3000)), Some(&value(2000))), Some(UnsentKind::Conflict));
+            assert_eq!(rules(policy).judge(Some(&value(3000)), Some(&value(1))), Some(UnsentKind::Missing));
+        }
+        let [lww, siblings] = POLICIES.map(rules);
+        assert_eq!(siblings.judge(Some(&value(999)), Some(&value(2000))), Some(UnsentKind::Conflict));
+        assert_eq!(lww.judge(Some(&tombstone(3000)), Some(&value(2000))), Some(UnsentKind::DoubtfulDelete));
     }
 
     #[test]
