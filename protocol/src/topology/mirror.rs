@@ -42,6 +42,12 @@ impl Topology {
         }
     }
 
+    /// True if this cluster was promoted, and `other` has not taken over from it since. It may then be the only one
+    /// with the writes after its promotion.
+    pub fn is_promoted_beside(&self, other: &Topology) -> bool {
+        self.site.promotion.is_some() && other.site.term <= self.site.term
+    }
+
     /// Drops all keyspaces of a cluster that takes no writes, and makes it a standby. `link.since` is the epoch in
     /// which that was decided.
     pub(super) fn follow(&mut self, link: &PrimaryLink, primary: &Topology) -> Result<(), ChangeError> {

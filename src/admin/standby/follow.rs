@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use rondo_command_line::host_and_port;
 use rondo_common::admin_api::standby::FollowOrder;
 use rondo_common::site_connections::{SiteConnections, link_login};
+use rondo_common::text::time_text;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
@@ -44,6 +45,9 @@ pub(super) fn follow(node: &Node, own: &Topology, order: FollowOrder) -> Result<
     }
     let mut primary = DescribedPrimary::ask(checked_addresses(&order.addresses)?, &login, order.ca.as_deref())?;
     own.check_follow(&primary.topology).map_err(conflict)?;
+    if !(order.discard && order.even_if_promoted) {
+        check_not_promoted(own, &primary.topology)?;
+    }
     if let Some(name) = order.keyspaces.iter().find(|name| primary.topology.keyspace(name).is_none()) {
         let known: Vec<&str> = primary.topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         return Err(refusal(
@@ -78,6 +82,20 @@ pub(super) fn follow(node: &Node, own: &Topology, order: FollowOrder) -> Result<
         has_lost_copies: false,
     });
     decide(node, TopologyChange::Follow { link, primary: Box::new(primary.topology) }).map(drop)
+}
+
+/// Refuses to drop the writes that a cluster has taken since its promotion.
+fn check_not_promoted(own: &Topology, primary: &Topology) -> Result<(), Refusal> {
+    let Some(promotion) = own.site.promotion.filter(|_| own.is_promoted_beside(primary)) else { return Ok(()) };
+    let remedy = match promotion.former == primary.cluster_id {
+        true => "It has replaced that cluster: run `rondo standby rejoin` there, with an address of this one.",
+        false => "If that cluster was promoted too, `rondo standby rejoin` here saves them.",
+    };
+    Err(conflict(format!(
+        "this cluster was promoted, and only it may have the writes since {}. {remedy} With both --discard and \
+         --even-if-promoted they are lost",
+        time_text(own.site.writes_from.millis())
+    )))
 }
 
 /// Makes the cluster refuse writes. All members must have a version with standbys.

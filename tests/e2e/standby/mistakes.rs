@@ -209,3 +209,30 @@ fn a_limit_needs_new_members_but_no_new_standby() {
     await_copy(&shell);
     shell.expect("rondo get key --addr @B", 0, "value");
 }
+
+#[test]
+fn no_advice_leads_to_dropping_the_writes_of_a_promoted_site() {
+    let [mut former, promoted, mut second] = [(); 3].map(|()| TestCluster::start(1, 1));
+    let mut shell = shell_of(&former, &promoted);
+    shell.define("@C", second.nodes()[0].client);
+    shell.run("rondo put early x && rondo standby follow @A --addr @B && rondo standby follow @A --addr @C");
+    await_copy(&shell);
+    shell.wait_for("rondo standby status --addr @C", 0, "has every write");
+    former.node(0).kill();
+    for (site, key) in [("@B", "at-b"), ("@C", "at-c")] {
+        shell.wait_for(&format!("rondo standby promote --addr {site}"), 0, "may be missing");
+        shell.run(&format!("rondo put {key} x --addr {site}"));
+    }
+    former.node(0).restart();
+
+    shell.expect("rondo standby rejoin @A --save wrong --addr @B", 3, "give the command there");
+    for flags in ["", "--discard"] {
+        shell.expect(&format!("rondo standby follow @A {flags} --addr @B"), 3, "It has replaced that cluster");
+        shell.expect(&format!("rondo standby follow @B {flags} --addr @C"), 3, "`rondo standby rejoin` here");
+    }
+    shell.expect("rondo standby rejoin @B --save unsent --addr @C", 0, "unsent/missing/default.jsonl: 1 key");
+    shell.wait_for("rondo get at-b --addr @C", 0, "x");
+    second.node(0).kill();
+    shell.run("rondo standby forget @C --addr @B");
+    shell.expect("rondo standby follow @A --discard --even-if-promoted --addr @B", 0, "is a standby of");
+}

@@ -118,6 +118,9 @@ pub(crate) struct FollowArguments {
     /// Drop all keys that this cluster has
     #[arg(long)]
     discard: bool,
+    /// Drop them although this cluster was promoted, and may be the only one with its writes
+    #[arg(long, requires = "discard")]
+    even_if_promoted: bool,
 }
 
 #[derive(clap::Args, Debug)]
@@ -153,9 +156,7 @@ pub(crate) struct LimitArguments {
 
 pub(crate) fn run(command: StandbyCommand) -> Outcome {
     match command {
-        StandbyCommand::Follow(NodeOrder { order: FollowArguments { primary, keyspace, discard }, target }) => {
-            target.order(&FOLLOW, FollowOrder { keyspaces: keyspace, discard, ..primary.order()? }, print_site)
-        }
+        StandbyCommand::Follow(NodeOrder { order, target }) => follow(order, &target),
         StandbyCommand::Status(target) => {
             let site = target.call(&SITE, ())?;
             site.show(target.json, print_site)?;
@@ -228,6 +229,14 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
         ),
         None => Ok(()),
     }
+}
+
+fn follow(
+    FollowArguments { primary, keyspace, discard, even_if_promoted }: FollowArguments,
+    target: &AdminTarget,
+) -> Outcome {
+    let order = FollowOrder { keyspaces: keyspace, discard, even_if_promoted, ..primary.order()? };
+    target.order(&FOLLOW, order, print_site)
 }
 
 fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget) -> Outcome {

@@ -92,13 +92,15 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
     let (there, here) = (there.map_err(bad_input)?, http_client::login()?.request_cluster_certificate());
     let here = if here.user().is_some() { here } else { there.clone() };
     let open = async || {
-        Ok((
+        Ok::<_, String>((
             SiteReader::open(here.clone(), std::slice::from_ref(&site.address)).await?,
             SiteReader::open(there.clone(), &addresses).await?,
         ))
     };
-    block_on(async {
-        open().await.and_then(|(former, primary)| check_roles(&former.layout().topology, &primary.layout().topology))
+    let even_if_promoted = block_on(async {
+        let (former, primary) = open().await?;
+        let (own, other) = (former.layout(), primary.layout());
+        check_roles(&own.topology, &other.topology).map(|()| own.topology.is_promoted_beside(&other.topology))
     })?;
     let directory = prepare(&arguments.save, arguments.resume)?;
     if site.role == "primary" || site.role == "paused" {
@@ -114,13 +116,16 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         Ok(save_unsent(former, primary, &directory).await)
     });
     let (UnsentOutcome { files, lost_users }, progress) = saved.flatten().map_err(stays)?;
-    let site = call(&admin, &FOLLOW, FollowOrder { discard: true, ..order }).map_err(|failure| match failure.exit {
-        Exit::Unknown => Failure {
-            message: format!("{}\n  keep {}: it is complete", failure.message, arguments.save.display()),
-            ..failure
-        },
-        _ => stays(failure),
-    })?;
+    let site =
+        call(&admin, &FOLLOW, FollowOrder { discard: true, even_if_promoted, ..order }).map_err(
+            |failure| match failure.exit {
+                Exit::Unknown => Failure {
+                    message: format!("{}\n  keep {}: it is complete", failure.message, arguments.save.display()),
+                    ..failure
+                },
+                _ => stays(failure),
+            },
+        )?;
     progress.remove();
     let path_of = |file: &SavedFile| file.path_in(&directory).display().to_string();
     let json_of = |file: &SavedFile| json!({ "file": path_of(file), "kind": file.kind.directory(), "keys": file.keys });
@@ -140,8 +145,14 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
 
 fn check_roles(own: &Topology, primary: &Topology) -> Result<(), String> {
     own.check_follow(primary).map_err(|error| error.to_string())?;
+    let replaced_by = |topology: &Topology| topology.site.promotion.map(|promotion| promotion.former);
     match own.site.link() {
         _ if own.site.term < primary.site.term => Ok(()),
+        _ if replaced_by(own) == Some(primary.cluster_id) => {
+            Err("this cluster has replaced that one: give the command there, with an address of this one".to_owned())
+        }
+        // Two standbys of one primary were both promoted.
+        _ if replaced_by(own).is_some() && replaced_by(own) == replaced_by(primary) => Ok(()),
         Some(link) if link.cluster_id == primary.cluster_id => Err("this cluster follows that one already".to_owned()),
         Some(_) | None => Err("that cluster has not taken over from this one: use `rondo standby follow`".to_owned()),
     }

@@ -54,6 +54,9 @@ pub struct FollowOrder {
     pub hold_seconds: Option<u32>,
     #[serde(default)]
     pub discard: bool,
+    /// Left out unless it is set, because nodes of 0.4.0 refuse it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_if_promoted: bool,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
