@@ -9,9 +9,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 use rondo_common::admin_api::standby::{FollowOrder, PromoteOrder, SITE, StandbyOrder, SwitchOrder};
-use rondo_common::site_connections::SiteConnections;
+use rondo_common::site_connections::{ProbeOutcome, SiteConnections};
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::standby::DescribeQuery;
 use rondo_protocol::standby::follower::{KeeperAnswer, promotion};
 use rondo_protocol::standby::limits::{HURRIED_INTERVAL, LINK_ADDRESSES_MAX, SWITCH_WITHIN};
 use rondo_protocol::topology::site::{LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole};
@@ -107,9 +106,11 @@ fn promote(node: &Node, topology: &Topology, order: &PromoteOrder) -> Result<(),
                 SiteError::LostCopies
             )));
         }
-        if let Some(address) = living_primary(topology, link).filter(|_| !order.even_if_alive) {
+        if !order.even_if_alive
+            && let Some(answer) = living_primary(topology, link)
+        {
             return Err(conflict(format!(
-                "the primary still answers at {address}, and both clusters would take writes: use `rondo standby \
+                "the primary still answers at {answer}, and both clusters would take writes: use `rondo standby \
                  switch`, which loses nothing, or pass --even-if-alive"
             )));
         }
@@ -136,16 +137,21 @@ fn promote(node: &Node, topology: &Topology, order: &PromoteOrder) -> Result<(),
     ))
 }
 
-/// An address at which the primary of `link` answers as a primary.
+/// An address at which the primary of `link` answers as a primary, or refuses the link, with the reason. A primary that
+/// has removed the link's user still takes writes.
 fn living_primary(topology: &Topology, link: &PrimaryLink) -> Option<String> {
     let connections = std::sync::Arc::new(SiteConnections::of_link(&link.login, &topology.access).ok()?);
     let mut asked = tokio::task::JoinSet::new();
     for address in link.addresses.iter().chain(&link.learnt).cloned() {
         let (connections, cluster_id) = (std::sync::Arc::clone(&connections), link.cluster_id);
         asked.spawn(async move {
-            let (described, _) =
-                connections.describe(std::slice::from_ref(&address), DescribeQuery::default()).await.ok()?;
-            (described.cluster_id == cluster_id && described.topology?.site.is_primary()).then_some(address)
+            match connections.probe(&address.as_str().into()).await {
+                ProbeOutcome::Described(described) => {
+                    (described.cluster_id == cluster_id && described.topology?.site.is_primary()).then_some(address)
+                }
+                ProbeOutcome::Refused(why) => Some(format!("{address} ({why})")),
+                ProbeOutcome::Silent => None,
+            }
         });
     }
     let first = async {

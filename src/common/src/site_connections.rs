@@ -46,6 +46,27 @@ trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
+/// The error reply of a node.
+#[derive(Debug)]
+struct Refused(String);
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Refused {}
+
+/// The outcome of [`SiteConnections::probe`].
+#[derive(Debug)]
+pub enum ProbeOutcome {
+    Described(Box<SiteDescription>),
+    /// A node runs at the address, but does not describe its cluster, for this reason.
+    Refused(String),
+    Silent,
+}
+
 /// The login for a cluster whose CA certificates are `pem`. Without any, it does not use TLS.
 pub fn link_login(LinkLogin(text): &LinkLogin, pem: &str) -> Result<Login, String> {
     let login = HelloLogin::parse(text).map_or_else(Login::anonymous, |known| Login::new(known.user, known.password));
@@ -82,6 +103,20 @@ impl SiteConnections {
         Err(failures.join("; "))
     }
 
+    /// Asks one address to describe its cluster, and distinguishes a refusal from silence.
+    pub async fn probe(&self, address: &Arc<str>) -> ProbeOutcome {
+        let request = StandbyRequest::Describe(Box::default());
+        let is_answer = |error: &io::Error| {
+            error.get_ref().is_some_and(|cause| cause.is::<Refused>() || cause.is::<tokio_rustls::rustls::Error>())
+        };
+        match self.exchange(address, ShardIndex(0), &request).await {
+            Ok(StandbyReply::Described(description)) => ProbeOutcome::Described(description),
+            Ok(StandbyReply::Pulled(_)) => ProbeOutcome::Refused("it is still starting".to_owned()),
+            Err(error) if is_answer(&error) => ProbeOutcome::Refused(text_of(&error)),
+            Err(_) => ProbeOutcome::Silent,
+        }
+    }
+
     /// Sends a request to a shard. The error is a text for operators that names the address.
     pub async fn ask(
         &self,
@@ -89,23 +124,29 @@ impl SiteConnections {
         shard: ShardIndex,
         request: &StandbyRequest,
     ) -> Result<StandbyReply, String> {
-        let (place, mut frame) = ((Arc::clone(address), shard), Vec::new());
-        request.encode(1, &mut frame);
-        let exchange = async {
-            let known = self.with_idle(|idle| idle.get_mut(&place)?.pop());
-            let mut connection = match known {
-                Some(connection) => connection,
-                None => within(LINK_CONNECT_WITHIN, self.connect(address, shard)).await?,
-            };
-            let body = connection.exchange(&frame, Opcode::StandbyReply).await?;
-            self.with_idle(|idle| idle.entry(place.clone()).or_default().push(connection));
-            decode_standby_reply(&body).map_err(io::Error::other)
-        };
-        exchange.await.map_err(|error| {
+        self.exchange(address, shard, request).await.map_err(|error| {
             // The node has probably restarted, which has broken the other connections too.
             self.with_idle(|idle| idle.retain(|(known, _), _| known != address));
-            format!("{address}: {}", explain(&error).unwrap_or_else(|| error.to_string()))
+            format!("{address}: {}", text_of(&error))
         })
+    }
+
+    async fn exchange(
+        &self,
+        address: &Arc<str>,
+        shard: ShardIndex,
+        request: &StandbyRequest,
+    ) -> io::Result<StandbyReply> {
+        let (place, mut frame) = ((Arc::clone(address), shard), Vec::new());
+        request.encode(1, &mut frame);
+        let known = self.with_idle(|idle| idle.get_mut(&place)?.pop());
+        let mut connection = match known {
+            Some(connection) => connection,
+            None => within(LINK_CONNECT_WITHIN, self.connect(address, shard)).await?,
+        };
+        let body = connection.exchange(&frame, Opcode::StandbyReply).await?;
+        self.with_idle(|idle| idle.entry(place).or_default().push(connection));
+        decode_standby_reply(&body).map_err(io::Error::other)
     }
 
     pub fn close_unused(&self) {
@@ -168,7 +209,7 @@ impl SiteConnection {
         self.used_at = Instant::now();
         match reply.header.known_opcode().map_err(foreign)? {
             opcode if opcode == expected => Ok(reply.body),
-            Opcode::Error => Err(io::Error::other(ErrorReply::decode(reply.body).map_err(foreign)?.message)),
+            Opcode::Error => Err(io::Error::other(Refused(ErrorReply::decode(reply.body).map_err(foreign)?.message))),
             other => Err(io::Error::other(format!("it has answered with {other:?}"))),
         }
     }
@@ -178,6 +219,10 @@ impl std::fmt::Debug for SiteConnection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SiteConnection").field("used_at", &self.used_at).finish_non_exhaustive()
     }
+}
+
+fn text_of(error: &io::Error) -> String {
+    explain(error).unwrap_or_else(|| error.to_string())
 }
 
 async fn within<T>(limit: std::time::Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {

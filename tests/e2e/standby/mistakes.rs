@@ -63,6 +63,7 @@ fn a_link_needs_its_right_and_takes_another_login() {
     await_copy(&shell);
     shell.run("rondo user create shop --read default > shop.password");
     shell.wait_for("rondo standby status --addr @B", 6, "--standby");
+    shell.expect("rondo standby promote --addr @B", 3, "still answers");
     shell.run(
         r"(printf '\357\273\277'; rondo user create link --standby) > link.password; rondo cluster ca --out ca.pem",
     );
