@@ -237,3 +237,18 @@ fn no_advice_leads_to_dropping_the_writes_of_a_promoted_site() {
     shell.run("rondo standby forget @C --addr @B");
     shell.expect("rondo standby follow @A --discard --even-if-promoted --addr @B", 0, "is a standby of");
 }
+
+#[test]
+fn the_standby_of_a_suspended_user_copies_nothing_until_that_is_resumed() {
+    let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
+    shell.run("rondo user create link --standby > link.password && rondo cluster ca --out ca.pem");
+    shell.run("rondo standby follow @A --user link --password-file link.password --ca ca.pem --addr @B");
+    await_copy(&shell);
+    shell.run("rondo user suspend link");
+    shell.wait_for("rondo standby status --addr @B", 6, "the user is suspended");
+    shell.run("rondo put key value");
+    shell.expect("rondo get key --addr @B", 1, "");
+    shell.run("rondo user resume link");
+    shell.wait_for("rondo get key --addr @B", 0, "value");
+}

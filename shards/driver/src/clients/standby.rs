@@ -11,6 +11,7 @@ use rondo_protocol::standby::{STANDBY_REFUSAL, STANDBY_SINCE_VERSION, StandbyRep
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::topology::Site;
 use rondo_protocol::topology::site::SiteRole;
+use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{BatchKind, ErrorCode, ErrorReply, Opcode, begin_frame};
 
@@ -72,7 +73,7 @@ impl ReadOnly {
 }
 
 impl Connections {
-    /// Checks the version and the right of the connection. Returns `None` if the request is refused.
+    /// Checks the version of the connection, and that its user has the right and is not suspended. Returns `None` if the request is refused.
     pub(super) fn begin_standby(
         &mut self,
         client: Ticket,
@@ -85,8 +86,11 @@ impl Connections {
             self.refuse_opcode(client, request_id, Opcode::Standby, now);
             return None;
         }
-        if !self.accounts.access().allows(connection.principal, GuardedAction::Follow) {
-            let message = NO_RIGHT.to_owned();
+        let refusal = match self.accounts.access().allows(connection.principal, GuardedAction::Follow) {
+            true => self.accounts.get(connection.account).is_suspended().then(|| QuotaRefusal::Suspended.message()),
+            false => Some(NO_RIGHT),
+        };
+        if let Some(message) = refusal.map(str::to_owned) {
             let error = ErrorReply { code: ErrorCode::Authentication, ends_connection: false, message };
             self.reply(client, request_id, &Reply::Error(&error), now);
             return None;
