@@ -21,6 +21,7 @@ use rondo_client::Login;
 use rondo_client::tls::explain;
 use rondo_command_line::login_of_environment;
 use rondo_common::exit::{Exit, Failure};
+use rondo_protocol::access::is_same_machine;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
@@ -113,6 +114,28 @@ pub(super) fn post(server: &AdminAddress, path: &str, order: &Value, within: Dur
         |error| format!("{server} received the command but did not respond: {error}; check whether it took effect");
     let answer = exchange(server, &login, request, within)?;
     answer.map_err(|error| Failure::new(Exit::Unknown, unknown(error)))
+}
+
+/// Checks that a request to `server` may have a password in its body: the connection uses TLS, or stays on this machine.
+pub(crate) fn check_private(server: &AdminAddress) -> Result<(), Failure> {
+    let AdminAddress::Tcp { address, .. } = server else { return Ok(()) };
+    if login()?.tls().is_some() {
+        return Ok(());
+    }
+    let connected = TcpStream::connect_timeout(address, HTTP_WITHIN).and_then(|stream| stream.local_addr());
+    let local = connected.map_err(|error| unreachable(server, &error))?;
+    check_password_path(local.ip(), address.ip())
+}
+
+fn check_password_path(local: IpAddr, peer: IpAddr) -> Result<(), Failure> {
+    if is_same_machine(local, peer) {
+        return Ok(());
+    }
+    let what = format!(
+        "passwords are sent to other machines over TLS only: run the command on the machine of {peer}, or give it \
+         that cluster's CA file in RONDO_CACERT"
+    );
+    Err(Failure::new(Exit::Refused, what))
 }
 
 /// True if `server` requires a login.
@@ -322,5 +345,12 @@ mod tests {
         assert!(refused.exit == Exit::BadInput && refused.message.contains("RONDO_CACERT"), "{refused:?}");
         listener.set_nonblocking(true).expect("a socket");
         assert!(listener.accept().is_err());
+    }
+
+    #[test]
+    fn a_password_in_a_body_stays_on_its_machine_without_tls() {
+        let [own, other] = [[10, 0, 0, 1], [10, 1, 0, 1]].map(IpAddr::from);
+        assert!(check_password_path(own, own).is_ok());
+        assert!(check_password_path(own, other).is_err_and(|failure| failure.message.contains("over TLS only")));
     }
 }

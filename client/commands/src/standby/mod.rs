@@ -25,7 +25,7 @@ use rondo_protocol::standby::limits::{HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MA
 use super::cluster::users::parse_user;
 use super::connection::admin_client::{Answered, call};
 use super::connection::admin_port::{AdminTarget, NodeOrder};
-use super::connection::http_client::AdminAddress;
+use super::connection::http_client::{AdminAddress, check_private};
 use super::transfer::bad_input;
 use crate::limits::{ORDER_BYTES_MAX, SITE_CHANGE_WITHIN};
 
@@ -172,8 +172,12 @@ pub(crate) fn run(command: StandbyCommand) -> Outcome {
 }
 
 impl PrimaryArguments {
-    fn order(&self) -> Result<FollowOrder, Failure> {
+    /// The request for the node at `admin`, unless its password would travel there in plain.
+    fn order(&self, admin: &AdminAddress) -> Result<FollowOrder, Failure> {
         let password = self.password_file.as_deref().map(read_text).transpose()?;
+        if password.is_some() {
+            check_private(admin)?;
+        }
         Ok(FollowOrder {
             addresses: self.addresses.clone(),
             login: self.user.as_ref().zip(password).map(|(user, password)| format!("{user}:{password}")),
@@ -235,8 +239,9 @@ fn follow(
     FollowArguments { primary, keyspace, discard, even_if_promoted }: FollowArguments,
     target: &AdminTarget,
 ) -> Outcome {
-    let order = FollowOrder { keyspaces: keyspace, discard, even_if_promoted, ..primary.order()? };
-    target.order(&FOLLOW, order, print_site)
+    let admin = target.admin.find()?;
+    let order = FollowOrder { keyspaces: keyspace, discard, even_if_promoted, ..primary.order(&admin)? };
+    call(&admin, &FOLLOW, order)?.show(target.json, print_site)
 }
 
 fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget) -> Outcome {

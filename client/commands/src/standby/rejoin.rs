@@ -85,7 +85,8 @@ struct UnsentOutcome {
 }
 
 pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outcome {
-    let (admin, order) = (target.admin.find()?, arguments.primary.order()?);
+    let admin = target.admin.find()?;
+    let order = arguments.primary.order(&admin)?;
     let (site, addresses) = (call(&admin, &SITE, ())?.value, node_addresses(&order.addresses)?);
     let there =
         link_login(&LinkLogin(order.login.clone().unwrap_or_default()), order.ca.as_deref().unwrap_or_default());
