@@ -50,6 +50,16 @@ pub(crate) fn is_ready(stage: &LifecycleStage) -> bool {
     readiness(stage).0 == StatusCode::OK
 }
 
+/// Builds the response of `/health/primary`, with which a load balancer finds the site that takes the writes.
+pub(super) fn primary(stage: &LifecycleStage) -> (StatusCode, String) {
+    match stage {
+        LifecycleStage::Serving(node) if !node.status().view.site.is_primary() => {
+            (StatusCode::SERVICE_UNAVAILABLE, "not the primary: this cluster takes no writes\n".to_owned())
+        }
+        LifecycleStage::Serving(_) | LifecycleStage::Starting(_) | LifecycleStage::Stopped => readiness(stage),
+    }
+}
+
 /// Builds the response of `/health/in-sync`, which reports whether this node has caught up with the other replicas.
 pub(super) fn in_sync(stage: &LifecycleStage) -> (StatusCode, String) {
     let LifecycleStage::Serving(node) = stage else { return readiness(stage) };
@@ -93,7 +103,8 @@ pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
     let told = status.shards.iter().find_map(silence).or_else(|| status.shards.iter().find_map(disk_trouble));
     let is_ahead = status.troubles.contains(Trouble::ClockAhead);
     let clock = "the clock was ahead and has been set back: writes are refused until it has caught up";
-    told.or_else(|| is_ahead.then(|| clock.to_owned()))
+    let copying = || status.view.site.is_copying().then(|| "the first copy of this standby has not ended".to_owned());
+    told.or_else(|| is_ahead.then(|| clock.to_owned())).or_else(copying)
 }
 
 /// Returns warnings for the health response about problems that leave the node ready, such as clock skew or unreachable

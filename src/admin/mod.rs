@@ -152,6 +152,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         ("/health/live", get(async || "live\n")),
         ("/health/ready", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::readiness))),
         ("/health/in-sync", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::in_sync))),
+        ("/health/primary", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::primary))),
         (STATUS.path, get(status)),
         (RING.path, get(ring)),
         (OVERVIEW.path, get(overview)),
@@ -193,7 +194,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
     ]
 }
 
-const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sync\n/status\n/ring\n/hotkeys\n/overview\n/key\n/keys\n/values\n/admin/jobs\n\
+const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sync\n/health/primary\n\
+                     /status\n/ring\n/hotkeys\n/overview\n/key\n/keys\n/values\n/admin/jobs\n\
                      /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n/admin/quotas\n/admin/standby\n\
                      /cluster/slow\n/cluster/clients\n/cluster/hotkeys\n/cluster/bigkeys\n/cluster/load\n/cluster/commands\n";
 

@@ -26,6 +26,7 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/health/live", Needed::Probe),
     (Method::GET, "/health/ready", Needed::Probe),
     (Method::GET, "/health/in-sync", Needed::Probe),
+    (Method::GET, "/health/primary", Needed::Probe),
     (Method::GET, "/status", MONITOR),
     (Method::GET, "/ring", MONITOR),
     (Method::GET, "/overview", MONITOR),

@@ -13,7 +13,7 @@ use rondo_common::backups::{Location, RetryPolicy};
 use rondo_common::clock::unix_millis;
 use rondo_common::config::keyspaces::policy_word;
 use rondo_protocol::access::Access;
-use rondo_protocol::topology::{ClusterSettings, Topology};
+use rondo_protocol::topology::{ClusterSettings, Site, Topology};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::{JobStart, Node};
 use rondo_storage::Keyring;
@@ -63,6 +63,8 @@ struct Reads {
 /// those checks later.
 pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
     let mut plan = draft(lifecycle, order, common)?;
+    let view = lifecycle.with_node(|node| node.status().view).ok_or(NotBegun::NotServing)?;
+    check_has_all_keys(&view.site).map_err(NotBegun::bad)?;
     let schedule = lifecycle.with_node(Node::topology).flatten().ok_or(NotBegun::NotServing)?.backups;
     plan.scheduled = schedule.and_then(|schedule| ScheduledPlace::of(&plan.order.to, &schedule, &plan.data));
     if let Location::Directory(_) = plan.order.to {
@@ -102,6 +104,16 @@ fn draft(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> R
     };
     let disk = lifecycle.with_node(Node::disk_id).ok_or(NotBegun::NotServing)?;
     Ok(Plan { order, manifest, lineages, disk, data, keyring, common, scheduled: None })
+}
+
+/// Refuses the backup of a standby whose copy is incomplete. It would count as good, and `latest` would restore it.
+fn check_has_all_keys(site: &Site) -> Result<(), String> {
+    if site.is_copying() || site.link().is_some_and(|link| link.has_lost_copies) {
+        return Err("this standby has not copied all keys, so a backup would lack some: back up the primary, or wait \
+                    until `rondo standby status` shows a complete copy"
+            .to_owned());
+    }
+    Ok(())
 }
 
 /// Checks that this node can write backups to `to`, and creates that place if it is missing.
@@ -251,6 +263,7 @@ fn look(
     let view = || lifecycle.with_node(|node| node.status().view).ok_or(BackupError::Cut);
     for _ in 0..BACKUP_LOOKS_MAX {
         let before = view()?;
+        check_has_all_keys(&before.site).map_err(BackupError::unfit)?;
         let starts = after_checkpoint(lifecycle, job);
         if starts.len() < plan.lineages.len() {
             return Err(BackupError::Cut);

@@ -2,7 +2,7 @@
 
 use super::{await_copy, shell_of};
 use crate::released::{released, unpack_program};
-use crate::support::TestCluster;
+use crate::support::{TestCluster, eventually, http_get};
 
 #[test]
 fn links_that_would_lose_data_or_form_no_chain_are_refused() {
@@ -125,10 +125,15 @@ fn a_promotion_during_the_first_copy_has_to_be_confirmed() {
     shell.wait_for("rondo standby status --addr @B", 6, "too few replicas of the primary answer");
     shell.expect("rondo get key --addr @B", 3, "first copy has not ended");
     shell.expect("rondo standby switch --addr @B", 3, "first copy has not ended");
+    let (code, said) = shell.try_run("rondo backup create --to $PWD/backups --addr @B");
+    assert!(code != 0 && said.contains("has not copied all keys"), "{code}: {said}");
+    let probe = |path| http_get(standby.nodes()[0].admin, path).map(|(status, _)| status);
+    assert_eq!(["/health/ready", "/health/primary"].map(probe), [Some(503); 2]);
     (0..2).for_each(|index| primary.node(index).kill());
     shell.expect("rondo standby promote --addr @B", 3, "keys of any age");
     shell.expect("rondo standby promote --even-if-incomplete --addr @B", 0, "keys of any age may be missing");
     standby.put("key", "value");
+    assert!(eventually(|| ["/health/ready", "/health/primary"].map(probe) == [Some(200); 2]));
 }
 
 #[test]
