@@ -36,9 +36,11 @@ pub struct NodeFacts {
 /// not only Redis.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeSnapshot {
-    /// Whether the node refuses writes. It does so if a health problem prevents writing, or if it can reach too few
-    /// replicas.
+    /// Whether the node refuses writes. It does so on a standby, if a health problem prevents writing, or if it can
+    /// reach too few replicas.
     pub refuses_writes: bool,
+    /// True if the cluster is a standby, or is about to become one. Redis clients then see a replica.
+    pub is_standby: bool,
     pub connected_clients: usize,
     pub connections_opened: u64,
     pub connections_refused: u64,

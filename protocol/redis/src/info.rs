@@ -51,13 +51,17 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     );
     let keyspace = keyspace_lines(node);
     let command_stats = node.state.command_stats.lines();
+    let replication = match node.state.is_standby {
+        true => "role:slave\r\nslave_read_only:1\r\nconnected_slaves:0\r\n",
+        false => "role:master\r\nconnected_slaves:0\r\n",
+    };
     let all: [(&str, &str); 9] = [
         ("Server", &server),
         ("Clients", &clients),
         ("Memory", &memory),
         ("Persistence", "loading:0\r\naof_enabled:1\r\n"),
         ("Stats", &stats),
-        ("Replication", "role:master\r\nconnected_slaves:0\r\n"),
+        ("Replication", replication),
         ("Commandstats", &command_stats),
         ("Cluster", &cluster),
         ("Keyspace", &keyspace),

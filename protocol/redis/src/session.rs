@@ -232,6 +232,15 @@ impl RespSession {
                 return Ok(Step::Reset);
             }
             ConnectionCommand::Time => info::time(moment.now, &mut reply),
+            ConnectionCommand::Role if node.state.is_standby => {
+                // A standby does not know the Redis ports of its primary, and has no single link or offset.
+                reply.array(5);
+                reply.bulk(b"slave");
+                reply.bulk(b"");
+                reply.integer(0);
+                reply.bulk(b"unknown");
+                reply.integer(-1);
+            }
             ConnectionCommand::Role => {
                 reply.array(3);
                 reply.bulk(b"master");
