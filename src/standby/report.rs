@@ -11,6 +11,10 @@ use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER};
 use rondo_protocol::topology::site::{Enrolment, LinkStage, PrimaryLink, SiteRole};
 use rondo_protocol::view::ClusterView;
 
+/// The link may fail after the primary has handed over. Neither site takes writes then.
+const STUCK_SWITCH: &str = "A switch is in progress, and goes on when the link works. If `rondo standby status` at the \
+    primary says that it is a standby already, `rondo standby promote` here ends the switch, and loses nothing.";
+
 /// The progress of the links, which the topology does not hold. It may be of an earlier role.
 #[derive(Debug)]
 pub(super) enum LinkProgress {
@@ -57,6 +61,7 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
             add_primary(&mut report, link, known, now_ms);
             match link.stage {
                 LinkStage::Following => ("standby", None),
+                LinkStage::Switching(_) if !report.is_well => ("switching", Some(STUCK_SWITCH)),
                 LinkStage::Switching(_) => ("switching", Some("A switch is in progress.")),
                 LinkStage::Halted => ("halted", None),
             }
