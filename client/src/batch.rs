@@ -32,7 +32,7 @@ use crate::error::{BadInput, Changed, Error};
 use crate::gate::Rank;
 use crate::limits::BATCH_FRAME_BYTES;
 use crate::metrics::RequestKind;
-use crate::options::{Lane, Options};
+use crate::options::{Options, RequestClass};
 use crate::outcome::{self, Context, Get, Operation, Outcome};
 use crate::pool::Pool;
 use crate::routing::Target;
@@ -119,15 +119,15 @@ async fn attempt_all(
         _ => None,
     };
     let changers: Vec<(u64, u64)> = open.iter().filter_map(changer).collect();
-    let (lane, timeout) = (options.lane, options.timeout);
+    let (class, timeout) = (options.class, options.timeout);
     // Rounds take operations from the end of `open`. So those below the index `tried_from` have not been tried.
     let (mut attempt, mut tried_from, mut was_refused) = (1, usize::MAX, false);
     while !open.is_empty() {
         pool.refresh_if_wanted();
-        let rank = match (lane, core::mem::take(&mut was_refused)) {
-            (Lane::Lease, _) => Rank::Exempt,
-            (Lane::Ordinary, true) => Rank::Refused,
-            (Lane::Ordinary, false) => Rank::New,
+        let rank = match (class, core::mem::take(&mut was_refused)) {
+            (RequestClass::Lease, _) => Rank::Exempt,
+            (RequestClass::Ordinary, true) => Rank::Refused,
+            (RequestClass::Ordinary, false) => Rank::New,
         };
         let round = take_round(&mut open, pool.gate.batch_items_max());
         if round.iter().all(|open| open.place < tried_from) {
@@ -139,12 +139,12 @@ async fn attempt_all(
         let mut only = if chunks.len() == 1 { chunks.pop() } else { None };
         for chunk in chunks {
             let pool = pool.clone();
-            sent.spawn(async move { chunk.send(&pool, lane, rank, timeout, deadline).await });
+            sent.spawn(async move { chunk.send(&pool, class, rank, timeout, deadline).await });
         }
         let (mut longest, mut forgotten, mut is_paid) = (Duration::ZERO, Vec::new(), None);
         loop {
             let (chunk, Attempt { answer, address, .. }) = match only.take() {
-                Some(chunk) => chunk.send(pool, lane, rank, timeout, deadline).await,
+                Some(chunk) => chunk.send(pool, class, rank, timeout, deadline).await,
                 None => match sent.join_next().await {
                     Some(Ok(ended)) => ended,
                     Some(Err(_)) => continue,
@@ -173,7 +173,7 @@ async fn attempt_all(
                         let is_once = matches!(request, DataRequest::Change { .. });
                         let is_repeatable = options.is_repeatable || is_read || is_once;
                         if let Some(after) = pool.retry_delay(error, is_repeatable, chunk.attempt, deadline)
-                            && pool.pay_retry(error, chunk.attempt, lane, &mut is_paid)
+                            && pool.pay_retry(error, chunk.attempt, class, &mut is_paid)
                         {
                             longest = longest.max(after);
                             if error.rate_delay().is_some() {
@@ -229,7 +229,7 @@ impl Chunk {
     async fn send(
         mut self,
         pool: &Arc<Pool>,
-        lane: Lane,
+        class: RequestClass,
         rank: Rank,
         timeout: Duration,
         deadline: Instant,
@@ -246,9 +246,9 @@ impl Chunk {
             }
         };
         let attempt = if self.is_repeated {
-            Box::pin(pool.ask_change(&mut self.targets, &ask, lane, &mut self.attempt, deadline)).await
+            Box::pin(pool.ask_change(&mut self.targets, &ask, class, &mut self.attempt, deadline)).await
         } else {
-            pool.ask(&mut self.targets, &ask, lane, deadline).await
+            pool.ask(&mut self.targets, &ask, class, deadline).await
         };
         attempt.report(pass);
         (self, attempt)

@@ -46,7 +46,7 @@ use crate::error::{Error, wrong_kind};
 use crate::keys::{self, Keys, KeysWanted};
 use crate::limits::{ANSWER_GRACE, CONNECT_TIMEOUT};
 use crate::login::Login;
-use crate::options::{Lane, Options};
+use crate::options::{Options, RequestClass};
 use crate::outcome::{Change, Get, Operation, Outcome, Written};
 use crate::pool::Pool;
 use crate::retry::RetryPolicy;
@@ -336,7 +336,8 @@ impl Client {
         let attempt = match address {
             Some(address) => {
                 let target = Target { address: address_of(address), shard: None };
-                let connection = self.pool.connection_until(&target, Lane::Ordinary, deadline + ANSWER_GRACE).await?;
+                let connection =
+                    self.pool.connection_until(&target, RequestClass::Ordinary, deadline + ANSWER_GRACE).await?;
                 self.pool.send(&connection, Ask::Ping, Instant::now() + CONNECT_TIMEOUT).await
             }
             None => self.pool.ask_any_node(None, &Ask::Ping, deadline).await,

@@ -22,7 +22,7 @@ use crate::gate::Pass;
 use crate::limits::{BATCH_HEDGE_DELAY_MAX, NEIGHBOUR_SILENT_AFTER, NODE_SILENT_AFTER, NODE_SILENT_AFTER_GETS};
 use crate::mutex::lock;
 use crate::node_health::{Patience, Standing};
-use crate::options::Lane;
+use crate::options::RequestClass;
 use crate::pool::Pool;
 use crate::race::Race;
 use crate::routing::Target;
@@ -61,7 +61,7 @@ pub(crate) struct Attempt {
 struct Candidates<'a> {
     pool: &'a Arc<Pool>,
     targets: &'a mut [Target],
-    lane: Lane,
+    class: RequestClass,
     tried: usize,
     patience: Patience,
     /// The most informative failure so far.
@@ -104,11 +104,11 @@ impl Pool {
         self: &Arc<Pool>,
         targets: &mut [Target],
         ask: &Ask,
-        lane: Lane,
+        class: RequestClass,
         deadline: Instant,
     ) -> Attempt {
         let now = Instant::now();
-        let mut candidates = Candidates::new(self, targets, lane, deadline.saturating_duration_since(now));
+        let mut candidates = Candidates::new(self, targets, class, deadline.saturating_duration_since(now));
         let items = match ask {
             Ask::Data { request: DataRequest::Get { .. }, .. } | Ask::Ping | Ask::Topology => 1,
             Ask::Batch { kind: BatchKind::Get, items, .. } => items.len(),
@@ -123,8 +123,8 @@ impl Pool {
     }
 
     /// Connects to `target` if necessary, and sends `ask`.
-    async fn send_to(self: &Arc<Pool>, target: Target, ask: &Ask, lane: Lane, deadline: Instant) -> Attempt {
-        match self.connection_until(&target, lane, deadline).await {
+    async fn send_to(self: &Arc<Pool>, target: Target, ask: &Ask, class: RequestClass, deadline: Instant) -> Attempt {
+        match self.connection_until(&target, class, deadline).await {
             Ok(connection) => self.send(&connection, ask.clone(), deadline).await,
             Err(error) => Attempt::unsent(error),
         }
@@ -135,7 +135,7 @@ impl Pool {
         let mut targets = self.with_any_node(first.into_iter().collect());
         loop {
             self.order(&mut targets, Preference::default());
-            let attempt = self.ask(&mut targets, ask, Lane::Ordinary, deadline).await;
+            let attempt = self.ask(&mut targets, ask, RequestClass::Ordinary, deadline).await;
             targets.retain(|target| Some(&target.address) != attempt.address.as_ref());
             if attempt.answer.is_ok() || attempt.address.is_none() || targets.is_empty() || deadline <= Instant::now() {
                 return attempt;
@@ -199,17 +199,17 @@ impl Attempt {
 
 impl<'a> Candidates<'a> {
     /// `left` is the time until the deadline.
-    fn new(pool: &'a Arc<Pool>, targets: &'a mut [Target], lane: Lane, left: Duration) -> Candidates<'a> {
+    fn new(pool: &'a Arc<Pool>, targets: &'a mut [Target], class: RequestClass, left: Duration) -> Candidates<'a> {
         let mut patience = pool.patience();
         patience.silent_after = patience.silent_after.min(left / 2);
         let failure = Attempt::unsent(Error::BadInput(BadInput::NoAddress));
-        Candidates { pool, targets, lane, tried: 0, patience, failure }
+        Candidates { pool, targets, class, tried: 0, patience, failure }
     }
 
     /// Sends a read, and hedges it from `check_at` on. Returns `None` if it has failed.
     async fn read(&mut self, ask: &Ask, mut check_at: Instant, deadline: Instant) -> Option<Attempt> {
-        let (pool, lane) = (self.pool, self.lane);
-        let send = |target| pool.send_to(target, ask, lane, deadline);
+        let (pool, class) = (self.pool, self.class);
+        let send = |target| pool.send_to(target, ask, class, deadline);
         let (mut race, mut pause, mut is_paid) = (Race::new(), self.patience.hedge_delay, false);
         loop {
             if race.is_empty() {
@@ -263,8 +263,8 @@ impl<'a> Candidates<'a> {
 
     /// Returns the first connection that is open, and the index of its target. Returns `None` if there is none.
     async fn connect(&mut self, deadline: Instant) -> Option<(usize, Connection)> {
-        let (pool, lane) = (self.pool, self.lane);
-        let connect = async |target: Target| pool.connection_until(&target, lane, deadline).await;
+        let (pool, class) = (self.pool, self.class);
+        let connect = async |target: Target| pool.connection_until(&target, class, deadline).await;
         let mut race = Race::new();
         loop {
             if race.is_empty() {

@@ -11,7 +11,7 @@ use crate::connection::Ask;
 use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Error, wrong_kind};
 use crate::gate::Rank;
-use crate::options::{Lane, Options};
+use crate::options::{Options, RequestClass};
 use crate::outcome::{Get, Outcome};
 use crate::pool::Pool;
 use crate::session::Answer;
@@ -85,7 +85,7 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
         pool.refresh_if_wanted();
         let mut targets = pool.targets(cursor.token());
         pool.order(&mut targets, Preference { failed_at: failed_at.as_ref(), ..Preference::default() });
-        let ended = pool.ask(&mut targets, &ask, Lane::Ordinary, deadline).await;
+        let ended = pool.ask(&mut targets, &ask, RequestClass::Ordinary, deadline).await;
         ended.report(pass);
         let Attempt { answer, address, .. } = ended;
         let error = match answer {
@@ -96,7 +96,9 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
             Ok(Answer::Data(Err(error))) | Err(error) => error,
             Ok(_) => return Err(wrong_kind()),
         };
-        let Some(after) = pool.retry_after(&error, attempt, Lane::Ordinary, deadline) else { return Err(error) };
+        let Some(after) = pool.retry_after(&error, attempt, RequestClass::Ordinary, deadline) else {
+            return Err(error);
+        };
         tokio::time::sleep(after).await;
         match error.rate_delay() {
             Some(_) => rank = Rank::Refused,

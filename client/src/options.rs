@@ -35,13 +35,13 @@ pub struct Options {
     pub(crate) keeps_expiry: bool,
     /// How many of the key's nodes the first attempt skips.
     pub(crate) skipped_nodes: usize,
-    pub(crate) lane: Lane,
+    pub(crate) class: RequestClass,
     pub(crate) sent_frames: Option<SentFrames>,
 }
 
 /// Separates the requests that keep or free a lock from the program's load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Lane {
+pub(crate) enum RequestClass {
     Ordinary,
     /// These requests have connections of their own, do not wait at the gate, and need no retry budget.
     Lease,
@@ -62,7 +62,7 @@ impl Default for Options {
             is_ttl_absolute: false,
             keeps_expiry: false,
             skipped_nodes: 0,
-            lane: Lane::Ordinary,
+            class: RequestClass::Ordinary,
             sent_frames: None,
         }
     }
@@ -201,7 +201,7 @@ impl Options {
 
     /// Returns the options of a request that renews or releases a lock.
     pub(crate) fn of_lease(&self) -> Options {
-        Options { lane: Lane::Lease, ..self.clone() }
+        Options { class: RequestClass::Lease, ..self.clone() }
     }
 
     /// Returns the options of a write that replaces the state `found`.

@@ -26,7 +26,7 @@ use crate::login::Login;
 use crate::metrics::ClientMetrics;
 use crate::mutex::lock;
 use crate::node_health::{NodeHealth, Outstanding, Patience, Standing};
-use crate::options::Lane;
+use crate::options::RequestClass;
 use crate::place::{ConnectionSlot, Place, SlotContent};
 use crate::retry::{RetryBudget, RetryPolicy, fit_delay, is_refused_by_one_node};
 use crate::routing::{Routing, Target};
@@ -46,7 +46,7 @@ pub(crate) struct Pool {
     /// The rack in which the program runs.
     rack: RwLock<Option<Box<str>>>,
     places: Mutex<AHashMap<Target, Place>>,
-    /// The connections of [`Lane::Lease`].
+    /// The connections of [`RequestClass::Lease`].
     lease_places: Mutex<AHashMap<Target, Place>>,
     /// The dedicated connections for long polls (`CHANGES` requests) of watches and feeds, by node and shard. Each
     /// pending long poll holds a clone of its connection's `Place`, so the reference count shows the load.
@@ -176,16 +176,16 @@ impl Pool {
         Attempt { answer, address: is_sent.then(|| connection.address().clone()), round_trip: sent_at.elapsed() }
     }
 
-    /// The open connection to `target` for the requests of `lane`, or a new one.
+    /// The open connection to `target` for the requests of `class`, or a new one.
     pub(crate) async fn connection_until(
         self: &Arc<Pool>,
         target: &Target,
-        lane: Lane,
+        class: RequestClass,
         deadline: Instant,
     ) -> Result<Connection, Error> {
-        let place = match lane {
-            Lane::Ordinary => self.place(target),
-            Lane::Lease => lock(&self.lease_places).entry(target.clone()).or_default().clone(),
+        let place = match class {
+            RequestClass::Ordinary => self.place(target),
+            RequestClass::Lease => lock(&self.lease_places).entry(target.clone()).or_default().clone(),
         };
         self.connection_in(&place, target, deadline).await
     }
@@ -331,7 +331,7 @@ impl Pool {
                 Ok(routing) => return Ok(routing),
                 Err(error) => error,
             };
-            tokio::time::sleep(self.retry_after(&error, attempt, Lane::Ordinary, deadline).ok_or(error)?).await;
+            tokio::time::sleep(self.retry_after(&error, attempt, RequestClass::Ordinary, deadline).ok_or(error)?).await;
             attempt += 1;
         }
     }
@@ -351,9 +351,15 @@ impl Pool {
 
     /// Returns the delay before the retry of one request, or `None` if the policy, the deadline or the retry budget
     /// forbids one.
-    pub(crate) fn retry_after(&self, error: &Error, attempt: usize, lane: Lane, deadline: Instant) -> Option<Duration> {
+    pub(crate) fn retry_after(
+        &self,
+        error: &Error,
+        attempt: usize,
+        class: RequestClass,
+        deadline: Instant,
+    ) -> Option<Duration> {
         let after = self.retry_delay(error, true, attempt, deadline)?;
-        self.pay_retry(error, attempt, lane, &mut None).then_some(after)
+        self.pay_retry(error, attempt, class, &mut None).then_some(after)
     }
 
     /// Returns the delay before a retry, or `None` if the policy or the deadline forbids one.
@@ -378,10 +384,16 @@ impl Pool {
 
     /// Returns whether the budget allows a retry. The operations of a batch that failed in the same round cost one
     /// retry together: `is_paid` keeps the budget's answer for them.
-    pub(crate) fn pay_retry(&self, error: &Error, attempt: usize, lane: Lane, is_paid: &mut Option<bool>) -> bool {
+    pub(crate) fn pay_retry(
+        &self,
+        error: &Error,
+        attempt: usize,
+        class: RequestClass,
+        is_paid: &mut Option<bool>,
+    ) -> bool {
         // One node that refuses everything gets a third of the requests of three, which is more than the budget allows.
         let is_first_evasion = attempt == 1 && is_refused_by_one_node(error);
-        let is_free = is_first_evasion || lane == Lane::Lease || error.rate_delay().is_some();
+        let is_free = is_first_evasion || class == RequestClass::Lease || error.rate_delay().is_some();
         let may_retry =
             is_free || *is_paid.get_or_insert_with(|| lock(&self.budget).withdraw(self.started_at.elapsed()));
         if may_retry {

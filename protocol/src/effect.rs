@@ -101,10 +101,10 @@ pub enum Effect {
     Disconnect { peer: PeerShard },
 }
 
-/// Pages to append to the unfinished piece of a lane. Each record must pass a [`crate::repair::RecordCheck`].
+/// Pages to append to the unfinished piece of a slot. Each record must pass a [`crate::repair::RecordCheck`].
 #[derive(Clone, Debug)]
 pub struct ImportStep {
-    pub lane: u8,
+    pub slot: u8,
     /// True if the step begins a new piece, and discards an unfinished one.
     pub is_first: bool,
     /// Sorted and disjoint, and behind the earlier ones of the piece.

@@ -163,7 +163,7 @@ pub struct Imported {
     /// A time that is not before any of them.
     pub latest: Hlc,
     pub has_rejected: bool,
-    /// True if the lane's piece should end soon.
+    /// True if the slot's piece should end soon.
     pub is_full: bool,
     /// The tokens of the placed piece whose imported records may be hidden by others in the runs or the memtable.
     pub hidden: Vec<Token>,

@@ -27,7 +27,7 @@ use background::Background;
 use count::Count;
 use second_tier::Group;
 use slowest::TestTimes;
-use steps::{Action, Lane, STEPS, Scope, Step};
+use steps::{Action, STEPS, Scheduling, Scope, Step};
 
 /// The seeds that the simulator runs by default. Those of the gate run in the build of the tests, which is slower.
 const GATE_SEEDS: u64 = 30;
@@ -92,8 +92,8 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
     };
     let repeat = format!("to repeat the seeds of this run: --from {} --seeds {}", plan.first_seed, plan.seed_count);
     println!("{repeat}");
-    let overlaps = !options.serial && steps.iter().any(|step| step.lane == Lane::Waiting);
-    let runs_ahead = |step: &Step| overlaps && step.lane == Lane::Background;
+    let overlaps = !options.serial && steps.iter().any(|step| step.scheduling == Scheduling::Waiting);
+    let runs_ahead = |step: &Step| overlaps && step.scheduling == Scheduling::Background;
     let ahead = steps.iter().filter(|step| runs_ahead(step));
     let background = LazyCell::new(|| Background::start(ahead.map(|step| command(step, plan)).collect()));
     let (mut count, mut failures, mut summary) = (Count::default(), Vec::new(), Vec::new());
@@ -102,7 +102,7 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
         let (turn, mut own) = (Instant::now(), Count::default());
         let mut on_line = |line: &str| {
             // Cargo has released its lock on the build when the tests print. The background may take it from then on.
-            if step.lane == Lane::Waiting {
+            if step.scheduling == Scheduling::Waiting {
                 LazyCell::force(&background);
             }
             own.add_line(line);
@@ -265,13 +265,14 @@ mod tests {
 
     #[test]
     fn a_step_needs_only_earlier_ones_and_in_the_background_none_that_may_still_wait_for_its_turn() {
-        let first_waiting = STEPS.iter().position(|step| step.lane == Lane::Waiting).expect("the tests wait");
+        let first_waiting =
+            STEPS.iter().position(|step| step.scheduling == Scheduling::Waiting).expect("the tests wait");
         for (index, step) in STEPS.iter().enumerate() {
             for name in step.needs {
                 let needed = STEPS[..index].iter().position(|earlier| earlier.name == *name);
                 let needed = needed.unwrap_or_else(|| panic!("{name} does not come before {}", step.name));
-                let has_ended = needed < first_waiting || STEPS[needed].lane == Lane::Background;
-                assert!(step.lane != Lane::Background || has_ended, "{}", step.name);
+                let has_ended = needed < first_waiting || STEPS[needed].scheduling == Scheduling::Background;
+                assert!(step.scheduling != Scheduling::Background || has_ended, "{}", step.name);
             }
         }
     }

@@ -32,7 +32,7 @@ use super::{Attempt, Candidates};
 use crate::connection::Ask;
 use crate::error::{Changed, Error};
 use crate::limits::CHANGE_REPEAT_AFTER;
-use crate::options::Lane;
+use crate::options::RequestClass;
 use crate::pool::Pool;
 use crate::race::Race;
 use crate::routing::Target;
@@ -62,11 +62,11 @@ impl Pool {
         self: &Arc<Pool>,
         targets: &mut [Target],
         ask: &Ask,
-        lane: Lane,
+        class: RequestClass,
         attempt: &mut usize,
         deadline: Instant,
     ) -> Attempt {
-        let mut candidates = Candidates::new(self, targets, lane, deadline.saturating_duration_since(Instant::now()));
+        let mut candidates = Candidates::new(self, targets, class, deadline.saturating_duration_since(Instant::now()));
         let first_attempt = *attempt;
         while let Some((first, _)) = candidates.connect(deadline).await {
             match candidates.change(first, ask, attempt, deadline).await {
@@ -83,7 +83,7 @@ impl Candidates<'_> {
     /// Begins with the target at the index `first`. Ends at the first outcome, or when no copy is unanswered.
     async fn change(&self, first: usize, ask: &Ask, attempt: &mut usize, deadline: Instant) -> Attempt {
         let pool = self.pool;
-        let send = |index: usize| pool.send_to(self.targets[index].clone(), ask, self.lane, deadline);
+        let send = |index: usize| pool.send_to(self.targets[index].clone(), ask, self.class, deadline);
         let began_at = Instant::now();
         let mut latest = LatestCopy::sent(first, began_at, deadline);
         // The error of a copy that has failed, but may take effect.
@@ -122,7 +122,7 @@ impl Candidates<'_> {
                 doubt = Some(Error::clone(uncertain));
             }
             if index == latest.target {
-                let delay = pool.retry_after(error, *attempt, self.lane, deadline);
+                let delay = pool.retry_after(error, *attempt, self.class, deadline);
                 latest.check_at = delay.map_or(deadline, |delay| Instant::now() + delay);
                 latest.is_retry_decided = true;
             }

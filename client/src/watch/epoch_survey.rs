@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::connection::Ask;
 use crate::limits::CONNECT_TIMEOUT;
-use crate::options::Lane;
+use crate::options::RequestClass;
 use crate::pool::Pool;
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
@@ -36,7 +36,8 @@ pub(super) async fn survey(pool: Arc<Pool>) -> Option<u64> {
 
 async fn topology_at(pool: Arc<Pool>, address: Arc<str>) -> Option<Routing> {
     let deadline = Instant::now() + CONNECT_TIMEOUT;
-    let connection = pool.connection_until(&Target { address, shard: None }, Lane::Ordinary, deadline).await.ok()?;
+    let connection =
+        pool.connection_until(&Target { address, shard: None }, RequestClass::Ordinary, deadline).await.ok()?;
     let Ok(Answer::Topology(routing)) = connection.ask(Ask::Topology, deadline).await else { return None };
     Some(*routing)
 }

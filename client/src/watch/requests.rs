@@ -19,7 +19,7 @@ use super::memory::{Permits, ValueMemory};
 use crate::connection::unreachable;
 use crate::error::Error;
 use crate::gate::Rank;
-use crate::options::Lane;
+use crate::options::RequestClass;
 use crate::pool::Pool;
 use crate::routing::{Routing, Target};
 use crate::session::WatchReply;
@@ -95,7 +95,7 @@ pub(super) async fn ask(
         let error = outcome.as_ref().err();
         pass.answered(matches!(error, None | Some(Error::Refused { .. })).then_some(error));
         let refusal = error.filter(|error| error.rate_delay().is_some());
-        let Some(delay) = refusal.and_then(|error| pool.retry_after(error, 1, Lane::Ordinary, deadline)) else {
+        let Some(delay) = refusal.and_then(|error| pool.retry_after(error, 1, RequestClass::Ordinary, deadline)) else {
             return outcome;
         };
         tokio::time::sleep(delay).await;

@@ -79,13 +79,13 @@ impl Connection {
         matches!(self, Connection::Greeting { .. })
     }
 
-    /// Starts a non-blocking connect, and registers the socket with `epoll`. The epoll token is `lane`, the
+    /// Starts a non-blocking connect, and registers the socket with `epoll`. The epoll token is `slot`, the
     /// connection's index in this thread. `login` is `None` for a Redis server. A DNS lookup would block the thread,
     /// but node addresses are usually IP addresses.
     pub(crate) fn open(
         target: &Target,
         login: Option<&Login>,
-        lane: usize,
+        slot: usize,
         epoll: &OwnedFd,
         now: Instant,
     ) -> io::Result<Connection> {
@@ -113,7 +113,7 @@ impl Connection {
         // Edge-triggered mode is safe here: reads always drain the socket, and a blocked write resumes at the next
         // writable event.
         let events = epoll::EventFlags::IN | epoll::EventFlags::OUT | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
-        epoll::add(epoll, &fd, epoll::EventData::new_u64(lane as u64), events)?;
+        epoll::add(epoll, &fd, epoll::EventData::new_u64(slot as u64), events)?;
         let mut hello = Vec::new();
         let dialogue = Box::new(Dialogue::open(target, login, &mut hello));
         Ok(Connection::Greeting { socket: Socket { fd, sent: 0, tls }, dialogue, hello, until: now + CONNECT_TIMEOUT })

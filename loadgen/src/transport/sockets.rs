@@ -23,7 +23,7 @@ use crate::worker::Worker;
 pub(crate) struct SocketLoop {
     plan: Arc<Plan>,
     worker: Worker,
-    /// This thread's connections. An index into this list is called a lane.
+    /// This thread's connections. An index into this list is called a slot.
     connections: Vec<Connection>,
     epoll: OwnedFd,
     input: Input,
@@ -52,7 +52,7 @@ impl EventLoop for SocketLoop {
     }
 
     fn connections(&self) -> usize {
-        self.worker.lanes.iter().filter(|lane| lane.dialogue.is_some()).count()
+        self.worker.slots.iter().filter(|slot| slot.dialogue.is_some()).count()
     }
 
     fn turn(&mut self) -> io::Result<()> {
@@ -71,9 +71,9 @@ impl EventLoop for SocketLoop {
             [epoll::Event { flags: epoll::EventFlags::empty(), data: epoll::EventData::new_u64(0) }; EVENTS_MAX];
         let count = self.wait(&mut events, due.min(tick))?;
         for event in &events[..count] {
-            let lane = event.data.u64() as usize;
-            if let Err(error) = self.serve(lane) {
-                self.lose(lane, &error);
+            let slot = event.data.u64() as usize;
+            if let Err(error) = self.serve(slot) {
+                self.lose(slot, &error);
             }
             // At a fixed rate (open loop), send after each event to stay on schedule. Otherwise, batch the socket
             // writes until all events are handled.
@@ -127,16 +127,16 @@ impl SocketLoop {
         }
     }
 
-    /// Handles a readiness event for the socket of the connection at index `lane`.
-    fn serve(&mut self, lane: usize) -> io::Result<()> {
-        match &mut self.connections[lane] {
+    /// Handles a readiness event for the socket of the connection at index `slot`.
+    fn serve(&mut self, slot: usize) -> io::Result<()> {
+        match &mut self.connections[slot] {
             Connection::Apart { .. } => return Ok(()),
             Connection::Greeting { socket, dialogue, hello, .. } => {
                 socket.send(hello)?;
                 while let Some(received) = socket.receive(&mut self.input)? {
                     let clock = now::Instant::default() + self.began_at.elapsed();
                     if greet(dialogue, received.bytes, clock)? {
-                        self.welcome(lane);
+                        self.welcome(slot);
                         break;
                     }
                     // With TLS, `HELLO` can be sent only after the TLS handshake.
@@ -148,13 +148,13 @@ impl SocketLoop {
             }
             Connection::Open { socket } => {
                 // Flush pending output first, because this event may mean that the socket has become writable.
-                socket.send(&mut self.worker.lanes[lane].out)?;
+                socket.send(&mut self.worker.slots[slot].out)?;
                 while let Some(received) = socket.receive(&mut self.input)? {
                     let moment = Instant::now();
                     let now = self.started_at.map_or(0, |start| (moment - start).as_nanos() as u64);
                     let clock = now::Instant::default() + (moment - self.began_at);
-                    self.worker.receive(lane, received.bytes, now, clock)?;
-                    socket.send(&mut self.worker.lanes[lane].out)?;
+                    self.worker.receive(slot, received.bytes, now, clock)?;
+                    socket.send(&mut self.worker.slots[slot].out)?;
                     if received.is_all {
                         break;
                     }
@@ -164,35 +164,35 @@ impl SocketLoop {
         Ok(())
     }
 
-    /// Marks the connection at index `lane` as open after its handshake, and passes its protocol state to this thread's
+    /// Marks the connection at index `slot` as open after its handshake, and passes its protocol state to this thread's
     /// `Worker`.
-    fn welcome(&mut self, lane: usize) {
-        let connection = core::mem::replace(&mut self.connections[lane], Connection::apart(self.began_at));
+    fn welcome(&mut self, slot: usize) {
+        let connection = core::mem::replace(&mut self.connections[slot], Connection::apart(self.began_at));
         let Connection::Greeting { socket, dialogue, .. } = connection else { return };
-        self.connections[lane] = Connection::Open { socket };
-        self.worker.opened(lane, *dialogue);
+        self.connections[slot] = Connection::Open { socket };
+        self.worker.opened(slot, *dialogue);
         self.open_connections(Instant::now());
     }
 
-    fn lose(&mut self, lane: usize, error: &io::Error) {
-        self.connections[lane] = Connection::apart(Instant::now());
+    fn lose(&mut self, slot: usize, error: &io::Error) {
+        self.connections[slot] = Connection::apart(Instant::now());
         let now = nanos_since(self.started_at);
-        self.worker.closed(lane, error, now);
+        self.worker.closed(slot, error, now);
     }
 
     /// Opens the connections that this thread's `Worker` needs and that do not exist yet.
     fn open_connections(&mut self, now: Instant) {
-        for lane in self.connections.len()..self.worker.lanes.len() {
+        for slot in self.connections.len()..self.worker.slots.len() {
             self.connections.push(Connection::apart(now));
-            self.open(lane, now);
+            self.open(slot, now);
         }
     }
 
-    fn open(&mut self, lane: usize, now: Instant) {
-        let target = self.worker.target(lane);
-        match Connection::open(&target, self.plan.login.as_ref(), lane, &self.epoll, now) {
-            Ok(connection) => self.connections[lane] = connection,
-            Err(error) => self.lose(lane, &error),
+    fn open(&mut self, slot: usize, now: Instant) {
+        let target = self.worker.target(slot);
+        match Connection::open(&target, self.plan.login.as_ref(), slot, &self.epoll, now) {
+            Ok(connection) => self.connections[slot] = connection,
+            Err(error) => self.lose(slot, &error),
         }
     }
 
@@ -203,10 +203,10 @@ impl SocketLoop {
             return;
         }
         self.connections_looked_at = now;
-        for lane in 0..self.connections.len() {
-            match &self.connections[lane] {
-                Connection::Apart { again_at } if *again_at <= now => self.open(lane, now),
-                Connection::Greeting { until, .. } if *until <= now => self.lose(lane, &io::ErrorKind::TimedOut.into()),
+        for slot in 0..self.connections.len() {
+            match &self.connections[slot] {
+                Connection::Apart { again_at } if *again_at <= now => self.open(slot, now),
+                Connection::Greeting { until, .. } if *until <= now => self.lose(slot, &io::ErrorKind::TimedOut.into()),
                 Connection::Apart { .. } | Connection::Greeting { .. } | Connection::Open { .. } => {}
             }
         }
@@ -214,11 +214,11 @@ impl SocketLoop {
 
     /// Sends all queued requests, with one write for each connection.
     fn send_all(&mut self) {
-        while let Some(lane) = self.worker.to_send.pop() {
-            if let Connection::Open { socket } = &mut self.connections[lane]
-                && let Err(error) = socket.send(&mut self.worker.lanes[lane].out)
+        while let Some(slot) = self.worker.to_send.pop() {
+            if let Connection::Open { socket } = &mut self.connections[slot]
+                && let Err(error) = socket.send(&mut self.worker.slots[slot].out)
             {
-                self.lose(lane, &error);
+                self.lose(slot, &error);
             }
         }
     }

@@ -26,8 +26,8 @@ const POLICY: RetryPolicy =
 
 impl Worker {
     /// The error for requests that were in flight on a lost connection.
-    pub(super) fn connection_lost(&self, lane: usize, cause: &io::Error) -> Error {
-        Error::ConnectionLost { address: self.target(lane).address, reason: cause.to_string().into() }
+    pub(super) fn connection_lost(&self, slot: usize, cause: &io::Error) -> Error {
+        Error::ConnectionLost { address: self.target(slot).address, reason: cause.to_string().into() }
     }
 
     /// Handles a get reply with one value. The reply frame's checksum is usually not verified, because the value has
@@ -36,12 +36,12 @@ impl Worker {
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
-    pub(super) fn found(&mut self, lane: usize, operation: Operation, found: &Found<'_>, now: u64) -> io::Result<()> {
+    pub(super) fn found(&mut self, slot: usize, operation: Operation, found: &Found<'_>, now: u64) -> io::Result<()> {
         let value = read_value(found.value(), operation.stamp.key_index);
         if (!matches!(value, Ok(Some(_))) || operation.kind == Kind::Modify)
             && let Err(error) = found.verify()
         {
-            self.failed(operation, &self.connection_lost(lane, &error), now);
+            self.failed(operation, &self.connection_lost(slot, &error), now);
             return Err(error);
         }
         self.got(operation, &[value], found.context(), now);

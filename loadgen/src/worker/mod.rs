@@ -69,16 +69,16 @@ pub(crate) struct Operation {
     is_suspect: bool,
 }
 
-/// The protocol state and output buffer of one connection. A `Lane` outlives its socket: it is reused when a lost
+/// The protocol state and output buffer of one connection. A `WorkerSlot` outlives its socket: it is reused when a lost
 /// connection is opened again.
 #[derive(Debug, Default)]
-pub(crate) struct Lane {
+pub(crate) struct WorkerSlot {
     pub(crate) dialogue: Option<Dialogue<Operation>>,
     /// Bytes that wait to be sent.
     pub(crate) out: Vec<u8>,
 }
 
-impl Lane {
+impl WorkerSlot {
     /// Returns true if this connection has `depth` requests in flight or is disconnected.
     fn is_full(&self, depth: usize) -> bool {
         self.dialogue.as_ref().is_none_or(|dialogue| dialogue.in_flight() >= depth)
@@ -100,10 +100,10 @@ pub(crate) struct Worker {
     routing: Arc<Routing>,
     routes: Routes,
     targets: Vec<Target>,
-    /// The number of connections to each node shard. `lanes` holds all connections; those to shard `targets[t]` start
-    /// at index `t * lanes_per_target`.
-    lanes_per_target: usize,
-    pub(crate) lanes: Vec<Lane>,
+    /// The number of connections to each node shard. `slots` holds all connections; those to shard `targets[t]` start
+    /// at index `t * slots_per_target`.
+    slots_per_target: usize,
+    pub(crate) slots: Vec<WorkerSlot>,
     /// The indices of the connections with new output that the thread has not written to the socket yet.
     pub(crate) to_send: Vec<usize>,
     /// The calls of the client library that the thread has not made yet.
@@ -112,10 +112,10 @@ pub(crate) struct Worker {
     called: AHashMap<u64, Operation>,
     /// A round-robin counter that spreads requests over the connections to a shard. Used only at a fixed rate (open
     /// loop).
-    next_lane: usize,
+    next_slot: usize,
     /// For each node shard, the index of the connection that currently gets new requests. It advances when that
     /// connection is full. Used only without a fixed rate (closed loop).
-    filled_lanes: Vec<usize>,
+    filled_slots: Vec<usize>,
     pub(crate) source: OperationSource,
     /// The random numbers for arrivals, which a seed repeats.
     arrivals: SmallRng,
@@ -180,19 +180,19 @@ impl Worker {
         // Use the thread index as the client id, so that every run reuses the same ids. A register can track only a few
         // clients for duplicate detection. Reuse is safe because later runs have higher sequence numbers.
         let changer = routing.keyspaces().iter().any(is_register).then_some(thread as u64);
-        let lanes_per_target = plan.connections_per_target(targets.len());
+        let slots_per_target = plan.connections_per_target(targets.len());
         let mut worker = Worker {
             changer,
             routing,
             routes,
             targets,
-            lanes_per_target,
-            lanes: Vec::new(),
+            slots_per_target,
+            slots: Vec::new(),
             to_send: Vec::new(),
             calls: Vec::new(),
             called: AHashMap::new(),
-            next_lane: 0,
-            filled_lanes: Vec::new(),
+            next_slot: 0,
+            filled_slots: Vec::new(),
             source: OperationSource::new(plan.clone(), thread, changer.is_some()),
             pacing,
             arrivals: random::stream(plan.seed, !own.index),
@@ -221,7 +221,7 @@ impl Worker {
             record_lines: Vec::new(),
             plan,
         };
-        worker.add_lanes();
+        worker.add_slots();
         worker
     }
 
@@ -236,37 +236,37 @@ impl Worker {
     }
 
     /// Allocates connection state for the node shards that were newly added to `targets`.
-    fn add_lanes(&mut self) {
-        self.lanes.resize_with(self.targets.len() * self.lanes_per_target, Lane::default);
-        self.filled_lanes.resize(self.targets.len(), 0);
+    fn add_slots(&mut self) {
+        self.slots.resize_with(self.targets.len() * self.slots_per_target, WorkerSlot::default);
+        self.filled_slots.resize(self.targets.len(), 0);
     }
 
-    /// Returns the node and shard to which the connection at index `lane` leads.
-    pub(crate) fn target(&self, lane: usize) -> Target {
-        self.targets[lane / self.lanes_per_target].clone()
+    /// Returns the node and shard to which the connection at index `slot` leads.
+    pub(crate) fn target(&self, slot: usize) -> Target {
+        self.targets[slot / self.slots_per_target].clone()
     }
 
-    /// Registers the newly opened connection at index `lane`, with its protocol state `dialogue`. If its handshake
+    /// Registers the newly opened connection at index `slot`, with its protocol state `dialogue`. If its handshake
     /// delivered a newer or more complete topology, switches to that topology. This may add connections, which the
     /// caller must open.
-    pub(crate) fn opened(&mut self, lane: usize, dialogue: Dialogue<Operation>) {
+    pub(crate) fn opened(&mut self, slot: usize, dialogue: Dialogue<Operation>) {
         if let Some(routing) = dialogue.routing().filter(|routing| routing.is_better_than(&self.routing)) {
             self.routes = Routes::new(routing, &self.plan.common, &mut self.targets);
             self.routing = Arc::new(routing.clone());
-            self.add_lanes();
+            self.add_slots();
         }
-        self.lanes[lane].dialogue = Some(dialogue);
+        self.slots[slot].dialogue = Some(dialogue);
     }
 
     /// Handles a lost connection: retries or fails its operations in flight.
-    pub(crate) fn closed(&mut self, lane: usize, cause: &io::Error, now: u64) {
-        let Some(mut dialogue) = self.lanes[lane].dialogue.take() else {
-            return self.recent.record_message(UNREACHABLE, &format!("{}: {cause}", self.target(lane).address));
+    pub(crate) fn closed(&mut self, slot: usize, cause: &io::Error, now: u64) {
+        let Some(mut dialogue) = self.slots[slot].dialogue.take() else {
+            return self.recent.record_message(UNREACHABLE, &format!("{}: {cause}", self.target(slot).address));
         };
-        self.lanes[lane].out.clear();
+        self.slots[slot].out.clear();
         self.measured.connections_lost += 1;
         self.measured.late_answers += dialogue.late_answers();
-        let error = self.connection_lost(lane, cause);
+        let error = self.connection_lost(slot, cause);
         for operation in dialogue.close() {
             self.failed(operation, &error, now);
         }
@@ -280,7 +280,7 @@ impl Worker {
 
     /// Returns the results of the last window.
     pub(crate) fn sum_up(&mut self) -> Tally {
-        let open = self.lanes.iter().filter_map(|lane| lane.dialogue.as_ref());
+        let open = self.slots.iter().filter_map(|slot| slot.dialogue.as_ref());
         self.measured.late_answers += open.map(Dialogue::late_answers).sum::<u64>();
         self.take_window()
     }
@@ -292,7 +292,7 @@ impl Worker {
 
     /// True as soon as one connection is open. The client library opens its connections on demand.
     pub(crate) fn is_connected(&self) -> bool {
-        self.plan.common.client || self.lanes.iter().any(|lane| lane.dialogue.is_some())
+        self.plan.common.client || self.slots.iter().any(|slot| slot.dialogue.is_some())
     }
 
     /// The number of requests whose scheduled time has passed but that are still unsent. Only requests scheduled before
@@ -350,15 +350,15 @@ impl Worker {
         self.begin_more(None, now);
     }
 
-    /// Processes the bytes received on the connection at index `lane`, then starts further operations. In a closed
+    /// Processes the bytes received on the connection at index `slot`, then starts further operations. In a closed
     /// loop, the new operations replace the completed ones.
     ///
     /// # Errors
     /// The bytes violate the protocol; the connection must be closed.
-    pub(crate) fn receive(&mut self, lane: usize, mut bytes: &[u8], now: u64, clock: Instant) -> io::Result<()> {
-        while let Some(dialogue) = &mut self.lanes[lane].dialogue {
+    pub(crate) fn receive(&mut self, slot: usize, mut bytes: &[u8], now: u64, clock: Instant) -> io::Result<()> {
+        while let Some(dialogue) = &mut self.slots[slot].dialogue {
             if let Some((operation, found)) = dialogue.next_found(&mut bytes)? {
-                self.found(lane, operation, &found, now)?;
+                self.found(slot, operation, &found, now)?;
             } else if let Some(completed) = dialogue.next_completed(&mut bytes, clock)? {
                 if let (Dialogue::Redis(session), Answer::Data(Err(error))) = (dialogue, &completed.answer) {
                     self.recent.record_message(error.kind(), &session.last_error);
@@ -370,16 +370,16 @@ impl Worker {
         }
         // Start no operations before the run has begun; until then, `now` is 0.
         if now != 0 {
-            self.begin_more(Some(lane), now);
+            self.begin_more(Some(slot), now);
         }
         Ok(())
     }
 
     /// Starts new operations until the limit on requests in flight is reached or no connection is open. In an open
     /// loop, only operations whose scheduled time has come are started.
-    fn begin_more(&mut self, lane: Option<usize>, now: u64) {
+    fn begin_more(&mut self, slot: Option<usize>, now: u64) {
         let end = self.plan.schedule_end();
-        let room = self.lanes.len() * self.plan.depth();
+        let room = self.slots.len() * self.plan.depth();
         let mut together = 0;
         while !self.is_done {
             if self.pacing.as_ref().map_or(now, Pacing::next_due) >= end {
@@ -408,14 +408,14 @@ impl Worker {
                 return;
             };
             if together % TOGETHER_MAX == 0 {
-                self.next_lane += 1;
+                self.next_slot += 1;
             }
             together += 1;
-            self.begin(kind, key_index, intended, lane, now);
+            self.begin(kind, key_index, intended, slot, now);
         }
     }
 
-    fn begin(&mut self, kind: Kind, key_index: u64, intended: u64, lane: Option<usize>, now: u64) {
+    fn begin(&mut self, kind: Kind, key_index: u64, intended: u64, slot: Option<usize>, now: u64) {
         let sequence = self.next_sequence(now);
         self.begun += 1;
         self.active += 1;
@@ -444,7 +444,7 @@ impl Worker {
                 Entry::Vacant(free) => free.insert(VecDeque::new()),
             };
         }
-        self.send(operation, lane, now);
+        self.send(operation, slot, now);
     }
 
     fn is_queued_by_key(&self, kind: Kind) -> bool {
@@ -460,7 +460,7 @@ impl Worker {
     /// Refreshes the estimates of the servers' clocks.
     pub(crate) fn read_clocks(&mut self, now: u64) {
         let clock = self.clock_at_start + Duration::from_nanos(now);
-        for (number, Lane { dialogue, out }) in self.lanes.iter_mut().enumerate() {
+        for (number, WorkerSlot { dialogue, out }) in self.slots.iter_mut().enumerate() {
             let Some(dialogue) = dialogue else { continue };
             dialogue.read_clock(clock, out);
             self.to_send.push(number);

@@ -25,10 +25,10 @@ impl Worker {
         let is_over = self.is_over;
         let patience = if self.plan.callers_leave { timeout } else { timeout.max(retry_for) };
         self.drop_due_before(if is_over { now } else { now.saturating_sub(patience) });
-        for lane in 0..self.lanes.len() {
-            let Some(dialogue) = &mut self.lanes[lane].dialogue else { continue };
+        for slot in 0..self.slots.len() {
+            let Some(dialogue) = &mut self.slots[slot].dialogue else { continue };
             for operation in dialogue.give_up_where(|operation| operation.overdue_at <= now || is_over) {
-                self.time_out(operation, &self.target(lane).address, now);
+                self.time_out(operation, &self.target(slot).address, now);
             }
         }
         if is_over {

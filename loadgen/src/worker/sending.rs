@@ -5,7 +5,7 @@ use rondo_wire::message::request::{Action, Change, Condition, DataRequest, Reque
 use rondo_wire::now::Instant;
 use rondo_wire::ring::{ObjectKey, Token};
 
-use super::{Lane, Operation, Worker};
+use super::{Operation, Worker, WorkerSlot};
 use crate::limits::{BACKOFF_FIRST, TICK};
 use crate::results::tally::{Kind, UNREACHABLE};
 use crate::transport::dialogue::Dialogue;
@@ -72,29 +72,29 @@ impl Worker {
         let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt as usize - 1 };
         let skipped = if turn == 0 { 0 } else { turn % groups.len().max(1) };
         for (choice, group) in groups.iter().cycle().skip(skipped).take(groups.len()).enumerate() {
-            let first = group * self.lanes_per_target;
-            let members = first..first + self.lanes_per_target;
-            let mut lane = if is_open_loop {
-                first + self.next_lane % self.lanes_per_target
+            let first = group * self.slots_per_target;
+            let members = first..first + self.slots_per_target;
+            let mut slot = if is_open_loop {
+                first + self.next_slot % self.slots_per_target
             } else {
-                let preferred = preferred.and_then(|lane| lane.checked_sub(first));
-                let is_full = |lane: &Lane| lane.is_full(self.plan.depth());
-                first + lane_to_fill(&self.lanes[members.clone()], preferred, &mut self.filled_lanes[*group], is_full)
+                let preferred = preferred.and_then(|slot| slot.checked_sub(first));
+                let is_full = |slot: &WorkerSlot| slot.is_full(self.plan.depth());
+                first + slot_to_fill(&self.slots[members.clone()], preferred, &mut self.filled_slots[*group], is_full)
             };
             for _ in members.clone() {
-                let had_nothing_to_send = self.lanes[lane].out.is_empty();
-                if let Some((dialogue, out)) = self.lanes[lane].with_room(room)
+                let had_nothing_to_send = self.slots[slot].out.is_empty();
+                if let Some((dialogue, out)) = self.slots[slot].with_room(room)
                     && encode(dialogue, operation, out)
                 {
                     if had_nothing_to_send {
-                        self.to_send.push(lane);
+                        self.to_send.push(slot);
                     }
                     if choice != 0 {
                         self.tally_of(&operation).rerouted += 1;
                     }
                     return true;
                 }
-                lane = if lane + 1 == members.end { first } else { lane + 1 };
+                slot = if slot + 1 == members.end { first } else { slot + 1 };
             }
         }
         false
@@ -125,13 +125,13 @@ impl Worker {
     }
 }
 
-/// Chooses a connection for the next request in a run without a fixed rate. `lanes` are the connections to one shard.
+/// Chooses a connection for the next request in a run without a fixed rate. `slots` are the connections to one shard.
 /// Returns `preferred` if that connection has capacity. Otherwise returns `filled`, and first advances it if that
 /// connection is full. Filling one connection at a time batches requests as a pipelining client would.
-fn lane_to_fill<L>(lanes: &[L], preferred: Option<usize>, filled: &mut usize, is_full: impl Fn(&L) -> bool) -> usize {
-    let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !is_full(lane));
+fn slot_to_fill<L>(slots: &[L], preferred: Option<usize>, filled: &mut usize, is_full: impl Fn(&L) -> bool) -> usize {
+    let has_room = |place: &usize| slots.get(*place).is_some_and(|slot| !is_full(slot));
     preferred.filter(has_room).or(Some(*filled).filter(has_room)).unwrap_or_else(|| {
-        *filled = (*filled + 1) % lanes.len();
+        *filled = (*filled + 1) % slots.len();
         *filled
     })
 }
@@ -141,13 +141,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_preferred_lane_is_filled_first_and_then_one_after_the_other() {
+    fn the_preferred_slot_is_filled_first_and_then_one_after_the_other() {
         let (mut in_flight, mut filled) = ([0; 3], 0);
         let places = [(); 8].map(|()| {
-            let place = lane_to_fill(&in_flight, Some(2), &mut filled, |requests| 2 <= *requests);
+            let place = slot_to_fill(&in_flight, Some(2), &mut filled, |requests| 2 <= *requests);
             in_flight[place] += 1;
             place
         });
-        assert_eq!(places, [2, 2, 0, 0, 1, 1, 2, 0], "full lanes share the rest");
+        assert_eq!(places, [2, 2, 0, 0, 1, 1, 2, 0], "full slots share the rest");
     }
 }

@@ -105,7 +105,7 @@ pub const HINTS_FETCHED_MAX: usize = 65_536;
 /// The same for a wounded replica. With more it has probably kept its objects, which the requester has too.
 pub const WOUNDED_FETCHED_MAX: u32 = 128;
 /// The number of fills that a shard runs at once, each from its own source into its own file.
-pub const FILL_LANES: usize = 4;
+pub const FILL_SLOTS: usize = 4;
 /// The bytes of received pages that wait for the store, from which on fills request no more.
 pub const FILL_QUEUED_BYTES: usize = 8 * 1024 * 1024;
 /// The most objects that a replica may have of a group that is filled without a comparison.
@@ -130,8 +130,8 @@ pub const FILL_SOURCE_AWAITED_FOR: Duration = Duration::from_secs(10);
 pub const AUDIT_SOURCE_AWAITED_FOR: Duration = Duration::from_secs(10);
 /// How long the removal of a dropped keyspace pauses while the store is overloaded.
 pub const REMOVAL_PAUSE: Duration = Duration::from_millis(20);
-/// The time after which a pull that waits for a lane checks whether it still needs one.
-pub const LANE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The time after which a pull that waits for a slot checks whether it still needs one.
+pub const FILL_SLOT_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Maximum size of the stored records in one message when repair copies data in bulk, in bytes.
 pub const RECORDS_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 256;
 /// The default rate at which all shards of a node together copy data in bulk from other replicas, in bytes per second.

@@ -2,11 +2,12 @@
 //! virtual nodes that have moved away. The store makes one bulk change at a time.
 //!
 //! ```text
-//! pull: pages of stored records ──► the lane's piece ──full, or no neighbour follows──► placed ──► the same pull again
+//! pull: pages of stored records ──► the slot's piece ──full, or no neighbour follows──► placed ──► the same pull again
 //! ```
-//! A *fill* copies the records that a source has in its runs, without merging them. A *lane* writes the fills of
-//! neighbouring virtual nodes into one file, a *piece*. When all pieces of a fill are placed, its pull runs again, and
-//! fetches the rest by cursor. That is complete because of these invariants:
+//! A *fill* copies the records that a source has in its runs, without merging them. A shard has four *slots* for fills.
+//! Those of neighbouring virtual nodes use the same slot one after the other, and share one file, a *piece*. When all
+//! pieces of a fill are placed, its pull runs again, and fetches the rest by cursor. That is complete because of these
+//! invariants:
 //!
 //! 1. The fill's cursor is the source's last checkpoint at the first page. All that a page leaves out for being in the
 //!    source's memtable is later, and so is all that replaces a record behind the pages.
@@ -32,10 +33,10 @@
 //!
 //! `Ingest::note_page` asserts the receiver's part of invariant 1, `Ingest::end_step` asserts 2, and `end_fill` asserts
 //! 3 to 5. The simulator's checker `fills` compares the data of both replicas. [`fill`] has the states of one fill,
-//! [`lanes`] decides which fills share a file, and [`state`] queues the pages for the store.
+//! [`slots`] decides which fills share a file, and [`state`] queues the pages for the store.
 
 pub(crate) mod fill;
-pub(crate) mod lanes;
+pub(crate) mod slots;
 pub(crate) mod state;
 
 use std::collections::BTreeSet;
@@ -46,7 +47,7 @@ use super::scheduler::{PullPosition, PullTask};
 use super::{hints, pull};
 use crate::effect::Effect;
 use crate::event::Imported;
-use crate::limits::FILL_LANES;
+use crate::limits::FILL_SLOTS;
 use crate::now::Instant;
 use crate::operations::in_flight::InFlight;
 use crate::ring::VNode;
@@ -56,35 +57,35 @@ use crate::watch::feed;
 use fill::{Fill, WholeFill};
 use state::BulkWrite;
 
-/// Starts the fills that wait for a lane, and passes the next step of an import to the store.
+/// Starts the fills that wait for a slot, and passes the next step of an import to the store.
 pub(super) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.repair.ingest.is_idle() {
         return;
     }
-    for lane in 0..FILL_LANES {
-        start_fill(lane, operations, cx);
+    for slot in 0..FILL_SLOTS {
+        start_fill(slot, operations, cx);
     }
     end_fills(cx);
     write_next(cx);
 }
 
-/// Gives `lane` its next fill, if it is free. Ends its piece unless that fill continues it.
-fn start_fill(lane: usize, operations: &mut InFlight, cx: &mut Context<'_>) {
-    while cx.state.repair.ingest.lanes.is_free(lane) {
+/// Gives `slot` its next fill, if it is free. Ends its piece unless that fill continues it.
+fn start_fill(slot: usize, operations: &mut InFlight, cx: &mut Context<'_>) {
+    while cx.state.repair.ingest.slots.is_free(slot) {
         let repair = &mut cx.state.repair;
         let may_start = !cx.state.is_stopping && !repair.ingest.delays_pulls();
         let next_kept = |vnode| repair.scheduler.vnode_after(vnode);
-        let neighbour = repair.ingest.lanes.take_neighbour(lane, next_kept, cx.now.instant);
+        let neighbour = repair.ingest.slots.take_neighbour(slot, next_kept, cx.now.instant);
         if neighbour.is_none() || !may_start {
-            repair.ingest.end_piece(lane);
+            repair.ingest.end_piece(slot);
         }
         if !may_start {
             return;
         }
-        let Some(group) = neighbour.or_else(|| repair.ingest.lanes.take_distant()) else { return };
+        let Some(group) = neighbour.or_else(|| repair.ingest.slots.take_distant()) else { return };
         // The group may need no pull any more. The loop then tries the next one.
         if let Some(task) = repair.scheduler.start_waiting(group, cx.now.instant) {
-            pull::begin(task, Some(lane), operations, cx);
+            pull::begin(task, Some(slot), operations, cx);
         }
     }
 }
@@ -102,7 +103,7 @@ pub(super) fn complete_dictionaries(records: &mut StoredRecords, cx: &mut Contex
 /// Queues a page for the store, given its source's cursor and latest record. Returns the time until which the fill must
 /// pause.
 pub(super) fn take_page(
-    lane: usize,
+    slot: usize,
     chunk: RecordChunk,
     (cursor, lsn_max): (Option<RepairCursor>, Lsn),
     is_exact: bool,
@@ -116,7 +117,7 @@ pub(super) fn take_page(
         repair.wounds.on_pulled(chunk.group.vnode, true, true);
     }
     repair.ingest.note_page(chunk.group, cursor, lsn_max, is_exact);
-    repair.ingest.add_page(lane, chunk, now);
+    repair.ingest.add_page(slot, chunk, now);
     let is_serving = repair.scheduler.serves_requests(repair.wounds.vnodes().len());
     let rested = repair.rate_limiter.spend_import(bytes, is_serving, now);
     write_next(cx);
@@ -211,7 +212,7 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
             }
             write_next(cx);
             // These pulls may wait for space in the queue.
-            for ticket in cx.state.repair.ingest.lanes.pulls() {
+            for ticket in cx.state.repair.ingest.slots.pulls() {
                 pull::on_store_progress(ticket, operations, cx);
             }
         }

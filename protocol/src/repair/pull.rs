@@ -26,7 +26,7 @@ use super::store_scan;
 use super::store_scan::operation::{ScanRequester, Task};
 use super::tree_node::NodeDigest;
 use crate::limits::{
-    FILL_RETRY_PAUSE, FULL_DISK_PAUSE, LANE_WAIT_MAX, PULL_AGAIN_AFTER, PULL_TIME_MAX, SCAN_STATUS_INTERVAL,
+    FILL_RETRY_PAUSE, FILL_SLOT_WAIT_MAX, FULL_DISK_PAUSE, PULL_AGAIN_AFTER, PULL_TIME_MAX, SCAN_STATUS_INTERVAL,
 };
 use crate::node::PeerShard;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -81,8 +81,8 @@ pub(super) fn on_missed(peer: PeerShard, cx: &mut Context<'_>) {
     }
 }
 
-/// Starts a pull, or postpones it if it waits for disk space, for a lane or for its source. A fill needs a `lane`.
-pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlight, cx: &mut Context<'_>) {
+/// Starts a pull, or postpones it if it waits for disk space, for a slot or for its source. A fill needs a `slot`.
+pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let now = cx.now.instant;
     if cx.state.repair.waits_for_space(cx.members.view(), task.group) {
         return cx.state.repair.scheduler.postpone(task, now + FULL_DISK_PAUSE);
@@ -102,13 +102,13 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     let progress = cx.state.repair.scheduler.progress(task);
     let position = progress.and_then(|progress| progress.position).or(task.position);
     let resumed = progress.and_then(|progress| progress.pass);
-    let needs_lane = position.is_none() && opening::may_fill(&task, cx);
-    if needs_lane && lane.is_none() {
-        cx.state.repair.ingest.lanes.wait(task.group);
-        return cx.state.repair.scheduler.wait_for_group(task, now + LANE_WAIT_MAX);
+    let needs_slot = position.is_none() && opening::may_fill(&task, cx);
+    if needs_slot && slot.is_none() {
+        cx.state.repair.ingest.slots.wait(task.group);
+        return cx.state.repair.scheduler.wait_for_group(task, now + FILL_SLOT_WAIT_MAX);
     }
     cx.state.repair.pulls += 1;
-    let lane = lane.filter(|_| needs_lane);
+    let slot = slot.filter(|_| needs_slot);
     let mut pull = Pull {
         task,
         source,
@@ -141,7 +141,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
         unsynced_bytes: 0,
         merged_upto: cx.appended(),
         has_objects: false,
-        lane,
+        slot,
         fills: Vec::new(),
         filling: None,
         has_pages: false,
@@ -149,7 +149,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
     };
     position.into_iter().for_each(|position| pull.begin_changes(position, cx));
     let ticket = operations.insert(Operation::Pull(Box::new(pull)), None);
-    lane.into_iter().for_each(|lane| cx.state.repair.ingest.lanes.occupy(lane, ticket, task.group));
+    slot.into_iter().for_each(|slot| cx.state.repair.ingest.slots.occupy(slot, ticket, task.group));
     go_on(ticket, operations, cx);
 }
 
@@ -157,7 +157,7 @@ pub(super) fn begin(task: PullTask, lane: Option<usize>, operations: &mut InFlig
 fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     (pull.step, pull.request) = (cx.state.repair.draw_step(ticket), None);
-    let filled_from = pull.lane.and(cx.state.repair.ingest.source_of(pull.task.group));
+    let filled_from = pull.slot.and(cx.state.repair.ingest.source_of(pull.task.group));
     // Two pulls of a group run at once if one source has failed before. Only the first one to begin its fill continues.
     if filled_from.is_some_and(|source| source != pull.task.source) {
         let Some(pull) = take(ticket, operations, cx) else { return };

@@ -174,9 +174,9 @@ impl RepairState {
         self.ingest.begin_fill(task, own);
     }
 
-    /// True if another pull may start. Those in a lane do not count, and neither does one pull of hints.
+    /// True if another pull may start. Those in a slot do not count, and neither does one pull of hints.
     pub(super) fn may_pull(&self) -> bool {
-        let uncounted = self.ingest.lanes.pulls().count() + usize::from(self.scheduler.is_pulling_hints());
+        let uncounted = self.ingest.slots.pulls().count() + usize::from(self.scheduler.is_pulling_hints());
         self.pulls < PULLS_MAX + uncounted && !self.ingest.delays_pulls()
     }
 

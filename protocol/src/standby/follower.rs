@@ -7,7 +7,7 @@
 //!                              │                                            ▼  │
 //! own topology ◄──changes── leader ◄───────cursors of all members─────── ledger of each keeper
 //! ```
-//! The member learns the primary's topology (`contacts`), copies its slices of the ring (`lane`, `pass`), and reports
+//! The member learns the primary's topology (`contacts`), copies its slices of the ring (`copier`, `pass`), and reports
 //! its cursors to the keepers (`ledger`). The first keeper that reaches the primary makes the decisions of the link
 //! (`leader`). The slice of a silent member goes to another one. Two members may copy the same slice without harm.
 //!
@@ -16,7 +16,7 @@
 
 mod actions;
 mod contacts;
-mod lane;
+mod copier;
 mod leader;
 mod ledger;
 mod pass;
@@ -25,7 +25,7 @@ mod problem;
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
-use super::limits::{HURRIED_INTERVAL, LANES_PER_MEMBER_MAX, LANES_WANTED, REPORT_INTERVAL, SILENT_AFTER};
+use super::limits::{COPIERS_PER_MEMBER_MAX, COPIERS_WANTED, HURRIED_INTERVAL, REPORT_INTERVAL, SILENT_AFTER};
 use super::{CopyOutcome, RingCoverage, StandbyReply};
 use crate::causality::Hlc;
 use crate::node::NodeId;
@@ -38,7 +38,7 @@ use crate::watch::feed::FeedSelection;
 use actions::Actions;
 pub use actions::StandbyAction;
 use contacts::Contacts;
-use lane::Lane;
+use copier::RangeCopier;
 use leader::{Leader, LeaderContext};
 use ledger::Ledger;
 pub use ledger::{KeeperAnswer, MemberReport, StandbyProgress, promotion};
@@ -55,7 +55,7 @@ pub struct StandbyFollower {
     /// Whether passes may run, and the epochs of both clusters for which that was decided.
     verdict: Option<((u64, u64), Result<(), LinkProblem>)>,
     coverage: RingCoverage,
-    lanes: BTreeMap<TokenRange, Lane>,
+    copiers: BTreeMap<TokenRange, RangeCopier>,
     /// Used only while this member is a keeper.
     ledger: Ledger,
     leader: Leader,
@@ -90,7 +90,7 @@ impl StandbyFollower {
                     contacts: Contacts::new(link),
                     verdict: None,
                     coverage: link.coverage.clone(),
-                    lanes: BTreeMap::new(),
+                    copiers: BTreeMap::new(),
                     ledger: Ledger::new(link, now.instant),
                     leader: Leader::new(now.instant),
                     answers: BTreeMap::new(),
@@ -112,34 +112,34 @@ impl StandbyFollower {
         }
         let report_interval = if is_hurried { HURRIED_INTERVAL } else { REPORT_INTERVAL };
         if self.reported_at.is_none_or(|at| at + report_interval <= now.instant) {
-            self.assign_lanes(now.instant);
+            self.assign_copiers(now.instant);
             self.report(now);
         }
         let grant = self.grant();
         let as_of = self.progress(now.instant).as_of;
-        let StandbyFollower { own, link, shards, contacts, coverage, lanes, actions, .. } = self;
+        let StandbyFollower { own, link, shards, contacts, coverage, copiers, actions, .. } = self;
         match contacts.primary_mut().filter(|_| may_pass) {
             Some(primary) => {
                 let cx = &mut PassContext { own, link, shards: *shards, primary, coverage, actions, grant, as_of, now };
-                lanes.values_mut().for_each(|lane| lane.step(cx));
+                copiers.values_mut().for_each(|copier| copier.step(cx));
             }
-            None => lanes.values_mut().for_each(|lane| lane.abort(now.instant)),
+            None => copiers.values_mut().for_each(|copier| copier.abort(now.instant)),
         }
         self.actions.take()
     }
 
     /// Handles the outcome of [`StandbyAction::Ask`]. The error is a text for operators.
     pub fn on_reply(&mut self, id: u64, reply: Result<StandbyReply, String>, now: Now) {
-        if let Some(lane) = self.lanes.values_mut().find(|lane| lane.has_request(id)) {
-            return lane.on_reply(id, reply, now.instant);
+        if let Some(copier) = self.copiers.values_mut().find(|copier| copier.has_request(id)) {
+            return copier.on_reply(id, reply, now.instant);
         }
         self.contacts.on_reply(id, reply, now.instant);
     }
 
     /// Handles the outcome of [`StandbyAction::Copy`].
     pub fn on_copied(&mut self, id: u64, outcome: CopyOutcome, now: Now) {
-        if let Some(lane) = self.lanes.values_mut().find(|lane| lane.has_request(id)) {
-            lane.on_copied(id, outcome, now.instant);
+        if let Some(copier) = self.copiers.values_mut().find(|copier| copier.has_request(id)) {
+            copier.on_copied(id, outcome, now.instant);
         }
     }
 
@@ -208,26 +208,27 @@ impl StandbyFollower {
         self.contacts.set_wish(wish);
     }
 
-    /// Gives this member the lanes of its own slice, and its share of those of silent members.
+    /// Gives this member the copiers of its own slice, and its share of those of silent members.
     ///
     /// For example, the members A, B and C divide the ring into 12 ranges: A has 0 to 3, B 4 to 7, and C 8 to 11. While
     /// B is silent, A also takes 4 and 6, and C takes 5 and 7. No other range changes its member.
-    fn assign_lanes(&mut self, now: Instant) {
+    fn assign_copiers(&mut self, now: Instant) {
         let members: Vec<NodeId> = self.own.present().map(Member::id).collect();
         let alive = self.latest_answer(now).map(|answer| &answer.alive).filter(|alive| !alive.is_empty());
-        let per_member = (LANES_WANTED / members.len().max(1)).clamp(1, LANES_PER_MEMBER_MAX);
+        let per_member = (COPIERS_WANTED / members.len().max(1)).clamp(1, COPIERS_PER_MEMBER_MAX);
         let count = members.len() * per_member;
-        let follower_of = |lane: usize| match (members[lane / per_member], alive) {
-            (owner, Some(alive)) if !alive.contains(&owner) => alive[lane % alive.len()],
+        let follower_of = |index: usize| match (members[index / per_member], alive) {
+            (owner, Some(alive)) if !alive.contains(&owner) => alive[index % alive.len()],
             (owner, _) => owner,
         };
-        let own = (0..count).filter(|lane| follower_of(*lane) == self.me);
-        let ranges: Vec<TokenRange> = own.filter_map(|lane| FeedSelection::slice(lane as u16, count as u16)).collect();
+        let own = (0..count).filter(|index| follower_of(*index) == self.me);
+        let ranges: Vec<TokenRange> =
+            own.filter_map(|index| FeedSelection::slice(index as u16, count as u16)).collect();
         // A range that stays keeps its pass in progress.
-        let mut before = core::mem::take(&mut self.lanes);
-        self.lanes = ranges
+        let mut before = core::mem::take(&mut self.copiers);
+        self.copiers = ranges
             .into_iter()
-            .map(|range| (range, before.remove(&range).unwrap_or_else(|| Lane::new(range))))
+            .map(|range| (range, before.remove(&range).unwrap_or_else(|| RangeCopier::new(range))))
             .collect();
     }
 
@@ -236,9 +237,9 @@ impl StandbyFollower {
         self.reported_at = Some(now.instant);
         let unreached = self.contacts.problem(now.instant);
         let reaches_primary = unreached.is_none();
-        let of_lanes = self.lanes.values().find_map(|lane| lane.problem(now.instant));
-        let problem = unreached.or(self.judge().err()).or(self.contacts.objection()).or(of_lanes);
-        let pieces = self.lanes.keys().flat_map(|range| self.coverage.pieces(*range));
+        let of_copiers = self.copiers.values().find_map(|copier| copier.problem(now.instant));
+        let problem = unreached.or(self.judge().err()).or(self.contacts.objection()).or(of_copiers);
+        let pieces = self.copiers.keys().flat_map(|range| self.coverage.pieces(*range));
         let report = MemberReport {
             since: self.link.since,
             epoch: self.own.epoch,

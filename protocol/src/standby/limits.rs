@@ -30,13 +30,14 @@ pub const COPY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long an object that a majority holds waits for the other replicas. They then get it by repair.
 pub const COPY_GRACE: Duration = Duration::from_millis(200);
 
-/// The lanes of one member, and of all members together unless there are more members. A lane waits for round trips.
-pub const LANES_PER_MEMBER_MAX: usize = 4;
-pub const LANES_WANTED: usize = 64;
-/// The bytes of pages that a lane requests at a time. It may hold as many again that are not merged yet.
-pub const LANE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The requests that a lane has in progress.
-pub const LANE_REQUESTS_MAX: usize = 64;
+/// The copiers of one member, and of all members together unless there are more members. A copier waits for round
+/// trips.
+pub const COPIERS_PER_MEMBER_MAX: usize = 4;
+pub const COPIERS_WANTED: usize = 64;
+/// The bytes of pages that a copier requests at a time. It may hold as many again that are not merged yet.
+pub const COPIER_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The requests that a copier has in progress.
+pub const COPIER_REQUESTS_MAX: usize = 64;
 /// The marks of copied objects that a pass remembers behind its slowest source.
 pub const KNOWN_MARKS_MAX: usize = 128 * 1024;
 /// The time between the starts of two passes. Each pass walks the primary's memtables.

@@ -49,7 +49,7 @@ pub(crate) struct TestNode {
     pub(crate) absence: LoadResult,
     /// The records of the objects that the core has appended.
     lsns: BTreeMap<Token, Lsn>,
-    /// The unfinished piece of each lane.
+    /// The unfinished piece of each slot.
     pieces: BTreeMap<u8, Vec<KeyedObject>>,
     boot: Boot,
     /// Tokens of objects that are unreadable.
@@ -523,7 +523,7 @@ impl TestNode {
     fn import(&mut self, step: ImportStep, now: Now, events: &mut VecDeque<Event>) {
         assert!(step.chunks.is_sorted_by(|one, next| one.tokens.last < next.tokens.first));
         let check = RecordCheck::new(&step.chunks, Arc::clone(self.core.view()), now, step.time_max);
-        let mut piece = self.pieces.remove(&step.lane).filter(|_| !step.is_first).unwrap_or_default();
+        let mut piece = self.pieces.remove(&step.slot).filter(|_| !step.is_first).unwrap_or_default();
         let (mut imported, mut is_whole) = (Imported::default(), true);
         for (page, chunk) in step.chunks.into_iter().enumerate() {
             for keyed in decode_records(chunk.records.records) {
@@ -545,7 +545,7 @@ impl TestNode {
             }
         }
         if step.placed_at.is_none() {
-            self.pieces.insert(step.lane, core::mem::take(&mut piece));
+            self.pieces.insert(step.slot, core::mem::take(&mut piece));
         }
         for KeyedObject { key, object } in piece {
             is_whole &= self.fill() == DiskState::Writable;

@@ -5,7 +5,7 @@ use core::fmt;
 
 use rondo_driver::clients::limits::{CLIENTS_BYTES_MAX, CONNECTION_BYTES_IDLE};
 use rondo_protocol::limits::{
-    FILL_LANES, FILL_QUEUED_BYTES, LINKS_WAITING_BYTES_MAX, OBJECT_BYTES_MAX, OBJECTS_ANSWER_BYTES,
+    FILL_QUEUED_BYTES, FILL_SLOTS, LINKS_WAITING_BYTES_MAX, OBJECT_BYTES_MAX, OBJECTS_ANSWER_BYTES,
     PEER_SCANS_BYTES_MAX, PULLS_MAX, RECORDS_BYTES_MAX, WATCH_MEMORY_BYTES, WRITE_BYTES_IN_FLIGHT_MAX,
 };
 use rondo_script::limits::INTERPRETER_BYTES_MAX;
@@ -32,12 +32,12 @@ pub const HTTP_BYTES_MAX: usize = 88 << 20;
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 
 /// The memory budget for anti-entropy repair, in bytes. It covers the Merkle trees, the repair responses and the
-/// received records. Each response may exceed its usual size by one object of the maximum size. Each lane of the fills may
+/// received records. Each response may exceed its usual size by one object of the maximum size. Each fill slot may
 /// get one more page when the queue is full, and keeps the summary of its piece.
 const REPAIR_BYTES: usize = PEER_SCANS_BYTES_MAX
     + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX)
     + FILL_QUEUED_BYTES
-    + FILL_LANES * RECORDS_BYTES_MAX
+    + FILL_SLOTS * RECORDS_BYTES_MAX
     + rondo_storage::limits::FILL_SUMMARY_BYTES_MAX
     + rondo_protocol::limits::COMPARISONS_BYTES_MAX;
 

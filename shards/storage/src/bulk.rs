@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! source: RangeExport ──► store thread: one page of records ──► ExportedPage ──► peer
-//! receiver: Import ──► flush thread: checks each record, appends it to the lane's piece ──► StoreAnswer::Ingested
+//! receiver: Import ──► flush thread: checks each record, appends it to the slot's piece ──► StoreAnswer::Ingested
 //! ```
 //! The records pass through the executors without being decoded.
 
@@ -56,12 +56,12 @@ pub struct ExportedPage {
     pub checkpoint: Lsn,
 }
 
-/// One step of a fill: appends pages to the piece of a lane, and may make that piece live. A *piece* is a run that
-/// covers one token range. Each *lane* writes one piece at a time.
+/// One step of a fill: appends pages to the piece of a slot, and may make that piece live. A *piece* is a run that
+/// covers one token range. Each *slot* has one open piece at a time.
 pub struct Import {
     /// Which of the shard's open pieces the step continues.
-    pub lane: u8,
-    /// True if the step begins a new piece. An unfinished piece of the lane is then discarded.
+    pub slot: u8,
+    /// True if the step begins a new piece. An unfinished piece of the slot is then discarded.
     pub is_first: bool,
     /// The pages in ascending order, behind all earlier pages of the piece.
     pub pages: Vec<ImportedPage>,
@@ -97,7 +97,7 @@ pub struct Offered<'a> {
 /// The result of an [`Import`] that has succeeded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ImportOutcome {
-    /// True if the lane's piece should end soon.
+    /// True if the slot's piece should end soon.
     pub is_full: bool,
     /// The tokens of the placed piece for which the store has another record. That record hides the imported one, so the
     /// caller must merge the two.
@@ -198,7 +198,7 @@ impl BulkChange {
 impl fmt::Debug for BulkChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BulkChange::Import(Import { lane, pages, .. }) => write!(f, "Import of {} pages in {lane}", pages.len()),
+            BulkChange::Import(Import { slot, pages, .. }) => write!(f, "Import of {} pages in {slot}", pages.len()),
             BulkChange::Drop { ranges, upto } => write!(f, "Drop of {} ranges up to {upto}", ranges.len()),
         }
     }

@@ -136,14 +136,14 @@ fn fills_that_share_a_store_of_many_runs_read_its_records_about_once() {
         write_checkpoint(&mut store, &table_of(entries, lsn)).expect("written");
     }
     disk.take_reads();
-    let quarter = |lane: u128| Some(TokenRange::new(lane << 126, (lane << 126) | (u128::MAX >> 2)));
-    let (mut lanes, mut sent) = ([0, 1, 2, 3].map(quarter), 0);
-    while lanes.iter().any(Option::is_some) {
-        for lane in &mut lanes {
-            let Some(range) = *lane else { continue };
+    let quarter = |slot: u128| Some(TokenRange::new(slot << 126, (slot << 126) | (u128::MAX >> 2)));
+    let (mut slots, mut sent) = ([0, 1, 2, 3].map(quarter), 0);
+    while slots.iter().any(Option::is_some) {
+        for slot in &mut slots {
+            let Some(range) = *slot else { continue };
             let page = store.export(&export_of(range, 256 << 10)).expect("readable");
             sent += page.records.records.len();
-            *lane = page.next.map(|first| TokenRange { first, ..range });
+            *slot = page.next.map(|first| TokenRange { first, ..range });
         }
     }
     let (_, read) = disk.take_reads();

@@ -4,12 +4,12 @@ use super::second_tier::Group;
 use super::{first_command, planted_features, python_module};
 use crate::{dist, instructions, style};
 use Action::{Call, Cargo, CargoWithoutTools, Ignored, Release, TestBuild};
-use Lane::{Background, Foreground, Waiting};
+use Scheduling::{Background, Foreground, Waiting};
 
 /// One check, or a build for later checks.
 pub struct Step {
     pub name: &'static str,
-    pub lane: Lane,
+    pub scheduling: Scheduling,
     pub action: Action,
     /// The steps that build the programs of this one.
     pub needs: &'static [&'static str],
@@ -28,7 +28,7 @@ pub enum Scope {
 
 /// When a step runs. No step of the foreground starts before all earlier steps have ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Lane {
+pub enum Scheduling {
     /// In its turn, at normal priority.
     Foreground,
     /// Likewise, but it mostly waits, and so leaves CPU time to the background.
@@ -51,13 +51,13 @@ pub enum Action {
     Call(fn() -> Result<(), String>),
 }
 
-const fn step(name: &'static str, lane: Lane, action: Action) -> Step {
-    Step { name, lane, action, needs: &[], only_in: None }
+const fn step(name: &'static str, scheduling: Scheduling, action: Action) -> Step {
+    Step { name, scheduling, action, needs: &[], only_in: None }
 }
 
 /// A step of the full run alone.
-const fn full(name: &'static str, lane: Lane, action: Action) -> Step {
-    step(name, lane, action).only_in(Scope::Full)
+const fn full(name: &'static str, scheduling: Scheduling, action: Action) -> Step {
+    step(name, scheduling, action).only_in(Scope::Full)
 }
 
 impl Step {

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 
 use super::fill::{Fill, FillRest};
-use super::lanes::{Lanes, Piece};
+use super::slots::{FillSlots, Piece};
 use crate::causality::Hlc;
 use crate::effect::ImportStep;
 use crate::event::Imported;
-use crate::limits::{FILL_DICTIONARIES_MAX, FILL_HIDDEN_MAX, FILL_LANES, FILL_QUEUED_BYTES};
+use crate::limits::{FILL_DICTIONARIES_MAX, FILL_HIDDEN_MAX, FILL_QUEUED_BYTES, FILL_SLOTS};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -29,7 +29,7 @@ use crate::ticket::Lsn;
 
 #[derive(Debug, Default)]
 pub(crate) struct Ingest {
-    pub(crate) lanes: Lanes,
+    pub(crate) slots: FillSlots,
     fills: BTreeMap<ReplicaGroup, Fill>,
     /// The groups whose fill was interrupted, and whose pages so far are placed.
     pub(crate) unfinished: BTreeMap<ReplicaGroup, FillRest>,
@@ -46,7 +46,7 @@ pub(crate) struct Ingest {
 /// A step of an import that waits for the store.
 #[derive(Debug)]
 pub(super) struct QueuedStep {
-    lane: usize,
+    slot: usize,
     /// [`Piece::number`].
     piece: u64,
     /// True if the step begins the piece's file.
@@ -69,7 +69,7 @@ pub(super) struct BulkWrite {
 
 #[derive(Debug)]
 pub(super) struct RunningStep {
-    lane: usize,
+    slot: usize,
     piece: u64,
     /// The groups of the step's pages.
     sent: Vec<ReplicaGroup>,
@@ -79,12 +79,12 @@ pub(super) struct RunningStep {
 
 impl QueuedStep {
     pub(super) fn begin(self, time_max: Hlc) -> (ImportStep, BulkWrite) {
-        let QueuedStep { lane, piece, is_first, chunks, ended } = self;
+        let QueuedStep { slot, piece, is_first, chunks, ended } = self;
         let sent = chunks.iter().map(|chunk| chunk.group).collect();
         let (placed_at, placed) = ended.map_or((None, Vec::new()), |piece| (Some(piece.tokens), piece.groups));
         let changed = placed.iter().map(|group| group.vnode).collect();
-        let write = BulkWrite { changed, import: Some(RunningStep { lane, piece, sent, placed }), is_outdated: false };
-        (ImportStep { lane: lane as u8, is_first, chunks, placed_at, time_max }, write)
+        let write = BulkWrite { changed, import: Some(RunningStep { slot, piece, sent, placed }), is_outdated: false };
+        (ImportStep { slot: slot as u8, is_first, chunks, placed_at, time_max }, write)
     }
 }
 
@@ -114,21 +114,21 @@ impl Ingest {
         }
     }
 
-    /// Adds a page to the piece of `lane`, or to a new piece if it does not follow that one.
-    pub(crate) fn add_page(&mut self, lane: usize, chunk: RecordChunk, now: Instant) {
+    /// Adds a page to the piece of `slot`, or to a new piece if it does not follow that one.
+    pub(crate) fn add_page(&mut self, slot: usize, chunk: RecordChunk, now: Instant) {
         if chunk.records.records.is_empty() {
             return;
         }
         // The records of a file must ascend.
-        if self.lanes.piece(lane).as_ref().is_some_and(|piece| chunk.tokens.first <= piece.tokens.last) {
-            self.end_piece(lane);
+        if self.slots.piece(slot).as_ref().is_some_and(|piece| chunk.tokens.first <= piece.tokens.last) {
+            self.end_piece(slot);
         }
-        let is_first = self.lanes.piece(lane).is_none();
+        let is_first = self.slots.piece(slot).is_none();
         if is_first {
             self.pieces_begun += 1;
         }
         let new = || Piece { number: self.pieces_begun, tokens: chunk.tokens, begun: now, groups: Vec::new() };
-        let piece = self.lanes.piece(lane).get_or_insert_with(new);
+        let piece = self.slots.piece(slot).get_or_insert_with(new);
         piece.tokens = TokenRange { last: chunk.tokens.last, ..piece.tokens };
         // With its first page in this piece, the fill begins to wait for it.
         if piece.groups.last() != Some(&chunk.group) {
@@ -142,18 +142,18 @@ impl Ingest {
         self.queued_bytes += chunk.bytes();
         match self.queue.iter_mut().rfind(|step| step.piece == piece) {
             Some(step) => step.chunks.push(chunk),
-            None => self.queue.push_back(QueuedStep { lane, piece, is_first, chunks: vec![chunk], ended: None }),
+            None => self.queue.push_back(QueuedStep { slot, piece, is_first, chunks: vec![chunk], ended: None }),
         }
     }
 
-    /// Has the open piece of `lane` placed, if there is one.
-    pub(super) fn end_piece(&mut self, lane: usize) {
-        let Some(ended) = self.lanes.piece(lane).take() else { return };
+    /// Has the open piece of `slot` placed, if there is one.
+    pub(super) fn end_piece(&mut self, slot: usize) {
+        let Some(ended) = self.slots.piece(slot).take() else { return };
         let piece = ended.number;
         match self.queue.iter_mut().rfind(|step| step.piece == piece) {
             Some(step) => step.ended = Some(ended),
             None => self.queue.push_back(QueuedStep {
-                lane,
+                slot,
                 piece,
                 is_first: false,
                 chunks: Vec::new(),
@@ -216,13 +216,13 @@ impl Ingest {
 
     /// Applies the outcome of a step to its piece and its fills. `is_whole` is false if the step has failed.
     pub(super) fn end_step(&mut self, step: &RunningStep, is_whole: bool, imported: &Imported, bits: VNodeBits) {
-        let is_open = self.lanes.piece(step.lane).as_ref().is_some_and(|piece| piece.number == step.piece);
+        let is_open = self.slots.piece(step.slot).as_ref().is_some_and(|piece| piece.number == step.piece);
         // The groups that wait for this piece no more, because it is placed or lost.
         let mut ended = step.placed.clone();
         if !is_whole {
-            ended.extend(self.discard_piece(step.lane, step.piece));
+            ended.extend(self.discard_piece(step.slot, step.piece));
         } else if imported.is_full && is_open {
-            self.end_piece(step.lane);
+            self.end_piece(step.slot);
         }
         // The store does not say which page had the rejected record.
         if imported.has_rejected && !is_planted(Planted::RejectedRecordsIgnored) {
@@ -250,8 +250,8 @@ impl Ingest {
     }
 
     /// Removes the rest of a piece whose write has failed. Returns its groups, unless its last step has begun.
-    fn discard_piece(&mut self, lane: usize, number: u64) -> Vec<ReplicaGroup> {
-        let mut piece = self.lanes.piece(lane).take_if(|piece| piece.number == number);
+    fn discard_piece(&mut self, slot: usize, number: u64) -> Vec<ReplicaGroup> {
+        let mut piece = self.slots.piece(slot).take_if(|piece| piece.number == number);
         if let Some(index) = self.queue.iter().position(|step| step.piece == number)
             && let Some(step) = self.queue.remove(index)
         {
@@ -261,28 +261,28 @@ impl Ingest {
         piece.map(|piece| piece.groups).unwrap_or_default()
     }
 
-    /// Discards all fills, and the pieces that are not being placed. No pull may use a lane. Returns the fills' tasks.
+    /// Discards all fills, and the pieces that are not being placed. No pull may use a slot. Returns the fills' tasks.
     pub(crate) fn forget(&mut self) -> Vec<PullTask> {
         let mut used = Vec::new();
-        for lane in 0..FILL_LANES {
-            let open = self.lanes.piece(lane).take();
-            if open.is_some() || self.queue.iter().any(|step| step.lane == lane) {
-                used.push(lane);
+        for slot in 0..FILL_SLOTS {
+            let open = self.slots.piece(slot).take();
+            if open.is_some() || self.queue.iter().any(|step| step.slot == slot) {
+                used.push(slot);
             }
         }
         self.queue.clear();
         self.queued_bytes = 0;
-        // A first step without pages removes the lane's unfinished file.
-        let removal = |lane| QueuedStep { lane, piece: 0, is_first: true, chunks: Vec::new(), ended: None };
+        // A first step without pages removes the slot's unfinished file.
+        let removal = |slot| QueuedStep { slot, piece: 0, is_first: true, chunks: Vec::new(), ended: None };
         self.queue.extend(used.into_iter().map(removal));
         self.unfinished.clear();
-        self.lanes.forget_order();
+        self.slots.forget_order();
         core::mem::take(&mut self.fills).into_values().map(|fill| fill.task).collect()
     }
 
     /// Records that the ring has changed. `split` is the number of bits that its virtual nodes have gained.
     pub(crate) fn note_ring_change(&mut self, split: u8) {
-        self.lanes.forget_order();
+        self.slots.forget_order();
         if let Some(write) = &mut self.under_way {
             probe::reach(Probe::RingChangesDuringBulkWrite);
             write.is_outdated = true;
@@ -303,7 +303,7 @@ impl Ingest {
 impl Ingest {
     /// True if [`super::proceed`] has nothing to do.
     pub(super) fn is_idle(&self) -> bool {
-        self.fills.is_empty() && self.queue.is_empty() && self.lanes.is_idle()
+        self.fills.is_empty() && self.queue.is_empty() && self.slots.is_idle()
     }
 
     /// True if fills must wait for the store before they request more pages.

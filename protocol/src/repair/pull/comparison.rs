@@ -95,7 +95,7 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         return go_on(ticket, operations, cx);
     }
     // A cursor proves that the source can send stored records, and that none of its old objects must be filtered out.
-    let may_fill = pull.lane.is_some() && pull.source_state.is_some_and(|state| state.cursor.is_some());
+    let may_fill = pull.slot.is_some() && pull.source_state.is_some_and(|state| state.cursor.is_some());
     let has_doubts = pull.has_doubts(cx);
     for (part, (own, theirs)) in parts.into_iter().zip(own.iter().zip(&theirs)) {
         pull.compare_digests(part, own, theirs, may_fill, has_doubts);

@@ -26,13 +26,13 @@ use crate::trouble::Trouble;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
-/// Removes a pull, and frees its lane.
+/// Removes a pull, and frees its slot.
 pub(super) fn take(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) -> Option<Box<Pull>> {
     let Some(Operation::Pull(pull)) = operations.remove(ticket) else { return None };
     let repair = &mut cx.state.repair;
     repair.pulls -= 1;
-    if let Some(lane) = pull.lane {
-        repair.ingest.lanes.release(lane, matches!(pull.phase, Phase::Fill) && pull.filling.is_none());
+    if let Some(slot) = pull.slot {
+        repair.ingest.slots.release(slot, matches!(pull.phase, Phase::Fill) && pull.filling.is_none());
     }
     if pull.has_advanced && pull.refused.is_empty() {
         repair.stalls.forget(pull.task.group, pull.task.source);
@@ -85,7 +85,7 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     if !pull.refused.is_empty() {
         return end_with_refusals(&pull, task, cx);
     }
-    if pull.lane.is_some() && is_planted(Planted::FilledBeforeStored) {
+    if pull.slot.is_some() && is_planted(Planted::FilledBeforeStored) {
         repair.ingest.end_pages(task.group);
     }
     repair.stalls.forget(task.group, task.source);

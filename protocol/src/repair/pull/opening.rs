@@ -59,7 +59,7 @@ pub(crate) fn on_start(
         .zip(source_state.cursor)
         .and_then(|(base, cursor)| Some((base, cursor.at(repair.scheduler.start_from(task, base, cursor)?))));
     let is_coming = repair.incomplete.has(task.group) && !cx.members.view().is_present(task.group);
-    if pull.lane.is_some() && source_state.cursor.is_some() {
+    if pull.slot.is_some() && source_state.cursor.is_some() {
         pull.choose_fill(cx);
     } else if let Some((base, cursor)) = start {
         match base.imported.filter(|(origin, upto)| !has_merged(task.group, *origin, *upto, cx)) {

@@ -79,8 +79,8 @@ pub(crate) struct Pull {
     pub(super) unsynced_bytes: usize,
     pub(super) merged_upto: Lsn,
     pub(super) has_objects: bool,
-    /// The lane of a pull that may fill.
-    pub(super) lane: Option<usize>,
+    /// The slot of a pull that may fill.
+    pub(super) slot: Option<usize>,
     /// The stack of Merkle tree nodes that are still to be filled.
     pub(super) fills: Vec<TreeNode>,
     /// The token range that the current fill has yet to fetch.

@@ -189,7 +189,7 @@ impl Pull {
         !has_filled
     }
 
-    /// True if the pull has had its turn. A pull in a lane takes no place from others.
+    /// True if the pull has had its turn. A pull in a slot takes no place from others.
     fn must_yield(&self, cx: &Context<'_>) -> bool {
         let (now, scheduler) = (cx.now.instant, &cx.state.repair.scheduler);
         let turn = now - self.task.begun;
@@ -198,7 +198,7 @@ impl Pull {
             Phase::Audit(_) => self.task.urgency < Urgency::Asked || scheduler.holds_up(self.task, Urgency::Hints, now),
             _ => !self.is_catching_up && scheduler.holds_up(self.task, self.task.urgency, now),
         };
-        self.lane.is_none() && (PULL_TURN_MAX <= turn || PULL_TURN_MIN <= turn && is_awaited())
+        self.slot.is_none() && (PULL_TURN_MAX <= turn || PULL_TURN_MIN <= turn && is_awaited())
     }
 
     pub(super) fn progress<'a>(&self, cx: &'a mut Context<'_>) -> &'a mut PullProgress {

@@ -44,7 +44,7 @@ pub(crate) fn on_page(
 ) {
     let Some((ticket, pull)) = waiting::take_answer(from, step, records.bytes(), operations, cx) else { return };
     let is_awaited = |tokens: &TokenRange| matches!(pull.stage, PullStage::FetchingRecords) && tokens.first == first;
-    let Some((asked, lane)) = pull.filling.filter(is_awaited).zip(pull.lane) else {
+    let Some((asked, slot)) = pull.filling.filter(is_awaited).zip(pull.slot) else {
         return fail(ticket, operations, cx);
     };
     // The source lacks the memory for a page.
@@ -74,7 +74,7 @@ pub(crate) fn on_page(
     }
     let tokens = TokenRange { first, last: next.map_or(asked.last, |next| Token(next.0 - 1)) };
     let chunk = RecordChunk { group: pull.task.group, tokens, records, latest };
-    match ingest::take_page(lane, chunk, (source_state.cursor, lsn_max), !has_omitted, cx) {
+    match ingest::take_page(slot, chunk, (source_state.cursor, lsn_max), !has_omitted, cx) {
         Some(rested) => {
             pull.stage = PullStage::Resting;
             operations.wake_at(ticket, rested);

@@ -70,7 +70,7 @@ impl Pull {
 
     /// True if the pull has begun a fill.
     pub(super) fn has_filled(&self, cx: &Context<'_>) -> bool {
-        self.lane.and(cx.state.repair.ingest.source_of(self.task.group)) == Some(self.task.source)
+        self.slot.and(cx.state.repair.ingest.source_of(self.task.group)) == Some(self.task.source)
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Pair {
     pub(super) awaits_check: bool,
     pub(super) is_running: bool,
     /// True if this repair was delayed because the same replica group was being repaired from another source, or for
-    /// lack of a lane.
+    /// lack of a slot.
     pub(super) is_waiting: bool,
     /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
     /// by one.

@@ -36,7 +36,7 @@ use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::ring::{Token, TokenRange, VNode};
 use crate::standby::limits::{
-    KNOWN_MARKS_MAX, LANE_BYTES_MAX, LANE_REQUESTS_MAX, PULL_BYTES_MAX, PULL_BYTES_MIN, PULL_ITEMS_MAX,
+    COPIER_BYTES_MAX, COPIER_REQUESTS_MAX, KNOWN_MARKS_MAX, PULL_BYTES_MAX, PULL_BYTES_MIN, PULL_ITEMS_MAX,
 };
 use crate::standby::{
     ObjectMark, PullPosition, PullQuery, PullSelection, PullSince, RingCoverage, StandbyCursor, StandbyReply,
@@ -274,12 +274,12 @@ impl Pass {
     /// Sends the next request of each idle source, as far as the limits allow.
     fn ask(&mut self, frontier: Option<Token>, memory: &PassMemory, cx: &mut PassContext<'_>) {
         // Backpressure: the standby's own replicas are slower than the primary.
-        if LANE_BYTES_MAX <= self.copies.bytes() {
+        if COPIER_BYTES_MAX <= self.copies.bytes() {
             return;
         }
-        let bytes_max = (LANE_BYTES_MAX / self.sources.len().max(1)).clamp(PULL_BYTES_MIN, PULL_BYTES_MAX) as u32;
+        let bytes_max = (COPIER_BYTES_MAX / self.sources.len().max(1)).clamp(PULL_BYTES_MIN, PULL_BYTES_MAX) as u32;
         let in_progress = self.sources.iter().filter(|source| source.request.is_some()).count();
-        let mut free = LANE_REQUESTS_MAX.saturating_sub(in_progress);
+        let mut free = COPIER_REQUESTS_MAX.saturating_sub(in_progress);
         for index in 0..self.sources.len() {
             let source = &self.sources[index];
             if free == 0 || !source.is_idle(cx.now.instant) {

@@ -131,7 +131,7 @@ pub const TRANSACTION_WORK_BYTES_MAX: usize = 1024 * VALUE_BYTES_MAX;
 pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 /// Maximum bytes of a Redis connection's queued operations that are not sent yet. Equal to the size of two socket
 /// reads.
-pub const LANE_BYTES_MAX: usize = 128 * 1024;
+pub const COPIER_BYTES_MAX: usize = 128 * 1024;
 /// Size of a buffer that holds the keys of consecutive gets or `SET` commands, in bytes: enough for a typical pipeline.
 pub const KEY_ARENA_BYTES: usize = 512;
 /// Maximum number of Redis operations on one key that are combined into one request. The value matches the fairness

@@ -97,7 +97,7 @@ impl BulkRequests {
     pub(crate) fn import(
         &mut self,
         now: Now,
-        ImportStep { lane, is_first, chunks, placed_at, time_max }: ImportStep,
+        ImportStep { slot, is_first, chunks, placed_at, time_max }: ImportStep,
         view: &Arc<ClusterView>,
         store: &mut ShardStore,
         floor: &mut Floor,
@@ -114,7 +114,7 @@ impl BulkRequests {
         let accept = Box::new(move |Offered { page, token, routed, object, purge_at }: Offered<'_>| {
             verdicts.add(check.check(page, token, routed, object, Hlc(purge_at)))
         });
-        let change = BulkChange::Import(Import { lane, is_first, pages, placed_at, accept, outcome });
+        let change = BulkChange::Import(Import { slot, is_first, pages, placed_at, accept, outcome });
         // No read sees an open piece, so only the step that places it needs what follows.
         let Some(tokens) = placed_at else { return self.push(StoreRequest::Ingest(change)) };
         if !is_planted(Planted::FloorForgetsFill) {

@@ -1,6 +1,6 @@
 //! Writes the records of a fill into pieces, and places each piece below the store's other runs.
 //!
-//! A *piece* is a run that covers one token range. A shard writes up to four at once, and [`Import::lane`] says to
+//! A *piece* is a run that covers one token range. A shard writes up to four at once, and [`Import::slot`] says to
 //! which of them a step belongs.
 //!
 //! ```text
@@ -62,8 +62,8 @@ use std::sync::Arc;
 /// A piece should end when it has this part of the largest size. The rest is for the pages that are on their way.
 const FULL_AT: f64 = 0.875;
 
-fn file_of(lane: u8) -> String {
-    format!("{NEW}fill-{lane}")
+fn file_of(slot: u8) -> String {
+    format!("{NEW}fill-{slot}")
 }
 
 /// Wraps an error, so that a peer's bad records are not mistaken for damage to this store's files.
@@ -72,22 +72,22 @@ fn bad_page(error: impl core::fmt::Display) -> io::Error {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Executes one step of a fill. After an error the lane has no piece.
+    /// Executes one step of a fill. After an error the slot has no piece.
     pub(super) fn import(&self, import: Import) -> io::Result<()> {
-        let lane = import.lane;
+        let slot = import.slot;
         let outcome = self.import_step(import);
         // Unless the piece stays open, its temporary file is renamed, copied or useless by now.
-        if !lock(&self.pieces).contains_key(&lane)
-            && let Err(error) = remove_file(&self.disk, &file_of(lane))
+        if !lock(&self.pieces).contains_key(&slot)
+            && let Err(error) = remove_file(&self.disk, &file_of(slot))
         {
             tracing::debug!(%error, "cannot delete a partially written data file; it stays until the next start");
         }
         outcome
     }
 
-    fn import_step(&self, Import { lane, is_first, pages, placed_at, mut accept, outcome }: Import) -> io::Result<()> {
+    fn import_step(&self, Import { slot, is_first, pages, placed_at, mut accept, outcome }: Import) -> io::Result<()> {
         // Only `keep_open` puts the writer back, so each early return discards the piece.
-        let open = lock(&self.pieces).remove(&lane).filter(|_| !is_first);
+        let open = lock(&self.pieces).remove(&slot).filter(|_| !is_first);
         if is_first && pages.is_empty() {
             return Ok(());
         }
@@ -97,34 +97,34 @@ impl<D: RunDisk> StoreState<D> {
         }
         let mut writer = match open {
             Some(writer) => writer,
-            None if is_first => self.begin_piece(lane)?,
+            None if is_first => self.begin_piece(slot)?,
             None => return Err(io::Error::other("cannot continue a data file whose last write has failed")),
         };
         for (index, page) in pages.iter().enumerate() {
             append_page(&mut writer, index, page, &mut accept)?;
         }
         match placed_at {
-            Some(tokens) => outcome.set(self.place_piece(&file_of(lane), writer, tokens)?),
-            None => outcome.set(self.keep_open(lane, writer)),
+            Some(tokens) => outcome.set(self.place_piece(&file_of(slot), writer, tokens)?),
+            None => outcome.set(self.keep_open(slot, writer)),
         }
         Ok(())
     }
 
-    fn begin_piece(&self, lane: u8) -> io::Result<RunWriter<D>> {
+    fn begin_piece(&self, slot: u8) -> io::Result<RunWriter<D>> {
         if self.run_set().last_position() == 0 {
             // Every token needs a run at position 1, or the gap would look like a lost file. If that run is empty, later
             // checkpoints stay above the pieces.
             self.write_run(NEW_RANGE, |writer| self.add(NEW_RANGE, writer, Lsn(0)))?;
         }
         let compressor = Compressor::new(&self.library, self.limits.dictionaries);
-        let mut writer = RunWriter::create(&self.disk, &file_of(lane), &self.limits)?.with_compressor(compressor);
+        let mut writer = RunWriter::create(&self.disk, &file_of(slot), &self.limits)?.with_compressor(compressor);
         writer.set_oldest();
         writer.set_write_bytes(PIECE_BYTES_BEHIND);
         Ok(writer)
     }
 
     /// Keeps `writer` for the next step, and tells the caller whether to end its piece.
-    fn keep_open(&self, lane: u8, writer: RunWriter<D>) -> ImportOutcome {
+    fn keep_open(&self, slot: u8, writer: RunWriter<D>) -> ImportOutcome {
         let mut pieces = lock(&self.pieces);
         let others = || pieces.values().map(RunWriter::summary_bytes);
         let own = writer.summary_bytes();
@@ -132,7 +132,7 @@ impl<D: RunDisk> StoreState<D> {
         let lacks_memory =
             FILL_SUMMARY_BYTES_MAX <= own + others().sum::<usize>() && others().all(|other| other <= own);
         let is_full = lacks_memory || FULL_AT <= writer.fullness(0, self.limits.piece_bytes);
-        pieces.insert(lane, writer);
+        pieces.insert(slot, writer);
         ImportOutcome { is_full, ..ImportOutcome::default() }
     }
 

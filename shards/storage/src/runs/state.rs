@@ -74,7 +74,7 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) inventory: Mutex<InventoryFile<D>>,
     journal: Mutex<JournalRecorder>,
     pub(super) library: Library,
-    /// The unfinished piece of each lane of the fills.
+    /// The unfinished piece of each fill slot.
     pub(super) pieces: Mutex<BTreeMap<u8, RunWriter<D>>>,
 }
 

@@ -48,7 +48,7 @@ pub fn records_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>) -> Sto
 /// A fill that accepts all of `records`, and places them as one piece for `tokens`.
 pub fn import_at(records: StoredRecords, tokens: TokenRange) -> Import {
     Import {
-        lane: 0,
+        slot: 0,
         is_first: true,
         pages: vec![ImportedPage { records, is_examined: false }],
         placed_at: Some(tokens),

@@ -20,7 +20,7 @@ use rondo_redis::{KeyCommand, Lifetimes};
 
 use super::edit::TransactionEdit;
 use super::replies::ReplyAddress;
-use crate::clients::limits::{LANE_BYTES_MAX, LANE_OPERATIONS_MAX};
+use crate::clients::limits::{COPIER_BYTES_MAX, LANE_OPERATIONS_MAX};
 
 /// The operation of a command on one of its keys.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ impl Lanes {
     }
 
     pub(super) fn has_space(&self) -> bool {
-        self.operations < LANE_OPERATIONS_MAX && self.unsent_bytes < LANE_BYTES_MAX
+        self.operations < LANE_OPERATIONS_MAX && self.unsent_bytes < COPIER_BYTES_MAX
     }
 
     #[inline]

@@ -1,4 +1,4 @@
-//! A lane copies one range of tokens, in one pass after another.
+//! A copier copies one range of tokens, in one pass after another.
 //!
 //! ```text
 //! idle ──the interval since the last start is over──► in a pass ──complete──► idle
@@ -17,7 +17,7 @@ use crate::standby::{CopyOutcome, StandbyReply};
 use crate::topology::site::SiteRole;
 
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct RangeCopier {
     range: TokenRange,
     pass: Option<Pass>,
     begun: Option<Instant>,
@@ -27,9 +27,9 @@ pub(super) struct Lane {
     problem: Option<LinkProblem>,
 }
 
-impl Lane {
-    pub(super) fn new(range: TokenRange) -> Lane {
-        Lane { range, pass: None, begun: None, memory: PassMemory::default(), problem: None }
+impl RangeCopier {
+    pub(super) fn new(range: TokenRange) -> RangeCopier {
+        RangeCopier { range, pass: None, begun: None, memory: PassMemory::default(), problem: None }
     }
 
     pub(super) fn step(&mut self, cx: &mut PassContext<'_>) {
