@@ -80,7 +80,7 @@ pub const COVERS_PER_CHECK: usize = 100;
 /// The number of restarts across which a shard's log positions stay valid for incremental repair. Other replicas
 /// remember such a position as the cursor from which to continue. A replica with an older cursor must do a full
 /// comparison.
-pub const FORMER_RUNS_MAX: usize = 16;
+pub const FORMER_LIVES_MAX: usize = 16;
 /// Maximum number of repair cursors that a shard saves across a restart. A cursor records how far one group of keys is
 /// synchronized with one other replica. If it is not saved, those keys need a full comparison. Each cursor takes 50
 /// bytes, and all must fit into 1 MiB.

@@ -5,9 +5,9 @@
 //! these invariants hold:
 //!
 //! 1. **A record number has one meaning.** After a crash or a restore from a copy, a shard reuses record numbers that
-//!    an earlier run of the process has used. So each run has a unique name, and the next run remembers up to which
-//!    record the two logs certainly agree. A cursor from an earlier run is valid up to that record, and a cursor from
-//!    an unknown run is invalid.
+//!    an earlier life of the process has used. So each life has a unique name, and the next one remembers up to which
+//!    record the two logs certainly agree. A cursor from an earlier life is valid up to that record, and a cursor from
+//!    an unknown life is invalid.
 //! 2. **Each object that arrives gets a new record number.** There are two exceptions. Fills assign no number, and a
 //!    change of a keyspace's replication factor moves old records into another replica group. So each cursor includes
 //!    the group's *lineage*, a number whose change invalidates the cursor. It changes before either exception can
@@ -25,7 +25,7 @@ use super::messages::{CursorBase, RepairCursor};
 use super::view_change::ViewChange;
 use crate::boot::Boot;
 use crate::encoding::fields;
-use crate::limits::FORMER_RUNS_MAX;
+use crate::limits::FORMER_LIVES_MAX;
 use crate::membership::own_vnodes;
 use crate::node::ShardIndex;
 use crate::planted::{Planted, is_planted};
@@ -35,12 +35,12 @@ use crate::ticket::Lsn;
 /// An earlier process lifetime of this shard, from one start to the next. Stores how much of the log written in that
 /// lifetime is known to have survived the restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct FormerRun {
+pub(super) struct FormerLife {
     pub(super) name: u64,
     pub(super) upto: Lsn,
 }
 
-fields!(FormerRun: name, upto);
+fields!(FormerLife: name, upto);
 
 /// The saved part of the history of one replica group.
 #[derive(Clone, Copy, Debug)]
@@ -65,9 +65,9 @@ struct VNodeHistory {
 /// incremental repair. It holds an ID for each recent process start, and a generation ID (lineage) for each vnode.
 #[derive(Debug)]
 pub(crate) struct History {
-    run: u64,
-    /// The earlier process runs of the shard, oldest first.
-    former: Vec<FormerRun>,
+    life: u64,
+    /// The earlier lives of the shard, oldest first.
+    former: Vec<FormerLife>,
     bits: VNodeBits,
     shards: NonZeroU16,
     /// The history of each vnode of the shard, in vnode order.
@@ -87,7 +87,7 @@ impl History {
         let vnodes = own_vnodes(&boot.view, boot.shard, boot.shards).count();
         let vnodes = vec![VNodeHistory { lineage: boot.salt, written: boot.recovered }; vnodes];
         let (bits, lineages, bases) = (boot.view.ring.bits(), BTreeMap::new(), BTreeMap::new());
-        History { run: boot.salt, former: Vec::new(), bits, shards: boot.shards, vnodes, drawn: 0, lineages, bases }
+        History { life: boot.salt, former: Vec::new(), bits, shards: boot.shards, vnodes, drawn: 0, lineages, bases }
     }
 
     /// Adapts lineages and bases to a new view. `appended` is the end of the log.
@@ -177,10 +177,10 @@ impl History {
         self.bases.retain(|group, _| group.vnode != vnode);
     }
 
-    /// Restores the history saved before the restart, so that repair cursors issued earlier stay valid. `runs` are the
-    /// earlier runs of the process, and `lineages` holds the generation ID of each vnode.
-    pub(super) fn resume(&mut self, runs: Vec<FormerRun>, lineages: Vec<(VNode, u64)>, groups: Vec<GroupHistory>) {
-        self.former = runs;
+    /// Restores the history saved before the restart, so that repair cursors issued earlier stay valid. `lives` are the
+    /// earlier lives of the process, and `lineages` holds the generation ID of each vnode.
+    pub(super) fn resume(&mut self, lives: Vec<FormerLife>, lineages: Vec<(VNode, u64)>, groups: Vec<GroupHistory>) {
+        self.former = lives;
         for (vnode, lineage) in lineages {
             self.of(vnode).into_iter().for_each(|history| history.lineage = lineage);
         }
@@ -202,9 +202,9 @@ impl History {
 
     /// Returns the recent process lifetimes to persist, so that repair cursors stay valid across a restart. The current
     /// lifetime comes last, and ends at log position `durable`.
-    pub(super) fn runs(&self, durable: Lsn) -> Vec<FormerRun> {
-        let former = &self.former[self.former.len().saturating_sub(FORMER_RUNS_MAX - 1)..];
-        [former, &[FormerRun { name: self.run, upto: durable }]].concat()
+    pub(super) fn lives(&self, durable: Lsn) -> Vec<FormerLife> {
+        let former = &self.former[self.former.len().saturating_sub(FORMER_LIVES_MAX - 1)..];
+        [former, &[FormerLife { name: self.life, upto: durable }]].concat()
     }
 
     #[inline]
@@ -227,12 +227,12 @@ impl History {
 
     fn draw(&mut self) -> Option<u64> {
         self.drawn += 1;
-        let lineage = xxhash_rust::xxh3::xxh3_64_with_seed(&self.drawn.to_le_bytes(), self.run);
+        let lineage = xxhash_rust::xxh3::xxh3_64_with_seed(&self.drawn.to_le_bytes(), self.life);
         (!is_planted(Planted::CursorOutlivesFill)).then_some(lineage)
     }
 
     pub(super) fn vnode_lineage(&self, vnode: VNode) -> u64 {
-        self.vnodes.get(self.place(vnode)).map_or(self.run, |history| history.lineage)
+        self.vnodes.get(self.place(vnode)).map_or(self.life, |history| history.lineage)
     }
 
     #[inline]
@@ -243,14 +243,14 @@ impl History {
     /// Creates a repair cursor, from which another replica can resume incremental repair. It states that the replica
     /// has all objects of `group` up to position `upto` in this shard's log.
     pub(super) fn cursor(&self, group: ReplicaGroup, upto: Lsn) -> RepairCursor {
-        RepairCursor { run: self.run, lineage: self.lineage(group), upto }
+        RepairCursor { life: self.life, lineage: self.lineage(group), upto }
     }
 
     /// Validates another replica's repair cursor. Returns the position in this shard's log from which to resume sending
     /// objects of `group`, or `None` if the cursor is invalid.
     pub(super) fn since(&self, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
-        let former = || self.former.iter().find(|former| former.name == cursor.run);
-        let is_current = cursor.run == self.run || is_planted(Planted::CursorOutlivesRollback);
+        let former = || self.former.iter().find(|former| former.name == cursor.life);
+        let is_current = cursor.life == self.life || is_planted(Planted::CursorOutlivesRollback);
         let shared = if is_current { cursor.upto } else { cursor.upto.min(former()?.upto) };
         (cursor.lineage == self.lineage(group)).then_some(shared)
     }

@@ -34,16 +34,16 @@ fields!(SourceState: incarnation, is_whole, hints; cursor);
 /// A position in a source replica's log, for incremental repair of one virtual node. Opaque to all other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairCursor {
-    /// Identifies the run of the source replica's process that issued this cursor. A run lasts from one start to the
+    /// Identifies the life of the source replica's process that issued this cursor. A life lasts from one start to the
     /// next.
-    pub run: u64,
+    pub life: u64,
     /// The virtual node's generation ID when this cursor was issued. The ID changes whenever objects may be added
     /// without going through the log. The cursor is then invalid.
     pub lineage: u64,
     pub upto: Lsn,
 }
 
-fields!(RepairCursor: run, lineage, upto);
+fields!(RepairCursor: life, lineage, upto);
 
 impl RepairCursor {
     /// The cursor for another record of the same log.
@@ -54,7 +54,7 @@ impl RepairCursor {
 
     /// True if the record numbers of both cursors have the same meaning.
     pub fn is_of_history(self, other: RepairCursor) -> bool {
-        (self.run, self.lineage) == (other.run, other.lineage)
+        (self.life, self.lineage) == (other.life, other.lineage)
     }
 
     /// True if a holder of this cursor has all that a holder of `other` has.

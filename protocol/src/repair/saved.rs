@@ -9,7 +9,7 @@
 use bytes::Bytes;
 
 use super::hints::state::SavedHints;
-use super::history::{FormerRun, GroupHistory};
+use super::history::{FormerLife, GroupHistory};
 use super::messages::{CursorBase, RepairCursor};
 use super::scheduler::PullPosition;
 use super::state::RepairState;
@@ -28,8 +28,8 @@ const VERSION: u8 = 1;
 struct SavedCursors {
     version: u8,
     epoch: u64,
-    /// The shard's recent process runs (one per start), ending with the run that saved this state.
-    runs: Vec<FormerRun>,
+    /// The shard's recent lives (one per start), ending with the one that saved this state.
+    lives: Vec<FormerLife>,
     lineages: Vec<(VNode, u64)>,
     pairs: Vec<SavedPair>,
     timeline: SavedTimeline,
@@ -64,7 +64,7 @@ struct SavedPair {
     own: Lsn,
 }
 
-fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline, later);
+fields!(SavedCursors: version, epoch, lives, lineages, pairs, timeline, later);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
@@ -94,7 +94,7 @@ impl RepairState {
         let saved = SavedCursors {
             version: VERSION,
             epoch: view.epoch,
-            runs: self.history.runs(durable),
+            lives: self.history.lives(durable),
             lineages: lineages.collect(),
             pairs: self.scheduler.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
             timeline,
@@ -109,11 +109,11 @@ impl RepairState {
     /// topology epoch has changed, or if the recovered log is shorter than it was when they were saved.
     pub(super) fn resume(&mut self, boot: &Boot) {
         let is_valid = |saved: &SavedCursors| {
-            let is_in_log = saved.runs.iter().all(|run| run.upto <= boot.recovered);
+            let is_in_log = saved.lives.iter().all(|life| life.upto <= boot.recovered);
             saved.version == VERSION && saved.epoch == boot.view.epoch && is_in_log
         };
         let Some(saved) = read_body(Bytes::clone(&boot.cursors), "cursors").ok().filter(is_valid) else { return };
-        self.history.resume(saved.runs, saved.lineages, saved.later.groups);
+        self.history.resume(saved.lives, saved.lineages, saved.later.groups);
         saved.later.hints.into_iter().for_each(|hints| self.hints.resume(hints));
         for SavedPair { group, source, cursor, own } in saved.pairs {
             self.scheduler.set_position(group, source, Some(PullPosition { cursor, own }));

@@ -34,7 +34,7 @@ impl Reach {
         let node = &mut self.nodes[place];
         if node.shards != shards {
             if !is_up {
-                return false; // The shard belonged to an earlier run of the node.
+                return false; // The shard belonged to an earlier life of the node.
             }
             // The node has restarted with a different number of shards, so the recorded states of its shards are
             // invalid.

@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn a_put_right_after_a_restart_gets_the_bound_that_it_waits_for() {
-        // The bound of the previous run is almost as far ahead as a clock may run.
+        // The bound of the previous life is almost as far ahead as a clock may run.
         for ahead_millis in 0..500 {
             let mut clock = ShardClock::new(ActorId::default(), Hlc::from_millis(1000 + ahead_millis));
             assert_eq!(clock.next_dot(at(1000)), Err(ClockError::BoundReached), "{ahead_millis} ms ahead");

@@ -22,7 +22,7 @@ pub struct PeerGreeting {
     pub from: PeerShard,
     /// The number of shards of the node.
     pub shards: NonZeroU16,
-    /// Identifies the current run of the sender's process, so that peers can detect a restart.
+    /// Identifies the current life of the sender's process, so that peers can detect a restart.
     pub life: u64,
     /// The address at which clients reach the sender; `None` if it is not configured.
     pub client_addr: Option<Arc<str>>,

@@ -68,7 +68,7 @@ fn want(group: ReplicaGroup, wanted: Vec<Wanted>) -> PeerMessage {
 }
 
 fn want_changes(tokens: TokenRange, known: usize) -> PeerMessage {
-    let cursor = RepairCursor { run: 0, lineage: 0, upto: Lsn(0) };
+    let cursor = RepairCursor { life: 0, lineage: 0, upto: Lsn(0) };
     PeerMessage::WantChanges {
         ticket: TICKET,
         group: GROUP,

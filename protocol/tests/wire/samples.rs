@@ -688,7 +688,7 @@ fn peer_messages_2() -> Vec<(&'static str, &'static str, PeerMessage)> {
 /// The messages that only version 4 has, or encodes in another way.
 fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
-    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let source_state = SourceState { cursor: Some(RepairCursor { upto: Lsn(1200), ..cursor }), ..SOURCE_STATE };
     let tokens = VNodeBits::DEFAULT.tokens(GROUP.vnode);
     let objects = || vec![KeyedObject { key: key("city"), object: object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]) }];
@@ -727,7 +727,7 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
 /// The messages that only version 5 has, or encodes in another way.
 fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
-    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let fetch = |cover| PeerMessage::Fetch { ticket, key: key("city"), digest_only: true, cover };
     let fetched = |answer| PeerMessage::Fetched { ticket, answer };
     let one = object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]);
@@ -748,7 +748,7 @@ fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
 fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
     use rondo_protocol::repair::messages::{FillPage, PageAsk, PageDictionary, StartOffer, StoredRecords};
     let ticket = Ticket { index: 3, generation: 9 };
-    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let source_state = SourceState { cursor: Some(cursor), ..SOURCE_STATE };
     let (tokens, cursors) = (VNodeBits::DEFAULT.tokens(GROUP.vnode), vec![(NodeId(10), cursor.at(Lsn(7)))]);
     vec![
@@ -793,7 +793,7 @@ fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
 fn peer_messages_7() -> Vec<(&'static str, &'static str, PeerMessage)> {
     use rondo_protocol::repair::messages::PageAsk;
     let (ticket, group) = (Ticket { index: 3, generation: 9 }, GROUP);
-    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let (tokens, bytes_max) = (VNodeBits::DEFAULT.tokens(GROUP.vnode), Some(65_536));
     vec![
         ("alive_7", "ALIVE in version 7: the receiver's clock has reached 90 s", {

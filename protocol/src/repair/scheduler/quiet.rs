@@ -47,7 +47,7 @@ impl RepairScheduler {
     fn is_quiet(&self, pair: &Pair, due: Instant) -> bool {
         let end = pair.source_shard.and_then(|source| self.log_ends.get(&source));
         let (Some(end), Some(position)) = (end, pair.position) else { return false };
-        let is_at_end = (position.cursor.run, position.cursor.upto) == (end.cursor.run, end.cursor.upto);
+        let is_at_end = (position.cursor.life, position.cursor.upto) == (end.cursor.life, end.cursor.upto);
         is_at_end && due < end.as_of + LOG_END_FRESH_FOR && pair.is_pulled && pair.queued.is_none()
     }
 }

@@ -212,7 +212,7 @@ fn a_pull_that_fails_between_its_two_passes_keeps_its_source() {
     rounds.pairs.iter_mut().for_each(|pair| pair.fresh_until = NOW);
     rounds.missed_of_any(group, NOW);
     let first = rounds.next(NOW).expect("two are due");
-    let reached = PullPosition { cursor: RepairCursor { run: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
+    let reached = PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
     rounds.progress_mut(first).position = Some(reached);
     rounds.ended(first, false, NOW);
     rounds.keep_source(first);
@@ -227,7 +227,7 @@ fn an_interrupted_pass_keeps_its_source_until_that_fails_without_progress() {
     rounds.pairs.iter_mut().for_each(|pair| pair.fresh_until = NOW);
     rounds.missed_of_any(group, NOW);
     let first = rounds.next(NOW).expect("two are due");
-    let reached = PullPosition { cursor: RepairCursor { run: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
+    let reached = PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
     rounds.progress_mut(first).pass = Some(Pass { next: crate::ring::Token(1), reached });
     rounds.ended(first, false, NOW);
     rounds.keep_source(first);
@@ -314,7 +314,7 @@ fn the_groups_of_an_unreachable_coordinator_are_checked_until_it_returns() {
     use crate::repair::messages::RepairCursor;
     use crate::ticket::Lsn;
     let (mut rounds, away) = (settled(), PeerShard { node: node("n3"), shard: ShardIndex(0) });
-    let position = PullPosition { cursor: RepairCursor { run: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(1) };
+    let position = PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(1) };
     rounds.pairs.clone().iter().for_each(|pair| rounds.set_position(pair.group, pair.source, Some(position)));
     let mut now = NOW;
     // Returns the sources of the pulls in one interval, and the pairs that are behind afterwards.
@@ -344,13 +344,14 @@ fn the_groups_of_an_unreachable_coordinator_are_checked_until_it_returns() {
 fn a_base_with_older_keyspaces_needs_a_cursor_of_their_lineage() {
     let mut rounds = RepairScheduler::new(&view(), view().ring.bits().vnodes());
     let task = rounds.next(NOW).expect("all pairs are due");
-    let current = RepairCursor { run: 1, lineage: 2, upto: Lsn(900) };
+    let current = RepairCursor { life: 1, lineage: 2, upto: Lsn(900) };
     let base = CursorBase { upto: Lsn(500), imported: None, older: Some(7) };
     assert_eq!(rounds.start_from(task, CursorBase { older: None, ..base }, current), Some(Lsn(500)));
     let place = rounds.place(task.group, task.source).expect("it is a pair");
     let usable = [(Some((1, 7, 300)), Some(300)), (Some((1, 7, 800)), Some(500))];
     for (older, start) in usable.into_iter().chain([None, Some((1, 2, 300)), Some((0, 7, 300))].map(|of| (of, None))) {
-        rounds.pairs[place].older = older.map(|(run, lineage, upto)| RepairCursor { run, lineage, upto: Lsn(upto) });
+        rounds.pairs[place].older =
+            older.map(|(run, lineage, upto)| RepairCursor { life: run, lineage, upto: Lsn(upto) });
         assert_eq!(rounds.start_from(task, base, current), start.map(Lsn), "{older:?}");
     }
 }

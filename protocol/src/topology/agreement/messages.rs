@@ -12,7 +12,7 @@ use crate::topology::{Member, Topology};
 pub struct TopologyBallot {
     pub round: u32,
     pub node: NodeId,
-    /// Identifies the current run of the proposer's process. It keeps ballots unique, because a node forgets which
+    /// Identifies the current life of the proposer's process. It keeps ballots unique, because a node forgets which
     /// ballots it has used when it restarts.
     pub life: u64,
 }

@@ -24,7 +24,7 @@ impl Downtimes {
     /// Adds the downtime from the clock's persisted `bound` to this start. A directory that replaces a lost one has
     /// none: the other replicas fill it with the current keys.
     pub(super) fn on_start(&mut self, bound: Hlc, is_wounded: bool) {
-        // A downtime that was saved without its end would cover the watermarks of the run that followed it.
+        // A downtime that was saved without its end would cover the watermarks of the life that followed it.
         self.0.retain(|(_, end)| *end != OPEN);
         if bound != Hlc(0) || !is_wounded {
             self.0.push((bound, OPEN));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_downtime_that_was_saved_without_its_end_does_not_cover_the_next_run() {
+    fn a_downtime_that_was_saved_without_its_end_does_not_cover_the_next_life() {
         let mut downtimes = Downtimes(vec![(Hlc(10), OPEN)]);
         downtimes.on_start(Hlc(30), false);
         downtimes.on_first_time(Hlc(40));

@@ -21,7 +21,7 @@ pub struct Introduction {
     /// The version of the node's program.
     pub program: &'static str,
     pub shards: NonZeroU16,
-    /// Identifies this run of the process: the wall-clock time of its start.
+    /// Identifies this life of the process: the wall-clock time of its start.
     pub life: u64,
     pub client_addr: Option<Arc<str>>,
     /// The address at which peers reach this node, and further addresses at which to look for other members. The

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a checkpoint | the shard's clock when the memtable is frozen; the clock has passed every logged object |
 //! | a fill | the latest time that the fill accepts, before it begins |
-//! | an earlier run of the process | the clock bound in the log, which is above both; also to the latest time that a replica accepts at the start, because a loss may have taken that bound |
+//! | an earlier life of the process | the clock bound in the log, which is above both; also to the latest time that a replica accepts at the start, because a loss may have taken that bound |
 
 use rondo_protocol::ShardCore;
 use rondo_protocol::causality::Hlc;
