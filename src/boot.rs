@@ -113,7 +113,7 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
         }
         if stop.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
-    let node = match Node::start_watched(node, &on_step, lifecycle.orders()) {
+    let node = match Node::start_watched(node, &on_step, lifecycle.commands()) {
         Ok(node) => node,
         Err(StartError::Interrupted) => {
             tracing::info!("the node was stopped during startup");

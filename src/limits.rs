@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 pub(crate) use rondo_common::limits::{
-    BATCH_OPERATIONS_AT_ONCE, CALL_WITHIN, CLIENT_PORT, DIAGNOSED_SECONDS, FORECAST_SAMPLES_MIN, HTTP_WITHIN,
-    JOB_LOOK_INTERVAL, JOB_SILENCE_MAX, LINK_CONNECT_WITHIN, ORDER_BYTES_MAX, REST_PORT, RESTART_ORDER_WITHIN,
-    SCRUB_SHARE_PERCENT, SITE_CHANGE_WITHIN, TREND_INTERVAL,
+    ADMIN_COMMAND_BYTES_MAX, BATCH_OPERATIONS_AT_ONCE, CALL_WITHIN, CLIENT_PORT, DIAGNOSED_SECONDS,
+    FORECAST_SAMPLES_MIN, HTTP_WITHIN, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX, LINK_CONNECT_WITHIN, REST_PORT,
+    RESTART_COMMAND_WITHIN, SCRUB_SHARE_PERCENT, SITE_CHANGE_WITHIN, TREND_INTERVAL,
 };
 use rondo_protocol::cluster::pending_connections::PendingLimits;
 use rondo_shards::HTTP_BYTES_MAX;
@@ -34,7 +34,7 @@ pub(crate) const HTTP_ANSWER_TAKEN_WITHIN: Duration = Duration::from_secs(30);
 /// How long a starting node caches the list of users after reading it from its data directory.
 pub(crate) const STORED_ACCESS_AGE_MAX: Duration = Duration::from_secs(1);
 /// Maximum characters of an admin command in the audit log.
-pub(crate) const AUDIT_ORDER_CHARACTERS_MAX: usize = 1024;
+pub(crate) const AUDIT_COMMAND_CHARACTERS_MAX: usize = 1024;
 
 /// Timeout for receiving the headers of an admin request. It starts when the connection opens, or after the previous
 /// response. The body, which usually arrives with the headers, gets a second timeout of the same length.
@@ -254,7 +254,7 @@ pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a report waits for the other members. Two rounds fit into the time that a command waits for a GET.
 pub(crate) const INSIGHT_WITHIN: Duration = Duration::from_secs(2);
 const _: () = assert!(2 * INSIGHT_WITHIN.as_millis() < HTTP_WITHIN.as_millis());
-/// How long a reload, or the closing of a connection, waits for them. It is less than `ORDER_WITHIN`.
+/// How long a reload, or the closing of a connection, waits for them. It is less than `ADMIN_COMMAND_WITHIN`.
 pub(crate) const INSIGHT_COMMAND_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum entries of the lists in a report. Each answer of a member must fit into one call.
 pub(crate) const SLOW_LISTED_MAX: usize = 100;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use flume::{Receiver, RecvTimeoutError, Sender};
 use rondo_common::logging;
 use rondo_protocol::topology::Topology;
-use rondo_shards::{FoundingOrder, Node, StartStep};
+use rondo_shards::{FoundingCommand, Node, StartStep};
 use tokio::sync::Notify;
 
 use crate::limits::{
@@ -28,7 +28,7 @@ pub(crate) struct Lifecycle {
     /// Notifies waiters when a new stage begins.
     begun: Notify,
     /// The channel that delivers the operator's command to create a new cluster, while the node is waiting to join one.
-    orders: (Sender<FoundingOrder>, Receiver<FoundingOrder>),
+    commands: (Sender<FoundingCommand>, Receiver<FoundingCommand>),
 }
 
 /// The lifecycle stages of a node. Other threads can access the node only in the `Serving` stage.
@@ -44,19 +44,19 @@ pub(crate) enum LifecycleStage {
 impl Lifecycle {
     pub(crate) fn starting() -> Lifecycle {
         let stage = RwLock::new(LifecycleStage::Starting(StartStep::Recovering));
-        Lifecycle { stage, begun: Notify::new(), orders: flume::bounded(1) }
+        Lifecycle { stage, begun: Notify::new(), commands: flume::bounded(1) }
     }
 
     /// Returns the receiver on which a starting node gets the operator's command to create a new cluster.
-    pub(crate) fn orders(&self) -> &Receiver<FoundingOrder> {
-        &self.orders.1
+    pub(crate) fn commands(&self) -> &Receiver<FoundingCommand> {
+        &self.commands.1
     }
 
     /// Tells this node to create a new cluster instead of waiting to join one. Returns the new topology or the error,
     /// or `None` if the node does not answer.
     pub(crate) fn found(&self) -> Option<Result<Topology, String>> {
-        let (order, outcome) = flume::bounded(1);
-        self.orders.0.try_send(order).ok()?;
+        let (command, outcome) = flume::bounded(1);
+        self.commands.0.try_send(command).ok()?;
         outcome.recv_timeout(FOUND_WITHIN).ok()
     }
 

@@ -29,7 +29,7 @@ mod shard;
 pub mod status;
 
 pub use config::{CacheSizing, NodeConfig, RedisPort, Tuning};
-pub use join::FoundingOrder;
+pub use join::FoundingCommand;
 pub use net::{TlsSession, notice_vanished_peers};
 pub use node::activity::ShardPast;
 pub use node::call_queue::IncomingCall;

@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use rondo_common::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport, ScheduleSettings};
+use rondo_common::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleParams, ScheduleReport, ScheduleSettings};
 use rondo_common::backups::{Location, last_backup};
 use rondo_common::clock::unix_millis;
 use rondo_protocol::topology::{BackupSchedule, TopologyChange};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::cluster::decide;
 use super::context::Admin;
-use super::order::Order;
+use super::params::Params;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::backups::BackupRecord;
 use crate::backups::schedule::as_of;
@@ -29,10 +29,10 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
 }
 
 /// Handles `POST /admin/backup/schedule`: sets or removes the backup schedule.
-pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ScheduleOrder>) -> Response {
+pub(super) async fn change(State(admin): State<Admin>, Params(params): Params<ScheduleParams>) -> Response {
     admin.lifecycle.recovered().await;
     let (lifecycle, record) = (admin.lifecycle.clone(), admin.jobs.backup_record().get());
-    let change = match tokio::task::spawn_blocking(move || checked(&lifecycle, order)).await {
+    let change = match tokio::task::spawn_blocking(move || checked(&lifecycle, params)).await {
         Ok(Ok(change)) => change,
         Ok(Err(refused)) => return refused.into_response(),
         Err(error) => return refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response(),
@@ -43,8 +43,8 @@ pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<Sched
 
 /// Validates a request to change the backup schedule. The intervals and the retention must be consistent, and the
 /// members must be able to write to the backup target.
-fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<TopologyChange, Refusal> {
-    let ScheduleOrder::Set { to, every_seconds, keep_seconds, at_seconds, full_every_seconds } = order else {
+fn checked(lifecycle: &Lifecycle, params: ScheduleParams) -> Result<TopologyChange, Refusal> {
+    let ScheduleParams::Set { to, every_seconds, keep_seconds, at_seconds, full_every_seconds } = params else {
         return Ok(TopologyChange::SetBackups(None));
     };
     let bad = |why: &str| Err(refusal(StatusCode::BAD_REQUEST, why));

@@ -19,11 +19,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use rondo_common::admin_api::cluster::{
-    ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance,
-    MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,
+    ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterParams, ClusterReport, CommittedChange, FaultTolerance,
+    MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackParams, RebalanceParams, ReplaceParams, SET_RACK,
 };
 use rondo_common::admin_api::keyspaces::{
-    ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
+    ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceParams,
 };
 use rondo_common::admin_api::move_report::MoveReport;
 use rondo_common::admin_api::space::SPACE;
@@ -36,7 +36,7 @@ use serde_json::json;
 
 use super::compression::CompressionChange;
 use super::context::Admin;
-use super::order::Order;
+use super::params::Params;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use super::replicas::Answering;
 use super::status::sweeps;
@@ -92,43 +92,43 @@ pub(super) fn check_space(
 }
 
 /// Handles `POST /admin/cluster`: plans or executes a cluster-wide command.
-pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ClusterOrder>) -> Response {
-    admin.ask_insight(move |insight, node| obey_with_retries(insight, node, &order)).await
+pub(super) async fn change(State(admin): State<Admin>, Params(params): Params<ClusterParams>) -> Response {
+    admin.ask_insight(move |insight, node| execute_with_retries(insight, node, &params)).await
 }
 
 /// A plan is valid only in its epoch, and each step of a move in progress begins another one. So a plan that is refused
 /// after a change of the epoch is made again.
-fn obey_with_retries(insight: &Insight, node: &Node, order: &ClusterOrder) -> Result<Response, Refusal> {
-    let is_plan = matches!(order, ClusterOrder::Rebalance(_) | ClusterOrder::SetRack(_) | ClusterOrder::Replace(_));
+fn execute_with_retries(insight: &Insight, node: &Node, params: &ClusterParams) -> Result<Response, Refusal> {
+    let is_plan = matches!(params, ClusterParams::Rebalance(_) | ClusterParams::SetRack(_) | ClusterParams::Replace(_));
     let began = Instant::now();
     loop {
         let topology = node.topology().ok_or_else(silent)?;
         let epoch = topology.epoch;
         let is_outdated = || node.topology().is_some_and(|current| epoch < current.epoch);
-        match obey(insight, node, topology, order.clone()) {
+        match execute(insight, node, topology, params.clone()) {
             Err((StatusCode::CONFLICT, _)) if is_plan && began.elapsed() < PLAN_AGAIN_WITHIN && is_outdated() => {}
             answer => return answer,
         }
     }
 }
 
-fn obey(insight: &Insight, node: &Node, topology: Topology, order: ClusterOrder) -> Result<Response, Refusal> {
+fn execute(insight: &Insight, node: &Node, topology: Topology, params: ClusterParams) -> Result<Response, Refusal> {
     let users_of = |keyspace: &str| topology.access.users_of(keyspace).into_iter().map(str::to_owned).collect();
     let space = || ClusterSpace::ask(insight, node, &topology);
-    Ok(match order {
-        ClusterOrder::Rebalance(RebalanceOrder { weights, even_if_full, commit }) => {
+    Ok(match params {
+        ClusterParams::Rebalance(RebalanceParams { weights, even_if_full, commit }) => {
             let mut goal = topology.goal();
             for (name, weight) in weights {
                 goal.weights[place_of(&topology, &name)?] = weight;
             }
             REBALANCE.respond(&rebalance(&space(), node, goal, commit, even_if_full)?)
         }
-        ClusterOrder::SetRack(RackOrder { name, rack, even_if_full, commit }) => {
+        ClusterParams::SetRack(RackParams { name, rack, even_if_full, commit }) => {
             let mut goal = topology.goal();
             goal.racks[place_of(&topology, &name)?] = rack;
             SET_RACK.respond(&rebalance(&space(), node, goal, commit, even_if_full)?)
         }
-        ClusterOrder::Replace(ReplaceOrder { old, new, even_if_alive, even_if_full, commit }) => {
+        ClusterParams::Replace(ReplaceParams { old, new, even_if_alive, even_if_full, commit }) => {
             if !even_if_alive && is_there(node, &old) {
                 let remedy = "use `rondo cluster leave` to move its keys to the other nodes, or pass --even-if-alive";
                 return Err(conflict(format!("{old} is still running: {remedy}")));
@@ -141,48 +141,49 @@ fn obey(insight: &Insight, node: &Node, topology: Topology, order: ClusterOrder)
             }
             REPLACE.respond(&move_keys(&space(), node, goal, commit, even_if_full)?)
         }
-        ClusterOrder::Recover(order) => {
-            let (change, mut plan) = recovery::plan(&topology, &order, &node.status())?;
-            if order.commit {
+        ClusterParams::Recover(params) => {
+            let (change, mut plan) = recovery::plan(&topology, &params, &node.status())?;
+            if params.commit {
                 plan.epoch = Some(decide(node, change)?);
             }
             RECOVER.respond(&plan)
         }
-        ClusterOrder::Advise => {
+        ClusterParams::Advise => {
             ADVISE.respond(&advice::advise(&space(), &node.status(), trend::of_all(insight, node))?)
         }
-        ClusterOrder::Abort => {
+        ClusterParams::Abort => {
             let CommittedChange { epoch, can_lose } = commit_change(node, &topology, TopologyChange::Abort)?;
             // A step may have ended since `topology` was read.
             let left_behind = abort::left_behind(&topology, node.topology().as_ref().unwrap_or(&topology))?;
             ABORT.respond(&AbortedMove { epoch, can_lose, left_behind })
         }
-        ClusterOrder::Remove { name } if is_there(node, &name) => {
+        ClusterParams::Remove { name } if is_there(node, &name) => {
             return Err(conflict(format!(
                 "{name} is still running: use `rondo cluster leave`, which moves its keys to the other nodes and then \
                  removes it"
             )));
         }
-        ClusterOrder::Remove { name } => {
+        ClusterParams::Remove { name } => {
             REMOVE_MEMBER.respond(&commit_change(node, &topology, TopologyChange::Remove { name })?)
         }
-        ClusterOrder::CreateKeyspace(order) => {
-            let keyspace = keyspace_of(&order, None)?;
-            let (policy, users) = (Some(policy_word(keyspace.policy).to_owned()), users_of(&order.name));
-            let compression = CompressionChange::ordered(node, &topology, (&order.name, order.compression.as_deref()))?;
+        ClusterParams::CreateKeyspace(params) => {
+            let keyspace = keyspace_of(&params, None)?;
+            let (policy, users) = (Some(policy_word(keyspace.policy).to_owned()), users_of(&params.name));
+            let compression =
+                CompressionChange::ordered(node, &topology, (&params.name, params.compression.as_deref()))?;
             let CommittedChange { epoch, can_lose } =
                 commit_change(node, &topology, TopologyChange::CreateKeyspace(keyspace))?;
             let epoch = compression.map_or(Ok(epoch), |change| change.commit(node))?;
             CREATE_KEYSPACE.respond(&CreatedKeyspace { epoch, can_lose, policy, users })
         }
-        ClusterOrder::DropKeyspace { name } => {
+        ClusterParams::DropKeyspace { name } => {
             let users = users_of(&name);
             let CommittedChange { epoch, can_lose } =
                 commit_change(node, &topology, TopologyChange::DropKeyspace { name })?;
             DROP_KEYSPACE.respond(&DroppedKeyspace { epoch, can_lose, users })
         }
-        ClusterOrder::AlterKeyspace(order) => {
-            ALTER_KEYSPACE.respond(&alter_keyspace(insight, node, &topology, &order)?)
+        ClusterParams::AlterKeyspace(params) => {
+            ALTER_KEYSPACE.respond(&alter_keyspace(insight, node, &topology, &params)?)
         }
     })
 }
@@ -191,10 +192,10 @@ fn alter_keyspace(
     insight: &Insight,
     node: &Node,
     topology: &Topology,
-    order: &KeyspaceOrder,
+    params: &KeyspaceParams,
 ) -> Result<MovePlan, Refusal> {
-    let known = topology.keyspace(&order.name);
-    let wanted = keyspace_of(order, known.as_ref())?;
+    let known = topology.keyspace(&params.name);
+    let wanted = keyspace_of(params, known.as_ref())?;
     let is_same = known.as_ref() == Some(&wanted);
     let adds_copies = known.as_ref().is_some_and(|known| known.replicas < wanted.replicas);
     let change = TopologyChange::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
@@ -203,13 +204,13 @@ fn alter_keyspace(
     let goal = topology.amended(&change).map_err(conflict)?.goal();
     let space = ClusterSpace::ask(insight, node, topology);
     let mut plan = move_plan(&space, &goal, &node.status())?;
-    let compression = CompressionChange::ordered(node, topology, (&order.name, order.compression.as_deref()))?;
-    let expanded = (compression.is_some() && topology.is_compressed(&order.name)).then_some(order.name.as_str());
+    let compression = CompressionChange::ordered(node, topology, (&params.name, params.compression.as_deref()))?;
+    let expanded = (compression.is_some() && topology.is_compressed(&params.name)).then_some(params.name.as_str());
     if adds_copies {
         plan.space = space.for_move(&goal, expanded)?;
     }
     plan.space.extend(expanded.into_iter().flat_map(|keyspace| space.for_expansion(keyspace)));
-    if !order.even_if_full {
+    if !params.even_if_full {
         check_fits(&plan.space)?;
     }
     let can_lose = Some(tolerance_after(node, topology, &change)?);

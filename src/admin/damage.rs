@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use rondo_common::admin_api::damage::{
-    ACCEPT_LOSS, AcceptOrder, AcceptedLoss, AwaitedReplica, DAMAGE, DAMAGED_KEYS, DamageReport, DamagedKey,
+    ACCEPT_LOSS, AcceptParams, AcceptedLoss, AwaitedReplica, DAMAGE, DAMAGED_KEYS, DamageReport, DamagedKey,
     DamagedKeyList, UncertainRange, VNodeInRepair,
 };
 use rondo_protocol::node::NodeId;
@@ -18,7 +18,7 @@ use rondo_shards::{Node, NodeStatus, RepairView, ShardJob};
 use rondo_storage::damaged_keys;
 
 use super::context::Admin;
-use super::order::Order;
+use super::params::Params;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::limits::DAMAGED_KEYS_WITHIN;
 use crate::page::Query;
@@ -40,15 +40,15 @@ pub(super) async fn keys(State(admin): State<Admin>, uri: Uri) -> Result<Respons
 }
 
 /// Handles `POST /admin/damage/accept`: accepts the loss of data that only unreachable nodes could restore.
-pub(super) async fn accept(State(admin): State<Admin>, Order(order): Order<AcceptOrder>) -> Response {
-    admin.ask_shards(move |node| accept_at(node, order).map(|accepted| ACCEPT_LOSS.respond(&accepted))).await
+pub(super) async fn accept(State(admin): State<Admin>, Params(params): Params<AcceptParams>) -> Response {
+    admin.ask_shards(move |node| accept_at(node, params).map(|accepted| ACCEPT_LOSS.respond(&accepted))).await
 }
 
-fn accept_at(node: &Node, order: AcceptOrder) -> Result<AcceptedLoss, Refusal> {
+fn accept_at(node: &Node, params: AcceptParams) -> Result<AcceptedLoss, Refusal> {
     let status = node.status();
-    let look = |order| node.repair(order).map(|views| Waiting::of(&views, &status)).ok_or_else(silent);
+    let look = |params| node.repair(params).map(|views| Waiting::of(&views, &status)).ok_or_else(silent);
     let before = look(None)?;
-    let vnodes = match order.vnodes {
+    let vnodes = match params.vnodes {
         None => before.for_absent.clone(),
         Some(wanted) => wanted.into_iter().map(VNode).collect(),
     };

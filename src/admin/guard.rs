@@ -16,12 +16,12 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::context::Admin;
-use super::order::{CommandEffects, UnderstoodOrder};
+use super::params::{AuditedParams, CommandEffects};
 use super::refusals::refusal;
 use super::rights::{Needed, needed, option_of};
 use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, log_command, status_of};
 use crate::insight::commands;
-use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
+use crate::limits::{ADMIN_COMMAND_BYTES_MAX, ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX};
 use crate::page::Query;
 
 /// The state of the access-control middleware for one route.
@@ -96,9 +96,9 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
         head.extensions.insert(caller.clone());
     }
     // Read the body before taking a concurrency permit, so that the limit covers only processing and not slow uploads.
-    let Ok(Ok(body)) = timeout(ADMIN_REQUEST_WITHIN, to_bytes(body, ORDER_BYTES_MAX)).await else {
+    let Ok(Ok(body)) = timeout(ADMIN_REQUEST_WITHIN, to_bytes(body, ADMIN_COMMAND_BYTES_MAX)).await else {
         let text = format!(
-            "an admin request must have at most {ORDER_BYTES_MAX} bytes and arrive within {ADMIN_REQUEST_WITHIN:?}"
+            "an admin request must have at most {ADMIN_COMMAND_BYTES_MAX} bytes and arrive within {ADMIN_REQUEST_WITHIN:?}"
         );
         return refuse(caller.as_ref(), (&head.method, route), refusal(StatusCode::BAD_REQUEST, text).into_response());
     };
@@ -110,15 +110,15 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     let (Some(caller), Some(route), false) = (caller, route, head.method.is_safe()) else {
         return next.run(Request::from_parts(head, Body::from(body))).await;
     };
-    let (order, method) = (UnderstoodOrder::default(), head.method.clone());
-    head.extensions.insert(order.clone());
+    let (params, method) = (AuditedParams::default(), head.method.clone());
+    head.extensions.insert(params.clone());
     // The command has a task of its own, so that it gets on record even if its sender disconnects.
     let command = tokio::spawn(async move {
         let answer = next.run(Request::from_parts(head, Body::from(body))).await;
         let effects = answer.extensions().get::<CommandEffects>().map(|effects| effects.0.as_str());
-        let (order, status) = (effects.or(order.get()), answer.status());
-        log_command(&caller, (&method, route), order, status);
-        if let Some(command) = change_of(route, order, status.is_success() || effects.is_some(), status) {
+        let (params, status) = (effects.or(params.get()), answer.status());
+        log_command(&caller, (&method, route), params, status);
+        if let Some(command) = change_of(route, params, status.is_success() || effects.is_some(), status) {
             let record = move || {
                 let sender = (&*caller.name, caller.arrival.to_string());
                 admin.lifecycle.look(|stage| {
@@ -145,12 +145,12 @@ fn refuse(caller: Option<&Caller>, (method, route): (&Method, Option<&str>), ans
 }
 
 /// Describes a command for the record, if it has changed members, keyspaces, users or settings, or may have.
-fn change_of(route: &str, order: Option<&str>, has_happened: bool, status: StatusCode) -> Option<String> {
-    let order: Value = order.and_then(|order| serde_json::from_str(order).ok()).unwrap_or_default();
+fn change_of(route: &str, params: Option<&str>, has_happened: bool, status: StatusCode) -> Option<String> {
+    let params: Value = params.and_then(|params| serde_json::from_str(params).ok()).unwrap_or_default();
     let is_job = [BACKUP.path, SCRUB.path, REPAIR.path, CANCEL_JOB.path, FIND_BIG_KEYS.path].contains(&route);
-    let is_question = order["do"] == "advise" || order["commit"] == false;
+    let is_question = params["do"] == "advise" || params["commit"] == false;
     let may_have_happened = has_happened || status == StatusCode::GATEWAY_TIMEOUT;
-    (may_have_happened && !is_job && !is_question).then(|| commands::describe(route, &order))
+    (may_have_happened && !is_job && !is_question).then(|| commands::describe(route, &params))
 }
 
 fn not_let_in(error: LoginError) -> Response {

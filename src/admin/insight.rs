@@ -12,7 +12,7 @@ use rondo_protocol::access::GuardedAction;
 use rondo_shards::{Node, SECONDS_KEPT};
 
 use super::context::Admin;
-use super::order::{Order, UnderstoodOrder};
+use super::params::{AuditedParams, Params};
 use super::refusals::{Refusal, refusal};
 use crate::api::query_decode;
 use crate::http_server::Caller;
@@ -44,15 +44,15 @@ pub(super) async fn clients(State(admin): State<Admin>, uri: Uri) -> Result<Resp
     Ok(admin.ask_insight(move |it, node| CLIENTS.respond(&insight::clients::report(it, node, user))).await)
 }
 
-pub(super) async fn close(State(admin): State<Admin>, Order(order): Order<ConnectionId>) -> Response {
+pub(super) async fn close(State(admin): State<Admin>, Params(params): Params<ConnectionId>) -> Response {
     let close = move |it: &Insight, node: &Node| {
-        let id = &order.id;
+        let id = &params.id;
         let parts = id.rsplit_once('/').and_then(|(name, number)| Some((name, number.parse().ok()?)));
         let parts = parts.ok_or_else(|| {
             bad(format!("{id:?} is not the ID of a connection, such as n1/65536; `rondo clients` lists them"))
         })?;
         match insight::clients::close(it, node, parts) {
-            Ok(()) => Ok(CLOSE_CLIENT.respond(&order)),
+            Ok(()) => Ok(CLOSE_CLIENT.respond(&params)),
             Err(NotClosed::Unknown) => {
                 Err(refusal(StatusCode::NOT_FOUND, format!("there is no connection {id:?}; it may have ended")))
             }
@@ -90,7 +90,7 @@ pub(super) async fn commands(State(admin): State<Admin>) -> Response {
     admin.ask_insight(|it, node| COMMANDS.respond(&insight::commands::report(it, node))).await
 }
 
-pub(super) async fn reload(State(admin): State<Admin>, Extension(understood): Extension<UnderstoodOrder>) -> Response {
+pub(super) async fn reload(State(admin): State<Admin>, Extension(understood): Extension<AuditedParams>) -> Response {
     let reload = move |it: &Insight, node: &Node| {
         let report = it.reload_all(node);
         let changed: std::collections::BTreeSet<&String> = report.nodes.iter().flat_map(|node| &node.changed).collect();

@@ -6,12 +6,12 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use rondo_common::admin_api::Route;
 use rondo_common::admin_api::jobs::{
-    AcceptedJob, BACKUP, BackupOrder, CANCEL_JOB, JOBS, REPAIR, RepairOrder, SCRUB, ScrubOrder,
+    AcceptedJob, BACKUP, BackupParams, CANCEL_JOB, JOBS, REPAIR, RepairParams, SCRUB, ScrubParams,
 };
 use rondo_protocol::access::GuardedAction;
 
 use super::context::Admin;
-use super::order::Order;
+use super::params::Params;
 use super::refusals::{Refusal, refusal};
 use crate::http_server::Caller;
 use crate::jobs::NotBegun;
@@ -30,18 +30,18 @@ pub(super) async fn list(State(admin): State<Admin>, Extension(caller): Extensio
 }
 
 /// Handles `POST /admin/backup`: starts a backup job.
-pub(super) async fn backup(State(admin): State<Admin>, Order(order): Order<BackupOrder>) -> Accepted {
-    begin(BACKUP, move || admin.jobs.backup(order, None)).await
+pub(super) async fn backup(State(admin): State<Admin>, Params(params): Params<BackupParams>) -> Accepted {
+    begin(BACKUP, move || admin.jobs.backup(params, None)).await
 }
 
 /// Handles `POST /admin/scrub`: starts a scrub job.
-pub(super) async fn scrub(State(admin): State<Admin>, Order(order): Order<ScrubOrder>) -> Accepted {
-    begin(SCRUB, move || admin.jobs.scrub(order)).await
+pub(super) async fn scrub(State(admin): State<Admin>, Params(params): Params<ScrubParams>) -> Accepted {
+    begin(SCRUB, move || admin.jobs.scrub(params)).await
 }
 
 /// Handles `POST /admin/repair`: starts a repair job.
-pub(super) async fn repair(State(admin): State<Admin>, Order(order): Order<RepairOrder>) -> Accepted {
-    begin(REPAIR, move || admin.jobs.repair(&order)).await
+pub(super) async fn repair(State(admin): State<Admin>, Params(params): Params<RepairParams>) -> Accepted {
+    begin(REPAIR, move || admin.jobs.repair(&params)).await
 }
 
 /// Handles `POST /admin/jobs/ID/cancel`: cancels a job.

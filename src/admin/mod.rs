@@ -20,7 +20,7 @@ mod insight;
 mod jobs;
 mod log_levels;
 mod metrics;
-mod order;
+mod params;
 mod quotas;
 pub(crate) mod refusals;
 mod replicas;

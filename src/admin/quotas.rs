@@ -4,14 +4,14 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use rondo_common::admin_api::quotas::{
-    KeyspaceQuotaOrder, ListedKeyspaceQuota, ListedUserQuota, QUOTAS, QuotaList, UserQuotaOrder,
+    KeyspaceQuotaParams, ListedKeyspaceQuota, ListedUserQuota, QUOTAS, QuotaList, UserQuotaParams,
 };
 use rondo_protocol::topology::{KeyspaceQuota, QuotaChange, TopologyChange, UserQuota};
 use rondo_shards::Node;
 
 use super::cluster::{check_versions, decide};
 use super::context::Admin;
-use super::order::Order;
+use super::params::Params;
 use super::refusals::{Refusal, conflict, silent};
 use crate::http_server::Caller;
 
@@ -22,9 +22,9 @@ pub(super) async fn list(State(admin): State<Admin>) -> Response {
 pub(super) async fn limit_user(
     State(admin): State<Admin>,
     Extension(caller): Extension<Caller>,
-    Order(order): Order<UserQuotaOrder>,
+    Params(params): Params<UserQuotaParams>,
 ) -> Result<Response, Refusal> {
-    let UserQuotaOrder { name, requests_per_second, bytes_per_second, is_suspended } = order;
+    let UserQuotaParams { name, requests_per_second, bytes_per_second, is_suspended } = params;
     if is_suspended == Some(true) && caller.principal.is_some() && caller.name == name {
         return Err(conflict(format!(
             "{name} cannot suspend itself, because it could not resume; use another admin, or the admin socket"
@@ -34,8 +34,11 @@ pub(super) async fn limit_user(
     Ok(admin.ask_shards(move |node| set_quota(node, change).and_then(|()| quota_list(node))).await)
 }
 
-pub(super) async fn limit_keyspace(State(admin): State<Admin>, Order(order): Order<KeyspaceQuotaOrder>) -> Response {
-    let change = QuotaChange::Keyspace(KeyspaceQuota { name: order.name, bytes_max: order.bytes_max });
+pub(super) async fn limit_keyspace(
+    State(admin): State<Admin>,
+    Params(params): Params<KeyspaceQuotaParams>,
+) -> Response {
+    let change = QuotaChange::Keyspace(KeyspaceQuota { name: params.name, bytes_max: params.bytes_max });
     admin.ask_shards(move |node| set_quota(node, change).and_then(|()| quota_list(node))).await
 }
 

@@ -4,11 +4,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use rondo_common::admin_api::restart::{
-    END_RESTART, PLAN_RESTART, RESTART_STATE, RESTART_STEP, RestartOrder, RestartStep,
+    END_RESTART, PLAN_RESTART, RESTART_STATE, RESTART_STEP, RestartParams, RestartStep,
 };
 
 use super::context::Admin;
-use super::order::Order;
+use super::params::Params;
 use super::refusals::{conflict, refusal};
 use crate::insight::restart::{self, NotRestarted};
 
@@ -16,11 +16,11 @@ pub(super) async fn state(State(admin): State<Admin>) -> Response {
     admin.ask_insight(|it, node| RESTART_STATE.respond(&restart::state(it, node))).await
 }
 
-pub(super) async fn plan(State(admin): State<Admin>, Order(order): Order<RestartOrder>) -> Response {
-    admin.ask_insight(move |it, node| restart::plan(it, node, order).map(|plan| PLAN_RESTART.respond(&plan))).await
+pub(super) async fn plan(State(admin): State<Admin>, Params(params): Params<RestartParams>) -> Response {
+    admin.ask_insight(move |it, node| restart::plan(it, node, params).map(|plan| PLAN_RESTART.respond(&plan))).await
 }
 
-pub(super) async fn step(State(admin): State<Admin>, Order(step): Order<RestartStep>) -> Response {
+pub(super) async fn step(State(admin): State<Admin>, Params(step): Params<RestartStep>) -> Response {
     admin.ask_insight(move |it, node| restart::take_step(it, node, &step).map(|()| RESTART_STEP.respond(&step))).await
 }
 

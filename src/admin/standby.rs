@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
-use rondo_common::admin_api::standby::{FollowOrder, PromoteOrder, SITE, StandbyOrder, SwitchOrder};
+use rondo_common::admin_api::standby::{FollowParams, PromoteParams, SITE, StandbyParams, SwitchParams};
 use rondo_common::site_connections::{ProbeOutcome, SiteConnections};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::follower::{KeeperAnswer, promotion};
@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 
 use super::cluster::decide;
 use super::context::Admin;
-use super::order::UnderstoodOrder;
+use super::params::AuditedParams;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
 use crate::calls::binary::ask_all;
@@ -32,40 +32,40 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
     admin.ask_node(|node| SITE.respond(&admin.standby.report(&node.status())))
 }
 
-/// Handles `POST /admin/standby`. It does not use `Order`, which would put the password into the audit log.
+/// Handles `POST /admin/standby`. It does not use `Params`, which would put the password into the audit log.
 pub(super) async fn change(
     State(admin): State<Admin>,
-    understood: Option<Extension<UnderstoodOrder>>,
-    order: Result<Json<StandbyOrder>, axum::extract::rejection::JsonRejection>,
+    understood: Option<Extension<AuditedParams>>,
+    params: Result<Json<StandbyParams>, axum::extract::rejection::JsonRejection>,
 ) -> Result<Response, Refusal> {
-    let Json(order) = order.map_err(|error| refusal(StatusCode::BAD_REQUEST, error.body_text()))?;
-    understood.inspect(|understood| understood.set(&without_secrets(&order)));
+    let Json(params) = params.map_err(|error| refusal(StatusCode::BAD_REQUEST, error.body_text()))?;
+    understood.inspect(|understood| understood.set(&without_secrets(&params)));
     let host = std::sync::Arc::clone(&admin.standby);
-    Ok(admin.ask_shards(move |node| obey(node, order).map(|()| SITE.respond(&host.report(&node.status())))).await)
+    Ok(admin.ask_shards(move |node| execute(node, params).map(|()| SITE.respond(&host.report(&node.status())))).await)
 }
 
-fn without_secrets(order: &StandbyOrder) -> StandbyOrder {
-    let StandbyOrder::Follow(order) = order else { return order.clone() };
-    let user = order.login.as_ref().map(|login| login.split_once(':').map_or("", |(user, _)| user).to_owned());
-    StandbyOrder::Follow(FollowOrder { login: user, ca: None, ..order.clone() })
+fn without_secrets(params: &StandbyParams) -> StandbyParams {
+    let StandbyParams::Follow(params) = params else { return params.clone() };
+    let user = params.login.as_ref().map(|login| login.split_once(':').map_or("", |(user, _)| user).to_owned());
+    StandbyParams::Follow(FollowParams { login: user, ca: None, ..params.clone() })
 }
 
-fn obey(node: &Node, order: StandbyOrder) -> Result<(), Refusal> {
+fn execute(node: &Node, params: StandbyParams) -> Result<(), Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
-    match order {
-        StandbyOrder::Follow(order) => follow::follow(node, &topology, order),
-        StandbyOrder::Fence => follow::fence(node, &topology),
-        StandbyOrder::Switch(order) => switch(node, order),
-        StandbyOrder::Promote(_) if topology.site.role == SiteRole::Fenced => change_site(node, SiteChange::Unfence),
-        StandbyOrder::Promote(order) => promote(node, &topology, &order),
-        StandbyOrder::Forget { name } => {
+    match params {
+        StandbyParams::Follow(params) => follow::follow(node, &topology, params),
+        StandbyParams::Fence => follow::fence(node, &topology),
+        StandbyParams::Switch(params) => switch(node, params),
+        StandbyParams::Promote(_) if topology.site.role == SiteRole::Fenced => change_site(node, SiteChange::Unfence),
+        StandbyParams::Promote(params) => promote(node, &topology, &params),
+        StandbyParams::Forget { name } => {
             let mut standbys = topology.site.standbys.iter();
             let standby = standbys.find(|standby| standby.address == name || cluster_name(standby.cluster_id) == name);
             let cluster_id =
                 standby.ok_or_else(|| refusal(StatusCode::NOT_FOUND, SiteError::UnknownStandby))?.cluster_id;
             change_site(node, SiteChange::Forget { cluster_id })
         }
-        StandbyOrder::Limit(order) => limit(node, topology.options.clone(), order.hold_seconds),
+        StandbyParams::Limit(params) => limit(node, topology.options.clone(), params.hold_seconds),
     }
 }
 
@@ -81,7 +81,7 @@ fn change_site(node: &Node, change: SiteChange) -> Result<(), Refusal> {
     decide(node, TopologyChange::Site(change)).map(drop)
 }
 
-fn switch(node: &Node, SwitchOrder { mut addresses }: SwitchOrder) -> Result<(), Refusal> {
+fn switch(node: &Node, SwitchParams { mut addresses }: SwitchParams) -> Result<(), Refusal> {
     if addresses.is_empty() {
         let status = node.status();
         let others = status.peers.into_iter().filter_map(|peer| peer.client_addr);
@@ -92,21 +92,21 @@ fn switch(node: &Node, SwitchOrder { mut addresses }: SwitchOrder) -> Result<(),
     change_site(node, SiteChange::AskSwitch { until, addresses })
 }
 
-fn promote(node: &Node, topology: &Topology, order: &PromoteOrder) -> Result<(), Refusal> {
+fn promote(node: &Node, topology: &Topology, params: &PromoteParams) -> Result<(), Refusal> {
     let link = topology.site.link().ok_or_else(|| conflict(SiteError::NoStandby))?;
     if link.stage != LinkStage::Halted {
-        if topology.site.is_copying() && !order.even_if_incomplete {
+        if topology.site.is_copying() && !params.even_if_incomplete {
             return Err(conflict(
                 "the first copy has not ended, so keys of any age are missing: pass --even-if-incomplete to take over anyway",
             ));
         }
-        if link.has_lost_copies && !order.even_if_incomplete {
+        if link.has_lost_copies && !params.even_if_incomplete {
             return Err(conflict(format!(
                 "{}, or pass --even-if-incomplete to take over anyway",
                 SiteError::LostCopies
             )));
         }
-        if !order.even_if_alive
+        if !params.even_if_alive
             && let Some(answer) = living_primary(topology, link)
         {
             return Err(conflict(format!(

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use rondo_common::admin_api::json_of;
 use rondo_common::admin_api::users::{
     AnonymousCount, CREATE_USER, ChangedAuthorities, ChangedUser, CreatedUser, ListedUser, NeededConfirmation,
-    RENEW_CA, RemovalOrder, RightsOrder, SET_USER, USERS, UserList, UserOrder,
+    RENEW_CA, RemovalParams, RightsParams, SET_USER, USERS, UserList, UserParams,
 };
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access, Authority, KeyspaceRight, PasswordHash, Rights, User};
 use rondo_protocol::topology::{Topology, TopologyChange};
@@ -15,7 +15,7 @@ use rondo_shards::{Node, NodeStatus, new_authority};
 
 use super::cluster::decide;
 use super::context::Admin;
-use super::order::Order;
+use super::params::Params;
 use super::refusals::{Refusal, conflict, refusal, silent};
 
 /// The maximum number of certificate authorities: the old and the new one, while clients switch over during a rotation.
@@ -50,17 +50,17 @@ pub(super) async fn list(State(admin): State<Admin>) -> Response {
 }
 
 /// Handles `POST /admin/users`: changes a user or the certificate authorities.
-pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<UserOrder>) -> Response {
-    admin.ask_shards(move |node| obey(node, order)).await
+pub(super) async fn change(State(admin): State<Admin>, Params(params): Params<UserParams>) -> Response {
+    admin.ask_shards(move |node| execute(node, params)).await
 }
 
-fn obey(node: &Node, order: UserOrder) -> Result<Response, Refusal> {
+fn execute(node: &Node, params: UserParams) -> Result<Response, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
-    if is_unconfirmed(&order, &topology.access) {
+    if is_unconfirmed(&params, &topology.access) {
         let needed = needed_confirmation(&topology.access, clients_without_login(&node.status()));
         return Ok((StatusCode::CONFLICT, Json(json_of(&needed))).into_response());
     }
-    let (wanted, effect) = changed(&topology, order)?;
+    let (wanted, effect) = changed(&topology, params)?;
     let keys = node.member_keys(&topology).map_err(conflict)?;
     let change = TopologyChange::SetAccess { known: topology.access.clone(), wanted, keys };
     topology.amended(&change).map_err(conflict)?;
@@ -76,8 +76,8 @@ fn obey(node: &Node, order: UserOrder) -> Result<Response, Refusal> {
 
 /// True if the command would disable anonymous access but lacks confirmation. Confirmation is required because the
 /// change locks out all clients that do not log in.
-fn is_unconfirmed(order: &UserOrder, access: &Access) -> bool {
-    matches!(order, UserOrder::Remove(RemovalOrder { name, yes: false }) if name == ANONYMOUS)
+fn is_unconfirmed(params: &UserParams, access: &Access) -> bool {
+    matches!(params, UserParams::Remove(RemovalParams { name, yes: false }) if name == ANONYMOUS)
         && access.allows_anonymous
 }
 
@@ -104,47 +104,47 @@ fn clients_without_login(status: &NodeStatus) -> Vec<AnonymousCount> {
 }
 
 /// Applies a user command to a copy of the access settings. Returns the new settings and the command's effect.
-fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, AccessChange), Refusal> {
+fn changed(topology: &Topology, params: UserParams) -> Result<(Access, AccessChange), Refusal> {
     let mut access = topology.access.clone();
     let unknown = |name: &str| {
         refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; `rondo user list` lists all users"))
     };
-    let answer = match order {
-        UserOrder::Create(order) => {
-            if access.user(&order.name).is_some() {
-                let why = format!("user {} already exists: use `rondo user set` to change its rights", order.name);
+    let answer = match params {
+        UserParams::Create(params) => {
+            if access.user(&params.name).is_some() {
+                let why = format!("user {} already exists: use `rondo user set` to change its rights", params.name);
                 return Err(conflict(why));
             }
-            let (rights, password) = (rights_of(&order, topology)?, new_password()?);
+            let (rights, password) = (rights_of(&params, topology)?, new_password()?);
             let is_first = access.authorities.is_empty();
-            let answer = AccessChange::Created { name: order.name.clone(), password: password.clone(), is_first };
-            access.set(User { name: order.name, password: PasswordHash::of(password.as_bytes()), rights });
+            let answer = AccessChange::Created { name: params.name.clone(), password: password.clone(), is_first };
+            access.set(User { name: params.name, password: PasswordHash::of(password.as_bytes()), rights });
             if is_first {
                 access.authorities.push(authority()?);
             }
             answer
         }
-        UserOrder::Set(order) => {
-            let rights = rights_of(&order, topology)?;
-            let known = access.user(&order.name).cloned().ok_or_else(|| unknown(&order.name))?;
+        UserParams::Set(params) => {
+            let rights = rights_of(&params, topology)?;
+            let known = access.user(&params.name).cloned().ok_or_else(|| unknown(&params.name))?;
             access.set(User { rights, ..known });
-            AccessChange::User { name: order.name }
+            AccessChange::User { name: params.name }
         }
-        UserOrder::Remove(RemovalOrder { name, .. }) if access.remove(&name) => AccessChange::User { name },
-        UserOrder::Remove(RemovalOrder { name, .. }) if name == ANONYMOUS => {
+        UserParams::Remove(RemovalParams { name, .. }) if access.remove(&name) => AccessChange::User { name },
+        UserParams::Remove(RemovalParams { name, .. }) if name == ANONYMOUS => {
             return Err(refusal(StatusCode::NOT_FOUND, "anonymous access is already disabled"));
         }
-        UserOrder::Remove(RemovalOrder { name, .. }) => return Err(unknown(&name)),
-        order @ (UserOrder::RenewCa | UserOrder::AddCa | UserOrder::RetireCa) => {
-            match (order, access.authorities.len() < AUTHORITIES_MAX) {
-                (UserOrder::RetireCa, true) => {
+        UserParams::Remove(RemovalParams { name, .. }) => return Err(unknown(&name)),
+        params @ (UserParams::RenewCa | UserParams::AddCa | UserParams::RetireCa) => {
+            match (params, access.authorities.len() < AUTHORITIES_MAX) {
+                (UserParams::RetireCa, true) => {
                     return Err(conflict(
                         "nothing to retire: there is no second certificate authority; `rondo cluster ca --add` creates \
                          one",
                     ));
                 }
                 (_, true) => access.authorities.push(authority()?),
-                (UserOrder::AddCa, false) => {}
+                (UserParams::AddCa, false) => {}
                 // Remove the older certificate authority. By this step of the rotation, clients trust the newer one.
                 (_, false) => drop(access.authorities.remove(0)),
             }
@@ -158,7 +158,7 @@ fn authority() -> Result<Authority, Refusal> {
     new_authority().map_err(|error| refusal(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
-fn rights_of(order: &RightsOrder, topology: &Topology) -> Result<Rights, Refusal> {
+fn rights_of(params: &RightsParams, topology: &Topology) -> Result<Rights, Refusal> {
     // Also accept the keyspace of a Redis database that does not exist yet. The first Redis command creates that
     // keyspace, so the user must be granted the right beforehand.
     let is_known = |name: &String| {
@@ -166,17 +166,17 @@ fn rights_of(order: &RightsOrder, topology: &Topology) -> Result<Rights, Refusal
             || rondo_shards::database_of(name).is_some()
             || topology.keyspaces.iter().any(|known| known.name == *name)
     };
-    if let Some(name) = order.read.iter().chain(&order.write).find(|name| !is_known(name)) {
+    if let Some(name) = params.read.iter().chain(&params.write).find(|name| !is_known(name)) {
         let known: Vec<&str> = topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         let why = format!("there is no keyspace {name}; keyspaces are {}", known.join(", "));
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
     let right = |may_write| move |keyspace: &String| KeyspaceRight { keyspace: keyspace.clone(), may_write };
-    let mut keyspaces: Vec<KeyspaceRight> = order.write.iter().map(right(true)).collect();
-    keyspaces.extend(order.read.iter().filter(|name| !order.write.contains(name)).map(right(false)));
+    let mut keyspaces: Vec<KeyspaceRight> = params.write.iter().map(right(true)).collect();
+    keyspaces.extend(params.read.iter().filter(|name| !params.write.contains(name)).map(right(false)));
     keyspaces.sort();
     keyspaces.dedup();
-    Ok(Rights { admin: order.admin, monitor: order.monitor, standby: order.standby, keyspaces })
+    Ok(Rights { admin: params.admin, monitor: params.monitor, standby: params.standby, keyspaces })
 }
 
 /// Generates a random password that is easy to type and can be selected with a double click.
@@ -222,13 +222,13 @@ mod tests {
         entrance_tests::topology(["carts", "prices"].map(with_defaults).to_vec(), Access::default())
     }
 
-    /// Carries an order out as the members do.
-    fn give(topology: &mut Topology, order: Value) -> Result<AccessChange, u16> {
-        let order: UserOrder = serde_json::from_value(order).expect("an order");
-        if is_unconfirmed(&order, &topology.access) {
+    /// Executes a command as the members do.
+    fn give(topology: &mut Topology, params: Value) -> Result<AccessChange, u16> {
+        let params: UserParams = serde_json::from_value(params).expect("a command");
+        if is_unconfirmed(&params, &topology.access) {
             return Err(409);
         }
-        let (wanted, answer) = changed(topology, order).map_err(|(status, _)| status.as_u16())?;
+        let (wanted, answer) = changed(topology, params).map_err(|(status, _)| status.as_u16())?;
         let change = TopologyChange::SetAccess { known: topology.access.clone(), wanted, keys: Vec::new() };
         *topology = topology.amended(&change).map_err(|_| 409_u16)?;
         Ok(answer)
@@ -272,9 +272,9 @@ mod tests {
     }
 
     #[test]
-    fn orders_for_unknown_users_keyspaces_and_fields_change_nothing() {
+    fn commands_for_unknown_users_keyspaces_and_fields_change_nothing() {
         let mut topology = topology();
-        for (order, status) in [
+        for (params, status) in [
             (json!({ "do": "create", "name": "shop", "read": ["cart"] }), 400),
             (json!({ "do": "create", "name": "anonymous" }), 409),
             (json!({ "do": "create", "name": "a:b" }), 409),
@@ -282,10 +282,10 @@ mod tests {
             (json!({ "do": "remove", "name": "shop" }), 404),
             (json!({ "do": "remove", "name": "anonymous" }), 409),
         ] {
-            assert_eq!(give(&mut topology, order.clone()), Err(status), "{order}");
+            assert_eq!(give(&mut topology, params.clone()), Err(status), "{params}");
         }
         assert_eq!(topology.access, Access::default());
-        assert!(serde_json::from_value::<UserOrder>(json!({ "do": "create", "name": "x", "password": "y" })).is_err());
+        assert!(serde_json::from_value::<UserParams>(json!({ "do": "create", "name": "x", "password": "y" })).is_err());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use rondo_common::admin_api::jobs::BackupOrder;
+use rondo_common::admin_api::jobs::BackupParams;
 use rondo_common::backups::Location;
 use rondo_common::backups::retention::Retention;
 use rondo_common::clock::unix_millis;
@@ -25,7 +25,7 @@ use super::record::believed;
 use super::{BackupRecord, RecordFile};
 use crate::calls::CallKind;
 use crate::calls::json::ask;
-use crate::jobs::{Ended, Jobs, PruneOrder};
+use crate::jobs::{Ended, Jobs, PruneParams};
 use crate::limits::{
     BACKUP_CLOCK_AHEAD_MAX, BACKUP_GRACE, BACKUP_RETRY_AFTER, BACKUP_SCHEDULE_LOOK_INTERVAL, BACKUP_TURN,
 };
@@ -142,8 +142,8 @@ impl Scheduler {
 
     fn begin(&mut self, schedule: &BackupSchedule, status: &NodeStatus) {
         let began_at = unix_millis();
-        let order = location_of(schedule).map(|to| BackupOrder::scheduled(to, schedule.full_every_seconds));
-        match order.and_then(|order| self.jobs.backup(order, None).map_err(|why| why.to_string())) {
+        let params = location_of(schedule).map(|to| BackupParams::scheduled(to, schedule.full_every_seconds));
+        match params.and_then(|params| self.jobs.backup(params, None).map_err(|why| why.to_string())) {
             Ok(job) => self.running = Some((job, began_at)),
             Err(failure) => self.note_failure(&failure, status),
         }
@@ -180,8 +180,8 @@ impl Scheduler {
     fn prune(&self, schedule: &BackupSchedule, began_at: u64, status: &NodeStatus) {
         let Ok(to) = location_of(schedule) else { return };
         let others = self.reachable.iter().copied().filter(|_| matches!(to, Location::Directory(_)));
-        let order = json!(PruneOrder::new(to.clone(), Retention::of_schedule(schedule, began_at)));
-        let questions = others.chain([status.node]).map(|member| (member, order.clone()));
+        let params = json!(PruneParams::new(to.clone(), Retention::of_schedule(schedule, began_at)));
+        let questions = others.chain([status.node]).map(|member| (member, params.clone()));
         for error in ask(&self.lifecycle, CallKind::Prune, questions).into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "a node did not start deleting its expired backups; retrying after the next backup");
         }

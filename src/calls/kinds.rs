@@ -24,8 +24,8 @@ pub(crate) enum CallKind {
     /// returns the merged record (`record`), whether it is coordinating a backup (`is_busy`), and its current time
     /// (`now`).
     BackupRecord = 6,
-    /// Starts a job that removes expired backups. The request is a `PruneOrder`, and the response holds the job's ID in
-    /// the field `job`.
+    /// Starts a job that removes expired backups. The request is a `PruneParams`, and the response holds the job's ID
+    /// in the field `job`.
     Prune = 7,
     /// Proves that the called node runs version 0.3.0 or later. Request and response are empty JSON objects.
     CheckVersion = 8,

@@ -11,7 +11,7 @@ use axum::http::{Method, StatusCode};
 use rondo_protocol::access::LoginError;
 
 use super::entrance::{Arrival, Caller};
-use crate::limits::{AUDIT_ORDER_CHARACTERS_MAX, AUDIT_REFUSALS_PER_SECOND};
+use crate::limits::{AUDIT_COMMAND_CHARACTERS_MAX, AUDIT_REFUSALS_PER_SECOND};
 
 /// The log of refused logins. It writes at most [`AUDIT_REFUSALS_PER_SECOND`] lines per second, and counts the other
 /// refusals.
@@ -76,7 +76,7 @@ pub(crate) fn log_command(
 ) {
     // Do not log the body of an invalid command: it may contain anything, including passwords.
     let content = content.filter(|_| status != StatusCode::BAD_REQUEST);
-    let content: String = content.unwrap_or_default().chars().take(AUDIT_ORDER_CHARACTERS_MAX).collect();
+    let content: String = content.unwrap_or_default().chars().take(AUDIT_COMMAND_CHARACTERS_MAX).collect();
     let result = if status.is_success() { "done" } else { "refused" };
     tracing::info!(
         target: "audit",

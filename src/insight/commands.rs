@@ -20,7 +20,7 @@ use serde_json::Value;
 use super::questions::Answers;
 use super::{Insight, locked};
 use crate::calls::Question;
-use crate::limits::{AUDIT_ORDER_CHARACTERS_MAX, COMMANDS_BYTES_MAX};
+use crate::limits::{AUDIT_COMMAND_CHARACTERS_MAX, COMMANDS_BYTES_MAX};
 
 #[derive(Default)]
 pub(crate) struct CommandRecord(Mutex<CommandHistory>);
@@ -46,7 +46,7 @@ pub(crate) fn record(
         node: node.map(|node| node.status().name).unwrap_or_default(),
         user: user.to_owned(),
         address,
-        command: command.chars().take(AUDIT_ORDER_CHARACTERS_MAX).collect(),
+        command: command.chars().take(AUDIT_COMMAND_CHARACTERS_MAX).collect(),
         is_certain,
     };
     insight.commands.merge([entry.clone()]);
@@ -89,10 +89,10 @@ fn compare(insight: &Insight, node: &Node, is_asked: impl Fn(&str) -> bool) -> V
 }
 
 /// Describes a command in one line: the words of its route and its `do`, and then its arguments.
-pub(crate) fn describe(route: &str, order: &Value) -> String {
-    let words = route.split('/').filter(|word| !["", "admin"].contains(word)).chain(order["do"].as_str());
+pub(crate) fn describe(route: &str, params: &Value) -> String {
+    let words = route.split('/').filter(|word| !["", "admin"].contains(word)).chain(params["do"].as_str());
     let is_given = |value: &Value| !value.is_null() && value.as_array().is_none_or(|list| !list.is_empty());
-    let arguments = order.as_object().into_iter().flatten().filter(|(name, value)| *name != "do" && is_given(value));
+    let arguments = params.as_object().into_iter().flatten().filter(|(name, value)| *name != "do" && is_given(value));
     // `false` is the default of all flags but one.
     let arguments = arguments.filter(|(name, value)| **value != false || *name == "is_suspended");
     let arguments = arguments.map(|(name, value)| match value.as_str() {
@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn a_command_is_one_line_of_plain_text() {
-        let order =
+        let params =
             json!({ "do": "create", "name": "a b\n", "read": [], "write": ["carts"], "admin": false, "ttl": null });
-        assert_eq!(describe("/admin/users", &order), r#"users create name="a b\n" write=["carts"]"#);
+        assert_eq!(describe("/admin/users", &params), r#"users create name="a b\n" write=["carts"]"#);
     }
 }

@@ -1,7 +1,7 @@
 //! Asks all members for the plan and for each step of a rolling restart. [`crate::restart`] has the invariants.
 
 use rondo_common::admin_api::insight::Unanswered;
-use rondo_common::admin_api::restart::{RestartOrder, RestartPlan, RestartState, RestartStep, TOO_OLD};
+use rondo_common::admin_api::restart::{RestartParams, RestartPlan, RestartState, RestartStep, TOO_OLD};
 use rondo_shards::Node;
 
 use super::Insight;
@@ -19,19 +19,19 @@ pub(crate) enum NotRestarted {
     Unknown(String),
 }
 
-pub(crate) fn plan(insight: &Insight, node: &Node, order: RestartOrder) -> Result<RestartPlan, NotRestarted> {
+pub(crate) fn plan(insight: &Insight, node: &Node, params: RestartParams) -> Result<RestartPlan, NotRestarted> {
     let (checked, view) = (check_all(insight, node)?, node.view());
     let downtime = plan::unavoidable_downtime(&view);
-    if let Some(downtime) = downtime.as_ref().filter(|_| order.commit && !order.allow_downtime) {
+    if let Some(downtime) = downtime.as_ref().filter(|_| params.commit && !params.allow_downtime) {
         return Err(refusal_of_downtime(downtime));
     }
-    let continues = !order.from_start && checked.iter().any(|member| member.is_unfinished);
-    if order.commit && !continues {
+    let continues = !params.from_start && checked.iter().any(|member| member.is_unfinished);
+    if params.commit && !continues {
         complete(call(insight, node, RestartCall::Begin, |_| true)).map_err(NotRestarted::Waits)?;
     }
     let (due, restarted): (Vec<_>, Vec<_>) = checked.into_iter().partition(|member| member.is_due || !continues);
     Ok(RestartPlan {
-        steps: plan::steps(&view, due.into_iter().map(|checked| checked.member).collect(), order.one_by_one),
+        steps: plan::steps(&view, due.into_iter().map(|checked| checked.member).collect(), params.one_by_one),
         restarted: restarted.into_iter().map(|checked| checked.member.name).collect(),
         downtime,
     })

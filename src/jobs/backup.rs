@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rondo_common::admin_api::jobs::{BackupOrder, BackupResult, JobResult};
+use rondo_common::admin_api::jobs::{BackupParams, BackupResult, JobResult};
 use rondo_common::backups::coverage::{cover_of, judge};
 use rondo_common::backups::{Location, RetryPolicy};
 use rondo_common::clock::unix_millis;
@@ -31,7 +31,7 @@ use crate::supervisor::Lifecycle;
 
 /// A validated request to back up this node.
 pub(super) struct Plan {
-    order: BackupOrder,
+    params: BackupParams,
     /// The manifest of the new backup. It does not list the backup's files yet.
     pub(super) manifest: BackupManifest,
     lineages: Vec<u64>,
@@ -61,13 +61,13 @@ struct Reads {
 /// Validates a backup request against the node's state. If the destination is a directory, also checks that it can be
 /// opened and that the requested parent backup is suitable. For S3, which may be slow to respond, the backup job makes
 /// those checks later.
-pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
-    let mut plan = draft(lifecycle, order, common)?;
+pub(super) fn plan(lifecycle: &Lifecycle, params: BackupParams, common: Option<String>) -> Result<Plan, NotBegun> {
+    let mut plan = draft(lifecycle, params, common)?;
     let view = lifecycle.with_node(|node| node.status().view).ok_or(NotBegun::NotServing)?;
     check_has_all_keys(&view.site).map_err(NotBegun::bad)?;
     let schedule = lifecycle.with_node(Node::topology).flatten().ok_or(NotBegun::NotServing)?.backups;
-    plan.scheduled = schedule.and_then(|schedule| ScheduledPlace::of(&plan.order.to, &schedule, &plan.data));
-    if let Location::Directory(_) = plan.order.to {
+    plan.scheduled = schedule.and_then(|schedule| ScheduledPlace::of(&plan.params.to, &schedule, &plan.data));
+    if let Location::Directory(_) = plan.params.to {
         let repository = plan.open(RetryPolicy::brief()).map_err(NotBegun::bad)?;
         plan.next_in(&repository).check_named_parent().map_err(NotBegun::bad)?;
     }
@@ -75,15 +75,15 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
 }
 
 /// Validates a backup request against the node's state, without regard to its destination.
-fn draft(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
+fn draft(lifecycle: &Lifecycle, params: BackupParams, common: Option<String>) -> Result<Plan, NotBegun> {
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
-    if order.full && order.parent.is_some() {
+    if params.full && params.parent.is_some() {
         return Err(NotBegun::bad(
             "a full backup cannot have a parent; omit the parent, or make an incremental backup",
         ));
     }
-    if let Some(keyspace) = &order.keyspace
+    if let Some(keyspace) = &params.keyspace
         && !status.view.keyspaces.iter().any(|known| known.name == *keyspace)
     {
         return Err(NotBegun::bad(format!("there is no keyspace {keyspace:?}")));
@@ -97,13 +97,13 @@ fn draft(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> R
         node: status.name,
         incarnation: status.incarnation,
         vnode_bits: status.view.ring.bits().unsplit().get(),
-        keyspace: order.keyspace.clone(),
+        keyspace: params.keyspace.clone(),
         keyspaces: Vec::new(),
         shards: Vec::new(),
         cover: None,
     };
     let disk = lifecycle.with_node(Node::disk_id).ok_or(NotBegun::NotServing)?;
-    Ok(Plan { order, manifest, lineages, disk, data, keyring, common, scheduled: None })
+    Ok(Plan { params, manifest, lineages, disk, data, keyring, common, scheduled: None })
 }
 
 /// Refuses the backup of a standby whose copy is incomplete. It would count as good, and `latest` would restore it.
@@ -118,7 +118,7 @@ fn check_has_all_keys(site: &Site) -> Result<(), String> {
 
 /// Checks that this node can write backups to `to`, and creates that place if it is missing.
 pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), NotBegun> {
-    let plan = draft(lifecycle, BackupOrder::scheduled(to, 0), None)?;
+    let plan = draft(lifecycle, BackupParams::scheduled(to, 0), None)?;
     plan.open(RetryPolicy::brief()).and_then(|repository| repository.check_writable(plan.disk)).map_err(NotBegun::bad)
 }
 
@@ -131,7 +131,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
         })?;
         let verified_bytes = verification.bytes.load(Ordering::Relaxed);
         match make(lifecycle, plan, &repository, &base, verified_bytes, job) {
-            Err(BackupError::Parent(why)) if plan.order.parent.is_none() && !job.is_cancelled() => {
+            Err(BackupError::Parent(why)) if plan.params.parent.is_none() && !job.is_cancelled() => {
                 job.stop.store(false, Ordering::Release);
                 make(lifecycle, plan, &repository, &Base::Full(Some(format!("its parent: {why}"))), verified_bytes, job)
             }
@@ -147,7 +147,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
 impl Plan {
     fn open(&self, retry: RetryPolicy) -> Result<Repository, BackupError> {
         let was_used = self.scheduled.as_ref().map_or(Ok(false), ScheduledPlace::was_used)?;
-        let medium = self.order.to.open_for_node(&self.data, retry, was_used)?;
+        let medium = self.params.to.open_for_node(&self.data, retry, was_used)?;
         let cluster_id = self.manifest.cluster_id().unwrap_or_default();
         if was_used {
             return Repository::reopen(medium, &self.keyring, cluster_id);
@@ -160,7 +160,7 @@ impl Plan {
     fn next_in<'a>(&'a self, repository: &'a Repository) -> NextBackup<'a> {
         NextBackup {
             repository,
-            order: &self.order,
+            params: &self.params,
             manifest: &self.manifest,
             lineages: &self.lineages,
             disk: self.disk,
@@ -269,7 +269,7 @@ fn look(
             return Err(BackupError::Cut);
         }
         let snapshot = |start: JobStart| {
-            let prefix = prefix_of(plan.order.keyspace.as_deref());
+            let prefix = prefix_of(plan.params.keyspace.as_deref());
             let bookmark = ShardBookmark::set(&start.directory, &plan.keyring, repository, &prefix, start.upto);
             ShardSnapshot::take(start.shard.0, &start.directory, &plan.keyring).map(|taken| (start, bookmark, taken))
         };
@@ -279,7 +279,7 @@ fn look(
             let rule = |Keyspace { name, policy, .. }: &Keyspace| (name.clone(), policy_word(*policy).to_owned());
             let rules = after.keyspaces.iter().map(rule);
             manifest.keyspaces = rules.map(|(name, policy)| KeyspaceRule { name, policy }).collect();
-            let settings = Some(STANDARD.encode(settings_of(topology, &plan.order).encode()));
+            let settings = Some(STANDARD.encode(settings_of(topology, &plan.params).encode()));
             let (order, disk) = (Some(order), Some(plan.disk));
             manifest.cover = Some(BackupCoverage { settings, order, disk, ..cover_of(&after, plan.common.clone()) });
             job.has_snapshot.store(true, Ordering::Release);
@@ -293,10 +293,10 @@ fn look(
 
 /// Selects the cluster settings to save in the backup. A single-keyspace backup omits users and certificate
 /// authorities, because such a backup may be given to other people. It also omits the backup schedule.
-fn settings_of(topology: Topology, order: &BackupOrder) -> ClusterSettings {
+fn settings_of(topology: Topology, params: &BackupParams) -> ClusterSettings {
     let Topology { keyspaces, access, backups, compressed, mut quotas, .. } = topology;
-    quotas.users.retain(|_| order.keyspace.is_none());
-    let (access, schedule) = if order.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
+    quotas.users.retain(|_| params.keyspace.is_none());
+    let (access, schedule) = if params.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
     let compressed = compressed.into_iter().map(|keyspace| keyspace.name).collect();
     ClusterSettings { keyspaces, access, schedule, compressed, quotas }
 }

@@ -2,7 +2,7 @@
 
 use rondo_storage::backup::{BackupError, BackupManifest, Chain, Repository};
 
-use super::BackupOrder;
+use super::BackupParams;
 
 /// Whether the next backup is full or incremental. An incremental one holds the chain of earlier backups that it builds
 /// on.
@@ -18,7 +18,7 @@ type OnVerified<'a> = &'a dyn Fn(u64) -> Result<(), BackupError>;
 /// The inputs for choosing the parent of a node's next backup, that is, the earlier backup on which it builds.
 pub(super) struct NextBackup<'a> {
     pub(super) repository: &'a Repository,
-    pub(super) order: &'a BackupOrder,
+    pub(super) params: &'a BackupParams,
     pub(super) manifest: &'a BackupManifest,
     pub(super) lineages: &'a [u64],
     /// The ID of the node's data directory.
@@ -29,13 +29,13 @@ impl NextBackup<'_> {
     /// If the user chose a parent for the incremental backup, checks that it is suitable. Reads only the parent's
     /// manifest.
     pub(super) fn check_named_parent(&self) -> Result<(), BackupError> {
-        let Some(id) = &self.order.parent else { return Ok(()) };
+        let Some(id) = &self.params.parent else { return Ok(()) };
         self.why_unfit(&self.repository.manifest(id)?).map_or(Ok(()), |why| Err(refusal(id, &why)))
     }
 
     /// `on_verified` receives the bytes of earlier backups that were verified since its last call, and may cancel.
     pub(super) fn choose(&self, on_verified: OnVerified<'_>) -> Result<Base, BackupError> {
-        if let Some(id) = &self.order.parent {
+        if let Some(id) = &self.params.parent {
             return self
                 .examine(id, on_verified)?
                 .map(|chain| Base::Increment(Box::new(chain)))
@@ -43,7 +43,7 @@ impl NextBackup<'_> {
         }
         let BackupManifest { id, node, keyspace, .. } = self.manifest;
         let Some(newest) = self.repository.newest(node, keyspace.as_deref(), id)? else { return Ok(Base::Full(None)) };
-        let full = |why: &str| Ok(Base::Full((!self.order.full).then(|| format!("{}: {why}", newest.id))));
+        let full = |why: &str| Ok(Base::Full((!self.params.full).then(|| format!("{}: {why}", newest.id))));
         match &newest.manifest {
             Err(error) => return full(&error.to_string()),
             // Do not automatically use a backup from rondo 0.1.0 as the parent, because it omits some keys. The
@@ -79,7 +79,7 @@ impl NextBackup<'_> {
     /// is resumed instead.
     fn wants_full_after(&self, chain: &Chain) -> bool {
         let age = self.manifest.created_unix.saturating_sub(chain.links()[0].created_unix);
-        let is_wanted = self.order.full || self.order.full_after_seconds.is_some_and(|most| most <= age);
+        let is_wanted = self.params.full || self.params.full_after_seconds.is_some_and(|most| most <= age);
         is_wanted && !chain.links().iter().all(BackupManifest::is_unfinished)
     }
 

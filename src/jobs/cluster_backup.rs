@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use rondo_common::admin_api::decode;
 use rondo_common::admin_api::jobs::{
-    AcceptedJob, BackupOrder, BackupResult, ClusterBackupResult, JobReport, JobResult, ProgressReport,
+    AcceptedJob, BackupParams, BackupResult, ClusterBackupResult, JobReport, JobResult, ProgressReport,
 };
 use rondo_common::backups::coverage::{cover_of, judge};
 use rondo_common::clock::unix_millis;
@@ -32,7 +32,7 @@ use crate::supervisor::Lifecycle;
 
 /// A request to back up the whole cluster. It has passed the coordinating node's local validation.
 pub(super) struct Plan {
-    order: BackupOrder,
+    params: BackupParams,
     common: String,
     /// A template for the manifests of the members' backups. It holds the fields that are the same for all members.
     pattern: BackupManifest,
@@ -42,14 +42,14 @@ pub(super) struct Plan {
 type Part = Result<BackupResult, CallError>;
 
 /// Validates the request against this node.
-pub(super) fn plan(lifecycle: &Lifecycle, mut order: BackupOrder) -> Result<Plan, NotBegun> {
-    if order.parent.is_some() {
+pub(super) fn plan(lifecycle: &Lifecycle, mut params: BackupParams) -> Result<Plan, NotBegun> {
+    if params.parent.is_some() {
         return Err(NotBegun::Bad("a cluster backup cannot take a parent: each member chooses its own".to_owned()));
     }
-    order.cluster = false;
+    params.cluster = false;
     let common = common_name(unix_millis());
-    let pattern = backup::plan(lifecycle, order.clone(), None)?.manifest;
-    Ok(Plan { order, common, pattern })
+    let pattern = backup::plan(lifecycle, params.clone(), None)?.manifest;
+    Ok(Plan { params, common, pattern })
 }
 
 /// Runs the backups of all members.
@@ -104,7 +104,7 @@ fn make(
     job: &Job,
 ) -> Vec<(NodeId, Part)> {
     let shown = job.follow(members.len());
-    let question = json!({ "order": plan.order, "common": plan.common });
+    let question = json!({ "order": plan.params, "common": plan.common });
     let begun = ask(lifecycle, CallKind::Backup, members.iter().map(|node| (*node, question.clone())));
     let (mut ended, mut running) = (Vec::new(), Vec::new());
     for ((node, answer), shown) in members.into_iter().zip(begun).zip(shown) {
@@ -215,7 +215,7 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
     // results lack the field `good`.
     let intact = made.iter().filter(|(_, result)| result.good.is_some() && result.losses.is_empty());
     let intact: Vec<_> = intact.map(|(node, _)| manifest(node)).collect();
-    let is_good = plan.order.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);
+    let is_good = plan.params.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);
     if made.is_empty() {
         let why = missing.into_iter().map(|(node, why)| format!("{node}: {why}")).collect::<Vec<_>>().join("; ");
         return Ended::failed(format!("no member could make its backup: {why}"));

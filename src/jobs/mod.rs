@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::StatusCode;
-use rondo_common::admin_api::jobs::{BackupOrder, JobList, JobReport, JobState, RepairOrder, ScrubOrder};
+use rondo_common::admin_api::jobs::{BackupParams, JobList, JobReport, JobState, RepairParams, ScrubParams};
 use rondo_common::clock::unix_millis;
 use rondo_shards::{JobStart, ShardJob};
 use rondo_storage::JobProgress;
@@ -33,7 +33,7 @@ use crate::supervisor::Lifecycle;
 
 pub(crate) use backup::check_target;
 pub(crate) use job::{Ended, Job, JobKind};
-pub(crate) use prune::PruneOrder;
+pub(crate) use prune::PruneParams;
 pub(crate) use schedule::start as start_scrub_schedule;
 pub(crate) use totals::Totals;
 
@@ -90,7 +90,7 @@ impl Jobs {
 
     /// Starts a job that backs up this node or the whole cluster, and returns the job's ID. If this node's backup is
     /// part of a cluster backup, `common` is the name of that cluster backup.
-    pub(crate) fn backup(&self, order: BackupOrder, common: Option<String>) -> Result<u64, NotBegun> {
+    pub(crate) fn backup(&self, params: BackupParams, common: Option<String>) -> Result<u64, NotBegun> {
         let (record, began_at) = (Arc::clone(&self.backup_record), unix_millis());
         let note = move |lifecycle: &Lifecycle, ended: Ended| {
             if ended.is_good_backup() {
@@ -98,20 +98,20 @@ impl Jobs {
             }
             ended
         };
-        if order.cluster {
-            let plan = cluster_backup::plan(&self.lifecycle, order)?;
+        if params.cluster {
+            let plan = cluster_backup::plan(&self.lifecycle, params)?;
             let run =
                 move |lifecycle: &Lifecycle, job: &Job| note(lifecycle, cluster_backup::run(lifecycle, &plan, job));
             return self.begin(JobKind::ClusterBackup, run);
         }
-        let plan = backup::plan(&self.lifecycle, order, common)?;
+        let plan = backup::plan(&self.lifecycle, params, common)?;
         self.begin(JobKind::Backup, move |lifecycle, job| note(lifecycle, backup::run(lifecycle, &plan, job)))
     }
 
-    fn prune(&self, order: PruneOrder) -> Result<u64, NotBegun> {
+    fn prune(&self, params: PruneParams) -> Result<u64, NotBegun> {
         let record = Arc::clone(&self.backup_record);
         self.begin(JobKind::Prune, move |lifecycle, job| {
-            let ended = prune::run(lifecycle, &order, job);
+            let ended = prune::run(lifecycle, &params, job);
             if ended.state == JobState::Failed {
                 let name = lifecycle.with_node(|node| node.status().name).unwrap_or_default();
                 let failure = format!("{name} cannot prune: {}", ended.message);
@@ -142,8 +142,8 @@ impl Jobs {
         backups.any(|job| !job.has_snapshot.load(Ordering::Acquire))
     }
 
-    pub(crate) fn scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {
-        let (resumes, plan) = (order.resume, scrub::plan(&self.lifecycle, order)?);
+    pub(crate) fn scrub(&self, params: ScrubParams) -> Result<u64, NotBegun> {
+        let (resumes, plan) = (params.resume, scrub::plan(&self.lifecycle, params)?);
         match self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job)) {
             Err(NotBegun::Running { id, .. }) if resumes => Ok(id),
             begun => begun,
@@ -151,16 +151,16 @@ impl Jobs {
     }
 
     /// Starts a scrub that continues where an interrupted scheduled one has stopped.
-    fn scheduled_scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {
-        let mut plan = scrub::plan(&self.lifecycle, order)?;
+    fn scheduled_scrub(&self, params: ScrubParams) -> Result<u64, NotBegun> {
+        let mut plan = scrub::plan(&self.lifecycle, params)?;
         plan.origin = scrub::ScrubOrigin::Schedule;
         self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job))
     }
 
     /// Starts a repair job, which compares this node's data with the other replicas.
-    pub(crate) fn repair(&self, order: &RepairOrder) -> Result<u64, NotBegun> {
-        let order = repair::plan(&self.lifecycle, order)?;
-        self.begin(JobKind::Repair, move |lifecycle, job| repair::run(lifecycle, order, job))
+    pub(crate) fn repair(&self, params: &RepairParams) -> Result<u64, NotBegun> {
+        let params = repair::plan(&self.lifecycle, params)?;
+        self.begin(JobKind::Repair, move |lifecycle, job| repair::run(lifecycle, params, job))
     }
 
     fn begin(

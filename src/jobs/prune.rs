@@ -13,7 +13,7 @@ use super::{Ended, Job, JobState};
 use crate::supervisor::Lifecycle;
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
-pub(crate) struct PruneOrder {
+pub(crate) struct PruneParams {
     to: Location,
     /// The retention cutoff, in milliseconds since 1970. Backups made since then are kept.
     cutoff_millis: u64,
@@ -22,10 +22,10 @@ pub(crate) struct PruneOrder {
     interval_max_millis: Option<u64>,
 }
 
-impl PruneOrder {
-    pub(crate) fn new(to: Location, retention: Retention) -> PruneOrder {
+impl PruneParams {
+    pub(crate) fn new(to: Location, retention: Retention) -> PruneParams {
         let (now_millis, interval_max_millis) = (Some(retention.now), Some(retention.interval_max));
-        PruneOrder { to, cutoff_millis: retention.cutoff(), now_millis, interval_max_millis }
+        PruneParams { to, cutoff_millis: retention.cutoff(), now_millis, interval_max_millis }
     }
 
     fn retention(&self) -> Retention {
@@ -34,12 +34,12 @@ impl PruneOrder {
     }
 }
 
-pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended {
+pub(super) fn run(lifecycle: &Lifecycle, params: &PruneParams, job: &Job) -> Ended {
     let pruned = || -> Result<Pruned, BackupError> {
         let seen = lifecycle.with_node(|node| (node.data().to_owned(), node.keyring().clone(), node.view().cluster_id));
         let (data, keyring, cluster_id) = seen.ok_or(BackupError::Cut)?;
-        let medium = order.to.open_for_node(&data, RetryPolicy::Patient { stop: Arc::clone(&job.stop) }, true)?;
-        prune(&Repository::reopen(medium, &keyring, cluster_id.into())?, order.retention(), false)
+        let medium = params.to.open_for_node(&data, RetryPolicy::Patient { stop: Arc::clone(&job.stop) }, true)?;
+        prune(&Repository::reopen(medium, &keyring, cluster_id.into())?, params.retention(), false)
     };
     pruned().map_or_else(Ended::failed, |pruned| Ended {
         state: JobState::Done,

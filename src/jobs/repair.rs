@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use rondo_common::admin_api::jobs::{JobResult, RepairOrder, RepairResult};
+use rondo_common::admin_api::jobs::{JobResult, RepairParams, RepairResult};
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::Copies;
 use rondo_protocol::stats::Stats;
@@ -17,11 +17,11 @@ use crate::limits::JOB_LOOK_INTERVAL;
 use crate::supervisor::Lifecycle;
 
 /// Validates the request, and returns the command for the shards.
-pub(super) fn plan(lifecycle: &Lifecycle, order: &RepairOrder) -> Result<RepairCommand, NotBegun> {
-    lifecycle.with_node(|node| plan_at(node, order)).unwrap_or(Err(NotBegun::NotServing))
+pub(super) fn plan(lifecycle: &Lifecycle, params: &RepairParams) -> Result<RepairCommand, NotBegun> {
+    lifecycle.with_node(|node| plan_at(node, params)).unwrap_or(Err(NotBegun::NotServing))
 }
 
-fn plan_at(node: &Node, RepairOrder { keyspace, node: other }: &RepairOrder) -> Result<RepairCommand, NotBegun> {
+fn plan_at(node: &Node, RepairParams { keyspace, node: other }: &RepairParams) -> Result<RepairCommand, NotBegun> {
     let (view, status) = (node.view(), node.status());
     let names = |names: Vec<&str>| names.join(", ");
     let copies = match keyspace {
@@ -53,10 +53,10 @@ fn plan_at(node: &Node, RepairOrder { keyspace, node: other }: &RepairOrder) -> 
 }
 
 /// Runs a repair job: makes all shards compare their data with the other replicas, and waits until they finish.
-pub(super) fn run(lifecycle: &Lifecycle, order: RepairCommand, job: &Job) -> Ended {
+pub(super) fn run(lifecycle: &Lifecycle, params: RepairCommand, job: &Job) -> Ended {
     let began = Instant::now();
-    let ask = |order| lifecycle.with_node(|node: &Node| node.repair(order)).flatten();
-    let Some((before, first)) = ask(None).zip(ask(Some(order))) else {
+    let ask = |params| lifecycle.with_node(|node: &Node| node.repair(params)).flatten();
+    let Some((before, first)) = ask(None).zip(ask(Some(params))) else {
         return Ended::failed("a shard is not responding, or the node is stopping; try again");
     };
     let progress = job.follow(first.len());

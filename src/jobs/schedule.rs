@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rondo_common::admin_api::jobs::ScrubOrder;
+use rondo_common::admin_api::jobs::ScrubParams;
 use rondo_common::clock::unix_millis;
 use rondo_common::config::ScrubSchedule;
 use rondo_shards::PeriodicThread;
@@ -51,7 +51,7 @@ pub(crate) fn start(
 }
 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
-    match jobs.scheduled_scrub(ScrubOrder { share_percent: Some(schedule.share_percent), resume: true }) {
+    match jobs.scheduled_scrub(ScrubParams { share_percent: Some(schedule.share_percent), resume: true }) {
         Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "scheduled scrub started"),
         // A scrub is already running, or the node is not serving; try again at the next check.
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use rondo_common::admin_api::damage::DamagedKey;
-use rondo_common::admin_api::jobs::{DamagedPlace, JobResult, ScrubOrder, ScrubResult};
+use rondo_common::admin_api::jobs::{DamagedPlace, JobResult, ScrubParams, ScrubResult};
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
@@ -38,14 +38,14 @@ pub(super) struct Plan {
 }
 
 /// Validates the request.
-pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, NotBegun> {
-    let share = order.share_percent.unwrap_or(SCRUB_SHARE_PERCENT);
+pub(super) fn plan(lifecycle: &Lifecycle, params: ScrubParams) -> Result<Plan, NotBegun> {
+    let share = params.share_percent.unwrap_or(SCRUB_SHARE_PERCENT);
     if !(1..=100).contains(&share) {
         return Err(NotBegun::Bad(format!("a scrub cannot use {share} percent of the storage time; use 1 to 100")));
     }
     let seen = lifecycle.with_node(|node| (node.lineages().len(), node.data().to_owned(), node.keyring().clone()));
     let (shards, data, keyring) = seen.ok_or(NotBegun::NotServing)?;
-    let origin = ScrubOrigin::Command { resumes: order.resume };
+    let origin = ScrubOrigin::Command { resumes: params.resume };
     Ok(Plan { rest_times: rest_times(share), origin, shards, data, keyring })
 }
 

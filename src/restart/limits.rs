@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::limits::RESTART_ORDER_WITHIN;
+use crate::limits::RESTART_COMMAND_WITHIN;
 
 /// How long the installed program may take for all checks. It is less than the time that the asking member waits.
 pub(super) const CHECK_WITHIN: Duration = Duration::from_secs(8);
@@ -14,6 +14,6 @@ pub(super) const CHECK_ERROR_CHARACTERS_MAX: usize = 2000;
 /// How often a member looks whether the installed program has exited.
 pub(super) const CHECK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a reservation lasts if the member that has made it fails.
-pub(super) const RESERVED_FOR: Duration = RESTART_ORDER_WITHIN;
+pub(super) const RESERVED_FOR: Duration = RESTART_COMMAND_WITHIN;
 /// The least time that a member serves on after the command to restart, so that the command is answered and recorded.
 pub(crate) const RESTART_UNREADY_MIN: Duration = Duration::from_millis(500);

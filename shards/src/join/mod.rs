@@ -7,7 +7,7 @@
 //! ```text
 //! no `join` ──► founds a cluster of its own
 //! `join` ──► asks these nodes repeatedly ──one is a member, and the members agree──► member
-//!                 ╰──all of them wait, too, and an operator orders it here──► founds a cluster with all of them
+//!                 ╰──all of them wait, too, and an operator asks for it here──► founds a cluster with all of them
 //! ```
 //! So a node that has lost its disk never founds a second cluster automatically, and no cluster is founded while any
 //! seed node in `join` may know of an existing one.
@@ -44,14 +44,14 @@ use version_probe::probe_version;
 
 /// An operator's command to create a new cluster from a waiting node and its seed nodes. The command is just a reply
 /// channel, which receives the new topology or an error message.
-pub type FoundingOrder = Sender<Result<Topology, String>>;
+pub type FoundingCommand = Sender<Result<Topology, String>>;
 
 /// The result of joining or founding a cluster.
 pub(crate) struct Entered {
     pub(crate) disk: u64,
     pub(crate) topology: Topology,
     /// The operator's command that founded the cluster, if any. It is answered once the topology is durable.
-    pub(crate) order: Option<FoundingOrder>,
+    pub(crate) command: Option<FoundingCommand>,
 }
 
 /// Blocks until this node, whose data directory is new, has joined or founded a cluster. `cluster_id` is set if the
@@ -60,7 +60,7 @@ pub(crate) fn enter(
     config: &NodeConfig,
     cluster_id: Option<u64>,
     on_step: OnStep<'_>,
-    orders: &Receiver<FoundingOrder>,
+    commands: &Receiver<FoundingCommand>,
 ) -> Result<Entered, StartError> {
     let disk = disk_number(&config.data, draw())?;
     let tls = NodeTls::open(&config.data, &config.keyring())?;
@@ -73,7 +73,7 @@ pub(crate) fn enter(
         let topology = found(config, cluster_id, vec![member(peer_addr)]).map_err(contradiction)?;
         let cluster = name_cluster(&topology.cluster, topology.cluster_id);
         tracing::info!(cluster, "the data directory is new and `join` is empty: this node starts a new cluster");
-        return Ok(Entered { disk, topology, order: None });
+        return Ok(Entered { disk, topology, command: None });
     }
     let (listener, bound) = listen_on(config.peer_listen)?;
     let peer_addr = config.peer_addr.clone().unwrap_or_else(|| bound.to_string());
@@ -91,15 +91,15 @@ pub(crate) fn enter(
     let newcomer = Newcomer { join: &config.join, tls: &tls, proof: &proof, request };
     thread::scope(|scope| {
         scope.spawn(|| newcomer.answer_others(&listener));
-        let outcome = wait(&newcomer, config, on_step, orders);
+        let outcome = wait(&newcomer, config, on_step, commands);
         // Shut the listener down to stop the thread that answers other nodes. An error means that the thread has
         // already stopped.
         let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Both);
-        let (topology, order) = outcome?;
+        let (topology, command) = outcome?;
         let is_known = topology.named(&config.name).is_some_and(|own| own.disk == disk);
         let topology =
             if is_known { topology } else { rejoin_with_new_disk(config, (disk, 0), topology, &tls, on_step)? };
-        Ok(Entered { disk, topology, order })
+        Ok(Entered { disk, topology, command })
     })
 }
 
@@ -138,9 +138,9 @@ fn wait(
     newcomer: &Newcomer<'_>,
     config: &NodeConfig,
     on_step: OnStep<'_>,
-    orders: &Receiver<FoundingOrder>,
-) -> Result<(Topology, Option<FoundingOrder>), StartError> {
-    let (began, mut order, mut last) = (Instant::now(), None, String::new());
+    commands: &Receiver<FoundingCommand>,
+) -> Result<(Topology, Option<FoundingCommand>), StartError> {
+    let (began, mut command, mut last) = (Instant::now(), None, String::new());
     loop {
         let answers = newcomer.ask_all();
         let is_founded = !answers.iter().all(|(_, answer)| matches!(answer, JoinAnswer::Waits(_)));
@@ -148,11 +148,11 @@ fn wait(
         if on_step(step).is_break() {
             return Err(StartError::Interrupted);
         }
-        if let Some(order) = order.take() {
+        if let Some(command) = command.take() {
             match found_with(newcomer, config, &answers) {
-                Ok(topology) => return Ok((topology, Some(order))),
+                Ok(topology) => return Ok((topology, Some(command))),
                 // Ignore a failed send: the operator's request may have stopped waiting.
-                Err(why) => drop(FoundingOrder::try_send(&order, Err(why))),
+                Err(why) => drop(FoundingCommand::try_send(&command, Err(why))),
             }
         }
         let mut troubles = Vec::new();
@@ -193,8 +193,8 @@ fn wait(
             tracing::warn!(trouble, "cannot join the cluster yet; trying again");
             last = trouble;
         }
-        order = orders.recv_timeout(JOIN_AGAIN_AFTER).ok().filter(|order| !order.is_disconnected());
-        if order.is_none() && orders.is_disconnected() {
+        command = commands.recv_timeout(JOIN_AGAIN_AFTER).ok().filter(|command| !command.is_disconnected());
+        if command.is_none() && commands.is_disconnected() {
             thread::sleep(JOIN_AGAIN_AFTER);
         }
     }

@@ -19,7 +19,7 @@ use super::start_topology::{self, StartTopology};
 use super::topology::{self, Outlook};
 use super::{Node, boot, hold_watch};
 use crate::config::NodeConfig;
-use crate::join::FoundingOrder;
+use crate::join::FoundingCommand;
 use crate::net::{ListenerKind, Port};
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::SpaceWatch;
@@ -31,21 +31,21 @@ impl Node {
     ///
     /// Call it from a thread that is not pinned, because the store threads inherit its CPU affinity.
     pub fn start(config: NodeConfig) -> Result<Node, StartError> {
-        let (_, no_orders) = flume::bounded(0);
-        Node::start_watched(config, &|_| ControlFlow::Continue(()), &no_orders)
+        let (_, no_commands) = flume::bounded(0);
+        Node::start_watched(config, &|_| ControlFlow::Continue(()), &no_commands)
     }
 
     /// Like [`Node::start`], but reports its progress to `on_step`. While the node waits to join a cluster, an
-    /// operator's command received on `orders` can make it create a new cluster instead.
+    /// operator's command received on `commands` can make it create a new cluster instead.
     pub fn start_watched(
         mut config: NodeConfig,
         on_step: OnStep<'_>,
-        orders: &flume::Receiver<FoundingOrder>,
+        commands: &flume::Receiver<FoundingCommand>,
     ) -> Result<Node, StartError> {
         local_node::check(&config)?;
         preflight(&config)?;
-        let StartTopology { durable_state, is_founding, order, tls } =
-            start_topology::find(&mut config, on_step, orders)?;
+        let StartTopology { durable_state, is_founding, command, tls } =
+            start_topology::find(&mut config, on_step, commands)?;
         let (topology, members) = (&durable_state.topology, durable_state.topology.members.len());
         check_descriptors(&config, members)?;
         let mut directory = directory::open(&config, topology.cluster_id, on_step)?;
@@ -62,7 +62,7 @@ impl Node {
         write_topology(directory.path(), directory.keyring(), &durable_state.encode())?;
         // Answer the operator's command that founded the cluster, if any. Ignore a failed send, because the operator
         // may have stopped waiting.
-        order.into_iter().for_each(|order| drop(order.try_send(Ok(topology.clone()))));
+        command.into_iter().for_each(|command| drop(command.try_send(Ok(topology.clone()))));
         if on_step(StartStep::Recovering).is_break() {
             return Err(StartError::Interrupted);
         }

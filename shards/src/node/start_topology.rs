@@ -12,7 +12,7 @@ use rondo_protocol::topology::{DurableState, Member};
 use rondo_storage::{Identity, Keyring, has_served, read_topology, write_topology};
 
 use crate::config::NodeConfig;
-use crate::join::{self, Entered, FoundingOrder};
+use crate::join::{self, Entered, FoundingCommand};
 use crate::node::directory::OnStep;
 use crate::node::start_error::{StartError, contradiction};
 use crate::security::tls::NodeTls;
@@ -37,7 +37,7 @@ pub(crate) struct StartTopology {
     pub(crate) is_founding: bool,
     /// The operator's command that created the cluster, if any. The operator gets the reply once the topology is saved
     /// to disk.
-    pub(crate) order: Option<FoundingOrder>,
+    pub(crate) command: Option<FoundingCommand>,
     pub(crate) tls: Arc<NodeTls>,
 }
 
@@ -47,13 +47,13 @@ pub(crate) struct StartTopology {
 pub(crate) fn find(
     config: &mut NodeConfig,
     on_step: OnStep<'_>,
-    orders: &Receiver<FoundingOrder>,
+    commands: &Receiver<FoundingCommand>,
 ) -> Result<StartTopology, StartError> {
     let saved = read_topology(&config.data, &config.keyring())?.map(|bytes| DurableState::decode(&bytes)).transpose();
     let invalid = |error| format!("the topology file in the data directory is invalid: {error}");
     let saved = saved.map_err(|error| contradiction(invalid(error)))?;
     let is_saved = saved.is_some();
-    let (durable_state, order) = match saved {
+    let (durable_state, command) = match saved {
         Some(saved) if saved.has_successor(&config.name) => return Err(superseded(&config.name)),
         Some(saved) if Identity::is_copy(&config.data)? => {
             let tls = NodeTls::open(&config.data, &config.keyring())?;
@@ -83,8 +83,8 @@ pub(crate) fn find(
         None => {
             // A data directory restored from a backup has a cluster ID, but no topology.
             let restored = Identity::read(&config.data).ok().map(|identity| identity.cluster_id as u64);
-            let Entered { disk, topology, order } = join::enter(config, restored, on_step, orders)?;
-            (DurableState::new(disk, &config.name, topology), order)
+            let Entered { disk, topology, command } = join::enter(config, restored, on_step, commands)?;
+            (DurableState::new(disk, &config.name, topology), command)
         }
     };
     let topology = &durable_state.topology;
@@ -111,7 +111,7 @@ pub(crate) fn find(
     config.keyspaces.clone_from(&topology.keyspaces);
     let is_founder = topology.named(&config.name).is_some_and(|own| own.since == 0 && own.disk == durable_state.disk);
     let tls = NodeTls::open(&config.data, &config.keyring())?;
-    Ok(StartTopology { is_founding: is_founder && !is_saved, durable_state, order, tls })
+    Ok(StartTopology { is_founding: is_founder && !is_saved, durable_state, command, tls })
 }
 
 /// Returns this node's member record in the topology, or an error if the node is not a member. Call it after verifying

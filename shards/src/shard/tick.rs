@@ -119,7 +119,7 @@ impl Reactor {
         self.peers.expire_send_delay();
         self.clients.release_replies();
         self.counters.stalls += u64::from(self.ticks.schedule.is_late(now));
-        self.obey(self.ticks.watch.ordered());
+        self.enter_phase(self.ticks.watch.ordered());
         let look = self.ticks.space.last_look();
         self.maintenance.poll(&mut self.driver);
         self.clients.take_repeated(now).into_iter().for_each(|request| self.route(request));
@@ -173,7 +173,7 @@ impl Reactor {
 
     /// Carries out the node's command to drain or stop this shard. Commands arrive through shared state instead of as
     /// messages, so a full inbox cannot lose one.
-    fn obey(&mut self, ordered: ShardPhase) {
+    fn enter_phase(&mut self, ordered: ShardPhase) {
         if ordered <= self.driver.phase() {
             return;
         }

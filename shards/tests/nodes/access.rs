@@ -10,7 +10,7 @@ use std::thread;
 
 use rondo_protocol::access::{Access, Rights};
 use rondo_protocol::wire::DataAnswer;
-use rondo_shards::{FoundingOrder, Node, NodeConfig};
+use rondo_shards::{FoundingCommand, Node, NodeConfig};
 use rondo_test_common::raw::{RawClient, get, put, value_of};
 use tempfile::tempdir;
 
@@ -89,7 +89,7 @@ fn two_of_three_nodes_of_a_closed_cluster_lose_their_disks_and_are_filled_by_the
 fn a_node_with_the_cluster_key_founds_no_cluster_with_one_that_has_none() {
     let data = tempdir().expect("a temporary directory");
     let [closed, open] = [free_address(), free_address()];
-    let (is_over, (_orders, wanted)) = (AtomicBool::new(false), flume::bounded::<FoundingOrder>(0));
+    let (is_over, (_orders, wanted)) = (AtomicBool::new(false), flume::bounded::<FoundingCommand>(0));
     let until_over =
         |_| if is_over.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
     thread::scope(|scope| {

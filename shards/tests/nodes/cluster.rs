@@ -11,7 +11,7 @@ use std::thread;
 use rondo_protocol::limits::CALL_BODY_BYTES_MAX;
 use rondo_protocol::topology::{Goal, Topology, TopologyChange};
 use rondo_protocol::wire::DataAnswer;
-use rondo_shards::{CallAnswer, CallFailure, FoundingOrder, Node, NodeConfig, Stopped};
+use rondo_shards::{CallAnswer, CallFailure, FoundingCommand, Node, NodeConfig, Stopped};
 use rondo_storage::ClusterKeys;
 use rondo_test_common::raw::{RawClient, get, put, value_of};
 use tempfile::{TempDir, tempdir};
@@ -39,7 +39,7 @@ impl Cluster {
         let (peers, data) = (NAMES.map(|_| free_address()).to_vec(), tempdir().expect("a temporary directory"));
         let cluster_keys = key.map(|digit| cluster_key(data.path(), digit));
         let mut cluster = Cluster { peers, data, nodes: Vec::new(), cluster_keys };
-        let (orders, wanted) = flume::bounded::<FoundingOrder>(1);
+        let (commands, wanted) = flume::bounded::<FoundingCommand>(1);
         cluster.nodes = thread::scope(|scope| {
             let start = |place| {
                 let (config, wanted) = (cluster.config(place, shards), wanted.clone());
@@ -47,8 +47,8 @@ impl Cluster {
             };
             let starting = [0, 1, 2].map(start);
             eventually("all of them wait", || {
-                let (order, outcome) = flume::bounded(1);
-                orders.send(order).ok()?;
+                let (command, outcome) = flume::bounded(1);
+                commands.send(command).ok()?;
                 outcome.recv_timeout(LONG).ok()?.ok()
             });
             starting.map(|node| Some(node.join().expect("no panic").expect("it starts"))).into()

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use axum::http::StatusCode;
-use rondo_common::admin_api::keyspaces::{KeyspaceOrder, KeyspaceSettings};
+use rondo_common::admin_api::keyspaces::{KeyspaceParams, KeyspaceSettings};
 use rondo_common::config::keyspaces::{
     compression_word, is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word,
     quorum_word, with_defaults,
@@ -44,35 +44,35 @@ pub(super) fn keyspace_settings(topology: &Topology) -> Vec<KeyspaceSettings> {
     keyspaces.map(settings).collect()
 }
 
-/// Builds a keyspace from the settings in the request `order`. Omitted settings come from the existing keyspace
+/// Builds a keyspace from the settings in `params`. Omitted settings come from the existing keyspace
 /// `known`, or else from the defaults.
-pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Result<Keyspace, Refusal> {
-    if !is_keyspace_name(&order.name) {
-        let why = format!("invalid keyspace name {:?}: use 1 to 64 of the characters a-z 0-9 _ -", order.name);
+pub(super) fn keyspace_of(params: &KeyspaceParams, known: Option<&Keyspace>) -> Result<Keyspace, Refusal> {
+    if !is_keyspace_name(&params.name) {
+        let why = format!("invalid keyspace name {:?}: use 1 to 64 of the characters a-z 0-9 _ -", params.name);
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
     let policy = |said: &str| {
         let remedy = || format!("choose one of {}", ConflictPolicy::ALL.map(policy_word).join(", "));
         parse_policy(said).ok_or_else(remedy)
     };
-    let mut keyspace = known.cloned().unwrap_or_else(|| with_defaults(&order.name));
-    set(&mut keyspace.policy, "the policy", &order.policy, policy)?;
-    set(&mut keyspace.read, "read", &order.read, str::parse)?;
-    set(&mut keyspace.write, "write", &order.write, str::parse)?;
-    set(&mut keyspace.quorum, "the quorum", &order.quorum, |said| {
+    let mut keyspace = known.cloned().unwrap_or_else(|| with_defaults(&params.name));
+    set(&mut keyspace.policy, "the policy", &params.policy, policy)?;
+    set(&mut keyspace.read, "read", &params.read, str::parse)?;
+    set(&mut keyspace.write, "write", &params.write, str::parse)?;
+    set(&mut keyspace.quorum, "the quorum", &params.quorum, |said| {
         parse_quorum(said).ok_or("choose `strict` or `sloppy`")
     })?;
-    set(&mut keyspace.ttl, "the time to live", &order.ttl, parse_lifetime)?;
-    set(&mut keyspace.ttl_max, "the maximum time to live", &order.ttl_max, parse_lifetime)?;
-    let says_otherwise = order.read.as_deref().is_some_and(|said| !["quorum", "one"].contains(&said))
-        || order.write.as_deref().is_some_and(|said| said != "quorum")
-        || order.quorum.as_deref() == Some("sloppy");
+    set(&mut keyspace.ttl, "the time to live", &params.ttl, parse_lifetime)?;
+    set(&mut keyspace.ttl_max, "the maximum time to live", &params.ttl_max, parse_lifetime)?;
+    let says_otherwise = params.read.as_deref().is_some_and(|said| !["quorum", "one"].contains(&said))
+        || params.write.as_deref().is_some_and(|said| said != "quorum")
+        || params.quorum.as_deref() == Some("sloppy");
     if keyspace.policy == ConflictPolicy::Register && says_otherwise {
         let why = "a keyspace of registers always uses strict majorities: omit --write and --quorum; --read one \
             lets a single replica answer Redis reads";
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
-    keyspace.replicas = order.replicas.unwrap_or(keyspace.replicas);
+    keyspace.replicas = params.replicas.unwrap_or(keyspace.replicas);
     Ok(keyspace)
 }
 

@@ -1,6 +1,6 @@
 //! Recovers a cluster from the permanent loss of members, when too few keepers remain to agree on a change.
 
-use rondo_common::admin_api::cluster::{RecoveryOrder, RecoveryPlan};
+use rondo_common::admin_api::cluster::{RecoveryParams, RecoveryPlan};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
 use rondo_protocol::topology::{Availability, Topology, TopologyChange, Voters};
@@ -12,10 +12,10 @@ use crate::admin::refusals::{Refusal, conflict};
 /// Plans a recovery from lost members. Returns the topology change to propose, and its consequences.
 pub(super) fn plan(
     topology: &Topology,
-    order: &RecoveryOrder,
+    params: &RecoveryParams,
     status: &NodeStatus,
 ) -> Result<(TopologyChange, RecoveryPlan), Refusal> {
-    for name in &order.lost {
+    for name in &params.lost {
         place_of(topology, name)?;
         // Refuse to treat a reachable node as lost, unless it has come back with a new, empty data directory.
         let is_as_ever = |peer: &PeerStatus| peer.name == *name && peer.is_up && !has_other_disk(topology, peer);
@@ -23,12 +23,12 @@ pub(super) fn plan(
             return Err(conflict(format!("{name} is reachable, so it is not lost: use `rondo cluster leave` instead")));
         }
     }
-    let is_lost = |node: NodeId| order.lost.iter().any(|name| NodeId::of_name(name) == node);
+    let is_lost = |node: NodeId| params.lost.iter().any(|name| NodeId::of_name(name) == node);
     let (keepers, members) = (topology.keepers(), topology.present().count());
     let left = topology.present().filter(|member| !is_lost(member.id())).count();
     let keepers_left = keepers.iter().filter(|keeper| !is_lost(**keeper)).count();
     let by = match () {
-        () if keepers.len() / 2 < keepers_left && order.write_off => Voters::Keepers,
+        () if keepers.len() / 2 < keepers_left && params.write_off => Voters::Keepers,
         () if keepers.len() / 2 < keepers_left => {
             return Err(conflict(format!(
                 "no recovery is needed: {keepers_left} of {} voting nodes (keepers) are left, which is still a \
@@ -37,19 +37,19 @@ pub(super) fn plan(
                 keepers.len()
             )));
         }
-        () if members / 2 < left && !order.force => Voters::Members,
-        () if order.force => Voters::WhoeverIsLeft,
+        () if members / 2 < left && !params.force => Voters::Members,
+        () if params.force => Voters::WhoeverIsLeft,
         () => {
             return Err(conflict(format!(
                 "only {left} of {members} members would be left, so the cluster could split in two. Pass --force only \
                  if all of these nodes are permanently shut down: {}",
-                order.lost.join(", ")
+                params.lost.join(", ")
             )));
         }
     };
     let lost = topology.members.iter().filter(|member| is_lost(member.id()));
     let change =
-        TopologyChange::GiveUp { disks: lost.map(|member| member.disk).collect(), writes_off: order.write_off, by };
+        TopologyChange::GiveUp { disks: lost.map(|member| member.disk).collect(), writes_off: params.write_off, by };
     topology.amended(&change).map_err(conflict)?;
 
     let view = topology.view(status.view.me).map_err(conflict)?;
@@ -65,13 +65,13 @@ pub(super) fn plan(
         Voters::WhoeverIsLeft => "members that are left",
     };
     let plan = RecoveryPlan {
-        lost: order.lost.clone(),
+        lost: params.lost.clone(),
         epoch: None,
         decided_by: decided_by.to_owned(),
         vnodes: view.ring.bits().count(),
         vnodes_below_quorum: below_quorum,
         vnodes_without_copy: without_copy.count(),
-        is_written_off: order.write_off,
+        is_written_off: params.write_off,
     };
     Ok((change, plan))
 }

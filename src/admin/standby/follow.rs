@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use axum::http::StatusCode;
 use rondo_command_line::host_and_port;
-use rondo_common::admin_api::standby::FollowOrder;
+use rondo_common::admin_api::standby::FollowParams;
 use rondo_common::site_connections::{SiteConnections, link_login};
 use rondo_common::text::time_text;
 use rondo_protocol::node::NodeId;
@@ -35,37 +35,37 @@ struct DescribedPrimary {
     advertised: Vec<String>,
 }
 
-pub(super) fn follow(node: &Node, own: &Topology, order: FollowOrder) -> Result<(), Refusal> {
-    let login = LinkLogin(order.login.clone().unwrap_or_default());
-    if order.login.as_ref().is_some_and(|login| !login.contains(':') || usize::from(u8::MAX) < login.len()) {
+pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Result<(), Refusal> {
+    let login = LinkLogin(params.login.clone().unwrap_or_default());
+    if params.login.as_ref().is_some_and(|login| !login.contains(':') || usize::from(u8::MAX) < login.len()) {
         return Err(refusal(
             StatusCode::BAD_REQUEST,
             "the login must be USER:PASSWORD, as `rondo user create` has made it",
         ));
     }
-    let mut primary = DescribedPrimary::ask(checked_addresses(&order.addresses)?, &login, order.ca.as_deref())?;
+    let mut primary = DescribedPrimary::ask(checked_addresses(&params.addresses)?, &login, params.ca.as_deref())?;
     own.check_follow(&primary.topology).map_err(conflict)?;
-    if !(order.discard && order.even_if_promoted) {
+    if !(params.discard && params.even_if_promoted) {
         check_not_promoted(own, &primary.topology)?;
     }
-    if let Some(name) = order.keyspaces.iter().find(|name| primary.topology.keyspace(name).is_none()) {
+    if let Some(name) = params.keyspaces.iter().find(|name| primary.topology.keyspace(name).is_none()) {
         let known: Vec<&str> = primary.topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         return Err(refusal(
             StatusCode::BAD_REQUEST,
             format!("the primary has no keyspace {name}; it has {}", known.join(", ")),
         ));
     }
-    if let Some(link) = own.site.link().filter(|_| !order.discard) {
-        return readdress(node, (own, link), &order, primary, login);
+    if let Some(link) = own.site.link().filter(|_| !params.discard) {
+        return readdress(node, (own, link), &params, primary, login);
     }
-    check_members(node, own, order.discard)?;
+    check_members(node, own, params.discard)?;
     give_members_keys(node, own, &primary.topology)?;
-    let hold_seconds = order.hold_seconds.unwrap_or(HOLD_DEFAULT.as_secs() as u32);
+    let hold_seconds = params.hold_seconds.unwrap_or(HOLD_DEFAULT.as_secs() as u32);
     let confirmed = primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?;
     if own.site.is_primary() {
         fence(node, own)?;
         // A program may have written since the first check.
-        check_members(node, own, order.discard)
+        check_members(node, own, params.discard)
             .or_else(|refusal| change_site(node, SiteChange::Unfence).and(Err(refusal)))?;
     }
     let link = Box::new(PrimaryLink {
@@ -73,7 +73,7 @@ pub(super) fn follow(node: &Node, own: &Topology, order: FollowOrder) -> Result<
         addresses: primary.addresses,
         learnt: primary.advertised,
         login,
-        keyspaces: order.keyspaces,
+        keyspaces: params.keyspaces,
         hold_seconds,
         since: node.topology().ok_or_else(silent)?.epoch,
         mirrored: 0,
@@ -124,7 +124,7 @@ pub(super) fn checked_addresses(typed: &[String]) -> Result<Vec<String>, Refusal
 fn readdress(
     node: &Node,
     (own, link): (&Topology, &PrimaryLink),
-    order: &FollowOrder,
+    params: &FollowParams,
     DescribedPrimary { addresses, topology, .. }: DescribedPrimary,
     login: LinkLogin,
 ) -> Result<(), Refusal> {
@@ -135,8 +135,8 @@ fn readdress(
     if link.has_lost_copies {
         return Err(conflict(SiteError::LostCopies));
     }
-    if !order.keyspaces.is_empty() && order.keyspaces != link.keyspaces
-        || order.hold_seconds.is_some_and(|hold| hold != link.hold_seconds)
+    if !params.keyspaces.is_empty() && params.keyspaces != link.keyspaces
+        || params.hold_seconds.is_some_and(|hold| hold != link.hold_seconds)
     {
         return Err(conflict(format!("this standby has other keyspaces or another hold: {again}")));
     }

@@ -31,17 +31,17 @@ pub(crate) const LOG_TAKEN_WITHIN: Duration = Duration::from_secs(1);
 pub const HTTP_WITHIN: Duration = Duration::from_secs(5);
 /// How long the CLI waits for the result of an admin command. The members take up to five seconds to agree on a change
 /// or give up. Learning the result can take three more seconds.
-pub(crate) const ORDER_WITHIN: Duration = Duration::from_secs(12);
+pub(crate) const ADMIN_COMMAND_WITHIN: Duration = Duration::from_secs(12);
 
 /// Characters of a key that the command line shows; longer keys are truncated.
 pub(crate) const KEY_CHARACTERS_SHOWN: usize = 60;
 
 /// Maximum size of an admin request's body, in bytes. A request holds only a few paths and names.
-pub const ORDER_BYTES_MAX: usize = 16 * 1024;
+pub const ADMIN_COMMAND_BYTES_MAX: usize = 16 * 1024;
 /// One interval between two scheduled backups counts as at most the retention period divided by this number, or as two
 /// regular intervals if that is more. This limits the backups that expire when a clock jumps ahead.
 pub(crate) const BACKUP_KEEP_PARTS: u64 = 8;
-/// Timeout for connecting to S3 object storage. Two attempts fit within `ORDER_WITHIN`, the timeout of an admin
+/// Timeout for connecting to S3 object storage. Two attempts fit within `ADMIN_COMMAND_WITHIN`, the timeout of an admin
 /// command.
 pub(crate) const S3_CONNECT_WITHIN: Duration = Duration::from_secs(4);
 /// Timeout of one request to object storage: enough for a 5 MiB part at 1 Mbit/s.
@@ -68,7 +68,8 @@ pub(crate) const S3_RETRY_PAUSE_MAX: Duration = Duration::from_millis(1500);
 pub const CALL_WITHIN: Duration = Duration::from_secs(30);
 /// How long the CLI waits for a new backup schedule to be set. This includes a test write to the destination, first by
 /// the contacted node and then by its peers.
-pub(crate) const SCHEDULE_WITHIN: Duration = S3_REQUEST_WITHIN.saturating_add(CALL_WITHIN).saturating_add(ORDER_WITHIN);
+pub(crate) const SCHEDULE_WITHIN: Duration =
+    S3_REQUEST_WITHIN.saturating_add(CALL_WITHIN).saturating_add(ADMIN_COMMAND_WITHIN);
 /// How often the command line polls a job; also how soon Ctrl-C is noticed.
 pub const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that runs a job may be unresponsive before the caller stops polling it.
@@ -95,7 +96,7 @@ pub(crate) const LINK_IDLE_MAX: Duration = Duration::from_secs(20);
 /// How long a command waits until a cluster has taken a step of a change of roles, or can be read again.
 pub const SITE_CHANGE_WITHIN: Duration = Duration::from_secs(10);
 /// Timeout of `rondo standby follow`, which may try 16 addresses and makes four changes.
-pub(crate) const STANDBY_ORDER_WITHIN: Duration = Duration::from_secs(180);
+pub(crate) const STANDBY_COMMAND_WITHIN: Duration = Duration::from_secs(180);
 
 /// How long a command waits for a plan or a step of a restart. It covers the six rounds of calls of a step that fails.
-pub const RESTART_ORDER_WITHIN: Duration = Duration::from_secs(50);
+pub const RESTART_COMMAND_WITHIN: Duration = Duration::from_secs(50);

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use indicatif::HumanBytes;
-use rondo_common::admin_api::jobs::{BACKUP, BackupOrder, BackupResult, ClusterBackupResult};
+use rondo_common::admin_api::jobs::{BACKUP, BackupParams, BackupResult, ClusterBackupResult};
 use rondo_common::exit::{Exit, Failure, Outcome};
 
 use super::cluster_key::{ClusterKeyFlag, location_of};
@@ -113,10 +113,10 @@ fn create(arguments: &CreateArguments) -> Outcome {
     let to = location_of(&arguments.to)?.absolute().map_err(|why| Failure::new(Exit::BadInput, why))?;
     let CreateArguments { cluster, full, job, .. } = arguments;
     let (keyspace, parent) = (arguments.keyspace.clone(), arguments.parent.clone());
-    let order = BackupOrder { to, keyspace, parent, full: *full, full_after_seconds: None, cluster: *cluster };
+    let params = BackupParams { to, keyspace, parent, full: *full, full_after_seconds: None, cluster: *cluster };
     match cluster {
-        true => job.perform(&BACKUP, order, "whole", print_cluster_backup),
-        false => job.perform(&BACKUP, order, "whole", print_backup),
+        true => job.perform(&BACKUP, params, "whole", print_cluster_backup),
+        false => job.perform(&BACKUP, params, "whole", print_backup),
     }
 }
 

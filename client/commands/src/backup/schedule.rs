@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
-use rondo_common::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport};
+use rondo_common::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleParams, ScheduleReport};
 use rondo_common::backups::retention;
 use rondo_common::backups::retention::Retention;
 use rondo_common::clock::unix_millis;
@@ -78,19 +78,19 @@ pub(crate) struct PruneArguments {
 }
 
 pub(super) fn schedule(arguments: &ScheduleArguments) -> Outcome {
-    let order = match (&arguments.to, arguments.every.zip(arguments.keep)) {
-        (Some(to), Some((every_seconds, keep_seconds))) => Some(ScheduleOrder::Set {
+    let params = match (&arguments.to, arguments.every.zip(arguments.keep)) {
+        (Some(to), Some((every_seconds, keep_seconds))) => Some(ScheduleParams::Set {
             to: location_of(to)?.absolute().map_err(|why| Failure::new(Exit::BadInput, why))?,
             every_seconds,
             keep_seconds,
             at_seconds: arguments.at.unwrap_or_default(),
             full_every_seconds: arguments.full_every,
         }),
-        _ => arguments.off.then_some(ScheduleOrder::Off),
+        _ => arguments.off.then_some(ScheduleParams::Off),
     };
-    let (target, is_change) = (&arguments.target, order.is_some());
-    let answer = match order {
-        Some(order) => target.call(&SET_SCHEDULE, order)?,
+    let (target, is_change) = (&arguments.target, params.is_some());
+    let answer = match params {
+        Some(params) => target.call(&SET_SCHEDULE, params)?,
         None => target.call(&SCHEDULE, ())?,
     };
     answer.show(target.json, print_schedule)?;

@@ -51,8 +51,8 @@ pub(crate) struct CaArguments {
 
 pub(super) fn ca(CaArguments { add, retire, renew, out, target }: &CaArguments) -> Outcome {
     let admin = target.admin.find()?;
-    let order = [(add, ADD_CA), (retire, RETIRE_CA), (renew, RENEW_CA)].into_iter().find(|(is_said, _)| **is_said);
-    let pem = order.map_or_else(|| read_ca(&admin), |(_, order)| change_ca(&admin, &order))?;
+    let route = [(add, ADD_CA), (retire, RETIRE_CA), (renew, RENEW_CA)].into_iter().find(|(is_said, _)| **is_said);
+    let pem = route.map_or_else(|| read_ca(&admin), |(_, route)| change_ca(&admin, &route))?;
     if let Some(path) = out {
         let failed = |error| {
             format!(
@@ -90,8 +90,8 @@ fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
 /// Adds or retires a certificate authority (CA), waits until the node serves the new CA certificates, and returns them
 /// as PEM. Without the wait, the user could save the old certificates, and clients using them would later be locked
 /// out.
-fn change_ca(admin: &AdminAddress, order: &Route<(), ChangedAuthorities>) -> Result<String, Failure> {
-    let wanted = call(admin, order, ())?.value.authorities;
+fn change_ca(admin: &AdminAddress, route: &Route<(), ChangedAuthorities>) -> Result<String, Failure> {
+    let wanted = call(admin, route, ())?.value.authorities;
     let renewed_at = Instant::now();
     while renewed_at.elapsed() < HTTP_WITHIN {
         let pem = read_ca(admin)?;

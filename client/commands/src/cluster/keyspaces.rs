@@ -6,14 +6,14 @@ use indicatif::{HumanBytes, HumanCount};
 use rondo_common::admin_api::cluster::{CLUSTER, MovePlan};
 use rondo_common::admin_api::json_of;
 use rondo_common::admin_api::keyspaces::{
-    ALTER_KEYSPACE, CREATE_KEYSPACE, DROP_KEYSPACE, KeyspaceOrder, KeyspaceSettings, KeyspaceSize,
+    ALTER_KEYSPACE, CREATE_KEYSPACE, DROP_KEYSPACE, KeyspaceParams, KeyspaceSettings, KeyspaceSize,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
 use serde_json::{Value, json};
 
 use super::members::{print_can_lose, print_needs};
 use crate::Table;
-use crate::connection::admin_port::{AdminTarget, NodeOrder};
+use crate::connection::admin_port::{AdminTarget, NodeParams};
 use crate::output::table::{cells, or_unknown};
 use crate::show;
 
@@ -26,12 +26,12 @@ pub(crate) enum KeyspaceCommand {
     #[command(
         after_help = "Examples:\n  rondo keyspace create carts --policy siblings\n  rondo keyspace create counters --policy register\n  rondo keyspace create sessions --ttl 30m --ttl-max 7d"
     )]
-    Create(NodeOrder<KeyspaceOrder>),
+    Create(NodeParams<KeyspaceParams>),
     /// Change the default settings or the number of replicas of a keyspace; the policy cannot change
     #[command(after_help = ALTER_HELP)]
     Alter {
         #[command(flatten)]
-        arguments: NodeOrder<KeyspaceOrder>,
+        arguments: NodeParams<KeyspaceParams>,
         /// Raise the number of replicas even if the new copies do not fit on the disks; puts may then be refused
         #[arg(long)]
         even_if_full: bool,
@@ -67,10 +67,10 @@ removes copies while requests are served.";
 pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     match command {
         KeyspaceCommand::List(target) => list(&target),
-        KeyspaceCommand::Create(NodeOrder { order, target }) => {
-            check_knows_compression(&order, &target)?;
-            let (name, refused) = (order.name.clone(), refused_to_redis_clients(&order));
-            target.order(&CREATE_KEYSPACE, order, |out, answer| {
+        KeyspaceCommand::Create(NodeParams { params, target }) => {
+            check_knows_compression(&params, &target)?;
+            let (name, refused) = (params.name.clone(), refused_to_redis_clients(&params));
+            target.send_command(&CREATE_KEYSPACE, params, |out, answer| {
                 writeln!(out, "keyspace {name} created (epoch {})", answer.epoch)?;
                 answer.policy.iter().try_for_each(|policy| print_policy(out, policy))?;
                 refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
@@ -78,11 +78,11 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
                 print_can_lose(out, answer.can_lose.as_ref())
             })
         }
-        KeyspaceCommand::Alter { arguments: NodeOrder { order, target }, even_if_full } => {
-            let order = KeyspaceOrder { even_if_full, ..order };
-            check_knows_compression(&order, &target)?;
-            let (name, replicas) = (order.name.clone(), order.replicas);
-            target.order(&ALTER_KEYSPACE, order, |out, answer| {
+        KeyspaceCommand::Alter { arguments: NodeParams { params, target }, even_if_full } => {
+            let params = KeyspaceParams { even_if_full, ..params };
+            check_knows_compression(&params, &target)?;
+            let (name, replicas) = (params.name.clone(), params.replicas);
+            target.send_command(&ALTER_KEYSPACE, params, |out, answer| {
                 writeln!(out, "{name} has changed (epoch {})", or_unknown(answer.epoch))?;
                 if let Some(replicas) = replicas.filter(|_| answer.steps != 0) {
                     print_replicas(out, answer, replicas)?;
@@ -92,7 +92,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             })
         }
         KeyspaceCommand::Drop { name, yes: true, target } => {
-            target.order(&DROP_KEYSPACE, name.clone(), |out, answer| {
+            target.send_command(&DROP_KEYSPACE, name.clone(), |out, answer| {
                 writeln!(out, "{name} is dropped (epoch {})", answer.epoch)?;
                 print_users(out, "These users have lost their permissions for it", &answer.users)?;
                 print_can_lose(out, answer.can_lose.as_ref())
@@ -112,10 +112,10 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     }
 }
 
-/// Fails if the order sets the compression, and the node is too old for that. Such a node would ignore the setting.
-fn check_knows_compression(order: &KeyspaceOrder, target: &AdminTarget) -> Result<(), Failure> {
+/// Fails if the command sets the compression, and the node is too old for that. Such a node would ignore the setting.
+fn check_knows_compression(params: &KeyspaceParams, target: &AdminTarget) -> Result<(), Failure> {
     let is_unknown = |keyspace: &KeyspaceSettings| keyspace.compression.is_none();
-    if order.compression.is_some() && target.call(&CLUSTER, ())?.value.keyspaces.iter().any(is_unknown) {
+    if params.compression.is_some() && target.call(&CLUSTER, ())?.value.keyspaces.iter().any(is_unknown) {
         let what = "nothing was changed: the node runs a version without compression; upgrade all members first";
         return Err(Failure::new(Exit::Failed, what));
     }
@@ -124,8 +124,8 @@ fn check_knows_compression(order: &KeyspaceOrder, target: &AdminTarget) -> Resul
 
 /// Returns a warning if Redis clients cannot fully use the new keyspace. That happens if its name maps to a Redis
 /// database, and its conflict policy does not support all Redis commands.
-fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
-    let (database, policy) = (rondo_shards::database_of(&order.name)?, order.policy.as_deref().unwrap_or("lww"));
+fn refused_to_redis_clients(params: &KeyspaceParams) -> Option<String> {
+    let (database, policy) = (rondo_shards::database_of(&params.name)?, params.policy.as_deref().unwrap_or("lww"));
     let refused = match policy {
         "lww" => "commands that read and write, such as INCR, SET NX, EXPIRE, HSET and WATCH",
         "siblings" => "all commands",

@@ -6,14 +6,14 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use rondo_common::admin_api::cluster::{
     ABORT, ADVISE, AbortedMove, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT,
-    LACKS_SPACE, MemberShares, MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder,
-    RecoveryOrder, ReplaceOrder, SET_RACK, SPACE_REMEDY,
+    LACKS_SPACE, MemberShares, MovePlan, REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackParams, RebalanceParams,
+    RecoveryParams, ReplaceParams, SET_RACK, SPACE_REMEDY,
 };
 use rondo_common::exit::{Exit, Outcome};
 
 use super::{advice, authorities, recovery};
 use crate::Table;
-use crate::connection::admin_port::{AdminTarget, NodeOrder};
+use crate::connection::admin_port::{AdminTarget, NodeParams};
 use crate::output::report::completeness;
 use crate::output::table::{cells, or_unknown};
 use crate::status::node_status::print_sweeps;
@@ -54,14 +54,14 @@ pub(crate) enum ClusterCommand {
     },
     /// Transfer the keys and the weight of a member to a new node
     #[command(after_help = REPLACE_HELP)]
-    Replace(NodeOrder<ReplaceOrder>),
+    Replace(NodeParams<ReplaceParams>),
     /// Change the rack of a member
     #[command(after_help = "Example:\n  rondo cluster set-rack n4 zone-b\n\nKeys move so that their copies are in \
             different racks again.")]
-    SetRack(NodeOrder<RackOrder>),
+    SetRack(NodeParams<RackParams>),
     /// Continue without permanently lost members, when too few are left to agree on changes
     #[command(after_help = recovery::HELP)]
-    Recover(NodeOrder<RecoveryOrder>),
+    Recover(NodeParams<RecoveryParams>),
     /// Advise whether another node is needed, and what it would change
     #[command(after_help = advice::HELP)]
     Advise(AdminTarget),
@@ -146,19 +146,21 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
         ClusterCommand::Rebalance(arguments) => rebalance(&arguments, []),
         ClusterCommand::Leave { names, arguments } => rebalance(&arguments, names.into_iter().map(|name| (name, 0))),
         ClusterCommand::SetWeight { name, weight, arguments } => rebalance(&arguments, [(name, weight)]),
-        ClusterCommand::SetRack(NodeOrder { order, target }) => target.order(&SET_RACK, order, print),
-        ClusterCommand::Replace(NodeOrder { order, target }) => target.order(&REPLACE, order, print),
-        ClusterCommand::Recover(NodeOrder { order, target }) => target.order(&RECOVER, order, recovery::print),
+        ClusterCommand::SetRack(NodeParams { params, target }) => target.send_command(&SET_RACK, params, print),
+        ClusterCommand::Replace(NodeParams { params, target }) => target.send_command(&REPLACE, params, print),
+        ClusterCommand::Recover(NodeParams { params, target }) => {
+            target.send_command(&RECOVER, params, recovery::print)
+        }
         ClusterCommand::Advise(target) => {
             let answer = target.call(&ADVISE, ())?;
             answer.show(target.json, advice::print)?;
             Ok(completeness(&answer.value.unanswered))
         }
         ClusterCommand::Ca(arguments) => authorities::ca(&arguments),
-        ClusterCommand::Abort(target) => target.order(&ABORT, (), print_abort),
+        ClusterCommand::Abort(target) => target.send_command(&ABORT, (), print_abort),
         ClusterCommand::Remove { name, target } => {
             let done = format!("{name} is no longer a member");
-            target.order(&REMOVE_MEMBER, name, |out, change| print_change(out, &done, change))
+            target.send_command(&REMOVE_MEMBER, name, |out, change| print_change(out, &done, change))
         }
     }
 }
@@ -167,8 +169,8 @@ fn rebalance(
     MoveArguments { yes, even_if_full, target }: &MoveArguments,
     weights: impl IntoIterator<Item = (String, u16)>,
 ) -> Outcome {
-    let order = RebalanceOrder { weights: weights.into_iter().collect(), even_if_full: *even_if_full, commit: *yes };
-    target.order(&REBALANCE, order, print)
+    let params = RebalanceParams { weights: weights.into_iter().collect(), even_if_full: *even_if_full, commit: *yes };
+    target.send_command(&REBALANCE, params, print)
 }
 
 /// Prints the message `done` for a command that is applied immediately, without a preview.
@@ -201,7 +203,7 @@ pub(super) fn print_needs(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()
 }
 
 fn init(target: &AdminTarget) -> Outcome {
-    target.order(&INIT, (), |out, founded| {
+    target.send_command(&INIT, (), |out, founded| {
         let (cluster, members) = (&founded.cluster, founded.members.join(", "));
         writeln!(out, "Created cluster {cluster}. Its members: {members}. Run `rondo status` to check them.")
     })

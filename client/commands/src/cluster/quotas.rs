@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use clap::ArgGroup;
 use indicatif::{HumanBytes, HumanCount};
 use rondo_common::admin_api::quotas::{
-    KeyspaceQuotaOrder, LIMIT_KEYSPACE, LIMIT_USER, QUOTAS, QuotaList, UserQuotaOrder,
+    KeyspaceQuotaParams, LIMIT_KEYSPACE, LIMIT_USER, QUOTAS, QuotaList, UserQuotaParams,
 };
 use rondo_common::exit::Outcome;
 
@@ -68,24 +68,25 @@ pub(crate) struct QuotaArguments {
 
 pub(crate) fn quota(command: QuotaCommand) -> Outcome {
     match command {
-        QuotaCommand::List(target) => target.order(&QUOTAS, (), print),
-        QuotaCommand::Set(QuotaArguments { keyspace: Some(name), size, target, .. }) => target.order(
+        QuotaCommand::List(target) => target.send_command(&QUOTAS, (), print),
+        QuotaCommand::Set(QuotaArguments { keyspace: Some(name), size, target, .. }) => target.send_command(
             &LIMIT_KEYSPACE,
-            KeyspaceQuotaOrder { name, bytes_max: size.expect("clap requires it") },
+            KeyspaceQuotaParams { name, bytes_max: size.expect("clap requires it") },
             print,
         ),
         QuotaCommand::Set(QuotaArguments { user, requests, bytes, target, .. }) => {
             let name = user.expect("clap requires a user or a keyspace");
-            let order =
-                UserQuotaOrder { name, requests_per_second: requests, bytes_per_second: bytes, is_suspended: None };
-            target.order(&LIMIT_USER, order, print)
+            let params =
+                UserQuotaParams { name, requests_per_second: requests, bytes_per_second: bytes, is_suspended: None };
+            target.send_command(&LIMIT_USER, params, print)
         }
     }
 }
 
 pub(super) fn suspend(name: &str, is_suspended: bool, target: &AdminTarget) -> Outcome {
-    let order = UserQuotaOrder { name: name.to_owned(), is_suspended: Some(is_suspended), ..UserQuotaOrder::default() };
-    target.order(&LIMIT_USER, order, |out, _| match is_suspended {
+    let params =
+        UserQuotaParams { name: name.to_owned(), is_suspended: Some(is_suspended), ..UserQuotaParams::default() };
+    target.send_command(&LIMIT_USER, params, |out, _| match is_suspended {
         true => writeln!(out, "{name} is suspended, and keeps its rights; `rondo user resume {name}` ends that"),
         false => writeln!(out, "{name} is served"),
     })

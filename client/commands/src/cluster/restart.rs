@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 use rondo_common::admin_api::restart::{
-    END_RESTART, PLAN_RESTART, PlannedMember, RESTART_STATE, RESTART_STEP, RestartOrder, RestartPlan, RestartState,
+    END_RESTART, PLAN_RESTART, PlannedMember, RESTART_STATE, RESTART_STEP, RestartParams, RestartPlan, RestartState,
     RestartStep, TOO_OLD,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
@@ -30,7 +30,7 @@ Exits with 3 if it cannot begin, and with 6 if it stops on the way. The same com
 #[derive(clap::Args, Debug)]
 pub(crate) struct RestartArguments {
     #[command(flatten)]
-    order: RestartOrder,
+    params: RestartParams,
     /// Stop after waiting this long for a member; the time begins again while repair makes progress
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_timeout)]
     timeout: Duration,
@@ -54,9 +54,9 @@ struct StallTimer {
 }
 
 pub(super) fn restart(arguments: &RestartArguments) -> Outcome {
-    let RestartArguments { order, target, .. } = arguments;
+    let RestartArguments { params, target, .. } = arguments;
     let admin = target.admin.find()?;
-    let reply = send(&admin, &PLAN_RESTART, *order)?;
+    let reply = send(&admin, &PLAN_RESTART, *params)?;
     if reply.http.status == 404 && reply.http.body.starts_with("rondo\n") {
         return Err(Failure::new(
             Exit::Refused,
@@ -64,8 +64,8 @@ pub(super) fn restart(arguments: &RestartArguments) -> Outcome {
         ));
     }
     let plan = reply.answer()?;
-    plan.show(target.json, |out, plan| print(out, plan, *order))?;
-    if !order.commit {
+    plan.show(target.json, |out, plan| print(out, plan, *params))?;
+    if !params.commit {
         return Ok(Exit::Done);
     }
     let bar =
@@ -87,7 +87,7 @@ fn take_step(
     let names = members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     let step = RestartStep {
         members: members.iter().map(|member| (member.name.clone(), member.start_id)).collect(),
-        allow_downtime: arguments.order.allow_downtime,
+        allow_downtime: arguments.params.allow_downtime,
     };
     let (began, at, timeout) = (Instant::now(), format!("at {names}"), arguments.timeout);
     let mut timer = StallTimer::new(began);
@@ -150,7 +150,7 @@ fn stopped(place: &str, why: &str) -> Failure {
     Failure::new(Exit::Unwell, format!("the restart has stopped {place}: {why}\n{remedy}"))
 }
 
-fn print(out: &mut dyn Write, plan: &RestartPlan, order: RestartOrder) -> io::Result<()> {
+fn print(out: &mut dyn Write, plan: &RestartPlan, params: RestartParams) -> io::Result<()> {
     if !plan.restarted.is_empty() {
         let names = plan.restarted.join(", ");
         writeln!(
@@ -171,7 +171,7 @@ fn print(out: &mut dyn Write, plan: &RestartPlan, order: RestartOrder) -> io::Re
         None => writeln!(out, "All keys keep their quorum in each step.")?,
     }
     let flags = if plan.downtime.is_some() { "--yes --allow-downtime" } else { "--yes" };
-    if order.commit { Ok(()) } else { writeln!(out, "Nothing has changed yet; pass {flags} to restart.") }
+    if params.commit { Ok(()) } else { writeln!(out, "Nothing has changed yet; pass {flags} to restart.") }
 }
 
 fn parse_timeout(typed: &str) -> Result<Duration, String> {

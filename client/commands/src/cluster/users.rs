@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use rondo_common::admin_api::Route;
 use rondo_common::admin_api::users::{
-    AnonymousCount, CREATE_USER, ListedUser, NeededConfirmation, REMOVE_USER, RemovalOrder, RightsOrder, SET_USER,
+    AnonymousCount, CREATE_USER, ListedUser, NeededConfirmation, REMOVE_USER, RemovalParams, RightsParams, SET_USER,
     USERS,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
@@ -127,10 +127,11 @@ impl UserArguments {
     }
 
     /// Sends the command that creates or changes the user.
-    fn order<A: DeserializeOwned>(&self, route: &Route<RightsOrder, A>) -> Result<Answered<A>, Failure> {
+    fn send_command<A: DeserializeOwned>(&self, route: &Route<RightsParams, A>) -> Result<Answered<A>, Failure> {
         let (name, read, write) = (self.name.clone(), self.read.clone(), self.write.clone());
-        let order = RightsOrder { name, admin: self.admin, monitor: self.monitor, standby: self.standby, read, write };
-        call(&find(self.admin_port.as_ref(), &self.addr)?, route, order)
+        let params =
+            RightsParams { name, admin: self.admin, monitor: self.monitor, standby: self.standby, read, write };
+        call(&find(self.admin_port.as_ref(), &self.addr)?, route, params)
     }
 }
 
@@ -140,7 +141,7 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
         UserCommand::Create(arguments) => create(&arguments),
         UserCommand::List(target) => list(&target),
         UserCommand::Set(arguments) => {
-            arguments.order(&SET_USER)?.show(arguments.json, |out, _| match arguments.has_rights() {
+            arguments.send_command(&SET_USER)?.show(arguments.json, |out, _| match arguments.has_rights() {
                 true => writeln!(out, "{} has these rights and no others", arguments.name),
                 false => writeln!(out, "{} has no rights any more", arguments.name),
             })
@@ -153,7 +154,7 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
 
 fn create(arguments: &UserArguments) -> Outcome {
     let name = &arguments.name;
-    let created = arguments.order(&CREATE_USER).map_err(|Failure { exit, message }| match exit {
+    let created = arguments.send_command(&CREATE_USER).map_err(|Failure { exit, message }| match exit {
         // The outcome is unknown. The user may have been created, but the response with its generated password never
         // arrived.
         Exit::Unknown => Failure::new(
@@ -180,7 +181,7 @@ fn create(arguments: &UserArguments) -> Outcome {
 }
 
 fn list(target: &AdminTarget) -> Outcome {
-    target.order(&USERS, (), |out, access| {
+    target.send_command(&USERS, (), |out, access| {
         if access.anonymous {
             writeln!(
                 out,
@@ -193,7 +194,7 @@ fn list(target: &AdminTarget) -> Outcome {
 
 fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
-    let reply = send(&admin, &REMOVE_USER, RemovalOrder { name: name.to_owned(), yes })?;
+    let reply = send(&admin, &REMOVE_USER, RemovalParams { name: name.to_owned(), yes })?;
     // Any other conflict is a line of text.
     if reply.http.status == 409 && reply.http.body.starts_with('{') {
         reply.body_as::<NeededConfirmation>()?.show(target.json, |out, needed| {

@@ -57,9 +57,9 @@ pub(crate) struct AdminTarget {
 
 /// A command, and the node to send it to.
 #[derive(clap::Args, Debug)]
-pub(crate) struct NodeOrder<T: clap::Args> {
+pub(crate) struct NodeParams<T: clap::Args> {
     #[command(flatten)]
-    pub(crate) order: T,
+    pub(crate) params: T,
     #[command(flatten)]
     pub(crate) target: AdminTarget,
 }
@@ -71,7 +71,7 @@ impl AdminTarget {
     }
 
     /// Sends a request to the node, and prints its answer: the JSON with `--json`, and otherwise the output of `text`.
-    pub(crate) fn order<Q, A: DeserializeOwned>(
+    pub(crate) fn send_command<Q, A: DeserializeOwned>(
         &self,
         route: &Route<Q, A>,
         request: Q,

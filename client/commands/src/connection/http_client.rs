@@ -107,9 +107,9 @@ pub(crate) fn get(server: &AdminAddress, path: &str) -> Result<HttpAnswer, Failu
 }
 
 /// Posts a command to `path`. Without an answer in the time `within`, the outcome is unknown.
-pub(super) fn post(server: &AdminAddress, path: &str, order: &Value, within: Duration) -> Result<HttpAnswer, Failure> {
+pub(super) fn post(server: &AdminAddress, path: &str, params: &Value, within: Duration) -> Result<HttpAnswer, Failure> {
     let login = login()?;
-    let request = request(Method::POST, path, server, &login, Some(order))?;
+    let request = request(Method::POST, path, server, &login, Some(params))?;
     let unknown =
         |error| format!("{server} received the command but did not respond: {error}; check whether it took effect");
     let answer = exchange(server, &login, request, within)?;

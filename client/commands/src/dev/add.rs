@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use rondo_common::admin_api::cluster::{CLUSTER, REBALANCE, RebalanceOrder};
+use rondo_common::admin_api::cluster::{CLUSTER, REBALANCE, RebalanceParams};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::signals;
 use rondo_common::signals::Hangup;
@@ -33,8 +33,8 @@ pub(super) fn add(plan: &Plan) -> Outcome {
         let admin = node.admin_address();
         let members = call(&admin, &CLUSTER, ())?.value.members;
         let has_keys = members.iter().any(|member| member.name == *name && member.owned_vnodes != 0);
-        let order = RebalanceOrder { weights: BTreeMap::new(), even_if_full: false, commit: true };
-        if !has_keys && let Err(failure) = call(&admin, &REBALANCE, order) {
+        let params = RebalanceParams { weights: BTreeMap::new(), even_if_full: false, commit: true };
+        if !has_keys && let Err(failure) = call(&admin, &REBALANCE, params) {
             stop_all(&mut children);
             return Err(failure);
         }

@@ -1,6 +1,6 @@
 //! `rondo dev --standby`: a second cluster that follows the first.
 
-use rondo_common::admin_api::standby::{FOLLOW, FollowOrder, SITE};
+use rondo_common::admin_api::standby::{FOLLOW, FollowParams, SITE};
 use rondo_common::admin_api::status::NodeReport;
 use rondo_common::exit::{Exit, Failure};
 
@@ -33,7 +33,7 @@ pub(super) fn link(
     let site = call(&admin, &SITE, ())?.value;
     if site.term == 0 && site.links.is_empty() {
         let addresses = first.addresses().split(',').map(str::to_owned).collect();
-        call(&admin, &FOLLOW, FollowOrder { addresses, ..FollowOrder::default() })?;
+        call(&admin, &FOLLOW, FollowParams { addresses, ..FollowParams::default() })?;
         let problem =
             |status: NodeReport| status.site.filter(|site| !site.is_well).map(|site| site.sentences.join(" "));
         if !wait_until_well(children, stop, problem)? {

@@ -53,7 +53,7 @@ enum ClientsCommand {
 pub(crate) fn clients(ClientsArguments { command, user, top, target }: ClientsArguments) -> Outcome {
     if let Some(ClientsCommand::Close { id, target }) = command {
         return target
-            .order(&CLOSE_CLIENT, ConnectionId { id }, |out, closed| writeln!(out, "{} is closed", closed.id));
+            .send_command(&CLOSE_CLIENT, ConnectionId { id }, |out, closed| writeln!(out, "{} is closed", closed.id));
     }
     let answer = target.call(&CLIENTS, user)?;
     answer.show(target.json, |out, report| print(out, report, top))?;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use indicatif::HumanBytes;
 use rondo_common::admin_api::jobs::{
-    AcceptedJob, CANCEL_JOB, JOBS, JobReport, JobState, REPAIR, RepairOrder, RepairResult, SCRUB, ScrubOrder,
+    AcceptedJob, CANCEL_JOB, JOBS, JobReport, JobState, REPAIR, RepairParams, RepairResult, SCRUB, ScrubParams,
     ScrubResult,
 };
 use rondo_common::admin_api::{Route, decode};
@@ -71,8 +71,8 @@ pub(crate) struct RepairArguments {
 
 /// Runs a scrub, in which a node verifies all its stored data.
 pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
-    let order = ScrubOrder { share_percent: Some(arguments.share), resume: arguments.resume };
-    arguments.job.perform(&SCRUB, order, "state", |out, result: &ScrubResult| {
+    let params = ScrubParams { share_percent: Some(arguments.share), resume: arguments.resume };
+    arguments.job.perform(&SCRUB, params, "state", |out, result: &ScrubResult| {
         let ScrubResult { objects, files, bytes, damaged, damage } = result;
         writeln!(out, "{objects} objects and {files} files, {}: {damaged} damaged places", HumanBytes(*bytes))?;
         damage.iter().try_for_each(|damage| {
@@ -84,8 +84,8 @@ pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
 
 /// Runs a repair, in which a node compares its keys with the other replicas.
 pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
-    let order = RepairOrder { keyspace: arguments.keyspace.clone(), node: arguments.node.clone() };
-    arguments.job.perform(&REPAIR, order, "compared", |out, result: &RepairResult| {
+    let params = RepairParams { keyspace: arguments.keyspace.clone(), node: arguments.node.clone() };
+    arguments.job.perform(&REPAIR, params, "compared", |out, result: &RepairResult| {
         if let Some(comparisons) = result.comparisons {
             let seconds = result.seconds;
             writeln!(out, "{comparisons} comparisons of a virtual node with another replica, in {seconds:.1} s")?;
@@ -102,12 +102,12 @@ impl AdminTarget {
     pub(crate) fn perform<Q, R: DeserializeOwned>(
         &self,
         route: &Route<Q, AcceptedJob>,
-        order: Q,
+        params: Q,
         word: &str,
         text: impl FnOnce(&mut dyn Write, &R) -> io::Result<()>,
     ) -> Outcome {
         let admin = self.admin.find()?;
-        let JobReport { id, state, message, result, .. } = follow(&admin, route, order)?;
+        let JobReport { id, state, message, result, .. } = follow(&admin, route, params)?;
         let exit = match state {
             JobState::Done => Exit::Done,
             JobState::Damaged => Exit::Damaged,
@@ -130,9 +130,9 @@ impl AdminTarget {
 }
 
 /// Starts a job, and polls until it ends. Returns the node's final report of the job.
-fn follow<Q>(admin: &AdminAddress, route: &Route<Q, AcceptedJob>, order: Q) -> Result<JobReport, Failure> {
+fn follow<Q>(admin: &AdminAddress, route: &Route<Q, AcceptedJob>, params: Q) -> Result<JobReport, Failure> {
     let stop = signals::listen(Hangup::Ends)?;
-    let id = call(admin, route, order)?.value.job;
+    let id = call(admin, route, params)?.value.job;
     let bar = bar_of(BAR_STEPS, "{bar:40} {percent} % {msg}, {elapsed}");
     bar.enable_steady_tick(JOB_LOOK_INTERVAL);
     let (mut heard_at, mut identity) = (Instant::now(), None);

@@ -1,6 +1,6 @@
 //! `rondo log-level`: shows and changes a running node's log levels.
 
-use rondo_common::admin_api::log_levels::{LOG_LEVELS, LevelsOrder, SET_LOG_LEVELS};
+use rondo_common::admin_api::log_levels::{LOG_LEVELS, LevelsParams, SET_LOG_LEVELS};
 use rondo_common::exit::Outcome;
 
 use crate::connection::admin_port::AdminTarget;
@@ -27,7 +27,7 @@ pub(crate) fn log_level(arguments: &LogLevelArguments) -> Outcome {
     let node = &arguments.node;
     let current = match arguments.levels.clone() {
         None => node.call(&LOG_LEVELS, ())?,
-        Some(levels) => node.call(&SET_LOG_LEVELS, LevelsOrder { levels })?,
+        Some(levels) => node.call(&SET_LOG_LEVELS, LevelsParams { levels })?,
     };
     current.show(node.json, |out, current| writeln!(out, "{}", current.levels))
 }

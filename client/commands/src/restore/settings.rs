@@ -7,10 +7,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_client::Login;
 use rondo_client::blocking::Client;
-use rondo_common::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
+use rondo_common::admin_api::backups::{RESTORE, RESTORE_USER, RestoreParams, RestoredSettings};
 use rondo_common::admin_api::cluster::CLUSTER;
 use rondo_common::admin_api::space::SPACE;
-use rondo_common::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalOrder, RightsOrder, USERS};
+use rondo_common::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalParams, RightsParams, USERS};
 use rondo_common::config::keyspaces::{parse_policy, with_defaults};
 use rondo_common::exit::{Exit, Failure};
 use rondo_common::text::ttl_word;
@@ -126,9 +126,9 @@ impl Destination {
 
     fn temporary_login(&self) -> Result<Login, Failure> {
         // Remove the temporary user first, in case an interrupted restore left it behind.
-        admin_client::send(&self.admin, &REMOVE_USER, RemovalOrder { name: RESTORE_USER.to_owned(), yes: false })?;
+        admin_client::send(&self.admin, &REMOVE_USER, RemovalParams { name: RESTORE_USER.to_owned(), yes: false })?;
         let (name, write) = (RESTORE_USER.to_owned(), vec![ALL_KEYSPACES.to_owned()]);
-        let created = call(&self.admin, &CREATE_USER, RightsOrder { name, write, ..RightsOrder::default() })?.value;
+        let created = call(&self.admin, &CREATE_USER, RightsParams { name, write, ..RightsParams::default() })?.value;
         // Also trust the CA file in `RONDO_CACERT`, for nodes whose certificates were not issued by the cluster's CA.
         let own = std::env::var_os("RONDO_CACERT").and_then(|path| std::fs::read_to_string(path).ok());
         let pem = admin_client::send(&self.admin, &CA, ())?.http.body + &own.unwrap_or_default();
@@ -202,7 +202,7 @@ pub(super) fn restore_keyspace(
     let settings = STANDARD.encode(part.encode());
     // A node without the report does not check the space either, and refuses the field.
     let even_if_full = even_if_full && call(admin, &SPACE, ()).is_ok();
-    let answer = call(admin, &RESTORE, RestoreOrder { settings, replaces, is_last: false, even_if_full })?.value;
+    let answer = call(admin, &RESTORE, RestoreParams { settings, replaces, is_last: false, even_if_full })?.value;
     answer
         .keyspaces
         .iter()
@@ -216,8 +216,8 @@ fn send(
     replaces: bool,
     is_last: bool,
 ) -> Result<RestoredSettings, Failure> {
-    let order = RestoreOrder { settings: STANDARD.encode(part.encode()), replaces, is_last, even_if_full: false };
-    Ok(call(admin, &RESTORE, order)?.value)
+    let params = RestoreParams { settings: STANDARD.encode(part.encode()), replaces, is_last, even_if_full: false };
+    Ok(call(admin, &RESTORE, params)?.value)
 }
 
 fn holds(manifest: &BackupManifest, keyspace: &str) -> bool {

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use rondo_command_line::{TextReader, expand_home};
 use rondo_common::admin_api::standby::{
-    FOLLOW, FORGET, FollowOrder, LIMIT, LimitOrder, PROMOTE, PromoteOrder, SITE, SWITCH, SiteReport, SwitchOrder,
+    FOLLOW, FORGET, FollowParams, LIMIT, LimitParams, PROMOTE, PromoteParams, SITE, SWITCH, SiteReport, SwitchParams,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{parse_time, time_text, ttl_word};
@@ -24,40 +24,40 @@ use rondo_protocol::standby::limits::{HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MA
 
 use super::cluster::users::parse_user;
 use super::connection::admin_client::{Answered, call};
-use super::connection::admin_port::{AdminTarget, NodeOrder};
+use super::connection::admin_port::{AdminTarget, NodeParams};
 use super::connection::http_client::{AdminAddress, check_private};
 use super::transfer::bad_input;
-use crate::limits::{ORDER_BYTES_MAX, SITE_CHANGE_WITHIN};
+use crate::limits::{ADMIN_COMMAND_BYTES_MAX, SITE_CHANGE_WITHIN};
 
 /// The subcommands of `rondo standby`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum StandbyCommand {
     /// Make this cluster a standby of another one, or give its link a new address or login
     #[command(after_help = FOLLOW_HELP)]
-    Follow(NodeOrder<FollowArguments>),
+    Follow(NodeParams<FollowArguments>),
     /// Show the role of this cluster, and how far the standby is
     #[command(after_help = STATUS_HELP)]
     Status(AdminTarget),
     /// Compare this standby with its primary while both serve
     #[command(after_help = verify::HELP)]
-    Verify(NodeOrder<verify::VerifyArguments>),
+    Verify(NodeParams<verify::VerifyArguments>),
     /// Exchange the roles of this standby and its primary, and lose nothing
     #[command(after_help = SWITCH_HELP)]
-    Switch(NodeOrder<SwitchArguments>),
+    Switch(NodeParams<SwitchArguments>),
     /// Make this standby the primary without the former one, after a disaster
     #[command(after_help = PROMOTE_HELP)]
-    Promote(NodeOrder<PromoteArguments>),
+    Promote(NodeParams<PromoteArguments>),
     /// Save the writes that only this former primary has, and make it a standby of the new one
     #[command(after_help = rejoin::HELP)]
-    Rejoin(NodeOrder<rejoin::RejoinArguments>),
+    Rejoin(NodeParams<rejoin::RejoinArguments>),
     /// Stop keeping deletes for a standby that is gone for good
     #[command(
         after_help = "Example, at the primary:\n  rondo standby forget 10.1.0.1:7600\nA standby that still runs enrols again."
     )]
-    Forget(NodeOrder<NamedStandby>),
+    Forget(NodeParams<NamedStandby>),
     /// Limit how long this cluster keeps deletes for an absent standby
     #[command(after_help = LIMIT_HELP)]
-    Limit(NodeOrder<LimitArguments>),
+    Limit(NodeParams<LimitArguments>),
 }
 
 const FOLLOW_HELP: &str = "Examples:
@@ -151,39 +151,39 @@ pub(crate) struct NamedStandby {
 pub(crate) struct LimitArguments {
     /// The longest hold that a standby gets, or `none`
     #[arg(long, value_name = "TIME", value_parser = parse_limit)]
-    hold: LimitOrder,
+    hold: LimitParams,
 }
 
 pub(crate) fn run(command: StandbyCommand) -> Outcome {
     match command {
-        StandbyCommand::Follow(NodeOrder { order, target }) => follow(order, &target),
+        StandbyCommand::Follow(NodeParams { params, target }) => follow(params, &target),
         StandbyCommand::Status(target) => {
             let site = target.call(&SITE, ())?;
             site.show(target.json, print_site)?;
             Ok(if site.value.is_well { Exit::Done } else { Exit::Unwell })
         }
-        StandbyCommand::Verify(NodeOrder { order, target }) => verify::verify(&order, &target),
-        StandbyCommand::Switch(NodeOrder { order, target }) => switch(order, &target),
-        StandbyCommand::Promote(NodeOrder { order, target }) => promote(&order, &target),
-        StandbyCommand::Rejoin(NodeOrder { order, target }) => rejoin::rejoin(&order, &target),
-        StandbyCommand::Forget(NodeOrder { order, target }) => target.order(&FORGET, order.name, print_site),
-        StandbyCommand::Limit(NodeOrder { order, target }) => target.order(&LIMIT, order.hold, print_site),
+        StandbyCommand::Verify(NodeParams { params, target }) => verify::verify(&params, &target),
+        StandbyCommand::Switch(NodeParams { params, target }) => switch(params, &target),
+        StandbyCommand::Promote(NodeParams { params, target }) => promote(&params, &target),
+        StandbyCommand::Rejoin(NodeParams { params, target }) => rejoin::rejoin(&params, &target),
+        StandbyCommand::Forget(NodeParams { params, target }) => target.send_command(&FORGET, params.name, print_site),
+        StandbyCommand::Limit(NodeParams { params, target }) => target.send_command(&LIMIT, params.hold, print_site),
     }
 }
 
 impl PrimaryArguments {
     /// The request for the node at `admin`, unless its password would travel there in plain.
-    fn order(&self, admin: &AdminAddress) -> Result<FollowOrder, Failure> {
+    fn params(&self, admin: &AdminAddress) -> Result<FollowParams, Failure> {
         let password = self.password_file.as_deref().map(read_text).transpose()?;
         if password.is_some() {
             check_private(admin)?;
         }
-        Ok(FollowOrder {
+        Ok(FollowParams {
             addresses: self.addresses.clone(),
             login: self.user.as_ref().zip(password).map(|(user, password)| format!("{user}:{password}")),
             ca: self.ca.as_deref().map(read_text).transpose()?,
             hold_seconds: self.hold,
-            ..FollowOrder::default()
+            ..FollowParams::default()
         })
     }
 }
@@ -192,7 +192,7 @@ impl PrimaryArguments {
 fn read_text(path: &Path) -> Result<String, Failure> {
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot use {}: {why}", path.display()));
     let file = std::fs::File::open(expand_home(path).map_err(bad_input)?).map_err(|error| unusable(&error))?;
-    let (mut text, bytes_max) = (String::new(), ORDER_BYTES_MAX / 2);
+    let (mut text, bytes_max) = (String::new(), ADMIN_COMMAND_BYTES_MAX / 2);
     TextReader::new(file).take(bytes_max as u64).read_to_string(&mut text).map_err(|error| unusable(&error))?;
     match text.trim() {
         "" => Err(unusable(&"it is empty")),
@@ -206,9 +206,9 @@ fn parse_hold(typed: &str) -> Result<u32, String> {
     seconds.ok_or_else(|| "the hold must be between 1s and 49710d".to_owned())
 }
 
-fn parse_limit(typed: &str) -> Result<LimitOrder, String> {
+fn parse_limit(typed: &str) -> Result<LimitParams, String> {
     let hold_seconds = if typed == "none" { None } else { Some(parse_hold(typed)?) };
-    Ok(LimitOrder { hold_seconds })
+    Ok(LimitParams { hold_seconds })
 }
 
 fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
@@ -240,13 +240,13 @@ fn follow(
     target: &AdminTarget,
 ) -> Outcome {
     let admin = target.admin.find()?;
-    let order = FollowOrder { keyspaces: keyspace, discard, even_if_promoted, ..primary.order(&admin)? };
-    call(&admin, &FOLLOW, order)?.show(target.json, print_site)
+    let params = FollowParams { keyspaces: keyspace, discard, even_if_promoted, ..primary.params(&admin)? };
+    call(&admin, &FOLLOW, params)?.show(target.json, print_site)
 }
 
 fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
-    call(&admin, &SWITCH, SwitchOrder { addresses: reached_at })?;
+    call(&admin, &SWITCH, SwitchParams { addresses: reached_at })?;
     let site = await_role(&admin, SWITCH_WITHIN + PAUSE_MAX + SITE_CHANGE_WITHIN)?;
     if site.value.takes_writes {
         return site.show(target.json, |out, site| {
@@ -269,7 +269,7 @@ fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget)
 
 fn promote(PromoteArguments { even_if_alive, even_if_incomplete }: &PromoteArguments, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
-    call(&admin, &PROMOTE, PromoteOrder { even_if_alive: *even_if_alive, even_if_incomplete: *even_if_incomplete })?;
+    call(&admin, &PROMOTE, PromoteParams { even_if_alive: *even_if_alive, even_if_incomplete: *even_if_incomplete })?;
     await_role(&admin, SITE_CHANGE_WITHIN)?.show(target.json, print_site)
 }
 

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use indicatif::HumanCount;
-use rondo_common::admin_api::standby::{FENCE, FOLLOW, FollowOrder, SITE};
+use rondo_common::admin_api::standby::{FENCE, FOLLOW, FollowParams, SITE};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::site_connections::link_login;
 use rondo_common::text::set_bytes;
@@ -86,10 +86,10 @@ struct UnsentOutcome {
 
 pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
-    let order = arguments.primary.order(&admin)?;
-    let (site, addresses) = (call(&admin, &SITE, ())?.value, node_addresses(&order.addresses)?);
+    let params = arguments.primary.params(&admin)?;
+    let (site, addresses) = (call(&admin, &SITE, ())?.value, node_addresses(&params.addresses)?);
     let there =
-        link_login(&LinkLogin(order.login.clone().unwrap_or_default()), order.ca.as_deref().unwrap_or_default());
+        link_login(&LinkLogin(params.login.clone().unwrap_or_default()), params.ca.as_deref().unwrap_or_default());
     let (there, here) = (there.map_err(bad_input)?, http_client::login()?.request_cluster_certificate());
     let here = if here.user().is_some() { here } else { there.clone() };
     let open = async || {
@@ -118,15 +118,15 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
     });
     let (UnsentOutcome { files, lost_users }, progress) = saved.flatten().map_err(stays)?;
     let site =
-        call(&admin, &FOLLOW, FollowOrder { discard: true, even_if_promoted, ..order }).map_err(
-            |failure| match failure.exit {
+        call(&admin, &FOLLOW, FollowParams { discard: true, even_if_promoted, ..params }).map_err(|failure| {
+            match failure.exit {
                 Exit::Unknown => Failure {
                     message: format!("{}\n  keep {}: it is complete", failure.message, arguments.save.display()),
                     ..failure
                 },
                 _ => stays(failure),
-            },
-        )?;
+            }
+        })?;
     progress.remove();
     let path_of = |file: &SavedFile| file.path_in(&directory).display().to_string();
     let json_of = |file: &SavedFile| json!({ "file": path_of(file), "kind": file.kind.directory(), "keys": file.keys });

@@ -7,8 +7,8 @@ use crate::backups::Location;
 use crate::limits::SCHEDULE_WITHIN;
 
 pub const SCHEDULE: Route<(), ScheduleReport> = Route::get("/admin/backup/schedule");
-pub const SET_SCHEDULE: Route<ScheduleOrder, ScheduleReport> = Route::post(SCHEDULE.path).within(SCHEDULE_WITHIN);
-pub const RESTORE: Route<RestoreOrder, RestoredSettings> = Route::new("/admin/restore", RestoreOrder::encode);
+pub const SET_SCHEDULE: Route<ScheduleParams, ScheduleReport> = Route::post(SCHEDULE.path).within(SCHEDULE_WITHIN);
+pub const RESTORE: Route<RestoreParams, RestoredSettings> = Route::new("/admin/restore", RestoreParams::encode);
 
 /// The name of the temporary user as which a restore writes to a cluster that requires a login. The last request of the
 /// restore removes this user.
@@ -16,7 +16,7 @@ pub const RESTORE_USER: &str = "rondo-restore";
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum ScheduleOrder {
+pub enum ScheduleParams {
     Set {
         to: Location,
         every_seconds: u64,
@@ -60,7 +60,7 @@ pub struct LastBackup {
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct RestoreOrder {
+pub struct RestoreParams {
     /// One part of the backup's encoded `ClusterSettings`, in base64. It contains secrets, so it is omitted from the
     /// audit log.
     #[serde(skip_serializing)]
@@ -85,10 +85,10 @@ pub struct RestoredSettings {
     pub has_other_authorities: bool,
 }
 
-impl RestoreOrder {
-    fn encode(path: &'static str, order: RestoreOrder) -> HttpRequest {
-        let mut body = json_of(&order);
-        body["settings"] = order.settings.into();
+impl RestoreParams {
+    fn encode(path: &'static str, params: RestoreParams) -> HttpRequest {
+        let mut body = json_of(&params);
+        body["settings"] = params.settings.into();
         HttpRequest::post(path, &body)
     }
 }

@@ -6,37 +6,37 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::insight::Unanswered;
-use super::keyspaces::{KeyspaceOrder, KeyspaceSettings, KeyspaceSize};
+use super::keyspaces::{KeyspaceParams, KeyspaceSettings, KeyspaceSize};
 use super::status::Sweeps;
 use super::{HttpRequest, Route, nullable};
 use crate::admin_api::move_report::MoveReport;
 
 pub const CLUSTER: Route<(), ClusterReport> = Route::get("/admin/cluster");
 pub const INIT: Route<(), FoundedCluster> = Route::post("/admin/cluster/init");
-pub const REBALANCE: Route<RebalanceOrder, MovePlan> =
-    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::Rebalance(order)));
-pub const SET_RACK: Route<RackOrder, MovePlan> =
-    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::SetRack(order)));
-pub const REPLACE: Route<ReplaceOrder, MovePlan> =
-    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::Replace(order)));
-pub const RECOVER: Route<RecoveryOrder, RecoveryPlan> =
-    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::Recover(order)));
+pub const REBALANCE: Route<RebalanceParams, MovePlan> =
+    Route::new(CLUSTER.path, |path, params| HttpRequest::post(path, &ClusterParams::Rebalance(params)));
+pub const SET_RACK: Route<RackParams, MovePlan> =
+    Route::new(CLUSTER.path, |path, params| HttpRequest::post(path, &ClusterParams::SetRack(params)));
+pub const REPLACE: Route<ReplaceParams, MovePlan> =
+    Route::new(CLUSTER.path, |path, params| HttpRequest::post(path, &ClusterParams::Replace(params)));
+pub const RECOVER: Route<RecoveryParams, RecoveryPlan> =
+    Route::new(CLUSTER.path, |path, params| HttpRequest::post(path, &ClusterParams::Recover(params)));
 pub const ADVISE: Route<(), AdviceReport> =
-    Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterOrder::Advise));
+    Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterParams::Advise));
 pub const ABORT: Route<(), AbortedMove> =
-    Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterOrder::Abort));
+    Route::new(CLUSTER.path, |path, ()| HttpRequest::post(path, &ClusterParams::Abort));
 pub const REMOVE_MEMBER: Route<String, CommittedChange> =
-    Route::new(CLUSTER.path, |path, name| HttpRequest::post(path, &ClusterOrder::Remove { name }));
+    Route::new(CLUSTER.path, |path, name| HttpRequest::post(path, &ClusterParams::Remove { name }));
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum ClusterOrder {
-    Rebalance(RebalanceOrder),
-    SetRack(RackOrder),
-    Replace(ReplaceOrder),
+pub enum ClusterParams {
+    Rebalance(RebalanceParams),
+    SetRack(RackParams),
+    Replace(ReplaceParams),
     /// Forces the cluster to continue without permanently lost members. This is needed after losing a majority of the
     /// members that vote on the topology, or a majority of the replicas of some keys.
-    Recover(RecoveryOrder),
+    Recover(RecoveryParams),
     /// Reports whether the cluster needs another node. Changes nothing.
     Advise,
     /// Aborts the ring change in progress.
@@ -45,9 +45,9 @@ pub enum ClusterOrder {
     Remove {
         name: String,
     },
-    CreateKeyspace(KeyspaceOrder),
+    CreateKeyspace(KeyspaceParams),
     /// Changes the settings of a keyspace. Omitted fields keep their values.
-    AlterKeyspace(KeyspaceOrder),
+    AlterKeyspace(KeyspaceParams),
     /// Deletes a keyspace with all its keys.
     DropKeyspace {
         name: String,
@@ -57,7 +57,7 @@ pub enum ClusterOrder {
 /// Redistributes the keys. Members that `weights` omits keep their current weights.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct RebalanceOrder {
+pub struct RebalanceParams {
     #[serde(default)]
     pub weights: BTreeMap<String, u16>,
     /// Executes the plan even if the keys do not fit on the disks. Not sent if false: 0.3.0 refuses the field.
@@ -71,7 +71,7 @@ pub struct RebalanceOrder {
 /// Moves a member to another rack.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct RackOrder {
+pub struct RackParams {
     /// The name of the member
     pub name: String,
     /// The member's new rack (availability zone)
@@ -89,7 +89,7 @@ pub struct RackOrder {
 /// Transfers all data of one member to another member that owns nothing yet.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct ReplaceOrder {
+pub struct ReplaceParams {
     /// The member to replace
     pub old: String,
     /// The node that has joined and stores no keys yet
@@ -110,7 +110,7 @@ pub struct ReplaceOrder {
 
 /// The command to continue without permanently lost members.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
-pub struct RecoveryOrder {
+pub struct RecoveryParams {
     /// Members that will never come back
     #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,…")]
     pub lost: Vec<String>,

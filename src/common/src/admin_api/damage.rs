@@ -14,7 +14,7 @@ pub const DAMAGE: Route<(), DamageReport> = Route::get("/admin/damage");
 /// The request is the name of a keyspace.
 pub const DAMAGED_KEYS: Route<String, DamagedKeyList> =
     Route::new("/admin/damage/keys", encode_keyspace).of_feature("the names of damaged keys");
-pub const ACCEPT_LOSS: Route<AcceptOrder, AcceptedLoss> = Route::post("/admin/damage/accept");
+pub const ACCEPT_LOSS: Route<AcceptParams, AcceptedLoss> = Route::post("/admin/damage/accept");
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct DamageReport {
@@ -63,7 +63,7 @@ pub struct UncertainRange {
 
 #[derive(Serialize, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct AcceptOrder {
+pub struct AcceptParams {
     /// Defaults to all virtual nodes whose repair is waiting for an unreachable node.
     pub vnodes: Option<Vec<u16>>,
 }

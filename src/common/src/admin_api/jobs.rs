@@ -14,16 +14,16 @@ pub const JOBS: Route<(), JobList> = Route::get("/admin/jobs");
 pub const CANCEL_JOB: Route<u64, AcceptedJob> =
     Route::new("/admin/jobs/{id}/cancel", |path, id| HttpRequest::post(&path.replace("{id}", &id.to_string()), &()));
 /// The job ends with a [`BackupResult`], or with a [`ClusterBackupResult`] if the request sets `cluster`.
-pub const BACKUP: Route<BackupOrder, AcceptedJob> = Route::new("/admin/backup", BackupOrder::encode);
+pub const BACKUP: Route<BackupParams, AcceptedJob> = Route::new("/admin/backup", BackupParams::encode);
 /// The job ends with a [`ScrubResult`].
-pub const SCRUB: Route<ScrubOrder, AcceptedJob> = Route::post("/admin/scrub");
+pub const SCRUB: Route<ScrubParams, AcceptedJob> = Route::post("/admin/scrub");
 /// The job ends with a [`RepairResult`].
-pub const REPAIR: Route<RepairOrder, AcceptedJob> = Route::post("/admin/repair");
+pub const REPAIR: Route<RepairParams, AcceptedJob> = Route::post("/admin/repair");
 
 /// The parameters of a backup request.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct BackupOrder {
+pub struct BackupParams {
     /// The backup destination: an absolute path on the node's machine, or an S3 bucket.
     pub to: Location,
     /// Back up only this keyspace.
@@ -46,7 +46,7 @@ pub struct BackupOrder {
 /// The parameters of a scrub request.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(deny_unknown_fields)]
-pub struct ScrubOrder {
+pub struct ScrubParams {
     /// The percentage of time that each shard's scrub thread may work, 1 to 100. The default is the same as for
     /// scheduled scrubs.
     pub share_percent: Option<u8>,
@@ -58,7 +58,7 @@ pub struct ScrubOrder {
 /// The parameters of a repair request.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(deny_unknown_fields)]
-pub struct RepairOrder {
+pub struct RepairParams {
     /// Repair only this keyspace, and those with the same number of replicas.
     pub keyspace: Option<String>,
     /// Compare only with this node.
@@ -217,17 +217,17 @@ impl JobState {
     }
 }
 
-impl BackupOrder {
+impl BackupParams {
     /// The request for a scheduled backup of the whole cluster.
-    pub fn scheduled(to: Location, full_after_seconds: u64) -> BackupOrder {
+    pub fn scheduled(to: Location, full_after_seconds: u64) -> BackupParams {
         let full_after_seconds = Some(full_after_seconds);
-        BackupOrder { to, keyspace: None, parent: None, full: false, full_after_seconds, cluster: true }
+        BackupParams { to, keyspace: None, parent: None, full: false, full_after_seconds, cluster: true }
     }
 
-    fn encode(path: &'static str, order: BackupOrder) -> HttpRequest {
-        let mut body = json_of(&order);
+    fn encode(path: &'static str, params: BackupParams) -> HttpRequest {
+        let mut body = json_of(&params);
         // The first release rejects the field `cluster`, even if it is false.
-        if let Some(fields) = body.as_object_mut().filter(|_| !order.cluster) {
+        if let Some(fields) = body.as_object_mut().filter(|_| !params.cluster) {
             fields.remove("cluster");
         }
         HttpRequest::post(path, &body)

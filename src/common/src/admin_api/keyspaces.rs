@@ -3,19 +3,19 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::cluster::{CLUSTER, ClusterOrder, FaultTolerance, MovePlan};
+use super::cluster::{CLUSTER, ClusterParams, FaultTolerance, MovePlan};
 use super::{HttpRequest, Route, nullable};
 
-pub const CREATE_KEYSPACE: Route<KeyspaceOrder, CreatedKeyspace> =
-    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::CreateKeyspace(order)));
-pub const ALTER_KEYSPACE: Route<KeyspaceOrder, MovePlan> =
-    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::AlterKeyspace(order)));
+pub const CREATE_KEYSPACE: Route<KeyspaceParams, CreatedKeyspace> =
+    Route::new(CLUSTER.path, |path, params| HttpRequest::post(path, &ClusterParams::CreateKeyspace(params)));
+pub const ALTER_KEYSPACE: Route<KeyspaceParams, MovePlan> =
+    Route::new(CLUSTER.path, |path, params| HttpRequest::post(path, &ClusterParams::AlterKeyspace(params)));
 pub const DROP_KEYSPACE: Route<String, DroppedKeyspace> =
-    Route::new(CLUSTER.path, |path, name| HttpRequest::post(path, &ClusterOrder::DropKeyspace { name }));
+    Route::new(CLUSTER.path, |path, name| HttpRequest::post(path, &ClusterParams::DropKeyspace { name }));
 
 /// The settings of a keyspace, written as in the configuration file.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
-pub struct KeyspaceOrder {
+pub struct KeyspaceParams {
     /// The name of the keyspace: 1 to 64 characters from a-z 0-9 _ -
     pub name: String,
     /// How concurrent writes are resolved: lww (the last write wins), siblings (all are kept until a client merges

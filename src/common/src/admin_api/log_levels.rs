@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use super::Route;
 
 pub const LOG_LEVELS: Route<(), CurrentLevels> = Route::get("/admin/log-levels");
-pub const SET_LOG_LEVELS: Route<LevelsOrder, CurrentLevels> = Route::post(LOG_LEVELS.path);
+pub const SET_LOG_LEVELS: Route<LevelsParams, CurrentLevels> = Route::post(LOG_LEVELS.path);
 
 #[derive(Serialize, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct LevelsOrder {
+pub struct LevelsParams {
     pub levels: String,
 }
 

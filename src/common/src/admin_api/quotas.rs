@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{Route, nullable};
 
 pub const QUOTAS: Route<(), QuotaList> = Route::get("/admin/quotas").of_feature("quotas");
-pub const LIMIT_USER: Route<UserQuotaOrder, QuotaList> = Route::post("/admin/quotas/user").of_feature("quotas");
-pub const LIMIT_KEYSPACE: Route<KeyspaceQuotaOrder, QuotaList> =
+pub const LIMIT_USER: Route<UserQuotaParams, QuotaList> = Route::post("/admin/quotas/user").of_feature("quotas");
+pub const LIMIT_KEYSPACE: Route<KeyspaceQuotaParams, QuotaList> =
     Route::post("/admin/quotas/keyspace").of_feature("quotas");
 
 /// The users and keyspaces that have a quota.
@@ -39,7 +39,7 @@ pub struct ListedKeyspaceQuota {
 /// Changes the limits of a user. An omitted field keeps its value, and a rate of 0 removes the limit.
 #[derive(Serialize, Deserialize, Clone, Default, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct UserQuotaOrder {
+pub struct UserQuotaParams {
     pub name: String,
     pub requests_per_second: Option<u64>,
     pub bytes_per_second: Option<u64>,
@@ -49,7 +49,7 @@ pub struct UserQuotaOrder {
 /// Sets the limit of a keyspace. 0 removes it.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct KeyspaceQuotaOrder {
+pub struct KeyspaceQuotaParams {
     pub name: String,
     pub bytes_max: u64,
 }

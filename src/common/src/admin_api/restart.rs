@@ -4,19 +4,20 @@ use serde::{Deserialize, Serialize};
 
 use super::insight::Unanswered;
 use super::{HttpRequest, Route, nullable};
-use crate::limits::RESTART_ORDER_WITHIN;
+use crate::limits::RESTART_COMMAND_WITHIN;
 
 pub const RESTART_STATE: Route<(), RestartState> = Route::get("/cluster/restart");
-pub const PLAN_RESTART: Route<RestartOrder, RestartPlan> = Route::post(RESTART_STATE.path).within(RESTART_ORDER_WITHIN);
+pub const PLAN_RESTART: Route<RestartParams, RestartPlan> =
+    Route::post(RESTART_STATE.path).within(RESTART_COMMAND_WITHIN);
 /// Answers 503 while the step must wait.
 pub const RESTART_STEP: Route<RestartStep, RestartStep> =
-    Route::post("/cluster/restart/step").within(RESTART_ORDER_WITHIN);
+    Route::post("/cluster/restart/step").within(RESTART_COMMAND_WITHIN);
 pub const END_RESTART: Route<(), RestartState> =
     Route::new("/cluster/restart/end", |path, ()| HttpRequest::post(path, &()));
 
 #[derive(clap::Args, Serialize, Deserialize, Clone, Copy, Debug, Default)]
 #[serde(default, deny_unknown_fields)]
-pub struct RestartOrder {
+pub struct RestartParams {
     /// Restart the members instead of only showing the plan
     #[arg(long = "yes")]
     pub commit: bool,

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use crate::limits::ORDER_WITHIN;
+use crate::limits::ADMIN_COMMAND_WITHIN;
 
 /// An operation of the admin port that takes a `Q` and answers with an `A`. Operations may share a path; the field `do`
 /// of the request then selects one.
@@ -49,7 +49,7 @@ impl<Q: Serialize, A> Route<Q, A> {
 
 impl<Q, A> Route<Q, A> {
     pub(super) const fn new(path: &'static str, encode: fn(&'static str, Q) -> HttpRequest) -> Self {
-        Route { path, feature: None, within: ORDER_WITHIN, encode, answer: PhantomData }
+        Route { path, feature: None, within: ADMIN_COMMAND_WITHIN, encode, answer: PhantomData }
     }
 
     pub(super) const fn of_feature(self, feature: &'static str) -> Self {

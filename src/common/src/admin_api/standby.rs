@@ -3,43 +3,43 @@
 use serde::{Deserialize, Serialize};
 
 use super::{HttpRequest, Route, nullable};
-use crate::limits::STANDBY_ORDER_WITHIN;
+use crate::limits::STANDBY_COMMAND_WITHIN;
 
 const PATH: &str = "/admin/standby";
 const FEATURE: &str = "standbys";
 
 pub const SITE: Route<(), SiteReport> = Route::get(PATH).of_feature(FEATURE);
-pub const FOLLOW: Route<FollowOrder, SiteReport> =
-    command(|path, order| HttpRequest::post(path, &StandbyOrder::Follow(order)));
-pub const FENCE: Route<(), SiteReport> = command(|path, ()| HttpRequest::post(path, &StandbyOrder::Fence));
-pub const SWITCH: Route<SwitchOrder, SiteReport> =
-    command(|path, order| HttpRequest::post(path, &StandbyOrder::Switch(order)));
-pub const PROMOTE: Route<PromoteOrder, SiteReport> =
-    command(|path, order| HttpRequest::post(path, &StandbyOrder::Promote(order)));
+pub const FOLLOW: Route<FollowParams, SiteReport> =
+    command(|path, params| HttpRequest::post(path, &StandbyParams::Follow(params)));
+pub const FENCE: Route<(), SiteReport> = command(|path, ()| HttpRequest::post(path, &StandbyParams::Fence));
+pub const SWITCH: Route<SwitchParams, SiteReport> =
+    command(|path, params| HttpRequest::post(path, &StandbyParams::Switch(params)));
+pub const PROMOTE: Route<PromoteParams, SiteReport> =
+    command(|path, params| HttpRequest::post(path, &StandbyParams::Promote(params)));
 pub const FORGET: Route<String, SiteReport> =
-    command(|path, name| HttpRequest::post(path, &StandbyOrder::Forget { name }));
-pub const LIMIT: Route<LimitOrder, SiteReport> =
-    command(|path, order| HttpRequest::post(path, &StandbyOrder::Limit(order)));
+    command(|path, name| HttpRequest::post(path, &StandbyParams::Forget { name }));
+pub const LIMIT: Route<LimitParams, SiteReport> =
+    command(|path, params| HttpRequest::post(path, &StandbyParams::Limit(params)));
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
-pub enum StandbyOrder {
-    Follow(FollowOrder),
+pub enum StandbyParams {
+    Follow(FollowParams),
     /// Makes a primary refuse writes, until it follows another cluster or is promoted.
     Fence,
     /// Begins a switch. The answer does not wait for its end.
-    Switch(SwitchOrder),
-    Promote(PromoteOrder),
+    Switch(SwitchParams),
+    Promote(PromoteParams),
     /// `name` is the address or the cluster ID of a standby.
     Forget {
         name: String,
     },
-    Limit(LimitOrder),
+    Limit(LimitParams),
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(deny_unknown_fields)]
-pub struct FollowOrder {
+pub struct FollowParams {
     /// Client addresses of the primary.
     pub addresses: Vec<String>,
     /// `USER:PASSWORD` at the primary.
@@ -61,7 +61,7 @@ pub struct FollowOrder {
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct SwitchOrder {
+pub struct SwitchParams {
     /// Where the former primary will reach this cluster; empty for the addresses that the members advertise.
     #[serde(default)]
     pub addresses: Vec<String>,
@@ -69,7 +69,7 @@ pub struct SwitchOrder {
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct PromoteOrder {
+pub struct PromoteParams {
     #[serde(default)]
     pub even_if_alive: bool,
     #[serde(default)]
@@ -78,7 +78,7 @@ pub struct PromoteOrder {
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct LimitOrder {
+pub struct LimitParams {
     /// The longest hold that the cluster grants a standby; `None` removes the limit.
     #[serde(deserialize_with = "nullable")]
     pub hold_seconds: Option<u32>,
@@ -122,5 +122,5 @@ pub struct LinkReport {
 }
 
 const fn command<Q>(encode: fn(&'static str, Q) -> HttpRequest) -> Route<Q, SiteReport> {
-    Route::new(PATH, encode).of_feature(FEATURE).within(STANDBY_ORDER_WITHIN)
+    Route::new(PATH, encode).of_feature(FEATURE).within(STANDBY_COMMAND_WITHIN)
 }

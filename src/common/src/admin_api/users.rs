@@ -9,29 +9,29 @@ use super::{HttpRequest, Route, Text, nullable};
 pub const USERS_PATH: &str = "/admin/users";
 
 pub const USERS: Route<(), UserList> = Route::get(USERS_PATH).of_feature(FEATURE);
-pub const CREATE_USER: Route<RightsOrder, CreatedUser> =
-    command(|path, order| HttpRequest::post(path, &UserOrder::Create(order)));
-pub const SET_USER: Route<RightsOrder, ChangedUser> =
-    command(|path, order| HttpRequest::post(path, &UserOrder::Set(order)));
+pub const CREATE_USER: Route<RightsParams, CreatedUser> =
+    command(|path, params| HttpRequest::post(path, &UserParams::Create(params)));
+pub const SET_USER: Route<RightsParams, ChangedUser> =
+    command(|path, params| HttpRequest::post(path, &UserParams::Set(params)));
 /// Answers with 409 and a [`NeededConfirmation`] if the request would disable anonymous access without `yes`.
-pub const REMOVE_USER: Route<RemovalOrder, ChangedUser> =
-    command(|path, order| HttpRequest::post(path, &UserOrder::Remove(order)));
-pub const RENEW_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserOrder::RenewCa));
-pub const ADD_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserOrder::AddCa));
-pub const RETIRE_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserOrder::RetireCa));
+pub const REMOVE_USER: Route<RemovalParams, ChangedUser> =
+    command(|path, params| HttpRequest::post(path, &UserParams::Remove(params)));
+pub const RENEW_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::RenewCa));
+pub const ADD_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::AddCa));
+pub const RETIRE_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::RetireCa));
 pub const CA: Route<(), Text> = Route::get("/admin/ca").of_feature(FEATURE);
 
 const FEATURE: &str = "users";
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
-pub enum UserOrder {
+pub enum UserParams {
     /// Creates a user, and answers with the password.
-    Create(RightsOrder),
+    Create(RightsParams),
     /// Replaces the rights of a user.
-    Set(RightsOrder),
+    Set(RightsParams),
     /// Removes a user, or disables anonymous access.
-    Remove(RemovalOrder),
+    Remove(RemovalParams),
     /// Performs the next step of a certificate authority (CA) rotation. If there is one CA, adds a second. If there are
     /// two, removes the older one, so that the newer one signs certificates from then on.
     RenewCa,
@@ -45,7 +45,7 @@ pub enum UserOrder {
 /// A request that names a user and gives the complete list of that user's access rights.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(deny_unknown_fields)]
-pub struct RightsOrder {
+pub struct RightsParams {
     pub name: String,
     #[serde(default)]
     pub admin: bool,
@@ -64,7 +64,7 @@ pub struct RightsOrder {
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct RemovalOrder {
+pub struct RemovalParams {
     pub name: String,
     /// The confirmation that is required to disable anonymous access.
     #[serde(default)]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use rondo_common::admin_api::damage::{ACCEPT_LOSS, AcceptOrder, DAMAGE, DAMAGED_KEYS, DamageReport, UncertainRange};
+use rondo_common::admin_api::damage::{ACCEPT_LOSS, AcceptParams, DAMAGE, DAMAGED_KEYS, DamageReport, UncertainRange};
 use rondo_common::exit::Outcome;
 
 use super::confirm;
@@ -35,8 +35,8 @@ pub(super) fn accept(admin: &AdminAddress, vnodes: Option<&[u16]>, is_sure: bool
         let damage = call(admin, &DAMAGE, ())?.value;
         confirm(|out| describe(out, admin, &damage))?;
     }
-    let order = AcceptOrder { vnodes: vnodes.map(<[u16]>::to_vec) };
-    call(admin, &ACCEPT_LOSS, order)?.show(is_json, |out, accepted| {
+    let params = AcceptParams { vnodes: vnodes.map(<[u16]>::to_vec) };
+    call(admin, &ACCEPT_LOSS, params)?.show(is_json, |out, accepted| {
         writeln!(
             out,
             "{} virtual nodes are served again, without the data held only by the lost node",
