@@ -198,14 +198,16 @@ impl StandbyFollower {
     fn lead(&mut self, may_pass: bool, now: Now) {
         let alive = self.ledger.alive(&self.own, now.instant);
         let is_leader = self.own.keepers().into_iter().find(|keeper| alive.contains(keeper)) == Some(self.me);
-        let Some(primary) = self.contacts.primary().filter(|_| is_leader) else { return self.contacts.set_wish(None) };
+        let Some(primary) = self.contacts.primary().filter(|_| is_leader) else {
+            return self.contacts.set_link_request(None);
+        };
         let coverage = &self.ledger.coverage;
         let cx = LeaderContext { me: self.me, own: &self.own, link: &self.link, primary, coverage, may_pass, now };
         if let Some(change) = self.leader.next_change(&cx) {
             self.actions.push(StandbyAction::Propose(change));
         }
-        let wish = leader::next_wish(&cx);
-        self.contacts.set_wish(wish);
+        let link_request = leader::next_link_request(&cx);
+        self.contacts.set_link_request(link_request);
     }
 
     /// Gives this member the copiers of its own slice, and its share of those of silent members.

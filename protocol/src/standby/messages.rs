@@ -7,7 +7,7 @@ use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, fields, kinds, optional, read_body};
 use crate::node::NodeId;
 use crate::topology::Topology;
-use crate::topology::site::StandbyWish;
+use crate::topology::site::LinkRequest;
 use crate::wire::{Opcode, TopologyNode, begin_frame};
 
 /// The first version of the client protocol that has `STANDBY`.
@@ -29,7 +29,7 @@ pub struct DescribeQuery {
     pub cluster_id: u64,
     pub known_epoch: u64,
     /// A change for the node to propose, if it belongs to that cluster. The sender repeats it until it sees the effect.
-    pub wish: Option<StandbyWish>,
+    pub link_request: Option<LinkRequest>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,15 +49,15 @@ pub struct SiteDescription {
     pub nodes: Vec<TopologyNode>,
     /// How far each link with another cluster is.
     pub progress: Vec<(u64, Hlc)>,
-    /// Why the wish cannot be granted; empty if it can.
+    /// Why the link request is refused; empty if it is not.
     pub objection: String,
 }
 
 kinds!(StandbyRequest: Describe(query) = 1, Pull(query) = 2);
-fields!(DescribeQuery: cluster_id, known_epoch, wish);
+fields!(DescribeQuery: cluster_id, known_epoch, link_request);
 kinds!(StandbyReply: Described(description) = 1, Pulled(outcome) = 2);
 fields!(SiteDescription: cluster_id, epoch, node, topology, nodes, progress, objection);
-optional!(Box<Topology>, StandbyWish);
+optional!(Box<Topology>, LinkRequest);
 
 impl StandbyRequest {
     /// Appends the frame of this request.

@@ -201,7 +201,7 @@ impl Agreement {
     pub fn look(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         let is_first_over = self.pending.front().is_some_and(|pending| pending.until <= now);
         if self.pending.iter().any(|pending| pending.until <= now) {
-            self.give_up_wishes(|pending| pending.until <= now, actions);
+            self.give_up_changes(|pending| pending.until <= now, actions);
         }
         if is_first_over {
             self.proposal = None;
@@ -336,7 +336,7 @@ impl Agreement {
     /// its request to the voters instead.
     fn propose(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         if self.lacks_secrets() {
-            return self.give_up_wishes(|_| true, actions);
+            return self.give_up_changes(|_| true, actions);
         }
         let again_at = now + AGREE_AGAIN_AFTER;
         if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot != TopologyBallot::default()) {
@@ -465,23 +465,23 @@ impl Agreement {
             topology.named(name).is_none() && (has_missed_some || may_be_too_old || known.named(name).is_some())
         };
         let stale: Vec<String> = joining.filter(is_stale).cloned().collect();
-        self.give_up_wishes(
+        self.give_up_changes(
             |pending| matches!(&pending.change, TopologyChange::Join(member) if stale.contains(&member.name)),
             actions,
         );
         let (epoch, proposal) = (topology.epoch, self.proposal.take());
-        let is_as_wished = proposal.is_some_and(|proposal| proposal.wanted == topology);
+        let is_as_proposed = proposal.is_some_and(|proposal| proposal.wanted == topology);
         self.durable_state =
             DurableState { topology: topology.clone(), vote: TopologyVote::default(), ..self.durable_state };
         self.say_when_kept(AgreementAction::Adopt(topology), actions);
-        if is_as_wished && let Some(pending) = self.pending.pop_front() {
+        if is_as_proposed && let Some(pending) = self.pending.pop_front() {
             self.waiting.push_back((self.changes, AgreementAction::Tell(pending.id, Ok(epoch))));
         }
         self.propose(now, actions);
     }
 
     /// Drops the pending topology changes for which `is_over` returns true, and reports their outcome as unknown.
-    fn give_up_wishes(&mut self, is_over: impl Fn(&PendingChange) -> bool, actions: &mut Vec<AgreementAction>) {
+    fn give_up_changes(&mut self, is_over: impl Fn(&PendingChange) -> bool, actions: &mut Vec<AgreementAction>) {
         let names = self.voters().into_iter().filter_map(|voter| self.durable_state.topology.member(voter));
         let voters = names.map(|member| member.name.clone()).collect::<Vec<_>>().join(", ");
         self.pending.retain(|pending| {

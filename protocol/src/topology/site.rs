@@ -127,7 +127,7 @@ pub struct Promotion {
 
 /// A change that a standby asks of its primary.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StandbyWish {
+pub enum LinkRequest {
     /// Adds the standby, or confirms a later epoch.
     Enrol(Enrolment),
     /// Stops the writes for a switch. Holds the standby's cluster ID and [`SwitchRequest::id`].
@@ -149,7 +149,7 @@ pub struct HandOver {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SiteChange {
-    Wish(StandbyWish),
+    LinkRequest(LinkRequest),
     /// Removes a standby, so that sweeps do not wait for it.
     Forget {
         cluster_id: u64,
@@ -259,7 +259,7 @@ kinds!(LinkStage: Following = 1, Switching(request) = 2, Halted = 3);
 fields!(SwitchRequest: id, until, addresses);
 fields!(Promotion: former, as_of);
 optional!(Promotion);
-kinds!(StandbyWish: Enrol(enrolment) = 1, Pause(switch) = 2, Cancel(switch) = 3, HandOver(handover) = 4);
+kinds!(LinkRequest: Enrol(enrolment) = 1, Pause(switch) = 2, Cancel(switch) = 3, HandOver(handover) = 4);
 fields!(HandOver: pause, writes_from, link);
 
 impl Site {

@@ -43,8 +43,8 @@
 use std::collections::BTreeSet;
 
 use super::site::{
-    Enrolment, HandOver, LinkStage, PrimaryLink, Promotion, Site, SiteChange, SiteError, SitePause, SiteRole,
-    StandbyWish, SwitchRequest,
+    Enrolment, HandOver, LinkRequest, LinkStage, PrimaryLink, Promotion, Site, SiteChange, SiteError, SitePause,
+    SiteRole, SwitchRequest,
 };
 use super::{ChangeError, Topology, TopologyChange};
 use crate::causality::Hlc;
@@ -99,7 +99,7 @@ impl Topology {
         let site = &mut self.site;
         match change {
             // At a primary.
-            SiteChange::Wish(wish) => self.apply_wish(wish)?,
+            SiteChange::LinkRequest(link_request) => self.apply_link_request(link_request)?,
             SiteChange::Forget { cluster_id } => site.forget(*cluster_id)?,
             SiteChange::Resume(pause) => site.return_to_primary(&SiteRole::Paused(*pause)),
             SiteChange::Fence => site.fence()?,
@@ -130,10 +130,10 @@ impl Topology {
     }
 
     /// Applies a change that a standby has asked of this cluster.
-    fn apply_wish(&mut self, wish: &StandbyWish) -> Result<(), SiteError> {
-        match wish {
-            StandbyWish::Enrol(enrolment) => self.enrol(enrolment),
-            StandbyWish::Pause((standby, switch)) => {
+    fn apply_link_request(&mut self, link_request: &LinkRequest) -> Result<(), SiteError> {
+        match link_request {
+            LinkRequest::Enrol(enrolment) => self.enrol(enrolment),
+            LinkRequest::Pause((standby, switch)) => {
                 let previous = self.site.record_switch(*standby, *switch)?;
                 // A switch pauses the writes at most once, and not after it was cancelled.
                 if previous < *switch {
@@ -141,8 +141,8 @@ impl Topology {
                 }
                 Ok(())
             }
-            StandbyWish::Cancel((standby, switch)) => self.site.record_switch(*standby, *switch).map(drop),
-            StandbyWish::HandOver(handover) => self.hand_over(handover),
+            LinkRequest::Cancel((standby, switch)) => self.site.record_switch(*standby, *switch).map(drop),
+            LinkRequest::HandOver(handover) => self.hand_over(handover),
         }
     }
 

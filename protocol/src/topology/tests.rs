@@ -187,7 +187,7 @@ impl World {
 }
 
 #[test]
-fn whatever_gets_lost_an_epoch_has_one_topology_and_every_wish_an_answer() {
+fn whatever_gets_lost_an_epoch_has_one_topology_and_every_proposal_an_answer() {
     let mut made = 0;
     for seed in 0..150 {
         let mut world = World::quarrel(seed);
@@ -196,7 +196,7 @@ fn whatever_gets_lost_an_epoch_has_one_topology_and_every_wish_an_answer() {
             world.step();
         }
         let busy = world.nodes.iter().flatten().filter(|agreement| agreement.is_busy()).count();
-        assert_eq!(busy, 0, "seed {seed}: a wish is not answered");
+        assert_eq!(busy, 0, "seed {seed}: a proposal is not answered");
         made += world.told.iter().filter(|(_, outcome)| outcome.is_ok()).count();
         let epochs: BTreeSet<u64> =
             world.told.iter().filter_map(|(_, outcome)| outcome.as_ref().ok().copied()).collect();
@@ -391,7 +391,7 @@ fn a_pending_join_does_not_bring_back_a_member_that_has_left_meanwhile() {
 }
 
 #[test]
-fn a_wish_that_comes_late_gives_no_place_back_to_a_lost_disk() {
+fn a_late_proposal_gives_no_place_back_to_a_lost_disk() {
     let start = founded(3);
     let with_disk = |disk, topology: &Topology| {
         TopologyChange::Join(Member { disk, ..topology.named("n1").expect("a member").clone() })

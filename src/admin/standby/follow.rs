@@ -14,7 +14,7 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
 use rondo_protocol::topology::site::{
-    Enrolment, LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole, StandbyWish,
+    Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole,
 };
 use rondo_protocol::topology::{Member, Topology, TopologyChange};
 use rondo_shards::Node;
@@ -196,8 +196,10 @@ impl DescribedPrimary {
     /// Makes the primary keep its tombstones for the standby `cluster_id`. Returns the epoch from which it does so.
     fn enrol(&mut self, cluster_id: u64, address: String, hold_seconds: u32) -> Result<u64, Refusal> {
         let (began, confirmed) = (Instant::now(), self.topology.epoch);
-        let wish = StandbyWish::Enrol(Enrolment { cluster_id, address, hold_seconds, confirmed, last_switch: 0 });
-        let query = DescribeQuery { cluster_id: self.topology.cluster_id, known_epoch: 0, wish: Some(wish) };
+        let link_request =
+            LinkRequest::Enrol(Enrolment { cluster_id, address, hold_seconds, confirmed, last_switch: 0 });
+        let query =
+            DescribeQuery { cluster_id: self.topology.cluster_id, known_epoch: 0, link_request: Some(link_request) };
         while began.elapsed() < SITE_CHANGE_WITHIN {
             let (topology, SiteDescription { objection, .. }) =
                 describe(&self.connections, &self.addresses, query.clone())?;

@@ -20,7 +20,7 @@ pub type Target = (Seat, u16);
 
 /// A request that a client is going to send.
 #[derive(Clone, Debug)]
-pub struct Wish {
+pub struct PlannedRequest {
     /// The keys and their operations: one, or a batch of the same kind.
     pub items: Vec<(Key, Kind)>,
     /// The requested R or W.
@@ -40,7 +40,7 @@ pub struct SimClient {
     /// The open connections, by target.
     pub links: BTreeMap<Target, ClientLink>,
     /// The queue of requests to send.
-    pub wishes: VecDeque<Wish>,
+    pub planned_requests: VecDeque<PlannedRequest>,
     pub waiting: Option<Waiting>,
     /// The number of the latest scheduled wake-up. Earlier ones are ignored.
     pub wakings: u64,
@@ -67,7 +67,7 @@ pub struct Waiting {
 impl SimClient {
     /// Whether no request is in progress or queued.
     pub fn is_idle(&self) -> bool {
-        self.waiting.is_none() && self.wishes.is_empty()
+        self.waiting.is_none() && self.planned_requests.is_empty()
     }
 
     /// The context of the last reply for `key`, encoded and as a version vector; empty if there was no reply.

@@ -29,7 +29,7 @@ const PATIENCE_MAX: Duration = Duration::from_millis(500);
 
 /// An operation on a register.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Wish {
+pub enum RegisterCall {
     Get,
     /// A read of any single copy.
     Look,
@@ -60,7 +60,7 @@ pub enum Outcome {
 pub struct Told {
     /// The key, counted from 0.
     pub key: usize,
-    pub wish: Wish,
+    pub call: RegisterCall,
     /// The TTL of the value that it writes.
     pub ttl: Option<Duration>,
     /// The time of the first attempt.
@@ -204,14 +204,15 @@ impl Registers {
         }
         if is_look && let Some(asked) = &mut self.clients[client].asked {
             asked.request.options_mut().takes_any_copy = true;
-            self.history[place].wish = Wish::Look;
+            self.history[place].call = RegisterCall::Look;
         }
     }
 
     /// Replaces the client's pending change with an equivalent edit.
     fn edit_instead(&mut self, client: usize, key: usize) {
         let Some(asked) = &mut self.clients[client].asked else { return };
-        let Told { wish: Wish::Change(condition, action, known), ttl, .. } = self.history[asked.place].clone() else {
+        let Told { call: RegisterCall::Change(condition, action, known), ttl, .. } = self.history[asked.place].clone()
+        else {
             return;
         };
         let edit = Arc::new(ChangeEdit { condition, action, known, ttl });
@@ -229,7 +230,7 @@ impl Registers {
         now: Instant,
     ) {
         let place = self.history.len();
-        let (wish, request) = if let Some((condition, action)) = change {
+        let (call, request) = if let Some((condition, action)) = change {
             let (context, version) = self.clients[client].seen.get(&key).cloned().unwrap_or_default();
             let asking = &mut self.clients[client];
             asking.number += 1;
@@ -243,11 +244,11 @@ impl Registers {
             });
             let options = RequestOptions { ttl, ..RequestOptions::default() };
             let request = DataRequest::Change { key: object_key(key), options, change };
-            (Wish::Change(condition, action, version), request)
+            (RegisterCall::Change(condition, action, version), request)
         } else {
-            (Wish::Get, DataRequest::Get { key: object_key(key), options: RequestOptions::default() })
+            (RegisterCall::Get, DataRequest::Get { key: object_key(key), options: RequestOptions::default() })
         };
-        self.history.push(Told { key, wish, ttl, started: now, ended: None, outcome: Outcome::Unknown });
+        self.history.push(Told { key, call, ttl, started: now, ended: None, outcome: Outcome::Unknown });
         self.clients[client].asked = Some(Asked {
             place,
             request,
@@ -265,7 +266,7 @@ impl Registers {
         let Some(client) = self.clients.iter().position(is_his) else { return Ok(None) };
         let Some(asked) = &mut self.clients[client].asked else { return Ok(None) };
         let record = |object| RegisterRecord::of(object).ok_or_else(|| format!("{reply:?} tells of no register"));
-        let is_look = self.history[asked.place].wish == Wish::Look;
+        let is_look = self.history[asked.place].call == RegisterCall::Look;
         let outcome = match reply {
             // A single-copy read bypasses consensus, so it can be refused because of clock skew.
             DataReply::Refused { refusal: Refusal::ClockSkew, .. } if is_look => Outcome::Nothing,

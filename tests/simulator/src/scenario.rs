@@ -32,7 +32,7 @@ use rondo_protocol::wire::request::{Action, Condition, Level};
 
 use crate::checkers::progress::{ProgressStep, WRITER};
 use crate::checkers::{Violation, status};
-use crate::client::Wish;
+use crate::client::PlannedRequest;
 use crate::fault::{self, Fault, Seat};
 use crate::history::{History, Key, Kind, OpId, Outcome};
 use crate::profile::{Profile, SmallLimits};
@@ -275,7 +275,7 @@ impl LoadKeys {
         let (timeout, target) = (Duration::from_secs(5), (self.via, 0));
         let before = world.history.iter().count();
         for items in puts.chunks(LOAD_BATCH).map(<[_]>::to_vec) {
-            world.ask(WRITER, Wish { items, level, is_sloppy, timeout, ttl: None, informed: false, target });
+            world.ask(WRITER, PlannedRequest { items, level, is_sloppy, timeout, ttl: None, informed: false, target });
             world.run(timeout * 2, |world| world.clients[WRITER].is_idle())?;
         }
         let done = world.history.iter().skip(before).filter(|(_, put)| put.client == WRITER && put.is_done()).count();
@@ -353,7 +353,7 @@ impl Ask {
         let items = vec![(self.key, self.kind)];
         let Ask { level, timeout, is_sloppy, seen: informed, .. } = *self;
         let target = (self.via, shard);
-        world.ask(self.client, Wish { items, level, is_sloppy, timeout, ttl: None, informed, target });
+        world.ask(self.client, PlannedRequest { items, level, is_sloppy, timeout, ttl: None, informed, target });
     }
 
     fn check(&self, history: &History, id: OpId, names: &BTreeMap<OpId, &str>) -> Result<(), Violation> {

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use rondo_protocol::wire::request::Level;
 
-use crate::client::{Target, Wish};
+use crate::client::{PlannedRequest, Target};
 use crate::cluster::Cluster;
 use crate::fault::Seat;
 use crate::history::{Key, Kind};
@@ -33,7 +33,7 @@ impl Workload {
     }
 
     /// Generates a client's next requests: a single one, or a get and a write with its context. Empty at the end.
-    pub fn draw(&mut self, cluster: &Cluster) -> Vec<Wish> {
+    pub fn draw(&mut self, cluster: &Cluster) -> Vec<PlannedRequest> {
         if self.operations_left == 0 {
             return Vec::new();
         }
@@ -66,7 +66,7 @@ impl Workload {
 
     // A batch never deletes, because at most one delete per key may be unsettled. It writes no key twice, so the order
     // of its items does not matter. It may read a key twice; such reads are coalesced.
-    fn draw_batch(&mut self, cluster: &Cluster, first: Key, writes: bool) -> Wish {
+    fn draw_batch(&mut self, cluster: &Cluster, first: Key, writes: bool) -> PlannedRequest {
         let mut keys = vec![first];
         for _ in 1..BATCH_ITEMS_MAX {
             let key = self.draw_key();
@@ -78,14 +78,14 @@ impl Workload {
         self.request(cluster, items, false)
     }
 
-    fn request(&mut self, cluster: &Cluster, items: Vec<(Key, Kind)>, informed: bool) -> Wish {
+    fn request(&mut self, cluster: &Cluster, items: Vec<(Key, Kind)>, informed: bool) -> PlannedRequest {
         self.operations_left = self.operations_left.saturating_sub(items.len());
         let level = self.draw_level();
         let target = self.draw_target(cluster, items[0].0);
         let is_sloppy = self.random.happens(self.mix.sloppy);
         let is_put = matches!(items[0].1, Kind::Put { .. });
         let ttl = (is_put && self.random.happens(self.mix.brief)).then(|| self.random.time(MILLI, self.mix.ttl_max));
-        Wish { items, level, is_sloppy, timeout: self.mix.timeout, ttl, informed, target }
+        PlannedRequest { items, level, is_sloppy, timeout: self.mix.timeout, ttl, informed, target }
     }
 
     fn draw_key(&mut self) -> Key {

@@ -59,7 +59,7 @@ impl SiteReader {
         let (first, _) = connections.describe(addresses, DescribeQuery::default()).await?;
         let (mut given, mut answering) = (BTreeMap::new(), Vec::new());
         for address in addresses {
-            let query = DescribeQuery { cluster_id: first.cluster_id, known_epoch: u64::MAX, wish: None };
+            let query = DescribeQuery { cluster_id: first.cluster_id, known_epoch: u64::MAX, link_request: None };
             let described = connections.describe(std::slice::from_ref(address), query).await.ok();
             if let Some((described, at)) = described.filter(|(described, _)| described.cluster_id == first.cluster_id) {
                 given.insert(described.node, at);
@@ -84,7 +84,8 @@ impl SiteReader {
 
     /// The time before which this standby has all writes of its primary.
     pub(super) async fn as_of(&self) -> Result<Hlc, String> {
-        let query = DescribeQuery { cluster_id: self.layout().topology.cluster_id, known_epoch: u64::MAX, wish: None };
+        let query =
+            DescribeQuery { cluster_id: self.layout().topology.cluster_id, known_epoch: u64::MAX, link_request: None };
         let (described, _) = self.connections.describe(&self.addresses, query).await?;
         Ok(described.progress.first().map_or(Hlc(0), |(_, as_of)| *as_of))
     }

@@ -29,7 +29,7 @@ use crate::standby::{
     DescribeQuery, PullOutcome, PullQuery, PullSelection, SiteDescription, StandbyReply, StandbyRequest,
 };
 use crate::topology::Topology;
-use crate::topology::site::{PrimaryLink, StandbyWish};
+use crate::topology::site::{LinkRequest, PrimaryLink};
 use crate::view::ClusterView;
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct Contacts {
     cluster_id: u64,
     contacts: Vec<Contact>,
     primary: Option<Primary>,
-    wish: Option<StandbyWish>,
+    link_request: Option<LinkRequest>,
     objection: String,
 }
 
@@ -89,7 +89,7 @@ impl Contacts {
             cluster_id: link.cluster_id,
             contacts: Vec::new(),
             primary: None,
-            wish: None,
+            link_request: None,
             objection: String::new(),
         };
         contacts.set_addresses(link);
@@ -127,11 +127,11 @@ impl Contacts {
         self.primary.as_mut()
     }
 
-    pub(super) fn set_wish(&mut self, wish: Option<StandbyWish>) {
-        if wish.is_none() {
+    pub(super) fn set_link_request(&mut self, link_request: Option<LinkRequest>) {
+        if link_request.is_none() {
             self.objection.clear();
         }
-        self.wish = wish;
+        self.link_request = link_request;
     }
 
     /// Sends the requests for descriptions and the probes that are due.
@@ -143,15 +143,15 @@ impl Contacts {
             |contact: &Contact| contact.answers(now) && contact.heard.is_some_and(|(_, epoch)| known_epoch <= epoch);
         // A given node that is cut off from its cluster answers, but with an epoch that the other shards refuse.
         let asks_all = is_outdated || !self.contacts.iter().any(|contact| contact.is_given && is_current(contact));
-        // Only one node proposes a wish, because concurrent proposals delay each other. They take turns.
+        // Only one node proposes a link request, because concurrent proposals delay each other. They take turns.
         let current: Vec<usize> = (0..self.contacts.len()).filter(|index| is_current(&self.contacts[*index])).collect();
         let turn = (now - Instant(0)).as_millis() / SILENT_AFTER.as_millis();
         let proposer = current.get(turn as usize % current.len().max(1)).copied();
         for (index, contact) in self.contacts.iter_mut().enumerate() {
             let is_due = contact.request.is_none() && contact.asked_at.is_none_or(|at| at + interval <= now);
             if is_due && (contact.is_given || asks_all) {
-                let wish = self.wish.clone().filter(|_| proposer == Some(index));
-                contact.ask(DescribeQuery { cluster_id: self.cluster_id, known_epoch, wish }, actions, now);
+                let link_request = self.link_request.clone().filter(|_| proposer == Some(index));
+                contact.ask(DescribeQuery { cluster_id: self.cluster_id, known_epoch, link_request }, actions, now);
             }
         }
         if let Some(primary) = &mut self.primary {

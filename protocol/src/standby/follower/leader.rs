@@ -1,4 +1,4 @@
-//! The decisions of a link: the changes of the standby's own topology, and the wishes to the primary.
+//! The decisions of a link: the changes of the standby's own topology, and the link requests to the primary.
 //!
 //! All follow from the two topologies and the cursors. So any keeper can continue where another one has failed.
 //!
@@ -21,7 +21,7 @@ use crate::ring::TokenRange;
 use crate::standby::limits::{CHECKPOINT_INTERVAL, DESCRIBE_INTERVAL, SWITCH_LAG_MAX};
 use crate::standby::{RingCoverage, StandbyCursor};
 use crate::topology::site::{
-    Enrolment, HandOver, LinkStage, PrimaryLink, SiteChange, SitePause, SiteRole, StandbyWish, SwitchRequest,
+    Enrolment, HandOver, LinkRequest, LinkStage, PrimaryLink, SiteChange, SitePause, SiteRole, SwitchRequest,
 };
 use crate::topology::{Topology, TopologyChange};
 use crate::watch::feed::Watermark;
@@ -131,25 +131,25 @@ fn takeover(cx: &LeaderContext<'_>) -> Option<SiteChange> {
 }
 
 /// The change to ask of the primary. It is sent until the primary's topology shows its effect.
-pub(super) fn next_wish(cx: &LeaderContext<'_>) -> Option<StandbyWish> {
+pub(super) fn next_link_request(cx: &LeaderContext<'_>) -> Option<LinkRequest> {
     let LeaderContext { own, link, primary, .. } = *cx;
     let site = &primary.topology.site;
     if !site.is_primary() || site.term != own.site.term || link.stage == LinkStage::Halted {
         return None;
     }
     if let Some(enrolment) = due_enrolment(cx) {
-        return Some(StandbyWish::Enrol(enrolment));
+        return Some(LinkRequest::Enrol(enrolment));
     }
     let LinkStage::Switching(request) = &link.stage else { return None };
     if let Some(pause) = own_pause(cx) {
-        return handover(pause, request, cx).map(|handover| StandbyWish::HandOver(Box::new(handover)));
+        return handover(pause, request, cx).map(|handover| LinkRequest::HandOver(Box::new(handover)));
     }
     if request.until <= cx.now.wall {
-        return Some(StandbyWish::Cancel((own.cluster_id, request.id)));
+        return Some(LinkRequest::Cancel((own.cluster_id, request.id)));
     }
     // A handover needs all members of the primary (invariant 7), so a pause with a failing one would be in vain.
     let is_close = cx.may_pass && cx.now.wall <= cx.coverage.as_of().plus(SWITCH_LAG_MAX) && !primary.has_failing();
-    is_close.then_some(StandbyWish::Pause((own.cluster_id, request.id)))
+    is_close.then_some(LinkRequest::Pause((own.cluster_id, request.id)))
 }
 
 /// The enrolment to send, if the primary does not know this standby, or does not know that it has copied the last

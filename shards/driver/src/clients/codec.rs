@@ -15,7 +15,7 @@ pub(super) enum Codec {
 /// A summary of a Redis connection's state, for scheduling and backpressure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Demand {
-    pub(super) wish: Wish,
+    pub(super) need: ConnectionNeed,
     /// The bytes of input, commands and replies that the Redis layer holds for this connection, in addition to the
     /// connection's receive and send buffers.
     pub(super) bytes: usize,
@@ -29,7 +29,7 @@ pub(super) struct Demand {
 /// The action that a Redis connection would like to take next. Its limits on requests and memory may still make it
 /// wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Wish {
+pub(super) enum ConnectionNeed {
     /// Read more bytes from the client.
     #[default]
     Input,

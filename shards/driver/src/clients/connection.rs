@@ -21,7 +21,7 @@ use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::DataRequest;
 
 use super::accounts::AccountIndex;
-use super::codec::{Codec, Wish};
+use super::codec::{Codec, ConnectionNeed};
 use super::fair_share::{ShareUse, Shares};
 use super::label::ClientLabel;
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
@@ -192,17 +192,17 @@ impl Connection {
     /// Returns the event that the connection needs before it can process more requests. Ignores whether the connection
     /// is being closed.
     pub(super) fn next_work(&self, admission: Admission) -> Next {
-        let wish = match self.codec.demand() {
-            Some(demand) if self.rest.is_none() || demand.wish == Wish::UrgentTurn => demand.wish,
-            Some(_) => Wish::Turn,
-            None if self.is_behind => Wish::Turn,
-            None => Wish::Input,
+        let need = match self.codec.demand() {
+            Some(demand) if self.rest.is_none() || demand.need == ConnectionNeed::UrgentTurn => demand.need,
+            Some(_) => ConnectionNeed::Turn,
+            None if self.is_behind => ConnectionNeed::Turn,
+            None => ConnectionNeed::Input,
         };
-        match wish {
-            Wish::UrgentTurn => Next::Turn,
-            Wish::Turn if self.has_room(admission) => Next::Turn,
-            Wish::Input if self.has_room(admission) => Next::Read,
-            Wish::Turn | Wish::Input | Wish::Wait => Next::Room,
+        match need {
+            ConnectionNeed::UrgentTurn => Next::Turn,
+            ConnectionNeed::Turn if self.has_room(admission) => Next::Turn,
+            ConnectionNeed::Input if self.has_room(admission) => Next::Read,
+            ConnectionNeed::Turn | ConnectionNeed::Input | ConnectionNeed::Wait => Next::Room,
         }
     }
 

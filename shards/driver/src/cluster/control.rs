@@ -16,7 +16,7 @@ use rondo_protocol::cluster::Gossip;
 use rondo_protocol::cluster::gossip::{Letters, MemberView};
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::topology::site::{SiteChange, SiteError, StandbyWish};
+use rondo_protocol::topology::site::{LinkRequest, SiteChange, SiteError};
 use rondo_protocol::topology::{
     Agreement, AgreementAction, AgreementMessage, ChangeError, DurableState, Member, NOBODY, Topology, TopologyChange,
 };
@@ -170,12 +170,12 @@ impl Control {
         self.proposals.hold_move(until);
     }
 
-    /// Proposes the wish of a standby, unless this node is busy with another change.
+    /// Proposes the link request of a standby, unless this node is busy with another change.
     ///
     /// # Errors
-    /// The text says why the wish cannot be granted.
-    pub(crate) fn grant(&mut self, cx: &mut ControlContext<'_>, wish: StandbyWish) -> Result<(), String> {
-        let (topology, change) = (self.topology(), TopologyChange::Site(SiteChange::Wish(wish)));
+    /// The text says why the request is refused.
+    pub(crate) fn grant(&mut self, cx: &mut ControlContext<'_>, link_request: LinkRequest) -> Result<(), String> {
+        let (topology, change) = (self.topology(), TopologyChange::Site(SiteChange::LinkRequest(link_request)));
         let amended = match topology.amended(&change) {
             Err(ChangeError::Site(SiteError::Obsolete)) => return Ok(()),
             amended => amended.map_err(|error| error.to_string())?,

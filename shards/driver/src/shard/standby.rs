@@ -1,4 +1,4 @@
-//! Routes the requests of another cluster: a pull to the core, and a wish to the control plane.
+//! Routes the requests of another cluster: a pull to the core, and a link request to the control plane.
 
 use rondo_protocol::Event;
 use rondo_protocol::now::Now;
@@ -44,10 +44,11 @@ impl Shard {
         // Another cluster may have this address by now. It describes itself, so that the standby notices, and changes
         // nothing.
         let is_meant = query.cluster_id == self.view().cluster_id;
-        let wish = query.wish.filter(|_| is_meant);
+        let link_request = query.link_request.filter(|_| is_meant);
         // The reply does not wait for the proposal. The standby sees its effect in a later description.
-        let objection =
-            self.with_control(now, out, |control, cx| wish.and_then(|wish| control.grant(cx, wish).err()))?;
+        let objection = self.with_control(now, out, |control, cx| {
+            link_request.and_then(|link_request| control.grant(cx, link_request).err())
+        })?;
         let topology = self.decided()?;
         let is_known = is_meant && topology.epoch <= query.known_epoch;
         Some(SiteDescription {

@@ -13,7 +13,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::wire::request::{Action, Condition};
 
 use super::Violation;
-use crate::registers::{Outcome, Told, Wish};
+use crate::registers::{Outcome, RegisterCall, Told};
 
 /// The maximum number of operations per key that the search can handle.
 const OPERATIONS_MAX: usize = 512;
@@ -62,13 +62,13 @@ pub fn check(history: &[Told], clock_difference: Duration) -> Result<usize, Viol
 /// with, so it also counts as a separate read.
 fn parts(told: &Told) -> Vec<Told> {
     match told.outcome {
-        _ if told.wish == Wish::Look => Vec::new(),
+        _ if told.call == RegisterCall::Look => Vec::new(),
         Outcome::Nothing => Vec::new(),
         Outcome::Conflict(value, version) => {
-            let read = Told { wish: Wish::Get, outcome: Outcome::Holds(value, version), ..told.clone() };
+            let read = Told { call: RegisterCall::Get, outcome: Outcome::Holds(value, version), ..told.clone() };
             vec![told.clone(), read]
         }
-        Outcome::Unknown if told.wish == Wish::Get => Vec::new(),
+        Outcome::Unknown if told.call == RegisterCall::Get => Vec::new(),
         Outcome::Holds(..) | Outcome::Changed(..) | Outcome::Edited(_) | Outcome::Found(_) | Outcome::Unknown => {
             vec![told.clone()]
         }
@@ -79,7 +79,7 @@ fn line(told: &Told) -> String {
     let millis = |at: Instant| at.0 as f64 / 1e6;
     let ended = told.ended.filter(|_| told.outcome != Outcome::Unknown).map_or(f64::INFINITY, millis);
     let ttl = told.ttl.map_or_else(String::new, |ttl| format!(" for {ttl:?}"));
-    format!("{:9.2} to {ended:9.2} ms: {:?}{ttl} -> {:?}", millis(told.started), told.wish, told.outcome)
+    format!("{:9.2} to {ended:9.2} ms: {:?}{ttl} -> {:?}", millis(told.started), told.call, told.outcome)
 }
 
 /// A bit set of operation indexes.
@@ -165,14 +165,14 @@ impl Search<'_> {
 
     /// The state after applying the operation. `None` if that contradicts the reply that its client received.
     fn apply(&self, place: usize, state: State) -> Option<State> {
-        let Told { wish, outcome, ttl, .. } = &self.operations[place];
-        let (condition, action, known) = match (wish, outcome) {
-            (Wish::Get, Outcome::Holds(value, version)) => {
+        let Told { call, outcome, ttl, .. } = &self.operations[place];
+        let (condition, action, known) = match (call, outcome) {
+            (RegisterCall::Get, Outcome::Holds(value, version)) => {
                 let is_shown = *value == state.value && self.is_version(state, *version).unwrap_or(true);
                 return is_shown.then_some(state);
             }
-            (Wish::Get | Wish::Look, _) => return None,
-            (Wish::Change(condition, action, known), _) => (condition, action, known),
+            (RegisterCall::Get | RegisterCall::Look, _) => return None,
+            (RegisterCall::Change(condition, action, known), _) => (condition, action, known),
         };
         let holds = match condition {
             Condition::Always => Some(true),
@@ -229,16 +229,16 @@ mod tests {
         Ballot { epoch: 1, dot: Dot { hlc: Hlc(number), actor: ActorId::default() } }
     }
 
-    fn told(started: u64, ended: u64, wish: Wish, outcome: Outcome) -> Told {
-        Told { key: 0, wish, ttl: None, started: Instant(started), ended: Some(Instant(ended)), outcome }
+    fn told(started: u64, ended: u64, call: RegisterCall, outcome: Outcome) -> Told {
+        Told { key: 0, call, ttl: None, started: Instant(started), ended: Some(Instant(ended)), outcome }
     }
 
-    fn put(value: &'static str) -> Wish {
-        Wish::Change(Condition::Always, Action::Put(value.into()), version(0))
+    fn put(value: &'static str) -> RegisterCall {
+        RegisterCall::Change(Condition::Always, Action::Put(value.into()), version(0))
     }
 
-    fn add(more: i64) -> Wish {
-        Wish::Change(Condition::Always, Action::Add(more), version(0))
+    fn add(more: i64) -> RegisterCall {
+        RegisterCall::Change(Condition::Always, Action::Add(more), version(0))
     }
 
     fn holds(value: i64, of: u64) -> Outcome {
@@ -258,7 +258,7 @@ mod tests {
         let history = [
             told(0, 10, put("5"), Outcome::Changed(version(1), None)),
             told(0, 10, add(2), Outcome::Changed(version(2), Some(2))),
-            told(11, 12, Wish::Get, holds(5, 1)),
+            told(11, 12, RegisterCall::Get, holds(5, 1)),
         ];
         assert_eq!(check(&history), Ok(0));
     }
@@ -267,7 +267,7 @@ mod tests {
     fn a_read_that_misses_a_write_before_it_is_found() {
         assert!(check_all(&[
             told(0, 10, put("5"), Outcome::Changed(version(1), None)),
-            told(11, 12, Wish::Get, Outcome::Holds(None, Ballot::default())),
+            told(11, 12, RegisterCall::Get, Outcome::Holds(None, Ballot::default())),
         ]));
     }
 
@@ -275,8 +275,8 @@ mod tests {
     fn what_was_read_and_is_gone_again_is_found() {
         assert!(check_all(&[
             told(0, 10, put("5"), Outcome::Unknown),
-            told(11, 12, Wish::Get, holds(5, 1)),
-            told(13, 14, Wish::Get, Outcome::Holds(None, Ballot::default())),
+            told(11, 12, RegisterCall::Get, holds(5, 1)),
+            told(13, 14, RegisterCall::Get, Outcome::Holds(None, Ballot::default())),
         ]));
     }
 
@@ -293,7 +293,8 @@ mod tests {
             (vec![(30, 31, &gone), (32, 33, &there)], false),
             (vec![(43, 44, &there)], false),
         ] {
-            let reads = reads.into_iter().map(|(started, ended, held)| told(started, ended, Wish::Get, held.clone()));
+            let reads =
+                reads.into_iter().map(|(started, ended, held)| told(started, ended, RegisterCall::Get, held.clone()));
             let history: Vec<Told> = core::iter::once(put.clone()).chain(reads).collect();
             assert_eq!(check(&history).is_ok(), is_right, "{history:?}");
         }
@@ -303,7 +304,7 @@ mod tests {
     fn an_unknown_addition_happens_at_any_time_and_once() {
         let reads = |second| {
             let unknown = told(0, 1, add(5), Outcome::Unknown);
-            [unknown, told(10, 12, Wish::Get, holds(5, 9)), told(13, 14, Wish::Get, holds(second, 9))]
+            [unknown, told(10, 12, RegisterCall::Get, holds(5, 9)), told(13, 14, RegisterCall::Get, holds(second, 9))]
         };
         assert_eq!(check(&reads(5)), Ok(0));
         assert!(check_all(&reads(10)));
@@ -312,8 +313,8 @@ mod tests {
     #[test]
     fn a_comparison_that_fails_must_have_had_a_reason() {
         let compare = |outcome| {
-            let wish = Wish::Change(Condition::Unchanged, Action::Delete, version(1));
-            [told(0, 1, put("5"), Outcome::Changed(version(1), None)), told(2, 3, wish, outcome)]
+            let call = RegisterCall::Change(Condition::Unchanged, Action::Delete, version(1));
+            [told(0, 1, put("5"), Outcome::Changed(version(1), None)), told(2, 3, call, outcome)]
         };
         assert_eq!(check(&compare(Outcome::Changed(version(2), None))), Ok(0));
         assert!(check_all(&compare(Outcome::Conflict(Some(5), version(1)))));

@@ -5,7 +5,7 @@ use core::time::Duration;
 use rondo_protocol::wire::request::Level;
 
 use super::Violation;
-use crate::client::Wish;
+use crate::client::PlannedRequest;
 use crate::fault::Seat;
 use crate::history::{Key, Kind, OpId};
 use crate::world::World;
@@ -48,7 +48,7 @@ pub fn ask(world: &mut World, seat: Seat, key: Key, kind: Kind, level: Level) ->
     let shard = world.cluster.owning_shard(seat, &key.object_key()).0;
     let operator = world.operator();
     let (items, timeout, target) = (vec![(key, kind)], Duration::from_secs(2), (seat, shard));
-    world.ask(operator, Wish { items, level, is_sloppy: false, timeout, ttl: None, informed: true, target });
+    world.ask(operator, PlannedRequest { items, level, is_sloppy: false, timeout, ttl: None, informed: true, target });
     world.run(Duration::from_secs(10), |world| world.clients[operator].is_idle())?;
     Ok((world.history.iter().count() > before).then_some(OpId(before)))
 }

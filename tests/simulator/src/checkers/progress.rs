@@ -19,7 +19,7 @@ use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::request::Level;
 
 use super::Violation;
-use crate::client::Wish;
+use crate::client::PlannedRequest;
 use crate::coverage::WorkShares;
 use crate::fault::{Fault, Seat};
 use crate::history::{Key, Kind};
@@ -216,7 +216,7 @@ fn write(world: &mut World, keys: &[Key]) {
     let (items, shard) =
         (vec![(key, Kind::Put { value_bytes: 16 })], world.cluster.owning_shard(seat, &key.object_key()));
     let (level, timeout, target) = (Level::Default, WRITE_TIMEOUT, (seat, shard.0));
-    world.ask(WRITER, Wish { items, level, is_sloppy: false, timeout, ttl: None, informed: false, target });
+    world.ask(WRITER, PlannedRequest { items, level, is_sloppy: false, timeout, ttl: None, informed: false, target });
 }
 
 fn suspicions(world: &World) -> u64 {

@@ -42,24 +42,24 @@ mod tests {
     use rondo_protocol::now::Instant;
 
     use super::*;
-    use crate::registers::Wish;
+    use crate::registers::RegisterCall;
 
     #[test]
     fn a_copy_that_tells_another_value_is_noticed() {
         let version = |round| Ballot { epoch: 1, dot: Dot { hlc: Hlc(round), actor: ActorId::from_u64(1) } };
-        let told = |wish, value, round| Told {
+        let told = |call, value, round| Told {
             key: 0,
-            wish,
+            call,
             ttl: None,
             started: Instant(0),
             ended: Some(Instant(1)),
             outcome: Outcome::Holds(Some(value), version(round)),
         };
-        let old = [told(Wish::Get, 1, 1), told(Wish::Get, 2, 2), told(Wish::Look, 1, 1)];
+        let old = [told(RegisterCall::Get, 1, 1), told(RegisterCall::Get, 2, 2), told(RegisterCall::Look, 1, 1)];
         assert_eq!(check(&old), Ok(()), "it may be old");
-        assert!(check(&[told(Wish::Get, 1, 1), told(Wish::Look, 2, 1)]).is_err());
-        let added = |sum| Told { outcome: Outcome::Changed(version(1), Some(sum)), ..told(Wish::Get, 0, 1) };
+        assert!(check(&[told(RegisterCall::Get, 1, 1), told(RegisterCall::Look, 2, 1)]).is_err());
+        let added = |sum| Told { outcome: Outcome::Changed(version(1), Some(sum)), ..told(RegisterCall::Get, 0, 1) };
         assert_eq!(check(&[added(1), added(2)]), Ok(()), "one was replaced at once, and nobody has read it");
-        assert!(check(&[added(2), told(Wish::Look, 1, 1)]).is_err());
+        assert!(check(&[added(2), told(RegisterCall::Look, 1, 1)]).is_err());
     }
 }

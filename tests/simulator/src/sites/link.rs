@@ -211,7 +211,7 @@ impl SiteLink {
                     self.traffic.at(arrival, Traffic::Report { from: host, to, report });
                 }
             }
-            StandbyAction::Propose(change) => world.wish_at(host.seat, change),
+            StandbyAction::Propose(change) => world.propose_at(host.seat, change),
         }
     }
 

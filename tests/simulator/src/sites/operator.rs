@@ -8,7 +8,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::standby::follower::promotion;
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, StandbyCursor, StandbyRequest};
 use rondo_protocol::topology::site::{
-    Enrolment, LinkLogin, LinkStage, PrimaryLink, SiteChange, SiteError, StandbyWish,
+    Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError,
 };
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
@@ -169,7 +169,7 @@ impl Operator {
                 confirmed,
                 last_switch: 0,
             };
-            return self.send_wish(StandbyWish::Enrol(enrolment), &mut worlds[self.primary()]);
+            return self.send_link_request(LinkRequest::Enrol(enrolment), &mut worlds[self.primary()]);
         }
         if worlds[self.standby()].old_node().is_some() {
             return;
@@ -194,11 +194,14 @@ impl Operator {
         worlds[self.standby()].request(TopologyChange::Follow { link, primary: Box::new(primary) });
     }
 
-    /// Sends a wish to a member of the primary, which checks the versions of the others.
-    fn send_wish(&mut self, wish: StandbyWish, primary: &mut World) {
+    /// Sends a link request to a member of the primary, which checks the versions of the others.
+    fn send_link_request(&mut self, link_request: LinkRequest, primary: &mut World) {
         let seat = *self.random.pick(&primary.cluster.members());
-        let query =
-            DescribeQuery { cluster_id: primary.cluster.latest().cluster_id, known_epoch: u64::MAX, wish: Some(wish) };
+        let query = DescribeQuery {
+            cluster_id: primary.cluster.latest().cluster_id,
+            known_epoch: u64::MAX,
+            link_request: Some(link_request),
+        };
         if PeerVersion::Six <= primary.nodes[seat.0].peer_version {
             let request = Box::new(StandbyRequest::Describe(Box::new(query)));
             primary.post(seat, ShardIndex(0), ShardEvent::SiteRequest(0, request));
@@ -219,7 +222,7 @@ impl Operator {
                 let (left, right): (Vec<Seat>, Vec<Seat>) = standby.cluster.seats().partition(|seat| seat.0 == cut_off);
                 standby.plan_fault(now, Fault::Partition { left, right: right.clone() });
                 standby.plan_fault(now + MILLI * 3000, Fault::Mend);
-                standby.wish_at(*self.random.pick(&right), TopologyChange::Site(halt));
+                standby.propose_at(*self.random.pick(&right), TopologyChange::Site(halt));
             }
             OperatorCommand::RenewKeyspace => {
                 let primary = &mut worlds[self.primary()];

@@ -111,7 +111,7 @@ impl World {
         }
         if self.clients[client].waiting.as_ref().is_some_and(|waiting| waiting.target == target) {
             self.clients[client].waiting = None;
-            self.clients[client].wishes.pop_front();
+            self.clients[client].planned_requests.pop_front();
             self.pause(client);
         }
     }

@@ -10,7 +10,7 @@ use rondo_protocol::wire::BatchKind;
 use rondo_protocol::wire::request::{DataRequest, QuorumKind, RequestOptions};
 
 use super::{Occurrence, World};
-use crate::client::{ClientLink, Target, Waiting, Wish};
+use crate::client::{ClientLink, PlannedRequest, Target, Waiting};
 use crate::fault::Seat;
 use crate::history::{History, Key, Kind, OpId, Operation, Outcome};
 
@@ -35,8 +35,8 @@ impl World {
         self.clients.len() - 1
     }
 
-    pub fn ask(&mut self, client: usize, wish: Wish) {
-        self.clients[client].wishes.push_back(wish);
+    pub fn ask(&mut self, client: usize, planned: PlannedRequest) {
+        self.clients[client].planned_requests.push_back(planned);
         if self.clients[client].waiting.is_none() {
             self.wake_later(client, Duration::ZERO, Duration::ZERO);
         }
@@ -50,19 +50,19 @@ impl World {
         if self.clients[client].waiting.is_some() {
             return self.give_up(client);
         }
-        if self.clients[client].wishes.is_empty() && client != self.operator() {
-            let wishes = self.workload.draw(&self.cluster);
-            self.clients[client].wishes.extend(wishes);
+        if self.clients[client].planned_requests.is_empty() && client != self.operator() {
+            let planned_requests = self.workload.draw(&self.cluster);
+            self.clients[client].planned_requests.extend(planned_requests);
         }
         self.ask_next(client);
     }
 
     fn ask_next(&mut self, client: usize) {
-        let Some(wish) = self.clients[client].wishes.front() else { return };
-        let target = wish.target;
+        let Some(planned) = self.clients[client].planned_requests.front() else { return };
+        let target = planned.target;
         if !self.clients[client].links.contains_key(&target) && !self.open_link(client, target) {
             // The node is down. Drop the request: retrying it would block the client until the node is back.
-            self.clients[client].wishes.pop_front();
+            self.clients[client].planned_requests.pop_front();
             return self.pause(client);
         }
         if self.clients[client].links[&target].session.welcome().is_some() {
@@ -84,24 +84,27 @@ impl World {
     }
 
     pub(super) fn send_next(&mut self, client: usize, target: Target) {
-        let Some(mut wish) = self.clients[client].wishes.pop_front() else { return };
+        let Some(mut planned) = self.clients[client].planned_requests.pop_front() else { return };
         // At most one delete per key may be unsettled, so that each tombstone can be attributed to its delete.
-        for (key, kind) in &mut wish.items {
+        for (key, kind) in &mut planned.items {
             if *kind == Kind::Delete && self.history.has_open_delete(*key) {
                 *kind = Kind::Put { value_bytes: 16 };
             }
         }
         let operations: Vec<OpId> =
-            wish.items.iter().map(|(key, kind)| self.begin_operation(client, &wish, *key, *kind)).collect();
+            planned.items.iter().map(|(key, kind)| self.begin_operation(client, &planned, *key, *kind)).collect();
         let now = self.now();
         let sim = &mut self.clients[client];
-        let contexts: Vec<Bytes> =
-            wish.items.iter().map(|(key, _)| if wish.informed { sim.context(*key).0 } else { Bytes::new() }).collect();
+        let contexts: Vec<Bytes> = planned
+            .items
+            .iter()
+            .map(|(key, _)| if planned.informed { sim.context(*key).0 } else { Bytes::new() })
+            .collect();
         let Some(link) = sim.links.get_mut(&target) else { return };
         let mut out = Vec::new();
-        let sent = encode(&mut link.session, &wish, now, &operations, contexts, &mut out);
+        let sent = encode(&mut link.session, &planned, now, &operations, contexts, &mut out);
         let (connection, life, last) = (link.connection, link.life, link.last_to_server);
-        let patience = wish.timeout + GRACE;
+        let patience = planned.timeout + GRACE;
         sim.waiting = Some(Waiting { target, request: sent, operations });
         let begun = last.max(now) + self.network.request_delay(&mut self.coverage);
         let last = self.send_to_server((connection, target.0, life), out, begun);
@@ -111,26 +114,29 @@ impl World {
         self.wake_later(client, patience, patience);
     }
 
-    fn begin_operation(&mut self, client: usize, wish: &Wish, key: Key, kind: Kind) -> OpId {
-        let context =
-            if wish.informed && kind != Kind::Get { self.clients[client].context(key).1 } else { Default::default() };
-        let (started, required) = (self.now(), self.cluster.required(wish.level));
+    fn begin_operation(&mut self, client: usize, planned: &PlannedRequest, key: Key, kind: Kind) -> OpId {
+        let context = if planned.informed && kind != Kind::Get {
+            self.clients[client].context(key).1
+        } else {
+            Default::default()
+        };
+        let (started, required) = (self.now(), self.cluster.required(planned.level));
         let id = self.history.begin(Operation {
             client,
             key,
             kind,
-            until: started + wish.timeout,
+            until: started + planned.timeout,
             required,
             replicas: self.cluster.copies(),
-            is_sloppy: wish.is_sloppy,
-            ttl: wish.ttl,
+            is_sloppy: planned.is_sloppy,
+            ttl: planned.ttl,
             context,
             started,
             ended: None,
             outcome: Outcome::Pending,
         });
         self.trace.note(started, "ask", &[id.0 as u64], || {
-            let (seat, shard) = wish.target;
+            let (seat, shard) = planned.target;
             format!("{id}: client {client} asks {seat}/{shard} to {kind:?} {key} with {required}")
         });
         id
@@ -144,7 +150,7 @@ impl World {
             self.broken("liveness", format!("{id} was never answered by {seat}, which serves"));
             return;
         }
-        self.clients[client].wishes.pop_front();
+        self.clients[client].planned_requests.pop_front();
         self.lose_link(client, waiting.target);
         self.pause(client);
     }
@@ -164,16 +170,18 @@ impl World {
 
 fn encode(
     session: &mut Session<Vec<OpId>>,
-    wish: &Wish,
+    planned: &PlannedRequest,
     now: Instant,
     operations: &[OpId],
     contexts: Vec<Bytes>,
     out: &mut Vec<u8>,
 ) -> Option<RequestId> {
-    let quorum = if wish.is_sloppy { QuorumKind::Sloppy } else { QuorumKind::Strict };
-    let (options, until) =
-        (RequestOptions { level: wish.level, quorum, ttl: wish.ttl, ..RequestOptions::default() }, now + wish.timeout);
-    let items = wish.items.iter().zip(operations).zip(contexts);
+    let quorum = if planned.is_sloppy { QuorumKind::Sloppy } else { QuorumKind::Strict };
+    let (options, until) = (
+        RequestOptions { level: planned.level, quorum, ttl: planned.ttl, ..RequestOptions::default() },
+        now + planned.timeout,
+    );
+    let items = planned.items.iter().zip(operations).zip(contexts);
     let requests: Vec<DataRequest> = items
         .map(|(((key, kind), id), context)| {
             let key = key.object_key();

@@ -116,7 +116,7 @@ impl World {
         let disks: Vec<u64> = lost.map(|member| member.disk).collect();
         let left = members.len() - disks.len();
         let by = if members.len() / 2 < left { Voters::Members } else { Voters::WhoeverIsLeft };
-        self.wish_at(asked, TopologyChange::GiveUp { disks, writes_off: false, by });
+        self.propose_at(asked, TopologyChange::GiveUp { disks, writes_off: false, by });
     }
 
     /// Starts to persist a node's topology state, including its promises.
@@ -258,7 +258,7 @@ impl World {
         }
         let keys = latest.members.iter().map(|member| (member.disk, cluster::node_key(member.disk))).collect();
         let Some(seat) = self.somebody() else { return };
-        self.wish_at(seat, TopologyChange::SetAccess { known, wanted, keys });
+        self.propose_at(seat, TopologyChange::SetAccess { known, wanted, keys });
 
         let (key, of) = (cluster::node_key(1), ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) });
         let member = Member { name: "stranger".to_owned(), key: Some(key), ..cluster::member(seat, 1, 1) };
@@ -291,7 +291,7 @@ impl World {
     /// An operator sends a topology change to a random serving member.
     pub(crate) fn request(&mut self, change: TopologyChange) {
         if let Some(seat) = self.somebody() {
-            self.wish_at(seat, change);
+            self.propose_at(seat, change);
         }
     }
 
@@ -301,9 +301,9 @@ impl World {
         (!asked.is_empty()).then(|| *self.random.pick(&asked))
     }
 
-    pub(crate) fn wish_at(&mut self, seat: Seat, change: TopologyChange) {
+    pub(crate) fn propose_at(&mut self, seat: Seat, change: TopologyChange) {
         let of = ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) };
-        self.drive(of, "wish", |driver, now, out| driver.request(now, 1, change, out));
+        self.drive(of, "proposal", |driver, now, out| driver.request(now, 1, change, out));
     }
 
     /// Redistributes the keys over all members except `leaving`.

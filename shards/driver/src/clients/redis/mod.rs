@@ -65,7 +65,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_redis::{Arguments, RespSession, Step, Transaction};
 
 use super::Connections;
-use super::codec::{Demand, Wish};
+use super::codec::{ConnectionNeed, Demand};
 use super::connection::Connection;
 use super::limits::CONNECTION_BYTES_MAX;
 pub(super) use front::RedisFront;
@@ -190,7 +190,7 @@ impl RedisConnection {
     fn demand(&self, connection: &Connection) -> Demand {
         let has_input = self.input.has_more(connection);
         Demand {
-            wish: self.wish(connection, has_input),
+            need: self.need(connection, has_input),
             bytes: self.bytes(),
             has_work: has_input || self.has_unanswered() || self.input.owes_errors(),
             reads_ahead: self.input.reads_ahead(),
@@ -200,30 +200,30 @@ impl RedisConnection {
 
     /// The first case that applies decides: urgent work, work on the commands that have begun, and new commands.
     #[inline]
-    fn wish(&self, connection: &Connection, has_input: bool) -> Wish {
+    fn need(&self, connection: &Connection, has_input: bool) -> ConnectionNeed {
         let has_follow_up = match self.task.as_ref().and_then(|task| task.next.as_ref()) {
             // Scripts of other clients may wait for this one, and a key has two names until its rename ends.
-            Some(FollowUp::Script(_) | FollowUp::Rename(_)) => return Wish::UrgentTurn,
+            Some(FollowUp::Script(_) | FollowUp::Rename(_)) => return ConnectionNeed::UrgentTurn,
             Some(FollowUp::Requests(_)) => true,
             None => false,
         };
         // Answering refused input with errors frees its memory.
         if self.input.is_refused() && has_input {
-            return Wish::UrgentTurn;
+            return ConnectionNeed::UrgentTurn;
         }
         if self.may_continue(connection, has_follow_up) {
-            return Wish::Turn;
+            return ConnectionNeed::Turn;
         }
         // A command waits for its quota. Reading notices a client that gives up.
         if self.quota_since.is_some() && !has_input {
-            return Wish::Input;
+            return ConnectionNeed::Input;
         }
         // No command may overtake a blocked one, or exceed the limits.
         if has_follow_up || self.held.is_some() || !self.may_begin() {
-            return Wish::Wait;
+            return ConnectionNeed::Wait;
         }
         let has_command = has_input || self.transaction.is_some() || self.input.owes_errors();
-        if has_command { Wish::Turn } else { Wish::Input }
+        if has_command { ConnectionNeed::Turn } else { ConnectionNeed::Input }
     }
 
     /// True if a command that has begun can take its next step. A step that was blocked is tried again only after an
