@@ -366,7 +366,7 @@ impl Topology {
             TopologyChange::Checked { disks, change } => return self.amended_for_checked(disks, change),
         }
         topology.remove_unowned_quotas();
-        topology.note_births();
+        topology.assign_keyspace_ids();
         topology.assert_sweep_is_copied(self, change);
         debug_assert!(
             topology.sweeps == self.sweeps

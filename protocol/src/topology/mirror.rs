@@ -3,7 +3,7 @@
 //! The standby does not replay the primary's changes. It compares its topology with the primary's latest one, so it may
 //! skip any number of epochs. A name alone does not identify a keyspace then:
 //!
-//! | The primary | Its entry in [`Site::births`] | The standby |
+//! | The primary | Its entry in [`Site::keyspace_ids`] | The standby |
 //! |---|---|---|
 //! | creates `carts` in epoch 7 | 7 | creates it, with the entry 7 |
 //! | drops it in epoch 20, and creates it again in epoch 25 | 25 | sees only epoch 25, and drops its own `carts` |
@@ -118,11 +118,12 @@ impl Topology {
 
     /// Drops the keyspaces that the primary has dropped, also if it has another one of the same name.
     fn drop_replaced_keyspaces(&mut self, primary: &Topology) -> Result<(), ChangeError> {
-        let is_replaced = |(name, own): &&(String, u64)| match primary.site.birth_of(name) {
-            Some(current) => current != *own && !is_planted(Planted::BirthsIgnored),
+        let is_replaced = |(name, own): &&(String, u64)| match primary.site.keyspace_id_of(name) {
+            Some(current) => current != *own && !is_planted(Planted::KeyspaceIdsIgnored),
             None => true,
         };
-        let names: Vec<String> = self.site.births.iter().filter(is_replaced).map(|(name, _)| name.clone()).collect();
+        let names: Vec<String> =
+            self.site.keyspace_ids.iter().filter(is_replaced).map(|(name, _)| name.clone()).collect();
         names.iter().try_for_each(|name| self.drop_keyspace(name))
     }
 
@@ -139,7 +140,7 @@ impl Topology {
             }
         }
         let exists = |(name, _): &&(String, u64)| self.keyspaces.iter().any(|known| known.name == *name);
-        self.site.births = primary.site.births.iter().filter(exists).cloned().collect();
+        self.site.keyspace_ids = primary.site.keyspace_ids.iter().filter(exists).cloned().collect();
         Ok(())
     }
 

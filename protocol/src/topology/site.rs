@@ -30,9 +30,9 @@ pub struct Site {
     pub ballot_base: u64,
     pub role: SiteRole,
     pub standbys: Vec<Enrolment>,
-    /// For each keyspace, a number that differs from that of any earlier keyspace of its name. A standby recognises by
+    /// For each keyspace, an ID that differs from that of any earlier keyspace of its name. A standby recognises by
     /// it that a keyspace was dropped and created again. Sorted by name, and kept from the first link on.
-    pub births: Vec<(String, u64)>,
+    pub keyspace_ids: Vec<(String, u64)>,
     /// The writes of this term have later times.
     pub writes_from: Hlc,
     /// Set if this term began without the former primary.
@@ -246,7 +246,7 @@ pub enum SiteError {
     NoKeys,
 }
 
-fields!(Site: term, ballot_base, role, standbys, births, writes_from, promotion);
+fields!(Site: term, ballot_base, role, standbys, keyspace_ids, writes_from, promotion);
 kinds!(SiteRole: Primary = 1, Paused(pause) = 2, Fenced = 3, Standby(link) = 4);
 fields!(SitePause: standby, since);
 fields!(Enrolment: cluster_id, address, hold_seconds, confirmed, last_switch);

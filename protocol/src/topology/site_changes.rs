@@ -209,17 +209,18 @@ impl Topology {
         Ok(())
     }
 
-    /// Brings [`Site::births`] up to date with the keyspaces.
-    pub(super) fn note_births(&mut self) {
+    /// Brings [`Site::keyspace_ids`] up to date with the keyspaces.
+    pub(super) fn assign_keyspace_ids(&mut self) {
         let site = &self.site;
         // A cluster that has never had a link keeps its site empty, so that older versions can read its topology.
-        if site.births.is_empty() && site.standbys.is_empty() && site.term == 0 {
+        if site.keyspace_ids.is_empty() && site.standbys.is_empty() && site.term == 0 {
             return;
         }
         // The epoch alone could repeat in another cluster. With the base of the ballots it is unique across terms.
         let new = site.ballot_epoch(self.epoch);
-        let entry_of = |keyspace: &Keyspace| (keyspace.name.clone(), site.birth_of(&keyspace.name).unwrap_or(new));
-        self.site.births = self.keyspaces.iter().map(entry_of).collect();
+        let entry_of =
+            |keyspace: &Keyspace| (keyspace.name.clone(), site.keyspace_id_of(&keyspace.name).unwrap_or(new));
+        self.site.keyspace_ids = self.keyspaces.iter().map(entry_of).collect();
     }
 }
 
@@ -329,10 +330,10 @@ impl Site {
 }
 
 impl Site {
-    /// The entry of `keyspace` in [`Site::births`].
-    pub fn birth_of(&self, keyspace: &str) -> Option<u64> {
-        let index = self.births.binary_search_by(|(name, _)| name.as_str().cmp(keyspace)).ok()?;
-        Some(self.births[index].1)
+    /// The entry of `keyspace` in [`Site::keyspace_ids`].
+    pub fn keyspace_id_of(&self, keyspace: &str) -> Option<u64> {
+        let index = self.keyspace_ids.binary_search_by(|(name, _)| name.as_str().cmp(keyspace)).ok()?;
+        Some(self.keyspace_ids[index].1)
     }
 
     fn check_primary(&self) -> Result<(), SiteError> {

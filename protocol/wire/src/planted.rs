@@ -310,7 +310,7 @@ pub enum Planted {
     /// Planted bug: a standby continues although its primary has purged tombstones that it has not seen.
     ExpiredStandbyFollows,
     /// Planted bug: a standby keeps the keys of a keyspace that its primary has dropped and created again.
-    BirthsIgnored,
+    KeyspaceIdsIgnored,
     /// Planted bug: a standby keeps its cursors after most replicas of some keys were declared lost.
     RecoveredStandbyFollows,
     /// Planted bug: a standby keeps a user that its primary has removed.

@@ -188,7 +188,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::CursorBeforeCopies),
         Bug::Protocol(ProtocolBug::FailedCopyCounts),
         Bug::Protocol(ProtocolBug::ExpiredStandbyFollows),
-        Bug::Protocol(ProtocolBug::BirthsIgnored),
+        Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored),
         Bug::Protocol(ProtocolBug::RecoveredStandbyFollows),
         Bug::Protocol(ProtocolBug::StandbyKeepsUsers),
         Bug::Protocol(ProtocolBug::SwitchBeforeDrained),
@@ -227,7 +227,7 @@ impl Bug {
     fn site_story(self) -> Option<SiteStory> {
         match self {
             Bug::Protocol(ProtocolBug::ExpiredStandbyFollows) => Some(SiteStory::LongOutage),
-            Bug::Protocol(ProtocolBug::BirthsIgnored) => Some(SiteStory::UnseenRenewal),
+            Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored) => Some(SiteStory::UnseenRenewal),
             Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
             Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),
             Bug::Protocol(ProtocolBug::CopyNeedsNoGrant) => Some(SiteStory::UnheardPromotion),

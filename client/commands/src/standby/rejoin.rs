@@ -178,7 +178,7 @@ async fn save_unsent(
 ) -> Result<(UnsentOutcome, ProgressFile), Failure> {
     let (own, other) = (former.layout(), primary.layout());
     let (Topology { cluster_id, site, .. }, epoch) = (&other.topology, own.topology.epoch);
-    let job = format!("{:x} {cluster_id:x} {} {:?}", own.topology.cluster_id, site.term, site.births);
+    let job = format!("{:x} {cluster_id:x} {} {:?}", own.topology.cluster_id, site.term, site.keyspace_ids);
     let file = ProgressFile::new(directory.join(PROGRESS), job);
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot resume in {}: {why}", directory.display()));
     let changed = || unusable(&"a cluster has changed since the interruption, or the progress file is damaged");
@@ -223,7 +223,10 @@ impl KeyJudge for UnsentWrites {
             let rules = UnsentRules {
                 policy: keyspace.policy,
                 is_recreated: primary.keyspace(name).is_some()
-                    && primary.site.birth_of(name).is_none_or(|birth| Some(birth) != former.site.birth_of(name)),
+                    && primary
+                        .site
+                        .keyspace_id_of(name)
+                        .is_none_or(|keyspace_id| Some(keyspace_id) != former.site.keyspace_id_of(name)),
                 former_horizon: former.sweeps.horizon.time,
                 primary_horizon: primary.sweeps.horizon.time,
                 writes_from: primary.site.writes_from,

@@ -14,7 +14,7 @@ use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::ConflictPolicy;
 
 use super::Sites;
-use super::writes::{KeyHistory, WriteAck, birth_of};
+use super::writes::{KeyHistory, WriteAck, keyspace_id_of};
 use crate::checkers::Violation;
 use crate::node::true_time;
 use crate::world::World;
@@ -58,10 +58,11 @@ fn check_site(
     let held_from = if site == operator.primary() { losses.of_primary } else { losses.of_standby() }.held_from;
     let horizon = worlds.iter().map(|world| world.horizons.iter().map(|(_, time)| *time).max()).max().flatten();
     for (key, history) in &writes.keys {
-        let birth = birth_of(worlds[operator.primary()].cluster.latest(), key);
+        let keyspace_id = keyspace_id_of(worlds[operator.primary()].cluster.latest(), key);
         let acks = history.acknowledged.iter().filter_map(|number| Some((number, writes.all[*number].ack.as_ref()?)));
-        let owed: Vec<_> =
-            acks.filter(|(number, ack)| held_from <= **number && ack.birth == birth && is_owed(ack)).collect();
+        let owed: Vec<_> = acks
+            .filter(|(number, ack)| held_from <= **number && ack.keyspace_id == keyspace_id && is_owed(ack))
+            .collect();
         if owed.is_empty() {
             continue;
         }
@@ -154,8 +155,9 @@ pub(super) fn difference(sites: &mut Sites) -> Option<String> {
         if is_inherited && !worlds[operator.standby()].profile.loses_nothing {
             return None;
         }
-        let birth = birth_of(worlds[operator.primary()].cluster.latest(), key);
-        let is_former = |number: &usize| writes.all[*number].ack.as_ref().is_some_and(|ack| ack.birth != birth);
+        let keyspace_id = keyspace_id_of(worlds[operator.primary()].cluster.latest(), key);
+        let is_former =
+            |number: &usize| writes.all[*number].ack.as_ref().is_some_and(|ack| ack.keyspace_id != keyspace_id);
         let differs = of_standby != of_both || is_exact && of_standby != of_primary || of_standby.iter().any(is_former);
         differs.then(|| format!("{key:?} is {primary:?} at the primary, and {standby:?} at the standby"))
     })

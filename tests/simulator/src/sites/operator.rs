@@ -228,8 +228,8 @@ impl Operator {
                 let primary = &mut worlds[self.primary()];
                 let latest = primary.cluster.latest();
                 match latest.keyspace(RENEWED) {
-                    // The writes are told apart by the birth of their keyspace.
-                    _ if latest.site.births.is_empty() => {}
+                    // The writes are told apart by the ID of their keyspace.
+                    _ if latest.site.keyspace_ids.is_empty() => {}
                     Some(_) => primary.request(TopologyChange::DropKeyspace { name: RENEWED.to_owned() }),
                     None => {
                         primary.request(TopologyChange::CreateKeyspace(Keyspace::new(RENEWED, 3, ConflictPolicy::Lww)))

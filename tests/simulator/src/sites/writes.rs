@@ -40,8 +40,8 @@ pub(super) struct WriteAck {
     pub(super) reign: usize,
     /// True if a majority of the key's own replicas has acknowledged the write.
     pub(super) is_of_most: bool,
-    /// The birth of the keyspace, if it is the one that is renewed.
-    pub(super) birth: Option<u64>,
+    /// The ID of the keyspace, if it is the one that is renewed.
+    pub(super) keyspace_id: Option<u64>,
     /// The key's object after the write.
     pub(super) object: EncodedObject,
 }
@@ -67,9 +67,9 @@ pub(super) struct Writes {
     random: Random,
 }
 
-pub(super) fn birth_of(topology: &rondo_protocol::topology::Topology, key: &ObjectKey) -> Option<u64> {
+pub(super) fn keyspace_id_of(topology: &rondo_protocol::topology::Topology, key: &ObjectKey) -> Option<u64> {
     let is_it = |(name, _): &&(String, u64)| name == RENEWED && key.keyspace() == RENEWED.as_bytes();
-    topology.site.births.iter().find(is_it).map(|(_, birth)| *birth)
+    topology.site.keyspace_ids.iter().find(is_it).map(|(_, keyspace_id)| *keyspace_id)
 }
 
 impl Writes {
@@ -180,9 +180,9 @@ impl Writes {
         object.append_context(token_low, &mut context);
         history.context = context.into();
         history.acknowledged.push(number as usize);
-        let (is_of_most, birth) =
-            (receipt.strict && receipt.replicas / 2 < receipt.required, birth_of(topology, &write.key));
-        write.ack = Some(WriteAck { at: worlds[0].now(), reign, is_of_most, birth, object });
+        let (is_of_most, keyspace_id) =
+            (receipt.strict && receipt.replicas / 2 < receipt.required, keyspace_id_of(topology, &write.key));
+        write.ack = Some(WriteAck { at: worlds[0].now(), reign, is_of_most, keyspace_id, object });
         Ok(())
     }
 }
