@@ -115,12 +115,12 @@ impl StandbyFollower {
             self.assign_copiers(now.instant);
             self.report(now);
         }
-        let grant = self.grant();
+        let lease = self.lease();
         let as_of = self.progress(now.instant).as_of;
         let StandbyFollower { own, link, shards, contacts, coverage, copiers, actions, .. } = self;
         match contacts.primary_mut().filter(|_| may_pass) {
             Some(primary) => {
-                let cx = &mut PassContext { own, link, shards: *shards, primary, coverage, actions, grant, as_of, now };
+                let cx = &mut PassContext { own, link, shards: *shards, primary, coverage, actions, lease, as_of, now };
                 copiers.values_mut().for_each(|copier| copier.step(cx));
             }
             None => copiers.values_mut().for_each(|copier| copier.abort(now.instant)),
@@ -156,7 +156,7 @@ impl StandbyFollower {
     pub fn on_answer(&mut self, keeper: NodeId, mut answer: KeeperAnswer, now: Now) {
         if answer.since == self.link.since && self.own.keepers().contains(&keeper) {
             // Answers may overtake each other, and a keeper cannot take back a time that it has allowed.
-            answer.grant = answer.grant.max(self.answers.get(&keeper).map_or(Hlc(0), |(known, _)| known.grant));
+            answer.lease = answer.lease.max(self.answers.get(&keeper).map_or(Hlc(0), |(known, _)| known.lease));
             self.answers.insert(keeper, (answer, now.instant));
         }
     }
@@ -260,13 +260,13 @@ impl StandbyFollower {
 
     /// The time up to which most keepers let this member copy (invariant 8). If three keepers allow 12 s, 11 s and 7 s,
     /// that is 11 s.
-    fn grant(&self) -> Hlc {
-        if is_planted(Planted::CopyNeedsNoGrant) {
+    fn lease(&self) -> Hlc {
+        if is_planted(Planted::CopyNeedsNoLease) {
             return Hlc(u64::MAX);
         }
-        let mut grants: Vec<Hlc> = self.answers.values().map(|(answer, _)| answer.grant).collect();
-        grants.sort_unstable_by(|one, other| other.cmp(one));
-        grants.get(self.own.keepers().len() / 2).copied().unwrap_or_default()
+        let mut leases: Vec<Hlc> = self.answers.values().map(|(answer, _)| answer.lease).collect();
+        leases.sort_unstable_by(|one, other| other.cmp(one));
+        leases.get(self.own.keepers().len() / 2).copied().unwrap_or_default()
     }
 
     /// The answer of the first keeper that has answered recently.

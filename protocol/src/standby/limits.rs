@@ -60,8 +60,8 @@ pub const DESCRIBE_INTERVAL: Duration = Duration::from_secs(1);
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(150);
 /// The time without a report, or without an answer of the primary, after which other members take over a slice.
 pub const SILENT_AFTER: Duration = Duration::from_secs(3);
-/// How far ahead of its clock a keeper grants copies. A promotion delays writes by this much.
-pub const GRANT_AHEAD: Duration = Duration::from_millis(1500);
+/// How far ahead of its clock a keeper's lease for copies ends. A promotion delays writes by this much.
+pub const LEASE_AHEAD: Duration = Duration::from_millis(1500);
 /// How often the cursors are saved in the topology. A restarted member repeats at most this much of the writes.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -29,7 +29,7 @@
 //! 7. A primary hands over only after two passes over all its members while it took no writes. The second pass finds
 //!    the hints that moved during the first.
 //! 8. A standby that takes over writes only after all times that it has copied or may still copy. Its ballots have a
-//!    higher base. A member copies only objects up to a time that most keepers have granted, so a member that misses
+//!    higher base. A member copies only objects up to the end of its lease from most keepers, so a member that misses
 //!    a promotion cannot copy later ones.
 //!
 //! Each node asserts the part of an invariant that it can see:

@@ -322,7 +322,7 @@ pub enum Planted {
     /// Planted bug: a new primary's ballots are not raised above those of the former one.
     TakeoverKeepsBallots,
     /// Planted bug: a member that has missed a promotion goes on copying.
-    CopyNeedsNoGrant,
+    CopyNeedsNoLease,
 }
 
 #[cfg(feature = "planted")]

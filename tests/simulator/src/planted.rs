@@ -194,7 +194,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::SwitchBeforeDrained),
         Bug::Protocol(ProtocolBug::TakeoverLacksMargin),
         Bug::Protocol(ProtocolBug::TakeoverKeepsBallots),
-        Bug::Protocol(ProtocolBug::CopyNeedsNoGrant),
+        Bug::Protocol(ProtocolBug::CopyNeedsNoLease),
     ];
 
     pub fn name(self) -> String {
@@ -230,7 +230,7 @@ impl Bug {
             Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored) => Some(SiteStory::UnseenRenewal),
             Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
             Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),
-            Bug::Protocol(ProtocolBug::CopyNeedsNoGrant) => Some(SiteStory::UnheardPromotion),
+            Bug::Protocol(ProtocolBug::CopyNeedsNoLease) => Some(SiteStory::UnheardPromotion),
             _ => None,
         }
     }

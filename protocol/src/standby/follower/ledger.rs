@@ -1,6 +1,6 @@
 //! A keeper's record of the reports of all members: how far the standby is, and which members work.
 //!
-//! Each answer of a keeper also has a *grant*: the member may copy objects up to that time, which is shortly ahead of
+//! Each answer of a keeper also has a *lease*: the member may copy objects up to that time, which is shortly ahead of
 //! the keeper's clock. A member needs this from most keepers, and a promotion needs most keepers to have stopped it.
 //! One keeper is in both majorities, so the new primary knows a time that no copied object exceeds (invariant 8).
 //!
@@ -25,7 +25,7 @@ use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
-use crate::standby::limits::{GRANT_AHEAD, SILENT_AFTER};
+use crate::standby::limits::{LEASE_AHEAD, SILENT_AFTER};
 use crate::standby::{RingCoverage, StandbyCursor};
 use crate::topology::site::{LinkStage, PrimaryLink, Promotion, SiteChange};
 use crate::topology::{Member, Topology};
@@ -44,9 +44,9 @@ pub struct MemberReport {
 pub struct KeeperAnswer {
     pub(super) since: u64,
     /// The time up to which the member may copy objects. 0 unless both are in one epoch, in which the link copies.
-    pub(super) grant: Hlc,
-    /// Set once the keeper knows of a promotion: no time that it has granted is later. Otherwise 0.
-    pub(super) granted_upto: Hlc,
+    pub(super) lease: Hlc,
+    /// Set once the keeper knows of a promotion: none of its leases ends later. Otherwise 0.
+    pub(super) leased_upto: Hlc,
     /// The members that report, and reach the primary.
     pub(super) alive: Vec<NodeId>,
     pub(super) progress: StandbyProgress,
@@ -62,7 +62,7 @@ pub struct StandbyProgress {
 }
 
 fields!(MemberReport: since, epoch, reaches_primary, pieces, problem);
-fields!(KeeperAnswer: since, grant, granted_upto, alive, progress);
+fields!(KeeperAnswer: since, lease, leased_upto, alive, progress);
 fields!(StandbyProgress: as_of, copied_permille, problem);
 
 #[derive(Debug)]
@@ -73,7 +73,7 @@ pub(super) struct Ledger {
     problems: BTreeMap<NodeId, (Instant, String)>,
     begun: Instant,
     /// No answer has allowed copies beyond this time, even if the clock was set back since.
-    granted: Hlc,
+    leased: Hlc,
 }
 
 impl Ledger {
@@ -83,7 +83,7 @@ impl Ledger {
             able: BTreeMap::new(),
             problems: BTreeMap::new(),
             begun: now,
-            granted: Hlc(0),
+            leased: Hlc(0),
         }
     }
 
@@ -109,17 +109,17 @@ impl Ledger {
     pub(super) fn answer(&mut self, own: &Topology, epoch: u64, now: Now) -> KeeperAnswer {
         let link = own.site.link();
         let is_halted = link.is_none_or(|link| link.stage == LinkStage::Halted);
-        // A keeper that has restarted knows its earlier grants only by its clock.
-        let ahead = now.wall.plus(GRANT_AHEAD);
-        self.granted = self.granted.max(ahead);
+        // A keeper that has restarted knows its earlier leases only by its clock.
+        let ahead = now.wall.plus(LEASE_AHEAD);
+        self.leased = self.leased.max(ahead);
         let alive = self.alive(own, now.instant);
         // The slice of a member that does not reach the primary is copied by others.
         let counts = |node: &NodeId| alive.is_empty() || alive.contains(node);
         let problem = self.problems.iter().find(|(node, _)| counts(node)).map(|(_, (_, problem))| problem.clone());
         let answer = KeeperAnswer {
             since: link.map_or(0, |link| link.since),
-            grant: if is_halted || epoch != own.epoch { Hlc(0) } else { ahead },
-            granted_upto: if is_halted { self.granted } else { Hlc(0) },
+            lease: if is_halted || epoch != own.epoch { Hlc(0) } else { ahead },
+            leased_upto: if is_halted { self.leased } else { Hlc(0) },
             alive,
             progress: StandbyProgress {
                 as_of: self.coverage.as_of(),
@@ -128,7 +128,7 @@ impl Ledger {
             },
         };
         debug_assert!(
-            answer.grant <= self.granted && (answer.grant == Hlc(0) || answer.granted_upto == Hlc(0)),
+            answer.lease <= self.leased && (answer.lease == Hlc(0) || answer.leased_upto == Hlc(0)),
             "invariant 8: a keeper allows copies beyond the time that it states for a promotion"
         );
         answer
@@ -136,23 +136,23 @@ impl Ledger {
 }
 
 /// The change that ends the promotion of the halted standby `own`, given the [`own_answer`] of some members. Returns
-/// `None` until most keepers have answered that they grant nothing more.
+/// `None` until most keepers have answered that they give no more leases.
 ///
 /// [`own_answer`]: super::StandbyFollower::own_answer
 pub fn promotion(own: &Topology, answers: &[(NodeId, KeeperAnswer)]) -> Option<SiteChange> {
     let link = own.site.link()?;
     let keepers = own.keepers();
     let answer_of = |keeper: &NodeId| {
-        let is_halted = |answer: &KeeperAnswer| answer.since == link.since && answer.granted_upto != Hlc(0);
+        let is_halted = |answer: &KeeperAnswer| answer.since == link.since && answer.leased_upto != Hlc(0);
         answers.iter().find(|(node, answer)| node == keeper && is_halted(answer)).map(|(_, answer)| answer)
     };
     let halted: Vec<&KeeperAnswer> = keepers.iter().filter_map(answer_of).collect();
     if halted.len() <= keepers.len() / 2 {
         return None;
     }
-    let granted = halted.iter().map(|answer| answer.granted_upto).max()?;
+    let leased = halted.iter().map(|answer| answer.leased_upto).max()?;
     let as_of = link.as_of(halted.iter().map(|answer| answer.progress.as_of));
-    let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { granted };
+    let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { leased };
     let promotion = Some(Promotion { former: link.cluster_id, as_of });
     Some(SiteChange::TakeOver { since: link.since, writes_from, former: None, promotion })
 }

@@ -56,7 +56,7 @@ pub(super) struct PassContext<'a> {
     pub(super) coverage: &'a mut RingCoverage,
     pub(super) actions: &'a mut Actions,
     /// The time up to which objects may be copied.
-    pub(super) grant: Hlc,
+    pub(super) lease: Hlc,
     /// How far the whole standby is.
     pub(super) as_of: Hlc,
     pub(super) now: Now,
@@ -179,7 +179,7 @@ impl Pass {
     pub(super) fn step(&mut self, memory: &PassMemory, cx: &mut PassContext<'_>) {
         self.drop_failed(cx);
         self.take_pages(cx);
-        self.copies.send(self.own_epoch, cx.grant, cx.actions, cx.now.instant);
+        self.copies.send(self.own_epoch, cx.lease, cx.actions, cx.now.instant);
         // `None` once all sources have reached the end of the range.
         let frontier = self.sources.iter().filter_map(|source| source.next).min();
         self.resolve_marks(frontier, memory, cx.now.instant);

@@ -40,7 +40,7 @@ pub(super) enum LinkProblem {
     #[error("this cluster refuses the copies ({0:?}); `rondo status` shows its troubles")]
     CopyRefused(Refusal),
     #[error("the copies are ahead of the clocks of this cluster, or too few of its voting members answer")]
-    NoGrant,
+    NoLease,
     #[error("no voting member of this cluster answers")]
     NoKeeper,
 }

@@ -174,7 +174,11 @@ impl Control {
     ///
     /// # Errors
     /// The text says why the request is refused.
-    pub(crate) fn grant(&mut self, cx: &mut ControlContext<'_>, link_request: LinkRequest) -> Result<(), String> {
+    pub(crate) fn propose_link_request(
+        &mut self,
+        cx: &mut ControlContext<'_>,
+        link_request: LinkRequest,
+    ) -> Result<(), String> {
         let (topology, change) = (self.topology(), TopologyChange::Site(SiteChange::LinkRequest(link_request)));
         let amended = match topology.amended(&change) {
             Err(ChangeError::Site(SiteError::Obsolete)) => return Ok(()),

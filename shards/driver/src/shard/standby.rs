@@ -47,7 +47,7 @@ impl Shard {
         let link_request = query.link_request.filter(|_| is_meant);
         // The reply does not wait for the proposal. The standby sees its effect in a later description.
         let objection = self.with_control(now, out, |control, cx| {
-            link_request.and_then(|link_request| control.grant(cx, link_request).err())
+            link_request.and_then(|link_request| control.propose_link_request(cx, link_request).err())
         })?;
         let topology = self.decided()?;
         let is_known = is_meant && topology.epoch <= query.known_epoch;

@@ -64,17 +64,17 @@ impl PendingCopies {
         self.0.extend(batches.into_values());
     }
 
-    /// Sends the batches that are due, unless they have times beyond `grant`.
-    pub(super) fn send(&mut self, epoch: u64, grant: Hlc, actions: &mut Actions, now: Instant) {
+    /// Sends the batches that are due, unless they have times beyond `lease`.
+    pub(super) fn send(&mut self, epoch: u64, lease: Hlc, actions: &mut Actions, now: Instant) {
         // Too few keepers have answered.
-        if grant == Hlc(0) {
+        if lease == Hlc(0) {
             return;
         }
         let is_due = |batch: &&mut PendingBatch| batch.request.is_none() && batch.send_at <= now;
-        for batch in self.0.iter_mut().filter(is_due).filter(|batch| batch.latest <= grant) {
+        for batch in self.0.iter_mut().filter(is_due).filter(|batch| batch.latest <= lease) {
             let objects = core::mem::take(&mut batch.objects);
             debug_assert!(
-                objects.iter().all(|keyed| keyed.object.latest() <= grant),
+                objects.iter().all(|keyed| keyed.object.latest() <= lease),
                 "invariant 8: an object is copied beyond the time that most keepers allow"
             );
             batch.request = Some(actions.begin(|id| StandbyAction::Copy { id, shard: batch.shard, epoch, objects }));
@@ -110,7 +110,7 @@ impl PendingCopies {
         // A batch that was neither refused nor sent waits for the keepers.
         let mut stuck = self.0.iter().filter(|batch| batch.added_at + SILENT_AFTER < now);
         stuck.find_map(|batch| {
-            batch.refusal.map(LinkProblem::CopyRefused).or(batch.request.is_none().then_some(LinkProblem::NoGrant))
+            batch.refusal.map(LinkProblem::CopyRefused).or(batch.request.is_none().then_some(LinkProblem::NoLease))
         })
     }
 }
