@@ -46,7 +46,6 @@ impl StoreScan {
 
 /// Handles the records that the store has read for a peer's fill.
 pub(crate) fn exported(ticket: Ticket, read: ExportedRecords, operations: &mut InFlight, cx: &mut Context<'_>) {
-    cx.state.repair.page_read_at = cx.now.instant;
     let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { return };
     let Task::Export(export) = &mut scan.task else { return };
     let ExportedRecords { mut records, next, mut has_omitted, read_bytes, lsn_max, checkpoint } = read;

@@ -243,6 +243,7 @@ pub(super) fn charge_page(
     cx: &mut Context<'_>,
 ) -> bool {
     let repair = &mut cx.state.repair;
+    repair.page_read_at = cx.now.instant;
     repair.rate_limiter.spend(RepairTraffic::Records, read_bytes as u64, cx.now.instant);
     take_room(&mut repair.peer_scans, requester, group, excess)
 }
