@@ -72,7 +72,7 @@ pub(crate) enum BackupCommand {
     },
     /// Restore a backup into a running cluster, or as a node's data directory
     #[command(after_help = restore::HELP)]
-    Restore(RestoreArguments),
+    Restore(Box<RestoreArguments>),
 }
 
 /// The arguments of `rondo backup create`.
