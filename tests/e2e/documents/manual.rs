@@ -124,6 +124,7 @@ fn a_cluster_is_secured_and_its_members_are_changed() {
         "rondo keys KEYSPACE",
         "rondo hotkeys",
         "rondo scrub",
+        "rondo scrub --resume",
         "rondo repair [--keyspace NAME] [--node NAME]",
         "rondo log-level info,rondo_storage=debug",
         "rondo cluster ca --add --out ca.pem",
