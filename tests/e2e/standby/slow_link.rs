@@ -2,8 +2,6 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -86,18 +84,22 @@ fn a_comparison_that_has_begun_outlasts_an_outage() {
 #[test]
 fn a_killed_verification_continues_with_the_keys_that_it_has_not_judged() {
     let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
-    let (mut shell, is_open) = (shell_of(&primary, &standby), Arc::new(AtomicBool::new(false)));
-    let passes = Arc::clone(&is_open);
-    shell.define("@NARROW", relay(primary.nodes()[0].client, move |sent| sent < 50_000 || passes.load(Relaxed)));
-    shell.run("rondo standby follow @NARROW --addr @B");
+    let shell = shell_of(&primary, &standby);
+    shell.run("for user in link checker; do rondo user create $user --standby --monitor > $user.password; done");
+    shell.run("rondo cluster ca --out ca.pem");
+    shell.run("rondo standby follow @A --user link --password-file link.password --ca ca.pem --addr @B");
     await_copy(&shell);
-    shell.run(PUT_LARGE);
-    shell.kill_when("rondo standby verify --addr @B", || shell.try_run("ls verify-*.progress").0 == 0);
-    is_open.store(true, Relaxed);
-    shell.run("for key in $(seq 9); do rondo put $key later; done");
-    let said = shell.expect("rondo standby verify --resume --addr @B", 0, "deleted ones: 1.");
+    // The comparison waits for the standby to copy this key.
+    shell.run("rondo user suspend link");
+    shell.wait_for("rondo standby status --addr @B", 6, "the user is suspended");
+    shell.run("rondo put first value");
+    let login = "env RONDO_USER=checker RONDO_PASSWORD=$(cat checker.password) RONDO_CACERT=ca.pem";
+    let verify = format!("{login} rondo standby verify --addr @B");
+    shell.kill_when(&verify, || shell.try_run("ls verify-*.progress").0 == 0);
+    shell.run("rondo user resume link && for key in $(seq 9); do rondo put $key later; done");
+    let said = shell.expect(&format!("{verify} --resume"), 0, "deleted ones: 1.");
     assert!(said.contains("continues after 1 keys"), "{said}");
-    shell.expect("! ls verify-*.progress && rondo standby verify --resume --addr @B", 0, "deleted ones: 10.");
+    shell.expect(&format!("! ls verify-*.progress && {verify} --resume"), 0, "deleted ones: 10.");
 }
 
 #[test]
