@@ -3,7 +3,7 @@
 //! This crate is pure: it has no I/O, clock, threads or randomness of its own. The caller passes events to
 //! [`ShardCore::handle`] and performs the resulting [`Effect`]s.
 //!
-//! What clients need too is in `rondo-wire`, and is re-exported here.
+//! The parts that clients need too are in `rondo-wire`, and are re-exported here.
 //!
 //! The core has five layers. Imports point downwards, so that circles of imports stay small.
 //!

@@ -33,7 +33,7 @@ pub(crate) struct OperationSource {
     steps: Range<u64>,
     /// With `--resume`, the steps that have begun and not succeeded.
     unfinished: BTreeSet<u64>,
-    /// What the keys that are being verified may hold.
+    /// The allowed values of the keys that are being verified.
     pub(super) expected: AHashMap<u64, Expected>,
     /// The error that has ended the reading of the record.
     pub(crate) error: Option<io::Error>,

@@ -1,4 +1,4 @@
-//! What each kind of operation answers to the questions and events of [`OperationKind`].
+//! The implementation of [`OperationKind`] for each kind of operation.
 //!
 //! A kind that refuses with `DiskFailed` at its wake time waits only for the local disk, which was too slow to load its
 //! key or to sync its log record.

@@ -1,4 +1,4 @@
-//! What a topology does with its options (`options.rs`): it checks the members for them, changes them and encodes them.
+//! Changes and encodes the options of a topology (`options.rs`), and checks that the members support them.
 
 use super::options::{TopologyOptions, keyspace_options, read_keyspace_options};
 use super::site::Enrolment;

@@ -32,7 +32,7 @@ numbered! {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NamedFeatures(u32);
 
-/// What a node has stated in a handshake.
+/// The version and the features that a node has stated in a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerAbilities {
     pub version: PeerVersion,

@@ -1,4 +1,4 @@
-//! What the clients and the nodes of rondo share. Like `rondo-protocol`, this crate has no I/O, clock, threads or
+//! The code that rondo's clients and nodes share. Like `rondo-protocol`, this crate has no I/O, clock, threads or
 //! randomness.
 //!
 //! | To | see |

@@ -59,7 +59,7 @@ pub struct ExportedPage {
 /// One step of a fill: appends pages to the piece of a slot, and may make that piece live. A *piece* is a run that
 /// covers one token range. Each *slot* has one open piece at a time.
 pub struct Import {
-    /// Which of the shard's open pieces the step continues.
+    /// The index of the open piece that the step continues.
     pub slot: u8,
     /// True if the step begins a new piece. An unfinished piece of the slot is then discarded.
     pub is_first: bool,

@@ -42,7 +42,7 @@ impl Links {
         self.last_abilities(node).map(|abilities| abilities.version)
     }
 
-    /// What `node` has stated at its latest handshake with this shard.
+    /// The abilities that `node` has stated at its latest handshake with this shard.
     pub fn last_abilities(&self, node: NodeId) -> Option<crate::wire::PeerAbilities> {
         self.nodes.get(&node)?.abilities
     }

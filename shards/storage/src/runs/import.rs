@@ -22,7 +22,7 @@
 //!    1     │ run without these tokens    │       │ run     │ piece │ same run  │
 //!          0 ────────── tokens ──────► max       0 ────────── tokens ──────► max
 //! ```
-//! What the oldest runs store in the piece's token range decides how it is placed:
+//! The content of the oldest runs in the piece's token range decides how it is placed:
 //!
 //! | The oldest runs have | The piece |
 //! |---|---|

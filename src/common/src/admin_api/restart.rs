@@ -102,6 +102,6 @@ impl RestartState {
     }
 }
 
-/// What to do about a member whose version has no rolling restart.
+/// The remedy for a member whose version has no rolling restart.
 pub const TOO_OLD: &str = "its version is too old for this command. Install the new program there and restart it \
     by hand once, one node at a time, while `rondo status` says that all is well";
