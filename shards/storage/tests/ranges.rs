@@ -211,6 +211,39 @@ fn no_power_cut_leaves_a_gap_or_half_of_a_change() {
     assert!(states * stride() > 100, "{states}");
 }
 
+/// A world whose newest four checkpoints wait for a merge. They delete the keys 100 to 179, which no older run has.
+fn with_deletes_on_top() -> World {
+    let mut world = World::new();
+    world.put(0..40);
+    (100..180).step_by(20).for_each(|first| world.delete(first..first + 20));
+    world.store.set_horizon(70);
+    world
+}
+
+#[test]
+fn a_merge_uncovers_no_record_that_a_fill_has_meanwhile_placed_below_it() {
+    let mut world = with_deletes_on_top();
+    let rest_of_merge = world.store.begin_compact_step();
+    world.import(100..180);
+    assert_eq!(rest_of_merge().expect("merged"), Compacted::Piece);
+    assert!(content(&world.store) == world.model);
+    world.store.compact().expect("merged");
+    assert!(content(&world.store) == world.model);
+}
+
+#[test]
+fn fills_that_overtake_every_merge_do_not_stop_compaction() {
+    let mut world = with_deletes_on_top();
+    let before = world.store.sizes().runs_per_key;
+    for first in [100, 140] {
+        let rest_of_merge = world.store.begin_compact_step();
+        world.import(first..first + 40);
+        assert_eq!(rest_of_merge().expect("merged"), Compacted::Piece);
+        assert!(content(&world.store) == world.model);
+    }
+    assert!(world.store.sizes().runs_per_key < before, "{:?}", world.store.sizes());
+}
+
 /// A world whose four checkpoints of new keys wait for a merge in several pieces.
 fn loaded() -> World {
     let mut world = World::new();

@@ -60,6 +60,13 @@ fn a_fill_ends_separately_for_a_keyspace_that_has_left_its_group() {
     check(2_511_895_706);
 }
 
+/// In this seed a fill places a key below a merge that is about to purge the key's removal.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_merge_is_discarded_if_a_fill_has_placed_what_it_would_uncover() {
+    check(82_000_109);
+}
+
 /// In this seed the reads of a source queue for more than ten seconds, while its store works on those of other pulls.
 #[test]
 #[ignore = "second tier: slow"]

@@ -66,6 +66,8 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) free_min_bytes: AtomicU64,
     /// True while records that should be plain stay compressed, for lack of disk space.
     pub(super) is_expansion_paused: AtomicBool,
+    /// True if the last merge was discarded, because a fill or a drop had changed the runs meanwhile.
+    pub(super) was_merge_overtaken: AtomicBool,
     /// The token ranges that compaction found completely unreadable. The flag becomes true once the shard has recorded
     /// the range as lost data. Until then, compaction of that range fails.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
@@ -145,6 +147,7 @@ impl<D: RunDisk> StoreState<D> {
             is_full,
             free_min_bytes: AtomicU64::new(MERGE_FREE_BYTES),
             is_expansion_paused: AtomicBool::new(false),
+            was_merge_overtaken: AtomicBool::new(false),
             unreadable: Mutex::default(),
             replaced: Mutex::new(replaced),
             inventory: Mutex::new(inventory),
@@ -234,7 +237,7 @@ impl<D: RunDisk> StoreState<D> {
     }
 
     /// Publishes a finished run by renaming the temporary file `name`. `base` is the snapshot of the store from which
-    /// the run was built. Returns `None` and changes nothing if the runs to be replaced have changed since that
+    /// the run was built. Returns `None` and changes nothing if the runs on which it depends have changed since that
     /// snapshot.
     pub(super) fn place(
         &self,
@@ -249,7 +252,10 @@ impl<D: RunDisk> StoreState<D> {
             Placement::Newest => Area::at(run_set.last_position() + 1),
             Placement::Merged(area, _) | Placement::Rewritten(area) => area,
         };
-        if !base.within(area).map(|part| part.run.name).eq(run_set.within(area).map(|part| part.run.name)) {
+        // A merge purges a key only if no older run has it. A fill may have placed such a run since.
+        let has_purged = matches!(&placement, Placement::Merged(_, purges) if purges.has_keys());
+        let read = if has_purged { Area { first: 1, ..area } } else { area };
+        if !base.within(read).map(|part| part.run.name).eq(run_set.within(read).map(|part| part.run.name)) {
             return Ok(None);
         }
         debug_assert!(

@@ -28,7 +28,8 @@ fn name((_, routed): &(Token, Bytes)) -> String {
 /// Checks that compaction changed no object and lost none. `losses` are the wounds that the store reports afterwards.
 pub fn check_compaction(before: &Content, after: &Content, losses: &[Wound]) -> Result<(), String> {
     if let Some(key) = before.keys().chain(after.keys()).find(|key| before.get(key) != after.get(key)) {
-        return Err(format!("compaction has changed the object of {}", name(key)));
+        let (before, after) = (before.get(key), after.get(key));
+        return Err(format!("compaction has changed the object of {} from {before:?} to {after:?}", name(key)));
     }
     losses.first().map_or(Ok(()), |loss| Err(format!("compaction has left a gap: {loss:?}")))
 }

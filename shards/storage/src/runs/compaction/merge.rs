@@ -15,6 +15,7 @@ use crate::runs::merged::{Merged, Newest};
 use crate::runs::name::Area;
 use crate::runs::run_set::RunSet;
 use crate::runs::state::{Expansion, Placement, StoreState};
+use core::sync::atomic::Ordering;
 use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
@@ -67,6 +68,8 @@ impl<D: RunDisk> StoreState<D> {
         let mut cut = Cut { tokens: area.tokens, is_planned: weight.live <= bytes_max * 7 / 8 };
         let (mut check_at, mut is_short) = (GROWTH_CHECK_BYTES, false);
         let mut purges = Box::new(PurgeList::new(&self.disk, records_of(run_set, area).1, self.is_full()));
+        // A merge that purges nothing does not depend on older runs, so a long fill cannot discard one after the other.
+        let keeps_removals = self.was_merge_overtaken.swap(false, Ordering::Relaxed) && 1 < area.first;
         self.write_run_with(NEW_MERGE, expansion, |mut writer| {
             if area.first == 1 {
                 writer.set_oldest();
@@ -94,8 +97,9 @@ impl<D: RunDisk> StoreState<D> {
                 }
                 if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.purge_at) {
                     copy_record(&mut merged, &newest, &mut writer)?;
-                } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
-                    && !is_planted(StorageBug::PurgeUncoversOlder)
+                } else if keeps_removals
+                    || !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
+                        && !is_planted(StorageBug::PurgeUncoversOlder)
                 {
                     probe::reach(Probe::MergeKeepsRemoval);
                     // Keep a tombstone while an older run still has the key, or the old value would reappear.
@@ -123,6 +127,7 @@ impl<D: RunDisk> StoreState<D> {
                 lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
             } else {
                 probe::reach(Probe::MergeOvertaken);
+                self.was_merge_overtaken.store(true, Ordering::Relaxed);
             }
             if let Some(piece) = piece.filter(|_| !drops_replaced) {
                 piece.usage().dead_bytes = dead.saturating_sub(merged.replaced_bytes);

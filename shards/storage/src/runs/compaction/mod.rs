@@ -1,4 +1,4 @@
-//! Compaction, one step at a time. A step writes one output run (*piece*) of the most urgent merge, and keeps no state
+//! Compaction, one step at a time. A step writes one output run (*piece*) of the most urgent merge, and keeps no plan
 //! afterwards.
 //!
 //! ```text

@@ -54,6 +54,11 @@ impl<D: RunDisk> PurgeList<D> {
         }
     }
 
+    /// True if the merge drops the last record of any key.
+    pub(in crate::runs) fn has_keys(&self) -> bool {
+        self.listed_upto.or(self.unlisted_upto).is_some()
+    }
+
     /// Notes that the merge drops keys whose names are unreadable.
     pub(in crate::runs) fn add_gap(&mut self) {
         self.has_gaps = true;
