@@ -12,8 +12,8 @@ use super::{await_copy, shell_of};
 use crate::support::TestCluster;
 use crate::support::account::patient;
 
-/// Writes a value of 60,000 random bytes, which no compression shrinks.
-const PUT_LARGE: &str = "rondo put large \"x$(head -c 60000 /dev/urandom | base64 -w0)\"";
+/// Writes a random value, which no compression shrinks below 60,000 bytes.
+const PUT_LARGE: &str = "rondo put large $(tr -dc a-zA-Z0-9+= < /dev/urandom | head -c 80000)";
 /// Longer than each timeout of ten seconds.
 const LONG: Duration = PULL_WITHIN.saturating_add(Duration::from_secs(2));
 
@@ -96,7 +96,7 @@ fn a_killed_verification_continues_with_the_keys_that_it_has_not_judged() {
     let login = "env RONDO_USER=checker RONDO_PASSWORD=$(cat checker.password) RONDO_CACERT=ca.pem";
     let verify = format!("{login} rondo standby verify --addr @B");
     shell.kill_when(&verify, || shell.try_run("ls verify-*.progress").0 == 0);
-    shell.run("rondo user resume link && for key in $(seq 9); do rondo put $key later; done");
+    shell.run("rondo user resume link && for key in {1..9}; do rondo put $key later; done");
     let said = shell.expect(&format!("{verify} --resume"), 0, "deleted ones: 1.");
     assert!(said.contains("continues after 1 keys"), "{said}");
     shell.expect(&format!("! ls verify-*.progress && {verify} --resume"), 0, "deleted ones: 10.");
