@@ -146,9 +146,9 @@ pub const SCAN_ENTRIES_MAX: usize = 512;
 /// The cost of each token range in a scan, expressed in keys and charged against the page's key limit. Seeking to the
 /// start of a range in a dozen runs takes about as long as reading this many keys.
 pub const SCAN_RANGE_ENTRIES: usize = 32;
-/// The cost of skipping 16 old entries in a scan of recent writes, expressed as the number of keys that can be listed
-/// in the same time. The unit is 16 because a scan counts 16 skipped entries as one towards its page limit.
-pub const SCAN_OLD_ENTRIES_COST: usize = 4;
+/// The old entries that a scan of recent writes skips in the time in which it lists one key. They count as one towards
+/// its page limit, so that a page of old entries delays other reads no longer than any other page.
+pub const SCAN_OLD_ENTRIES_A_KEY: usize = 4;
 /// The size limit of the keys and objects in one page of scan results, in bytes. The last object may take the page over
 /// the limit. The limit exists because each object needs a separate disk read.
 pub const SCAN_BYTES_MAX: usize = 128 * 1024;

@@ -349,6 +349,16 @@ fn a_scan_of_new_records_reads_no_older_run() {
 }
 
 #[test]
+fn a_page_of_old_entries_takes_no_longer_than_one_of_new_entries() {
+    let mut world = World::new();
+    world.put(0..KEYS);
+    let since = Lsn(world.store.durable_upto().expect("readable").0 - 1);
+    let limits = PageLimits { entries_max: 5, bytes_max: 1 << 20 };
+    let page = world.store.scan_since(TokenRange::ALL, limits, false, since).expect("readable");
+    assert_eq!(page.next, Some(token(20)), "four old entries take as long as a new one");
+}
+
+#[test]
 fn an_export_reads_its_range_in_few_reads_and_little_beyond_it() {
     let mut world = World::new();
     world.put(0..KEYS);

@@ -8,7 +8,7 @@
 
 use super::keyspace_scan::read_among;
 use crate::keys::{keyspace_of, split_stored_key};
-use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_OLD_ENTRIES_COST, SCAN_RANGE_ENTRIES};
+use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_RANGE_ENTRIES};
 use crate::memory::memtable::{Entry, keyspace_bit};
 use crate::purge::purge_at;
 use crate::record::Lsn;
@@ -57,7 +57,7 @@ pub struct Scanned {
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
     /// The number of keys that the scan read but filtered out. With [`Scan::keyspace`] these are removed keys and
-    /// those of other keyspaces. With [`Scan::since`] they are the keys last written before it, and an estimate.
+    /// those of other keyspaces. With [`Scan::since`] it is the number that takes as long to list as the older keys.
     pub skipped: usize,
     /// Wounds for everything that the scan could not read. Their discovery time is left unset, because this code has no
     /// clock.
@@ -235,9 +235,9 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         cost_left = cost_left.saturating_sub(entries + SCAN_RANGE_ENTRIES);
         left.entries_max = left.entries_max.saturating_sub(entries).min(cost_left);
         if scan.since.is_some() && scan.among.is_none() && found.next.is_some() && 0 < left.bytes_max {
-            // The page ended early because the store skipped many entries older than `since`. Estimate their number
-            // from the unused part of the page's entry limit.
-            page.skipped += left.entries_max * SCAN_OLD_ENTRIES_COST;
+            // The page ended early because the store skipped many entries older than `since`. They have cost as much as
+            // the unused part of the page's entry limit.
+            page.skipped += left.entries_max;
         }
         // A listing of names counts removed keys too, or a long stretch of them would escape its limit of entries.
         let is_skipped =

@@ -9,7 +9,7 @@ use crate::bulk::{ExportedPage, RangeExport};
 use crate::error::is_unreadable;
 use crate::limits::{
     PAGE_BYTES, PIECE_BYTES_BEHIND, SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_RECORD_BYTES,
-    SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED,
+    SCAN_FIRST_SUMMARY_BYTES, SCAN_OLD_ENTRIES_A_KEY, SCANS_REMEMBERED,
 };
 use crate::panics::lock;
 use crate::record::Lsn;
@@ -92,9 +92,8 @@ impl<D: RunDisk> StoreState<D> {
         page.next = self.read_page(buffers, tokens, since, SCAN_FIRST_RECORD_BYTES, |merged| {
             let (mut bytes, mut passed, mut reached, mut next) = (0, 0, None, None);
             while let Some(newest) = merged.next()? {
-                // Entries skipped as older than `since` still take time to read, so count each as 1/16 of an entry
-                // towards the page limit.
-                let entries = page.entries.len() + page.unreadable.len() + passed / 16;
+                // Entries skipped as older than `since` still take time to read.
+                let entries = page.entries.len() + page.unreadable.len() + passed / SCAN_OLD_ENTRIES_A_KEY;
                 let (token, entry) = (newest.token, newest.entry);
                 if reached.replace(token) != Some(token) && (limits.entries_max <= entries || limits.bytes_max <= bytes)
                 {
