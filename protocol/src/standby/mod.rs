@@ -30,7 +30,8 @@
 //!    the hints that moved during the first.
 //! 8. A standby that takes over writes only after all times that it has copied or may still copy. Its ballots have a
 //!    higher base. A member copies only objects up to the end of its lease from most keepers, so a member that misses
-//!    a promotion cannot copy later ones.
+//!    a promotion cannot copy later ones. If a wrong clock has put that time far ahead, the keepers set it back once
+//!    the leases are over by their monotonic clocks.
 //!
 //! Each node asserts the part of an invariant that it can see:
 //!
@@ -57,6 +58,7 @@ pub(crate) mod operation;
 mod pages;
 pub(crate) mod serve;
 pub(crate) mod state;
+pub mod unsent;
 
 pub use cursor::{RingCoverage, StandbyCursor};
 pub use messages::{

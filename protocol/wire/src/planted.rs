@@ -323,6 +323,14 @@ pub enum Planted {
     TakeoverKeepsBallots,
     /// Planted bug: a member that has missed a promotion goes on copying.
     CopyNeedsNoLease,
+    /// Planted bug: a former primary goes on taking writes, although its standby has answered that it has taken over.
+    ReplacedPrimaryWrites,
+    /// Planted bug: a promoted cluster waits for a time that a wrong clock has named.
+    WrongClockDelaysTerm,
+    /// Planted bug: the cursor of a standby passes an object from the future, which it has not copied.
+    DeferredObjectForgotten,
+    /// Planted bug: a former primary takes a key that the new one lacks for deleted there.
+    RejoinTrustsAbsence,
 }
 
 #[cfg(feature = "planted")]

@@ -6,7 +6,6 @@ mod comparison;
 mod reader;
 mod rejoin;
 mod stall;
-mod unsent;
 mod unsent_files;
 mod verify;
 

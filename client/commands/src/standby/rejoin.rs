@@ -21,6 +21,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::live_values;
+use rondo_protocol::standby::unsent::{UnsentKind, UnsentRules};
 use rondo_protocol::topology::Topology;
 use rondo_protocol::topology::site::LinkLogin;
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,6 @@ use serde_json::{Value, json};
 
 use super::comparison::{ComparisonProgress, KeyJudge, block_on};
 use super::reader::SiteReader;
-use super::unsent::{UnsentKind, UnsentRules};
 use super::unsent_files::{SavedFile, UnsentFiles};
 use super::{PrimaryArguments, print_site};
 use crate::connection::admin_client::call;
@@ -220,18 +220,7 @@ impl KeyJudge for UnsentWrites {
         for key in keys.into_iter().filter(|key| key.token() <= held.upto) {
             let Some(keyspace) = former.keyspace(&String::from_utf8_lossy(key.keyspace())) else { continue };
             let (name, object) = (&keyspace.name, own.objects.get(key));
-            let rules = UnsentRules {
-                policy: keyspace.policy,
-                is_recreated: primary.keyspace(name).is_some()
-                    && primary
-                        .site
-                        .keyspace_id_of(name)
-                        .is_none_or(|keyspace_id| Some(keyspace_id) != former.site.keyspace_id_of(name)),
-                former_horizon: former.sweeps.horizon.time,
-                primary_horizon: primary.sweeps.horizon.time,
-                writes_from: primary.site.writes_from,
-                now,
-            };
+            let rules = UnsentRules::of(&keyspace, former, primary, now);
             if let Some(kind) = rules.judge(object, held.objects.get(key)) {
                 self.save(kind, (name, key), object, now).map_err(|error| self.unwritable(&error))?;
             }

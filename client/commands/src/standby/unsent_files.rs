@@ -7,9 +7,8 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
-
-use super::unsent::UnsentKind;
+use rondo_protocol::standby::unsent::UnsentKind;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub(super) struct UnsentFiles {
     directory: PathBuf,
@@ -19,6 +18,7 @@ pub(super) struct UnsentFiles {
 /// The durable part of a file.
 #[derive(Serialize, Deserialize, Clone)]
 pub(super) struct SavedFile {
+    #[serde(serialize_with = "write_kind", deserialize_with = "read_kind")]
     pub(super) kind: UnsentKind,
     keyspace: String,
     pub(super) keys: u64,
@@ -83,6 +83,16 @@ impl SavedFile {
         // The name comes from the network.
         directory.join(self.kind.directory()).join(format!("{}.jsonl", self.keyspace.replace('/', "_")))
     }
+}
+
+fn write_kind<S: Serializer>(kind: &UnsentKind, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(kind.directory())
+}
+
+fn read_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<UnsentKind, D::Error> {
+    let directory = String::deserialize(deserializer)?;
+    let kind = UnsentKind::ALL.into_iter().find(|kind| kind.directory() == directory);
+    kind.ok_or_else(|| serde::de::Error::custom(format!("{directory} is no kind of saved writes")))
 }
 
 #[cfg(test)]

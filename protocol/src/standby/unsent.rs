@@ -4,14 +4,16 @@
 //! of a key nor the time that the standby has claimed proves anything: that claim omits writes that a sloppy quorum has
 //! acknowledged, and depends on clocks. Times only choose the directory of a value that is saved in any case.
 
-use rondo_protocol::causality::Hlc;
-use rondo_protocol::object::{ConflictPolicy, EncodedObject};
-use rondo_protocol::standby::compare::{lacks, live_values};
-use serde::{Deserialize, Serialize};
+use super::compare::{lacks, live_values};
+use crate::causality::Hlc;
+use crate::object::{ConflictPolicy, EncodedObject};
+use crate::planted::{Planted, is_planted};
+use crate::topology::Topology;
+use crate::view::Keyspace;
 
 /// The state, at the new primary, of a write that the former one has.
-#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum UnsentKind {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum UnsentKind {
     /// The new primary lacks the value, and cannot have deleted it.
     Missing,
     /// Both sites have written the key, and the new primary lacks the value of the former one.
@@ -29,21 +31,21 @@ pub(super) enum UnsentKind {
 
 /// The facts about both clusters by which the keys of one keyspace are judged.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct UnsentRules {
-    pub(super) policy: ConflictPolicy,
+pub struct UnsentRules {
+    policy: ConflictPolicy,
     /// True if the new primary has another keyspace of this name, because one of the clusters has created it again.
-    pub(super) is_recreated: bool,
+    is_recreated: bool,
     /// The times up to which each cluster may have purged tombstones. A tombstone is later than the value it replaces.
-    pub(super) former_horizon: Hlc,
-    pub(super) primary_horizon: Hlc,
+    former_horizon: Hlc,
+    primary_horizon: Hlc,
     /// The new primary's own writes are later than this time.
-    pub(super) writes_from: Hlc,
+    writes_from: Hlc,
     /// A time that the clocks of both clusters have reached.
-    pub(super) now: Hlc,
+    now: Hlc,
 }
 
 impl UnsentKind {
-    pub(super) const ALL: [UnsentKind; 6] = [
+    pub const ALL: [UnsentKind; 6] = [
         UnsentKind::Missing,
         UnsentKind::Conflict,
         UnsentKind::Doubtful,
@@ -52,7 +54,7 @@ impl UnsentKind {
         UnsentKind::DoubtfulDelete,
     ];
 
-    pub(super) fn directory(self) -> &'static str {
+    pub fn directory(self) -> &'static str {
         match self {
             UnsentKind::Missing => "missing",
             UnsentKind::Conflict => "conflicts",
@@ -63,7 +65,7 @@ impl UnsentKind {
         }
     }
 
-    pub(super) fn is_delete(self) -> bool {
+    pub fn is_delete(self) -> bool {
         match self {
             UnsentKind::Missing | UnsentKind::Conflict | UnsentKind::Doubtful | UnsentKind::Replaced => false,
             UnsentKind::Deleted | UnsentKind::DoubtfulDelete => true,
@@ -71,7 +73,7 @@ impl UnsentKind {
     }
 
     /// The harm that applying a file of this kind can do.
-    pub(super) fn warning(self) -> Option<&'static str> {
+    pub fn warning(self) -> Option<&'static str> {
         match self {
             UnsentKind::Missing | UnsentKind::Deleted => None,
             UnsentKind::Conflict => {
@@ -87,11 +89,29 @@ impl UnsentKind {
 }
 
 impl UnsentRules {
+    /// The rules for `keyspace` of the cluster `former`.
+    pub fn of(keyspace: &Keyspace, former: &Topology, primary: &Topology, now: Hlc) -> UnsentRules {
+        let name = &keyspace.name;
+        let id_there = primary.site.keyspace_id_of(name);
+        UnsentRules {
+            policy: keyspace.policy,
+            is_recreated: primary.keyspace(name).is_some()
+                && (id_there.is_none() || id_there != former.site.keyspace_id_of(name)),
+            former_horizon: former.sweeps.horizon.time,
+            primary_horizon: primary.sweeps.horizon.time,
+            writes_from: primary.site.writes_from,
+            now,
+        }
+    }
+
     /// Judges a key of which the former primary holds `own`, and the new one `held`. `None` if nothing is to be saved.
-    pub(super) fn judge(&self, own: Option<&EncodedObject>, held: Option<&EncodedObject>) -> Option<UnsentKind> {
+    pub fn judge(&self, own: Option<&EncodedObject>, held: Option<&EncodedObject>) -> Option<UnsentKind> {
         let UnsentRules { policy, now, .. } = *self;
         // Another keyspace may have another policy, and has seen none of these writes.
         let held = held.filter(|_| !self.is_recreated);
+        if held.is_none() && is_planted(Planted::RejoinTrustsAbsence) {
+            return None;
+        }
         let Some(own) = own else {
             let copy = held.filter(|held| held.latest() <= self.writes_from)?;
             let may_be_purged = live_values(copy, now).any(|value| value.dot.hlc <= self.former_horizon);
@@ -129,10 +149,10 @@ impl UnsentRules {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use rondo_protocol::causality::{ActorId, Dot};
-    use rondo_protocol::object::SiblingKind;
 
     use super::*;
+    use crate::causality::{ActorId, Dot};
+    use crate::object::SiblingKind;
 
     /// The promotion was at second 1,000, and nothing is purged.
     fn rules(policy: ConflictPolicy) -> UnsentRules {
