@@ -15,6 +15,7 @@
 //! has an ID. It calls `step` after each outcome, and every few tens of milliseconds.
 
 mod actions;
+mod clock;
 mod contacts;
 mod copier;
 mod leader;
@@ -37,6 +38,8 @@ use crate::topology::{Member, Topology};
 use crate::watch::feed::FeedSelection;
 use actions::Actions;
 pub use actions::StandbyAction;
+pub use clock::ClockLead;
+use clock::PrimaryClock;
 use contacts::Contacts;
 use copier::RangeCopier;
 use leader::{Leader, LeaderContext};
@@ -52,6 +55,7 @@ pub struct StandbyFollower {
     own: Topology,
     link: PrimaryLink,
     contacts: Contacts,
+    clock: PrimaryClock,
     /// Whether passes may run, and the epochs of both clusters for which that was decided.
     verdict: Option<((u64, u64), Result<(), LinkProblem>)>,
     coverage: RingCoverage,
@@ -88,6 +92,7 @@ impl StandbyFollower {
                     own: own.clone(),
                     link: link.clone(),
                     contacts: Contacts::new(link),
+                    clock: PrimaryClock::default(),
                     verdict: None,
                     coverage: link.coverage.clone(),
                     copiers: BTreeMap::new(),
@@ -117,10 +122,21 @@ impl StandbyFollower {
         }
         let lease = self.lease();
         let as_of = self.progress(now.instant).as_of;
-        let StandbyFollower { own, link, shards, contacts, coverage, copiers, actions, .. } = self;
+        let StandbyFollower { own, link, shards, contacts, clock, coverage, copiers, actions, .. } = self;
         match contacts.primary_mut().filter(|_| may_pass) {
             Some(primary) => {
-                let cx = &mut PassContext { own, link, shards: *shards, primary, coverage, actions, lease, as_of, now };
+                let cx = &mut PassContext {
+                    own,
+                    link,
+                    shards: *shards,
+                    primary,
+                    clock,
+                    coverage,
+                    actions,
+                    lease,
+                    as_of,
+                    now,
+                };
                 copiers.values_mut().for_each(|copier| copier.step(cx));
             }
             None => copiers.values_mut().for_each(|copier| copier.abort(now.instant)),
@@ -149,7 +165,7 @@ impl StandbyFollower {
             return None;
         }
         self.ledger.add(from, report, now.instant);
-        Some(self.ledger.answer(&self.own, report.epoch, now))
+        Some(self.ledger.answer(&self.own, report.epoch, self.clock.earliest(now.instant), now))
     }
 
     /// Handles the answer of `keeper` to a report.
@@ -163,7 +179,7 @@ impl StandbyFollower {
 
     /// This member's part of a [`promotion`].
     pub fn own_answer(&mut self, now: Now) -> KeeperAnswer {
-        self.ledger.answer(&self.own, self.own.epoch, now)
+        self.ledger.answer(&self.own, self.own.epoch, self.clock.earliest(now.instant), now)
     }
 
     /// How far the whole standby is, as far as this member knows.
@@ -177,6 +193,11 @@ impl StandbyFollower {
                 StandbyProgress { as_of, copied_permille: saved.copied_permille(), problem }
             }
         }
+    }
+
+    /// Which site's clock is ahead, if they differ. It stays known after the primary is lost.
+    pub fn clock_lead(&self, now: Now) -> Option<ClockLead> {
+        self.clock.lead(now)
     }
 
     pub fn link(&self) -> &PrimaryLink {

@@ -73,3 +73,15 @@ pub const SWITCH_WITHIN: Duration = Duration::from_secs(20);
 pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The lag from which status and alerts report a standby as behind.
 pub const BEHIND_AFTER: Duration = Duration::from_secs(60);
+/// How often a primary asks a standby that reports no progress whether it has taken over.
+pub const TAKEOVER_QUERY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a standby may delay a sweep of a primary that is short of disk space. One that follows needs two seconds.
+pub const HOLD_WHEN_SHORT: Duration = Duration::from_secs(5);
+
+/// The difference between the clocks of two sites from which it is reported, and prevents a switch.
+pub const SITE_CLOCKS_APART: Duration = Duration::from_secs(2);
+/// The longest wait for a time of the other site: for an object that is ahead, and for the first write after a
+/// promotion. Anything later comes from a wrong clock.
+pub const CLOCK_WAIT_MAX: Duration = Duration::from_secs(15);
+/// Readings of the primary's clocks count together if they are at most this far apart.
+pub const CLOCK_READINGS_APART_MAX: Duration = Duration::from_secs(10);

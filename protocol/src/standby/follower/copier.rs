@@ -25,11 +25,21 @@ pub(super) struct RangeCopier {
     memory: PassMemory,
     /// Why the last pass has not advanced the standby.
     problem: Option<LinkProblem>,
+    /// Set from a pass that has deferred an object until one that has not: when the copier last returned to its cursors.
+    /// A part stays behind meanwhile, and passes over it alone would starve the rest.
+    deferring_since: Option<Instant>,
 }
 
 impl RangeCopier {
     pub(super) fn new(range: TokenRange) -> RangeCopier {
-        RangeCopier { range, pass: None, begun: None, memory: PassMemory::default(), problem: None }
+        RangeCopier {
+            range,
+            pass: None,
+            begun: None,
+            memory: PassMemory::default(),
+            problem: None,
+            deferring_since: None,
+        }
     }
 
     pub(super) fn step(&mut self, cx: &mut PassContext<'_>) {
@@ -50,9 +60,17 @@ impl RangeCopier {
     }
 
     fn begin_pass(&mut self, cx: &PassContext<'_>) {
-        let range = cx.coverage.most_behind(self.range);
+        let range = if self.deferring_since.is_some() { self.range } else { cx.coverage.most_behind(self.range) };
         if range != self.range {
             self.memory = PassMemory::default();
+        }
+        // Each return reads all writes since the cursors again, so there is a pause between two.
+        if let Some((deferred, since)) = self.memory.deferred.as_ref().zip(self.deferring_since)
+            && (deferred.time <= cx.lease || cx.own.keyspace(&deferred.keyspace).is_none())
+            && since + CURSORS_APART_MAX <= cx.now.instant
+        {
+            self.memory = PassMemory::default();
+            self.deferring_since = Some(cx.now.instant);
         }
         self.pass = Some(Pass::new(range, &self.memory, cx));
         self.begun = Some(cx.now.instant);
@@ -60,7 +78,10 @@ impl RangeCopier {
 
     fn end_pass(&mut self, pass: Pass, cx: &mut PassContext<'_>) {
         let is_whole = pass.range() == self.range;
-        self.problem = pass.end(&mut self.memory, cx).err();
+        let outcome = pass.end(&mut self.memory, cx);
+        let deferred = self.memory.deferred.as_ref();
+        self.problem = outcome.err().or(deferred.map(|deferred| LinkProblem::Deferred(deferred.keyspace.clone())));
+        self.deferring_since = deferred.map(|_| self.deferring_since.unwrap_or(cx.now.instant));
         if !is_whole {
             self.memory = PassMemory::default();
         }

@@ -25,7 +25,7 @@ use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
-use crate::standby::limits::{LEASE_AHEAD, SILENT_AFTER};
+use crate::standby::limits::{CLOCK_WAIT_MAX, LEASE_AHEAD, SILENT_AFTER};
 use crate::standby::{RingCoverage, StandbyCursor};
 use crate::topology::site::{LinkStage, PrimaryLink, Promotion, SiteChange};
 use crate::topology::{Member, Topology};
@@ -105,13 +105,16 @@ impl Ledger {
         own.present().map(Member::id).filter(is_alive).collect()
     }
 
-    /// The answer to a member in the epoch `epoch`.
-    pub(super) fn answer(&mut self, own: &Topology, epoch: u64, now: Now) -> KeeperAnswer {
+    /// The answer to a member in the epoch `epoch`. `primary_time` is that of the primary's clocks, if it is known.
+    pub(super) fn answer(&mut self, own: &Topology, epoch: u64, primary_time: Option<Hlc>, now: Now) -> KeeperAnswer {
         let link = own.site.link();
         let is_halted = link.is_none_or(|link| link.stage == LinkStage::Halted);
         // A keeper that has restarted knows its earlier leases only by its clock.
         let ahead = now.wall.plus(LEASE_AHEAD);
         self.leased = self.leased.max(ahead);
+        // Fencing numbers follow the clock, so the new primary also waits for the time of the former one.
+        let primary_time = primary_time.filter(|time| *time <= now.wall.plus(CLOCK_WAIT_MAX));
+        let leased_upto = self.leased.max(primary_time.map_or(Hlc(0), |time| time.plus(LEASE_AHEAD)));
         let alive = self.alive(own, now.instant);
         // The slice of a member that does not reach the primary is copied by others.
         let counts = |node: &NodeId| alive.is_empty() || alive.contains(node);
@@ -119,7 +122,7 @@ impl Ledger {
         let answer = KeeperAnswer {
             since: link.map_or(0, |link| link.since),
             lease: if is_halted || epoch != own.epoch { Hlc(0) } else { ahead },
-            leased_upto: if is_halted { self.leased } else { Hlc(0) },
+            leased_upto: if is_halted { leased_upto } else { Hlc(0) },
             alive,
             progress: StandbyProgress {
                 as_of: self.coverage.as_of(),

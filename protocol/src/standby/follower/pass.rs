@@ -27,6 +27,7 @@ use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::actions::Actions;
+use super::clock::{ClockReading, PrimaryClock};
 use super::contacts::Primary;
 use super::problem::LinkProblem;
 use crate::causality::Hlc;
@@ -36,7 +37,8 @@ use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::ring::{Token, TokenRange, VNode};
 use crate::standby::limits::{
-    COPIER_BYTES_MAX, COPIER_REQUESTS_MAX, KNOWN_MARKS_MAX, PULL_BYTES_MAX, PULL_BYTES_MIN, PULL_ITEMS_MAX,
+    CLOCK_WAIT_MAX, COPIER_BYTES_MAX, COPIER_REQUESTS_MAX, KNOWN_MARKS_MAX, PULL_BYTES_MAX, PULL_BYTES_MIN,
+    PULL_ITEMS_MAX,
 };
 use crate::standby::{
     ObjectMark, PullPosition, PullQuery, PullSelection, PullSince, RingCoverage, StandbyCursor, StandbyReply,
@@ -44,7 +46,7 @@ use crate::standby::{
 use crate::topology::site::{PrimaryLink, SiteRole};
 use crate::topology::{Member, Topology};
 use crate::watch::feed::Watermark;
-use copies::PendingCopies;
+use copies::{Deferred, PendingCopies};
 use source::{PassSource, SourceReply};
 
 pub(super) struct PassContext<'a> {
@@ -53,6 +55,7 @@ pub(super) struct PassContext<'a> {
     /// The number of shards of this node.
     pub(super) shards: NonZeroU16,
     pub(super) primary: &'a mut Primary,
+    pub(super) clock: &'a mut PrimaryClock,
     pub(super) coverage: &'a mut RingCoverage,
     pub(super) actions: &'a mut Actions,
     /// The time up to which objects may be copied.
@@ -71,6 +74,8 @@ pub(super) struct PassMemory {
     known: BTreeSet<ObjectMark>,
     /// The epoch of a paused primary in which all its members have answered.
     has_read_all: Option<u64>,
+    /// Set if the positions are beyond objects that were not copied. No cursor is set until they are read again.
+    pub(super) deferred: Option<Deferred>,
 }
 
 #[derive(Debug)]
@@ -79,8 +84,8 @@ pub(super) struct Pass {
     /// A pass is aborted when either cluster leaves its epoch.
     own_epoch: u64,
     primary_epoch: u64,
-    /// The wall clock before the first request.
-    asked_at: Hlc,
+    /// The time before the first request.
+    asked_at: Now,
     /// The cursor that was valid for the whole range at the start.
     base: StandbyCursor,
     /// The shards of the members that have not failed.
@@ -122,7 +127,7 @@ impl Pass {
             range,
             own_epoch: cx.own.epoch,
             primary_epoch: primary.epoch,
-            asked_at: cx.now.wall,
+            asked_at: cx.now,
             base: cx.coverage.least(range),
             sources,
             passed_over,
@@ -179,12 +184,13 @@ impl Pass {
     pub(super) fn step(&mut self, memory: &PassMemory, cx: &mut PassContext<'_>) {
         self.drop_failed(cx);
         self.take_pages(cx);
+        self.copies.defer(cx.lease.max(cx.now.wall).plus(CLOCK_WAIT_MAX));
         self.copies.send(self.own_epoch, cx.lease, cx.actions, cx.now.instant);
         // `None` once all sources have reached the end of the range.
         let frontier = self.sources.iter().filter_map(|source| source.next).min();
         self.resolve_marks(frontier, memory, cx.now.instant);
         self.ask(frontier, memory, cx);
-        self.commit(cx);
+        self.commit(memory, cx);
     }
 
     /// Leaves the results of a complete pass in `memory`. Returns an error if the pass has not advanced the standby.
@@ -201,6 +207,7 @@ impl Pass {
             cx.primary.on_success(source.to.node);
         }
         memory.known = self.known;
+        memory.deferred = memory.deferred.take().into_iter().chain(self.copies.deferred).min();
         match has_majority {
             true => Ok(()),
             false if self.undone.is_empty() => Err(LinkProblem::NoMajority(cx.primary.failure())),
@@ -223,11 +230,16 @@ impl Pass {
     }
 
     /// Takes the pages of the members whose shards have all replied. Only one of them can tell that it was restored.
-    fn take_pages(&mut self, cx: &PassContext<'_>) {
+    fn take_pages(&mut self, cx: &mut PassContext<'_>) {
         let is_unheard = |source: &&PassSource| source.first.is_none() && source.reply.is_none();
         let unheard: BTreeSet<NodeId> = self.sources.iter().filter(is_unheard).map(|source| source.to.node).collect();
         for source in self.sources.iter_mut().filter(|source| !unheard.contains(&source.to.node)) {
             let Some(SourceReply::Page(mut page)) = source.reply.take() else { continue };
+            if source.first.is_none() {
+                let reading =
+                    ClockReading { wall: page.wall, asked_at: self.asked_at.instant, heard_at: cx.now.instant };
+                cx.clock.add(source.to.node, reading);
+            }
             let mut objects = Vec::with_capacity(page.objects.len());
             for keyed in core::mem::take(&mut page.objects) {
                 let is_new = self.known.insert(ObjectMark::of(&keyed));
@@ -328,7 +340,7 @@ impl Pass {
     }
 
     /// Sets the cursor of the tokens that are completely copied.
-    fn commit(&mut self, cx: &mut PassContext<'_>) {
+    fn commit(&mut self, memory: &PassMemory, cx: &mut PassContext<'_>) {
         let Some(first) = self.committed else { return };
         // The first token of which an object is not received yet, or not held by a majority of the standby.
         let copying = self.copies.first().filter(|_| !is_planted(Planted::CursorBeforeCopies));
@@ -337,6 +349,10 @@ impl Pass {
             return;
         }
         self.committed = open;
+        let has_deferred = self.copies.deferred.is_some() || memory.deferred.is_some();
+        if has_deferred && !is_planted(Planted::DeferredObjectForgotten) {
+            return;
+        }
         let has_majority = self.has_majority(cx);
         // The whole primary may have been restored. The cursors keep the watermarks by which its members notice that.
         if !has_majority && !self.undone.is_empty() {
@@ -367,12 +383,14 @@ impl Pass {
         }
         if has_majority {
             let firsts = || self.sources.iter().filter_map(|source| source.first.as_ref());
-            // If this node's clock is ahead, that of the primary limits the claim.
+            cursor.latest = firsts().map(|first| first.latest).max().unwrap_or_default();
+            // If this node's clock is ahead, that of the primary limits the claim. If no member trusts its clock, the
+            // latest write does. The claim is never 0, which stands for the first copy.
             let wall = firsts().map(|first| first.wall).max().filter(|wall| *wall != Hlc(0));
-            cursor.as_of = cursor.as_of.max(wall.map_or(self.asked_at, |wall| wall.min(self.asked_at)));
+            let limit = wall.unwrap_or(cursor.latest).max(Hlc::from_millis(1));
+            cursor.as_of = cursor.as_of.max(limit.min(self.asked_at.wall));
             cursor.epoch = epoch;
             cursor.horizon = cursor.horizon.max(cx.primary.topology.sweeps.horizon.time);
-            cursor.latest = firsts().map(|first| first.latest).max().unwrap_or_default();
             // One pass is not enough: a hint may move from a member that is not read yet to one that is.
             cursor.drained = if self.follows_full_read && self.has_read_all(cx) { epoch } else { 0 };
         }
@@ -397,7 +415,7 @@ impl Pass {
             "invariant 3: a member counts that has not answered in this epoch"
         );
         debug_assert!(
-            cursor.as_of <= self.base.as_of || cursor.as_of <= self.asked_at && self.has_majority(cx),
+            cursor.as_of <= self.base.as_of || cursor.as_of <= self.asked_at.wall && self.has_majority(cx),
             "invariant 3: a cursor claims a time after the first request, or without a majority"
         );
         debug_assert!(

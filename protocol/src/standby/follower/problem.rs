@@ -41,6 +41,11 @@ pub(super) enum LinkProblem {
     CopyRefused(Refusal),
     #[error("the copies are ahead of the clocks of this cluster, or too few of its voting members answer")]
     NoLease,
+    #[error(
+        "a wrong clock has dated a version in the keyspace {0} far ahead, so it is copied only at that time; all other \
+         writes are copied"
+    )]
+    Deferred(String),
     #[error("no voting member of this cluster answers")]
     NoKeeper,
 }

@@ -5,6 +5,9 @@
 //!    ▲                                               │
 //!    ╰───────after a pause, with the rest───────refused
 //! ```
+//! An object from the far future would make the whole pass wait for its time. It is *deferred* instead: the pass drops
+//! it and sets no further cursor. Later passes go on by their log positions, which are only in memory. When the time
+//! has come, the copier returns to the cursor, and so finds the object again.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
@@ -21,7 +24,17 @@ use crate::standby::limits::{RETRY_PAUSE, SILENT_AFTER};
 use crate::wire::reply::Refusal;
 
 #[derive(Debug, Default)]
-pub(in crate::standby::follower) struct PendingCopies(Vec<PendingBatch>);
+pub(in crate::standby::follower) struct PendingCopies {
+    batches: Vec<PendingBatch>,
+    pub(super) deferred: Option<Deferred>,
+}
+
+/// The earliest of the deferred objects.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(in crate::standby::follower) struct Deferred {
+    pub(in crate::standby::follower) time: Hlc,
+    pub(in crate::standby::follower) keyspace: String,
+}
 
 #[derive(Debug)]
 struct PendingBatch {
@@ -61,7 +74,19 @@ impl PendingCopies {
             batch.bytes += keyed.bytes();
             batch.objects.push(keyed);
         }
-        self.0.extend(batches.into_values());
+        self.batches.extend(batches.into_values());
+    }
+
+    /// Defers the waiting objects that are later than `limit`.
+    pub(super) fn defer(&mut self, limit: Hlc) {
+        for batch in self.batches.iter_mut().filter(|batch| batch.request.is_none() && limit < batch.latest) {
+            let late = batch.objects.extract_if(.., |keyed| limit < keyed.object.latest()).map(|keyed| Deferred {
+                time: keyed.object.latest(),
+                keyspace: String::from_utf8_lossy(keyed.key.keyspace()).into_owned(),
+            });
+            self.deferred = late.chain(self.deferred.take()).min();
+            batch.latest = batch.objects.iter().map(|keyed| keyed.object.latest()).max().unwrap_or_default();
+        }
     }
 
     /// Sends the batches that are due, unless they have times beyond `lease`.
@@ -71,7 +96,7 @@ impl PendingCopies {
             return;
         }
         let is_due = |batch: &&mut PendingBatch| batch.request.is_none() && batch.send_at <= now;
-        for batch in self.0.iter_mut().filter(is_due).filter(|batch| batch.latest <= lease) {
+        for batch in self.batches.iter_mut().filter(is_due).filter(|batch| batch.latest <= lease) {
             let objects = core::mem::take(&mut batch.objects);
             debug_assert!(
                 objects.iter().all(|keyed| keyed.object.latest() <= lease),
@@ -82,9 +107,9 @@ impl PendingCopies {
     }
 
     pub(in crate::standby::follower) fn on_copied(&mut self, id: u64, outcome: CopyOutcome, now: Instant) {
-        let Some(index) = self.0.iter().position(|batch| batch.request == Some(id)) else { return };
-        let Err((refusal, objects)) = outcome else { return drop(self.0.remove(index)) };
-        let batch = &mut self.0[index];
+        let Some(index) = self.batches.iter().position(|batch| batch.request == Some(id)) else { return };
+        let Err((refusal, objects)) = outcome else { return drop(self.batches.remove(index)) };
+        let batch = &mut self.batches[index];
         // The pause grows with the time for which the batch has failed.
         let pause = ((now - batch.added_at) / 8).clamp(RETRY_PAUSE, SILENT_AFTER / 4);
         batch.objects = objects;
@@ -94,21 +119,21 @@ impl PendingCopies {
     }
 
     pub(super) fn has_request(&self, id: u64) -> bool {
-        self.0.iter().any(|batch| batch.request == Some(id))
+        self.batches.iter().any(|batch| batch.request == Some(id))
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.0.iter().map(|batch| batch.bytes).sum()
+        self.batches.iter().map(|batch| batch.bytes).sum()
     }
 
     /// The first token that is not copied yet.
     pub(super) fn first(&self) -> Option<Token> {
-        self.0.iter().map(|batch| batch.first).min()
+        self.batches.iter().map(|batch| batch.first).min()
     }
 
     pub(in crate::standby::follower) fn problem(&self, now: Instant) -> Option<LinkProblem> {
         // A batch that was neither refused nor sent waits for the keepers.
-        let mut stuck = self.0.iter().filter(|batch| batch.added_at + SILENT_AFTER < now);
+        let mut stuck = self.batches.iter().filter(|batch| batch.added_at + SILENT_AFTER < now);
         stuck.find_map(|batch| {
             batch.refusal.map(LinkProblem::CopyRefused).or(batch.request.is_none().then_some(LinkProblem::NoLease))
         })
