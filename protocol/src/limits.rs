@@ -207,3 +207,5 @@ pub const ACCESS_BYTES_MAX: usize = 512 * 1024;
 // The largest gossip message fits into a frame.
 const _: () =
     assert!(NODES_MAX * 4 + GOSSIP_NEWS_MAX * (128 + TEXT_BYTES_MAX + GOSSIP_SILENT_MAX * 6) < PEER_BODY_BYTES_MAX / 4);
+/// The default replication factor (N) of a keyspace. While the cluster has fewer than N nodes, every node holds a copy.
+pub const REPLICAS_DEFAULT: u8 = 3;

@@ -15,6 +15,7 @@ mod register_votes;
 mod repair;
 mod ring_growth;
 mod scenarios;
+mod site_roles;
 mod space_needs;
 mod support;
 mod troubles;

@@ -37,7 +37,7 @@ fn bytes_of(value: &impl Field) -> Bytes {
     bytes.into()
 }
 
-fn member(name: &str) -> Member {
+pub(crate) fn member(name: &str) -> Member {
     let disk = NodeId::of_name(name).0.into();
     Member {
         name: name.to_owned(),

@@ -1,6 +1,7 @@
 //! `/admin/standby`: shows the role of the cluster, and changes it. `follow` makes the links.
 
 mod follow;
+mod notes;
 
 use std::time::{Instant, SystemTime};
 
@@ -8,13 +9,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
-use rondo_common::admin_api::standby::{FollowParams, PromoteParams, SITE, StandbyParams, SwitchParams};
+use rondo_common::admin_api::standby::{FollowParams, PromoteParams, SITE, SiteReport, StandbyParams, SwitchParams};
 use rondo_common::site_connections::{ProbeOutcome, SiteConnections};
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::standby::follower::{KeeperAnswer, promotion};
-use rondo_protocol::standby::limits::{HURRIED_INTERVAL, LINK_ADDRESSES_MAX, SWITCH_WITHIN};
+use rondo_protocol::standby::follower::{ClockLead, KeeperAnswer, promotion};
+use rondo_protocol::standby::limits::{CLOCK_WAIT_MAX, HURRIED_INTERVAL, LINK_ADDRESSES_MAX, SWITCH_WITHIN};
 use rondo_protocol::topology::site::{LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole};
-use rondo_protocol::topology::{Topology, TopologyChange, TopologyOptions};
+use rondo_protocol::topology::{Release, Topology, TopologyChange, TopologyOptions};
 use rondo_shards::Node;
 use tokio::runtime::Handle;
 
@@ -25,7 +26,7 @@ use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
 use crate::calls::binary::ask_all;
 use crate::limits::{LINK_CONNECT_WITHIN, SITE_CHANGE_WITHIN};
-use crate::standby::cluster_name;
+use crate::standby::{clock_difference, cluster_name};
 
 /// Handles `GET /admin/standby`.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
@@ -41,7 +42,11 @@ pub(super) async fn change(
     let Json(params) = params.map_err(|error| refusal(StatusCode::BAD_REQUEST, error.body_text()))?;
     understood.inspect(|understood| understood.set(&without_secrets(&params)));
     let host = std::sync::Arc::clone(&admin.standby);
-    Ok(admin.ask_shards(move |node| execute(node, params).map(|()| SITE.respond(&host.report(&node.status())))).await)
+    let respond = move |node: &Node| {
+        execute(node, params, host.clock_lead())
+            .map(|notes| SITE.respond(&SiteReport { notes, ..host.report(&node.status()) }))
+    };
+    Ok(admin.ask_shards(respond).await)
 }
 
 fn without_secrets(params: &StandbyParams) -> StandbyParams {
@@ -50,23 +55,56 @@ fn without_secrets(params: &StandbyParams) -> StandbyParams {
     StandbyParams::Follow(FollowParams { login: user, ca: None, ..params.clone() })
 }
 
-fn execute(node: &Node, params: StandbyParams) -> Result<(), Refusal> {
+/// Returns the notes for the operator.
+fn execute(node: &Node, params: StandbyParams, clock_lead: Option<ClockLead>) -> Result<Vec<String>, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
     match params {
-        StandbyParams::Follow(params) => follow::follow(node, &topology, params),
+        StandbyParams::Follow(params) => return follow::follow(node, &topology, params),
+        StandbyParams::Switch(params) => {
+            check_switch(&topology, clock_lead)?;
+            switch(node, params)?;
+            return Ok(notes::warnings(node, &node.view(), &topology, &topology.keyspaces));
+        }
         StandbyParams::Fence => follow::fence(node, &topology),
-        StandbyParams::Switch(params) => switch(node, params),
-        StandbyParams::Promote(_) if topology.site.role == SiteRole::Fenced => change_site(node, SiteChange::Unfence),
-        StandbyParams::Promote(params) => promote(node, &topology, &params),
+        StandbyParams::Promote(params) if topology.site.role == SiteRole::Fenced => unfence(node, &topology, &params),
+        StandbyParams::Promote(params) => promote(node, &topology, &params, clock_lead),
         StandbyParams::Forget { name } => {
-            let mut standbys = topology.site.standbys.iter();
+            let mut standbys = topology.site.listed();
             let standby = standbys.find(|standby| standby.address == name || cluster_name(standby.cluster_id) == name);
             let cluster_id =
                 standby.ok_or_else(|| refusal(StatusCode::NOT_FOUND, SiteError::UnknownStandby))?.cluster_id;
-            change_site(node, SiteChange::Forget { cluster_id })
+            change_site(node, SiteChange::Release { cluster_id, release: Release::Forgotten })
         }
         StandbyParams::Limit(params) => limit(node, topology.options.clone(), params.hold_seconds),
     }
+    .map(|()| Vec::new())
+}
+
+/// Makes a fenced cluster take writes again. Beside a successor that needs `--even-if-alive`, which forgets it.
+fn unfence(node: &Node, topology: &Topology, params: &PromoteParams) -> Result<(), Refusal> {
+    if topology.site.successor().is_none() || !params.even_if_alive {
+        return change_site(node, SiteChange::Unfence);
+    }
+    topology.site.released(Release::TookOver).try_for_each(|successor| {
+        change_site(node, SiteChange::Release { cluster_id: successor.cluster_id, release: Release::Forgotten })
+    })
+}
+
+/// Refuses a switch that would not end, or after which the former primary could not follow.
+fn check_switch(topology: &Topology, clock_lead: Option<ClockLead>) -> Result<(), Refusal> {
+    if let Some(lead) = clock_lead {
+        return Err(conflict(format!(
+            "{}: set the clocks of both sites right, and repeat the command",
+            clock_difference(lead)
+        )));
+    }
+    if topology.site.link().is_some_and(|link| link.login.0.is_empty()) && !topology.access.allows_anonymous {
+        return Err(conflict(
+            "this cluster is closed, so the former primary would need a login to follow it: repeat `rondo standby follow` \
+             with --user",
+        ));
+    }
+    Ok(())
 }
 
 fn limit(node: &Node, known: TopologyOptions, hold_max_seconds: Option<u32>) -> Result<(), Refusal> {
@@ -92,7 +130,12 @@ fn switch(node: &Node, SwitchParams { mut addresses }: SwitchParams) -> Result<(
     change_site(node, SiteChange::AskSwitch { until, addresses })
 }
 
-fn promote(node: &Node, topology: &Topology, params: &PromoteParams) -> Result<(), Refusal> {
+fn promote(
+    node: &Node,
+    topology: &Topology,
+    params: &PromoteParams,
+    clock_lead: Option<ClockLead>,
+) -> Result<(), Refusal> {
     let link = topology.site.link().ok_or_else(|| conflict(SiteError::NoStandby))?;
     if link.stage != LinkStage::Halted {
         if topology.site.is_copying() && !params.even_if_incomplete {
@@ -112,6 +155,16 @@ fn promote(node: &Node, topology: &Topology, params: &PromoteParams) -> Result<(
             return Err(conflict(format!(
                 "the primary still answers at {answer}, and both clusters would take writes: use `rondo standby \
                  switch`, which loses nothing, or pass --even-if-alive"
+            )));
+        }
+        if let Some(lead @ ClockLead::Primary(ahead)) = clock_lead
+            && CLOCK_WAIT_MAX < ahead
+            && !params.even_if_clocks_differ
+        {
+            return Err(conflict(format!(
+                "{}, so fencing numbers could fall: set the clocks here right, and repeat the command. If the primary's \
+                 were wrong, pass --even-if-clocks-differ",
+                clock_difference(lead)
             )));
         }
         change_site(node, link.halt())?;

@@ -1,10 +1,12 @@
 //! The thread that runs the node's [`StandbyFollower`]: it performs the follower's actions, and returns their outcomes.
+//! At a primary it runs the [`TakeoverWatch`].
 
 use std::io;
 use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
+use bytes::Bytes;
 use rondo_common::admin_api::standby::SiteReport;
 use rondo_common::clock::unix_millis;
 use rondo_common::site_connections::SiteConnections;
@@ -12,16 +14,19 @@ use rondo_protocol::access::Access;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{self, Now};
-use rondo_protocol::standby::follower::{KeeperAnswer, MemberReport, StandbyAction, StandbyFollower};
+use rondo_protocol::standby::follower::{ClockLead, KeeperAnswer, MemberReport, StandbyAction, StandbyFollower};
 use rondo_protocol::standby::limits::SILENT_AFTER;
+use rondo_protocol::standby::takeover::{TakeoverWatch, on_takeover_answer};
 use rondo_protocol::standby::{CopyOutcome, StandbyOutcome, StandbyReply, StandbyTask};
 use rondo_protocol::topology::site::LinkLogin;
+use rondo_protocol::topology::{Release, Topology, TopologyChange};
 use rondo_protocol::wire::SiteSummary;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_shards::{IncomingCall, Node, NodeStatus};
 use tokio::task::JoinSet;
 
 use super::report::{LinkProgress, site_report};
+use super::takeover;
 use crate::calls::CallKind;
 use crate::calls::binary::{answer_of, body_of};
 use crate::limits::{CALLS_WAITING_FOR_THREAD_MAX, FOLLOWER_STEP_INTERVAL, SITE_LOOK_INTERVAL};
@@ -47,8 +52,9 @@ struct HostThread {
     lifecycle: Arc<Lifecycle>,
     me: (NodeId, NonZeroU16),
     began: Instant,
-    /// The epoch that the follower has adopted.
-    epoch: u64,
+    /// The latest topology, once the cluster has had a link.
+    topology: Option<Topology>,
+    takeover_watch: TakeoverWatch,
     follower: Option<StandbyFollower>,
     /// The connections to the primary, and what they were made from.
     connections: Option<(Arc<SiteConnections>, LinkTrust)>,
@@ -66,6 +72,8 @@ enum ActionOutcome {
     Reply(u64, Result<StandbyReply, String>),
     Copied(u64, CopyOutcome),
     Answer(NodeId, KeeperAnswer),
+    /// The answer of the standby with this ID to a takeover query.
+    Takeover(u64, Bytes),
 }
 
 impl StandbyHost {
@@ -79,7 +87,8 @@ impl StandbyHost {
             lifecycle,
             me: (me, NonZeroU16::new(shards as u16).expect("a node has a shard")),
             began: Instant::now(),
-            epoch: 0,
+            topology: None,
+            takeover_watch: TakeoverWatch::default(),
             follower: None,
             connections: None,
             running: JoinSet::new(),
@@ -90,6 +99,14 @@ impl StandbyHost {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::Builder::new().name("standby".to_owned()).spawn(move || runtime.block_on(thread.run(calls)))?;
         Ok(queue)
+    }
+
+    /// Which site's clock is ahead, if this is a standby and they differ.
+    pub(crate) fn clock_lead(&self) -> Option<ClockLead> {
+        match *self.progress.lock().unwrap_or_else(PoisonError::into_inner) {
+            LinkProgress::Standby { clock_lead, .. } => clock_lead,
+            LinkProgress::Primary(_) => None,
+        }
     }
 
     pub(crate) fn report(&self, status: &NodeStatus) -> SiteReport {
@@ -133,15 +150,15 @@ impl HostThread {
         }
     }
 
-    /// Takes the node's latest topology, if it is or was that of a standby.
+    /// Takes the node's latest topology, if the cluster has had a link.
     fn adopt(&mut self, node: &Node) {
         let view = node.view();
-        if view.epoch <= self.epoch || view.site.link().is_none() && self.follower.is_none() {
+        if !view.site.is_used() || self.topology.as_ref().is_some_and(|known| view.epoch <= known.epoch) {
             return;
         }
         let Some(topology) = node.topology() else { return };
         let now = self.now();
-        self.epoch = topology.epoch;
+        log_releases(self.topology.as_ref(), &topology);
         if self.follower.as_ref().map(|follower| follower.link().since) != topology.site.link().map(|link| link.since) {
             self.linked_at = Instant::now();
         }
@@ -152,6 +169,7 @@ impl HostThread {
             let unusable = |error: String| tracing::error!(error, "cannot use the primary's certificate authority");
             self.connections = made.and_then(|made| made.map_err(unusable).ok());
         }
+        self.topology = Some(topology);
     }
 
     fn perform(&mut self, node: &Node, action: StandbyAction) {
@@ -191,11 +209,27 @@ impl HostThread {
 
     fn on_outcome(&mut self, outcome: Option<ActionOutcome>) {
         let now = self.now();
-        let Some((follower, outcome)) = self.follower.as_mut().zip(outcome) else { return };
-        match outcome {
-            ActionOutcome::Reply(id, reply) => follower.on_reply(id, reply, now),
-            ActionOutcome::Copied(id, outcome) => follower.on_copied(id, outcome, now),
-            ActionOutcome::Answer(keeper, answer) => follower.on_answer(keeper, answer, now),
+        let Some(outcome) = outcome else { return };
+        match (outcome, &mut self.follower) {
+            (ActionOutcome::Reply(id, reply), Some(follower)) => follower.on_reply(id, reply, now),
+            (ActionOutcome::Copied(id, outcome), Some(follower)) => follower.on_copied(id, outcome, now),
+            (ActionOutcome::Answer(keeper, answer), Some(follower)) => follower.on_answer(keeper, answer, now),
+            (ActionOutcome::Reply(..) | ActionOutcome::Copied(..) | ActionOutcome::Answer(..), None) => {}
+            (ActionOutcome::Takeover(standby, answer), _) => {
+                if let Some(change) = self.topology.as_ref().and_then(|own| on_takeover_answer(own, standby, &answer)) {
+                    self.lifecycle.with_node(|node| node.propose(TopologyChange::Site(change)));
+                }
+            }
+        }
+    }
+
+    fn ask_silent_standbys(&mut self, progress: &[(u64, Hlc)]) {
+        let now = self.now().instant;
+        let Some(own) = &self.topology else { return };
+        for standby in self.takeover_watch.due(own, self.me.0, progress, now) {
+            self.running.spawn(async move {
+                Some(ActionOutcome::Takeover(standby.cluster_id, takeover::ask(standby.address).await?))
+            });
         }
     }
 
@@ -220,10 +254,13 @@ impl HostThread {
                     ShardIndex(0),
                     StandbyTask::Note { cluster_id: link.cluster_id, as_of: progress.as_of },
                 );
-                LinkProgress::Standby { since: link.since, progress }
+                LinkProgress::Standby { since: link.since, progress, clock_lead: follower.clock_lead(self.now()) }
             }
             None => LinkProgress::Primary(node.site_progress()),
         };
+        if let LinkProgress::Primary(progress) = &progress {
+            self.ask_silent_standbys(progress);
+        }
         self.connections.iter().for_each(|(connections, _)| connections.close_unused());
         let report = site_report(&node.view(), &progress, unix_millis());
         *self.host.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
@@ -238,6 +275,21 @@ impl HostThread {
         self.problem = problem;
         let summary = SiteSummary { is_unwell: !report.is_well, sentences: report.sentences };
         (0..self.me.1.get()).for_each(|shard| node.set_site_summary(ShardIndex(shard), summary.clone()));
+    }
+}
+
+/// Logs the standbys that `topology` has released since the topology `before`.
+fn log_releases(before: Option<&Topology>, topology: &Topology) {
+    let is_new = |standby: &&_| before.is_none_or(|before| !before.site.standbys.contains(standby));
+    for standby in topology.site.standbys.iter().filter(is_new) {
+        let address = &standby.address;
+        match standby.release() {
+            Some(Release::Lost) => tracing::error!(address, "a standby is lost: this cluster keeps no deletes for it"),
+            Some(Release::TookOver) => {
+                tracing::error!(address, "a standby has taken over: this cluster takes no writes")
+            }
+            Some(Release::Forgotten) | None => {}
+        }
     }
 }
 

@@ -6,8 +6,9 @@ use indicatif::HumanDuration;
 use rondo_common::admin_api::standby::{LinkReport, SiteReport};
 use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::standby::follower::StandbyProgress;
+use rondo_protocol::standby::follower::{ClockLead, StandbyProgress};
 use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER};
+use rondo_protocol::topology::Release;
 use rondo_protocol::topology::site::{Enrolment, LinkStage, PrimaryLink, SiteRole};
 use rondo_protocol::view::ClusterView;
 
@@ -21,7 +22,7 @@ pub(super) enum LinkProgress {
     /// How far each standby has said that it is.
     Primary(Vec<(u64, Hlc)>),
     /// `since` identifies the link.
-    Standby { since: u64, progress: StandbyProgress },
+    Standby { since: u64, progress: StandbyProgress, clock_lead: Option<ClockLead> },
 }
 
 impl Default for LinkProgress {
@@ -32,6 +33,15 @@ impl Default for LinkProgress {
 
 pub(crate) fn cluster_name(cluster_id: u64) -> String {
     format!("{cluster_id:016x}")
+}
+
+/// Says how the clocks of this standby differ from those of its primary.
+pub(crate) fn clock_difference(lead: ClockLead) -> String {
+    let (gap, direction) = match lead {
+        ClockLead::Primary(gap) => (gap, "behind"),
+        ClockLead::Standby(gap) => (gap, "ahead of"),
+    };
+    format!("the clock of this node is {} {direction} the primary's", HumanDuration(gap))
 }
 
 pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64) -> SiteReport {
@@ -48,6 +58,8 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
     let (role, remark) = match &site.role {
         SiteRole::Primary => ("primary", None),
         SiteRole::Paused(_) => ("paused", Some("Writes are paused for a switch.")),
+        // The sentence about that standby has the remedy.
+        SiteRole::Fenced if site.successor().is_some() => ("fenced", Some("This cluster takes no writes.")),
         SiteRole::Fenced => {
             report.is_well = false;
             (
@@ -69,16 +81,23 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
     };
     report.role = role.to_owned();
     report.sentences.extend(remark.map(str::to_owned));
-    site.standbys
-        .iter()
-        .for_each(|standby| add_standby(&mut report, standby, view.options.hold_of(standby), known, now_ms));
+    if site.role == SiteRole::Primary && Hlc::from_millis(now_ms).plus(SILENT_AFTER) < site.writes_from {
+        report.is_well = false;
+        report.sentences.push(format!(
+            "This cluster takes writes from {} on, because a clock of either site was ahead.",
+            time_text(site.writes_from.millis())
+        ));
+    }
+    site.listed().for_each(|standby| add_standby(&mut report, standby, view.options.hold_of(standby), known, now_ms));
     report
 }
 
 fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress, now_ms: u64) {
-    let StandbyProgress { as_of, copied_permille, problem } = match known {
-        LinkProgress::Standby { since, progress } if *since == link.since => progress.clone(),
-        LinkProgress::Standby { .. } | LinkProgress::Primary(_) => StandbyProgress::default(),
+    let (StandbyProgress { as_of, copied_permille, problem }, clock_lead) = match known {
+        LinkProgress::Standby { since, progress, clock_lead } if *since == link.since => {
+            (progress.clone(), *clock_lead)
+        }
+        LinkProgress::Standby { .. } | LinkProgress::Primary(_) => (StandbyProgress::default(), None),
     };
     // The first copy ends with its checkpoint: until then reads are refused, and a restart would repeat it.
     let as_of = millis_of(link.as_of([])).map(|saved| saved.max(as_of.millis()));
@@ -93,7 +112,8 @@ fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress
         None => format!("Its first copy is {} % done; it serves reads afterwards.", copied_permille / 10),
     });
     report.sentences.extend(problem.iter().map(|problem| format!("It does not advance: {problem}.")));
-    report.is_well &= problem.is_none() && is_close(as_of, now_ms);
+    report.sentences.extend(clock_lead.map(|lead| format!("It cannot switch, because {}.", clock_difference(lead))));
+    report.is_well &= problem.is_none() && clock_lead.is_none() && is_close(as_of, now_ms);
     report.links.push(LinkReport {
         cluster_id: cluster_name(link.cluster_id),
         addresses: link.addresses.clone(),
@@ -109,10 +129,19 @@ fn add_standby(report: &mut SiteReport, standby: &Enrolment, hold: Duration, kno
         LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
         LinkProgress::Standby { .. } => None,
     };
+    let said = said.filter(|_| standby.release().is_none());
     let (as_of, address) = (said.and_then(|(_, as_of)| millis_of(*as_of)), &standby.address);
     let is_close = is_close(as_of, now_ms);
     let remedy = if is_close { "" } else { " `rondo standby status` there says more." };
     report.sentences.push(match (as_of, said) {
+        _ if standby.release() == Some(Release::TookOver) => format!(
+            "The standby at {address} has taken over, and is the primary. Run `rondo standby rejoin {address} --save DIR` \
+             here: it saves the writes that only this cluster has."
+        ),
+        _ if standby.release() == Some(Release::Lost) => format!(
+            "The standby at {address} is lost: it was away for longer than its hold, or while a disk here ran low. Copy \
+             again with `rondo standby follow --discard` there, or run `rondo standby forget {address}` here."
+        ),
         (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),
         (None, Some(_)) => format!("The standby at {address} is making its first copy.{remedy}"),
         (None, None) => format!("The standby at {address} has not been heard by this node.{remedy}"),
@@ -145,5 +174,8 @@ fn claim(as_of_ms: u64, now_ms: u64) -> String {
         lag if lag < BEHIND_AFTER => format!("{:.1} s ago", lag.as_secs_f64()),
         lag => format!("{} ago, which is too long", HumanDuration(lag)),
     };
-    format!("has every write that was acknowledged before {}, {lag}", time_text(as_of_ms))
+    format!(
+        "has every write that was acknowledged before {}, {lag}, if a majority of its replicas held it",
+        time_text(as_of_ms)
+    )
 }

@@ -58,6 +58,7 @@ pub(crate) mod operation;
 mod pages;
 pub(crate) mod serve;
 pub(crate) mod state;
+pub mod takeover;
 pub mod unsent;
 
 pub use cursor::{RingCoverage, StandbyCursor};

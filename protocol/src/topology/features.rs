@@ -83,6 +83,13 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::bit(0),
         is_used: |topology| topology.options.hold_max_seconds.is_some(),
     },
+    Feature {
+        name: "a standby's own N and compression",
+        release: "0.5.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(1),
+        is_used: |topology| topology.options.own_keyspaces.is_some(),
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);

@@ -9,7 +9,8 @@
 //! | drops it in epoch 20, and creates it again in epoch 25 | 25 | sees only epoch 25, and drops its own `carts` |
 //! | | | creates it again once its members have removed the old keys |
 //!
-//! A new keyspace gets the primary's replication factor and compression. Both are the standby's own from then on.
+//! A new keyspace gets the primary's replication factor and compression. Both are the standby's own from then on
+//! (`own_settings.rs`). A standby that admits no clients without a login stays closed.
 
 use super::site::{LinkStage, PrimaryLink, Site, SiteError, SiteRole};
 use super::{ChangeError, Sweeps, Topology};
@@ -34,7 +35,7 @@ impl Topology {
             return Err(SiteError::NoPrimary);
         }
         // A fenced cluster has lost its standbys anyway: it is a former primary, or has no data.
-        let other = self.site.standbys.iter().find(|standby| standby.cluster_id != primary.cluster_id);
+        let other = self.site.enrolled().find(|standby| standby.cluster_id != primary.cluster_id);
         let is_former = primary.site.promotion.is_some_and(|promotion| promotion.former == self.cluster_id);
         match other {
             Some(standby) if !is_former => Err(SiteError::HasStandbys { address: standby.address.clone() }),
@@ -107,7 +108,9 @@ impl Topology {
             self.site.ballot_base = self.site.ballot_base.max(primary.site.next_ballot_base(primary.epoch));
         }
         if self.has_keys() && !(is_planted(Planted::StandbyKeepsUsers) && primary.access.users.is_empty()) {
+            let was_open = self.access.allows_anonymous;
             self.access.clone_from(&primary.access);
+            self.access.allows_anonymous &= was_open;
         } else if !primary.access.users.is_empty() {
             return Err(SiteError::NoKeys.into());
         }
@@ -133,12 +136,15 @@ impl Topology {
             if let Some(index) = self.keyspaces.iter().position(|known| known.name == wanted.name) {
                 self.alter_to(index, wanted);
             } else if !self.dropped.contains(&wanted.name) {
-                self.create(&wanted)?;
-                if primary.compressed.iter().any(|known| known.name == wanted.name) {
-                    self.set_compression(&wanted.name, true)?;
-                }
+                let kept = self.kept_keyspace(&wanted.name);
+                let replicas = kept.map_or(wanted.replicas, |kept| kept.replicas);
+                let is_compressed = kept.map_or(primary.is_compressed(&wanted.name), |kept| kept.is_compressed);
+                let name = wanted.name.clone();
+                self.create(&Keyspace { replicas, ..with_levels_up_to(replicas, wanted) })?;
+                self.set_compression(&name, is_compressed)?;
             }
         }
+        self.remove_used_settings();
         let exists = |(name, _): &&(String, u64)| self.keyspaces.iter().any(|known| known.name == *name);
         self.site.keyspace_ids = primary.site.keyspace_ids.iter().filter(exists).cloned().collect();
         Ok(())
@@ -149,9 +155,12 @@ impl Topology {
         let replicas = self.keyspaces[index].replicas;
         // The standby may have fewer replicas than a level of the primary counts, now or at the end of a move.
         let fewest = self.next.as_ref().map_or(replicas, |goal| goal.replicas[index].min(replicas));
-        let fit = |level| if let Level::Count(count) = level { Level::Count(count.min(fewest)) } else { level };
         let options = self.keyspaces[index].options.clone();
-        self.keyspaces[index] =
-            Keyspace { replicas, read: fit(wanted.read), write: fit(wanted.write), options, ..wanted };
+        self.keyspaces[index] = Keyspace { replicas, options, ..with_levels_up_to(fewest, wanted) };
     }
+}
+
+fn with_levels_up_to(replicas: u8, keyspace: Keyspace) -> Keyspace {
+    let fit = |level| if let Level::Count(count) = level { Level::Count(count.min(replicas)) } else { level };
+    Keyspace { read: fit(keyspace.read), write: fit(keyspace.write), ..keyspace }
 }

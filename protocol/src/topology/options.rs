@@ -8,6 +8,7 @@
 
 use core::time::Duration;
 
+use super::OwnKeyspace;
 use super::site::Enrolment;
 use crate::encoding::{DecodeError, Reader, tagged};
 use crate::view::{Keyspace, KeyspaceOptions};
@@ -18,6 +19,8 @@ tagged! {
         /// The longest hold that this cluster grants a standby while it is the primary. Without it, the standby
         /// chooses.
         hold_max_seconds: u32 = 1,
+        /// The settings of the keyspaces that a new standby has dropped, until it has created them again.
+        own_keyspaces: Vec<OwnKeyspace> = 2,
     }
 }
 

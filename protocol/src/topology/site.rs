@@ -16,11 +16,12 @@
 use core::fmt;
 use core::time::Duration;
 
+use super::Release;
 use crate::causality::Hlc;
 use crate::encoding::{fields, kinds, optional};
 use crate::limits::RECOVERY_EPOCHS;
 use crate::standby::RingCoverage;
-use crate::standby::limits::STANDBYS_MAX;
+use crate::standby::limits::{STANDBYS_MAX, SWITCH_WITHIN};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Site {
@@ -29,6 +30,7 @@ pub struct Site {
     /// Added to the epoch in the ballots of registers. A standby keeps it above all ballots that it may copy.
     pub ballot_base: u64,
     pub role: SiteRole,
+    /// Includes the released standbys (`enrolments.rs`).
     pub standbys: Vec<Enrolment>,
     /// For each keyspace, an ID that differs from that of any earlier keyspace of its name. A standby recognises by
     /// it that a keyspace was dropped and created again. Sorted by name, and kept from the first link on.
@@ -65,7 +67,7 @@ pub struct Enrolment {
     pub address: String,
     /// How long the standby may delay a sweep.
     pub hold_seconds: u32,
-    /// The primary's epoch up to which the standby has saved its cursors.
+    /// The primary's epoch up to which the standby has saved its cursors. It is above all epochs after a [`Release`].
     pub confirmed: u64,
     /// The ID of the last switch that has paused the primary or was cancelled.
     pub last_switch: u64,
@@ -150,14 +152,20 @@ pub struct HandOver {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SiteChange {
     LinkRequest(LinkRequest),
-    /// Removes a standby, so that sweeps do not wait for it.
-    Forget {
+    /// Makes sweeps stop waiting for a standby.
+    Release {
         cluster_id: u64,
+        release: Release,
     },
     /// Ends this pause without a handover.
     Resume(SitePause),
     Fence,
     Unfence,
+    /// Sets [`Site::writes_from`] back, because a wrong clock has put it into the future.
+    RetractStart {
+        term: u16,
+        time: Hlc,
+    },
     /// Replaces the addresses and the login of the link with the cluster `cluster_id`.
     Readdress {
         cluster_id: u64,
@@ -221,8 +229,8 @@ pub enum SiteError {
     #[error("there is no such standby; `rondo standby status` lists them")]
     UnknownStandby,
     #[error(
-        "the primary has purged deletes that this standby has not seen, because it was away for longer than its hold: \
-         copy again with `rondo standby follow --discard`"
+        "the primary has stopped waiting for this standby, and has purged deletes that it has not seen: copy again \
+         with `rondo standby follow --discard`"
     )]
     Expired,
     #[error(
@@ -230,6 +238,13 @@ pub enum SiteError {
          standby follow --discard`"
     )]
     LostCopies,
+    #[error("an operator has forgotten this standby at the primary: repeat `rondo standby follow` to go on")]
+    Forgotten,
+    #[error(
+        "the standby at {address} has taken over, and both clusters would take writes: run `rondo standby rejoin \
+         {address}` here. If that cluster is gone, or is meant to be a separate one, pass --even-if-alive"
+    )]
+    Replaced { address: String },
     #[error("a standby has not copied the last sweep yet")]
     AwaitsStandby,
     #[error(
@@ -273,10 +288,6 @@ impl Site {
             SiteRole::Standby(link) => Some(link),
             SiteRole::Primary | SiteRole::Paused(_) | SiteRole::Fenced => None,
         }
-    }
-
-    pub fn standby(&self, cluster_id: u64) -> Option<&Enrolment> {
-        self.standbys.iter().find(|standby| standby.cluster_id == cluster_id)
     }
 
     pub fn is_linked_with(&self, cluster_id: u64) -> bool {
@@ -326,6 +337,13 @@ impl Site {
             link.login = LinkLogin::default();
         }
         site
+    }
+}
+
+impl SwitchRequest {
+    /// True if the switch has waited long enough at the time `wall`. A limit far ahead comes from a wrong clock.
+    pub fn is_overdue(&self, wall: Hlc) -> bool {
+        self.until <= wall || wall.plus(2 * SWITCH_WITHIN) < self.until
     }
 }
 

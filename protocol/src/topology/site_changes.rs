@@ -19,7 +19,8 @@
 //! └───────────────────────────────────────────────────────────┘
 //! ```
 //! `TakeOver` follows the primary's handover in any stage. Without a handover it is a promotion, and needs `Halted`.
-//! `Follow` is in `mirror.rs`. A standby may follow anew, which discards its copy.
+//! `Follow` is in `mirror.rs`. A standby may follow anew, which discards its copy. A primary also becomes `Fenced` when
+//! it learns that a standby has taken over (`enrolments.rs`).
 //!
 //! # A switch
 //!
@@ -51,7 +52,7 @@ use crate::causality::Hlc;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{TokenRange, VNode};
-use crate::standby::limits::{LINK_ADDRESSES_MAX, STANDBYS_MAX};
+use crate::standby::limits::LINK_ADDRESSES_MAX;
 use crate::view::Keyspace;
 
 impl Topology {
@@ -100,10 +101,11 @@ impl Topology {
         match change {
             // At a primary.
             SiteChange::LinkRequest(link_request) => self.apply_link_request(link_request)?,
-            SiteChange::Forget { cluster_id } => site.forget(*cluster_id)?,
+            SiteChange::Release { cluster_id, release } => self.release(*cluster_id, *release)?,
             SiteChange::Resume(pause) => site.return_to_primary(&SiteRole::Paused(*pause)),
             SiteChange::Fence => site.fence()?,
-            SiteChange::Unfence => site.return_to_primary(&SiteRole::Fenced),
+            SiteChange::Unfence => site.unfence()?,
+            SiteChange::RetractStart { term, time } => site.retract_start(*term, *time),
             // At a standby.
             SiteChange::Readdress { cluster_id, addresses, login } => {
                 let link = site.link_where(|link| link.cluster_id == *cluster_id)?;
@@ -124,6 +126,7 @@ impl Topology {
             SiteChange::Halt { since, has_lost_copies } => site.halt(*since, *has_lost_copies)?,
             SiteChange::TakeOver { since, writes_from, former, promotion } => {
                 site.take_over(*since, *writes_from, former.as_ref(), *promotion)?;
+                self.options.own_keyspaces = None;
             }
         }
         if self.site == before { Err(SiteError::Obsolete.into()) } else { Ok(()) }
@@ -144,35 +147,6 @@ impl Topology {
             LinkRequest::Cancel((standby, switch)) => self.site.record_switch(*standby, *switch).map(drop),
             LinkRequest::HandOver(handover) => self.hand_over(handover),
         }
-    }
-
-    /// Adds a standby, or records that it has copied a later epoch.
-    fn enrol(&mut self, enrolment: &Enrolment) -> Result<(), SiteError> {
-        if enrolment.cluster_id == self.cluster_id {
-            return Err(SiteError::Itself);
-        }
-        if !self.site.is_primary() {
-            return Err(SiteError::NoPrimary);
-        }
-        // The standby has missed two sweeps, so tombstones that it lacks may be purged.
-        if enrolment.confirmed < self.sweeps.swept.epoch {
-            return Err(SiteError::Expired);
-        }
-        // The standby cannot have copied an epoch that this cluster has not decided.
-        if self.epoch <= enrolment.confirmed {
-            return Err(SiteError::Obsolete);
-        }
-        let standbys = &mut self.site.standbys;
-        let is_full = STANDBYS_MAX <= standbys.len();
-        match standbys.iter_mut().find(|known| known.cluster_id == enrolment.cluster_id) {
-            Some(known) => {
-                let confirmed = known.confirmed.max(enrolment.confirmed);
-                *known = Enrolment { confirmed, last_switch: known.last_switch, ..enrolment.clone() };
-            }
-            None if is_full => return Err(SiteError::TooManyStandbys),
-            None => standbys.push(enrolment.clone()),
-        }
-        Ok(())
     }
 
     /// Makes this paused primary a standby of the cluster for which it has paused.
@@ -240,16 +214,10 @@ fn is_mirrored(change: &TopologyChange) -> bool {
 
 /// The transitions of a primary.
 impl Site {
-    fn forget(&mut self, cluster_id: u64) -> Result<(), SiteError> {
-        self.standby(cluster_id).ok_or(SiteError::UnknownStandby)?;
-        self.standbys.retain(|standby| standby.cluster_id != cluster_id);
-        Ok(())
-    }
-
     /// Records that the switch with the ID `switch` has had its turn. Returns the ID that was recorded before.
     fn record_switch(&mut self, standby: u64, switch: u64) -> Result<u64, SiteError> {
         self.check_primary()?;
-        let known = self.standbys.iter_mut().find(|known| known.cluster_id == standby);
+        let known = self.standbys.iter_mut().find(|known| known.cluster_id == standby && known.release().is_none());
         let known = known.ok_or(SiteError::UnknownStandby)?;
         let previous = known.last_switch;
         known.last_switch = previous.max(switch);
@@ -262,6 +230,24 @@ impl Site {
             self.role = SiteRole::Fenced;
         }
         Ok(())
+    }
+
+    fn unfence(&mut self) -> Result<(), SiteError> {
+        if let Some(successor) = self.successor() {
+            return Err(SiteError::Replaced { address: successor.address.clone() });
+        }
+        self.return_to_primary(&SiteRole::Fenced);
+        Ok(())
+    }
+
+    /// Lets the promoted cluster of `term` write from `time` on.
+    ///
+    /// A term that began with a switch keeps its start: its standby, the former primary, ignores objects up to its own
+    /// latest sweep, which may be as late.
+    fn retract_start(&mut self, term: u16, time: Hlc) {
+        if self.term == term && self.promotion.is_some() {
+            self.writes_from = self.writes_from.min(time);
+        }
     }
 
     /// Takes writes again, if the role still is `from`.

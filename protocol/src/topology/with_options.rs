@@ -2,7 +2,7 @@
 
 use super::options::{TopologyOptions, keyspace_options, read_keyspace_options};
 use super::site::Enrolment;
-use super::{ChangeError, Topology, TopologyChange, UsedFeatures};
+use super::{ChangeError, Release, Topology, TopologyChange, UsedFeatures};
 use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader};
 use crate::node::NodeId;
@@ -22,11 +22,12 @@ impl Topology {
     }
 
     /// The topology as another site receives it: without the login of a link, and without options. The other site may
-    /// run version 0.4.0.
+    /// run version 0.4.0. A lost standby does not find its entry, so it enrols again.
     #[must_use]
     pub fn for_other_site(&self) -> Topology {
         let mut topology =
             Topology { site: self.site.without_login(), options: TopologyOptions::default(), ..self.clone() };
+        topology.site.standbys.retain(|standby| standby.release() != Some(Release::Lost));
         topology.keyspaces.iter_mut().for_each(|keyspace| keyspace.options = KeyspaceOptions::default());
         topology
     }

@@ -25,6 +25,11 @@ impl Node {
         self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| reactor.propose(change, flume::bounded(1).0));
     }
 
+    /// True if only nodes that know a cluster key can join.
+    pub fn has_cluster_key(&self) -> bool {
+        self.local.proof.is_needed()
+    }
+
     /// Sets what `shard` tells clients about standbys, unless its inbox is full.
     pub fn set_site_summary(&self, shard: ShardIndex, summary: SiteSummary) {
         self.mesh.run(shard, WaitForRoom::No, move |reactor| reactor.set_site_summary(summary));

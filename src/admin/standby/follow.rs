@@ -11,16 +11,17 @@ use rondo_common::admin_api::standby::FollowParams;
 use rondo_common::site_connections::{SiteConnections, link_login};
 use rondo_common::text::time_text;
 use rondo_protocol::node::NodeId;
+use rondo_protocol::ring::TokenRange;
 use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
 use rondo_protocol::topology::site::{
     Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole,
 };
-use rondo_protocol::topology::{Member, Topology, TopologyChange};
+use rondo_protocol::topology::{Member, Release, Topology, TopologyChange, TopologyOptions};
 use rondo_shards::Node;
 use tokio::runtime::Handle;
 
-use super::change_site;
+use super::{change_site, notes};
 use crate::admin::cluster::decide;
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
@@ -35,7 +36,8 @@ struct DescribedPrimary {
     advertised: Vec<String>,
 }
 
-pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Result<(), Refusal> {
+/// Returns the notes for the operator.
+pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Result<Vec<String>, Refusal> {
     let login = LinkLogin(params.login.clone().unwrap_or_default());
     if params.login.as_ref().is_some_and(|login| !login.contains(':') || usize::from(u8::MAX) < login.len()) {
         return Err(refusal(
@@ -46,7 +48,7 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
     let mut primary = DescribedPrimary::ask(checked_addresses(&params.addresses)?, &login, params.ca.as_deref())?;
     own.check_follow(&primary.topology).map_err(conflict)?;
     if !(params.discard && params.even_if_promoted) {
-        check_not_promoted(own, &primary.topology)?;
+        check_not_promoted(node, own, &primary.topology)?;
     }
     if let Some(name) = params.keyspaces.iter().find(|name| primary.topology.keyspace(name).is_none()) {
         let known: Vec<&str> = primary.topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
@@ -56,7 +58,7 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
         ));
     }
     if let Some(link) = own.site.link().filter(|_| !params.discard) {
-        return readdress(node, (own, link), &params, primary, login);
+        return readdress(node, (own, link), &params, primary, login).map(|()| Vec::new());
     }
     check_members(node, own, params.discard)?;
     give_members_keys(node, own, &primary.topology)?;
@@ -68,6 +70,9 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
         check_members(node, own, params.discard)
             .or_else(|refusal| change_site(node, SiteChange::Unfence).and(Err(refusal)))?;
     }
+    let mut notes = Vec::from_iter(params.discard.then(|| notes::discarded(node, own)));
+    notes.extend(notes::warnings(node, &node.view(), &primary.topology, &primary.topology.keyspaces));
+    notes.extend(keep_own_settings(node, &primary.topology)?);
     let link = Box::new(PrimaryLink {
         cluster_id: primary.topology.cluster_id,
         addresses: primary.addresses,
@@ -81,11 +86,25 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
         stage: LinkStage::Following,
         has_lost_copies: false,
     });
-    decide(node, TopologyChange::Follow { link, primary: Box::new(primary.topology) }).map(drop)
+    decide(node, TopologyChange::Follow { link, primary: Box::new(primary.topology) }).map(|_| notes)
+}
+
+/// Saves this cluster's own N and compression before its keyspaces are dropped. Returns a warning if a member's version
+/// prevents that.
+fn keep_own_settings(node: &Node, primary: &Topology) -> Result<Option<String>, Refusal> {
+    let own = node.topology().ok_or_else(silent)?;
+    let settings = own.own_keyspaces_beside(primary);
+    let own_keyspaces = Some(settings.clone()).filter(|settings| !settings.is_empty());
+    if own_keyspaces == own.options.own_keyspaces {
+        return Ok(None);
+    }
+    let wanted = TopologyOptions { own_keyspaces, ..own.options.clone() };
+    let refused = decide(node, TopologyChange::SetOptions { known: own.options, wanted }).err();
+    Ok(refused.map(|(_, why)| notes::settings_not_kept(&settings, why.trim_end())))
 }
 
 /// Refuses to drop the writes that a cluster has taken since its promotion.
-fn check_not_promoted(own: &Topology, primary: &Topology) -> Result<(), Refusal> {
+fn check_not_promoted(node: &Node, own: &Topology, primary: &Topology) -> Result<(), Refusal> {
     let Some(promotion) = own.site.promotion.filter(|_| own.is_promoted_beside(primary)) else { return Ok(()) };
     let remedy = match promotion.former == primary.cluster_id {
         true => "It has replaced that cluster: run `rondo standby rejoin` there, with an address of this one.",
@@ -93,8 +112,9 @@ fn check_not_promoted(own: &Topology, primary: &Topology) -> Result<(), Refusal>
     };
     Err(conflict(format!(
         "this cluster was promoted, and only it may have the writes since {}. {remedy} With both --discard and \
-         --even-if-promoted they are lost",
-        time_text(own.site.writes_from.millis())
+         --even-if-promoted it drops {}",
+        time_text(own.site.writes_from.millis()),
+        notes::own_keys(node)
     )))
 }
 
@@ -125,12 +145,16 @@ fn readdress(
     node: &Node,
     (own, link): (&Topology, &PrimaryLink),
     params: &FollowParams,
-    DescribedPrimary { addresses, topology, .. }: DescribedPrimary,
+    mut primary: DescribedPrimary,
     login: LinkLogin,
 ) -> Result<(), Refusal> {
     let again = "pass --discard to drop all its keys and copy again";
-    if topology.cluster_id != link.cluster_id {
-        return Err(conflict(format!("this cluster is a standby of another cluster, at {}: {again}", link.name())));
+    if primary.topology.cluster_id != link.cluster_id {
+        let remedy = match own.site.term < primary.topology.site.term {
+            true => "if that one has taken over, `rondo standby rejoin` saves what only this cluster has",
+            false => again,
+        };
+        return Err(conflict(format!("this cluster is a standby of another cluster, at {}: {remedy}", link.name())));
     }
     if link.has_lost_copies {
         return Err(conflict(SiteError::LostCopies));
@@ -140,6 +164,14 @@ fn readdress(
     {
         return Err(conflict(format!("this standby has other keyspaces or another hold: {again}")));
     }
+    if primary.topology.site.released(Release::Forgotten).any(|standby| standby.cluster_id == own.cluster_id) {
+        if link.coverage.least(TokenRange::ALL).epoch < primary.topology.sweeps.swept.epoch {
+            return Err(conflict(SiteError::Expired));
+        }
+        // This confirms the latest sweep early. If the next one overtakes the standby, it stops and says so.
+        primary.enrol(own.cluster_id, node.status().advertised, link.hold_seconds)?;
+    }
+    let DescribedPrimary { addresses, topology, .. } = primary;
     give_members_keys(node, own, &topology)?;
     let readdress = SiteChange::Readdress { cluster_id: link.cluster_id, addresses, login };
     // The link cannot fetch a certificate authority that it does not trust yet.
@@ -159,10 +191,11 @@ fn check_members(node: &Node, own: &Topology, may_have_keys: bool) -> Result<(),
         let answer =
             answer.map_err(|why| conflict(format!("this needs all members of this cluster; {name}: {why}")))?;
         if answer[..] == [1] {
-            return Err(conflict(
-                "this cluster has keys of its own, which would be lost: pass --discard to drop them, or use `rondo \
-                 standby rejoin` if it was the primary",
-            ));
+            return Err(conflict(format!(
+                "this cluster has keys of its own, which would be lost: {}. If it was the primary, `rondo standby rejoin` \
+                 saves them; otherwise pass --discard to drop them",
+                notes::own_keys(node)
+            )));
         }
     }
     Ok(())

@@ -19,13 +19,14 @@ use rondo_common::admin_api::standby::{
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{parse_time, time_text, ttl_word};
-use rondo_protocol::standby::limits::{HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MAX, SWITCH_WITHIN};
+use rondo_protocol::standby::limits::{CLOCK_WAIT_MAX, HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MAX, SWITCH_WITHIN};
 
 use super::cluster::users::parse_user;
 use super::connection::admin_client::{Answered, call};
 use super::connection::admin_port::{AdminTarget, NodeParams};
 use super::connection::http_client::{AdminAddress, check_private};
 use super::transfer::bad_input;
+use crate::eprint_line;
 use crate::limits::{ADMIN_COMMAND_BYTES_MAX, SITE_CHANGE_WITHIN};
 
 /// The subcommands of `rondo standby`.
@@ -51,7 +52,7 @@ pub(crate) enum StandbyCommand {
     Rejoin(NodeParams<rejoin::RejoinArguments>),
     /// Stop keeping deletes for a standby that is gone for good
     #[command(
-        after_help = "Example, at the primary:\n  rondo standby forget 10.1.0.1:7600\nA standby that still runs enrols again."
+        after_help = "Example, at the primary:\n  rondo standby forget 10.1.0.1:7600\nA standby that still runs stops copying, until `rondo standby follow` is repeated there."
     )]
     Forget(NodeParams<NamedStandby>),
     /// Limit how long this cluster keeps deletes for an absent standby
@@ -79,13 +80,14 @@ run. If the switch fails, the primary goes on.";
 
 const PROMOTE_HELP: &str = "Example, at the standby:
   rondo standby promote
-Nothing stops programs that can still reach the former primary: what they write there is not copied. `rondo standby rejoin` saves it.";
+The former primary stops taking writes as soon as it reaches this cluster. What programs write there until then is not copied, and
+`rondo standby rejoin` saves it.";
 
 const LIMIT_HELP: &str = "Examples, at the primary:
   rondo standby limit --hold 12h
   rondo standby limit --hold none
 The limit also applies to the standbys that follow already, whatever hold they have asked for. A standby that is away for longer is
-forgotten, and may need a new copy.";
+given up, and needs a new copy.";
 
 /// How to reach the primary.
 #[derive(clap::Args, Debug)]
@@ -137,6 +139,9 @@ pub(crate) struct PromoteArguments {
     /// Take over although the first copy has not ended, or copies were lost
     #[arg(long)]
     even_if_incomplete: bool,
+    /// Take over although the primary's clocks were far ahead, so that fencing numbers may fall
+    #[arg(long)]
+    even_if_clocks_differ: bool,
 }
 
 #[derive(clap::Args, Debug)]
@@ -218,7 +223,7 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
             if site.links.is_empty() { ", and has no standby" } else { "" }
         )?;
     }
-    site.sentences.iter().try_for_each(|sentence| writeln!(out, "{sentence}"))?;
+    site.sentences.iter().chain(&site.notes).try_for_each(|sentence| writeln!(out, "{sentence}"))?;
     if let Some(seconds) = site.hold_max_seconds {
         let limit = ttl_word(Some(Duration::from_secs(seconds.into())));
         writeln!(out, "As a primary, this cluster keeps deletes for an absent standby for at most {limit}.")?;
@@ -227,7 +232,8 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
         Some(0) => writeln!(out, "It was promoted with an incomplete copy: keys of any age may be missing."),
         Some(time) => writeln!(
             out,
-            "It was promoted: writes that the former primary acknowledged from {} on may be missing.",
+            "It was promoted: writes that the former primary acknowledged from {} on may be missing, and so may earlier \
+             ones that no majority of their replicas held.",
             time_text(time)
         ),
         None => Ok(()),
@@ -245,7 +251,8 @@ fn follow(
 
 fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
-    call(&admin, &SWITCH, SwitchParams { addresses: reached_at })?;
+    let begun = call(&admin, &SWITCH, SwitchParams { addresses: reached_at })?;
+    begun.value.notes.iter().for_each(|note| eprint_line(format!("rondo: {note}")));
     let site = await_role(&admin, SWITCH_WITHIN + PAUSE_MAX + SITE_CHANGE_WITHIN)?;
     if site.value.takes_writes {
         return site.show(target.json, |out, site| {
@@ -266,10 +273,11 @@ fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget)
     ))
 }
 
-fn promote(PromoteArguments { even_if_alive, even_if_incomplete }: &PromoteArguments, target: &AdminTarget) -> Outcome {
+fn promote(arguments: &PromoteArguments, target: &AdminTarget) -> Outcome {
+    let PromoteArguments { even_if_alive, even_if_incomplete, even_if_clocks_differ } = *arguments;
     let admin = target.admin.find()?;
-    call(&admin, &PROMOTE, PromoteParams { even_if_alive: *even_if_alive, even_if_incomplete: *even_if_incomplete })?;
-    await_role(&admin, SITE_CHANGE_WITHIN)?.show(target.json, print_site)
+    call(&admin, &PROMOTE, PromoteParams { even_if_alive, even_if_incomplete, even_if_clocks_differ })?;
+    await_role(&admin, CLOCK_WAIT_MAX + SITE_CHANGE_WITHIN)?.show(target.json, print_site)
 }
 
 /// Waits until the cluster takes writes, or is a mere standby again.

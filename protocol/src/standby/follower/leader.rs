@@ -99,7 +99,7 @@ fn end_of_switch(cx: &LeaderContext<'_>) -> Option<SiteChange> {
         // The standby's clock does not decide: until the primary has recorded the switch, a late `Pause` may stop it.
         Some(enrolment) => request.id <= enrolment.last_switch && !is_paused,
         // The primary has handed over to another standby, or can never pause for this one.
-        None => cx.own.site.term < site.term || (request.until <= cx.now.wall && !is_paused),
+        None => cx.own.site.term < site.term || (request.is_overdue(cx.now.wall) && !is_paused),
     };
     is_over.then_some(SiteChange::EndSwitch { id: request.id })
 }
@@ -144,7 +144,7 @@ pub(super) fn next_link_request(cx: &LeaderContext<'_>) -> Option<LinkRequest> {
     if let Some(pause) = own_pause(cx) {
         return handover(pause, request, cx).map(|handover| LinkRequest::HandOver(Box::new(handover)));
     }
-    if request.until <= cx.now.wall {
+    if request.is_overdue(cx.now.wall) {
         return Some(LinkRequest::Cancel((own.cluster_id, request.id)));
     }
     // A handover needs all members of the primary (invariant 7), so a pause with a failing one would be in vain.
@@ -187,7 +187,8 @@ fn handover(pause: SitePause, request: &SwitchRequest, cx: &LeaderContext<'_>) -
     let copied = cx.coverage.least(TokenRange::ALL);
     let is_drained = pause.since <= copied.drained || is_planted(Planted::SwitchBeforeDrained);
     // Behind a time in the future, the new primary could not write.
-    if !is_drained || !cx.may_pass || cx.now.wall.plus(SWITCH_LAG_MAX) < copied.latest {
+    let latest = copied.latest.max(cx.primary.topology.sweeps.latest.time);
+    if !is_drained || !cx.may_pass || cx.now.wall.plus(SWITCH_LAG_MAX) < latest {
         return None;
     }
     let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { copied.latest.max(copied.as_of) };

@@ -2,8 +2,8 @@
 
 use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
-use crate::topology::Topology;
 use crate::topology::site::{LinkStage, PrimaryLink, SiteError};
+use crate::topology::{Release, Topology};
 use crate::wire::reply::Refusal;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -20,11 +20,14 @@ pub(super) enum LinkProblem {
     )]
     Restored,
     #[error(
-        "the followed cluster is not the primary of this data: follow the current one with `rondo standby follow --discard`"
+        "the followed cluster is not the primary of this data: run `rondo standby rejoin` with an address of the current \
+         one, which saves what only this cluster has"
     )]
     RoleChanged,
     #[error("{}", SiteError::Expired)]
     Expired,
+    #[error("{}", SiteError::Forgotten)]
+    Forgotten,
     #[error("{}", SiteError::LostCopies)]
     LostCopies,
     #[error("the primary refuses: {0}")]
@@ -62,6 +65,8 @@ pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> R
         Err(LinkProblem::Restored)
     } else if !primary.site.is_primary() || primary.site.term != own.site.term {
         Err(LinkProblem::RoleChanged)
+    } else if primary.site.released(Release::Forgotten).any(|standby| standby.cluster_id == own.cluster_id) {
+        Err(LinkProblem::Forgotten)
     } else if saved < primary.sweeps.swept.epoch && !is_planted(Planted::ExpiredStandbyFollows) {
         // Invariant 4: after two sweeps, the primary may have purged a tombstone that the standby lacks.
         Err(LinkProblem::Expired)

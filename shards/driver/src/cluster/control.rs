@@ -28,7 +28,7 @@ use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, PeerVe
 use super::admission::{JoinCheck, JoinRefusal, ProbedVersion};
 use super::introduction::Introduction;
 use super::peer_links::{CONTROL, PeerLinks};
-use super::proposals::Proposals;
+use super::proposals::{DiskPressure, Proposals};
 use super::readmission::Readmission;
 use crate::output::{Output, Outputs};
 
@@ -93,7 +93,7 @@ impl Control {
     }
 
     /// Runs one periodic step of gossip and of the topology consensus. `state` is the first shard's own report.
-    pub(crate) fn step(&mut self, cx: &mut ControlContext<'_>, state: NodeState, is_disk_full: bool) {
+    pub(crate) fn step(&mut self, cx: &mut ControlContext<'_>, state: NodeState, disk_pressure: DiskPressure) {
         let letters = self.look(state, cx.now.instant);
         post(cx, letters);
         self.agree(cx, Agreement::look);
@@ -105,7 +105,7 @@ impl Control {
             self.request(cx, NOBODY, change);
         }
         let (agreement, gossip) = (&self.agreement, &self.gossip);
-        if let Some(change) = self.proposals.next_change(now, core, introduction, is_disk_full, agreement, gossip) {
+        if let Some(change) = self.proposals.next_change(now, core, introduction, disk_pressure, agreement, gossip) {
             self.request(cx, NOBODY, change);
         }
     }

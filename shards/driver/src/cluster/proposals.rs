@@ -19,6 +19,14 @@ use super::rest_timer::RestTimer;
 use super::site_duties::SiteDuties;
 use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, SWEEP_INTERVAL_FULL};
 
+/// The state of a node's own disk, as far as it makes sweeps urgent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskPressure {
+    pub(crate) is_full: bool,
+    /// True if the free space is below the reserve, and a sweep would free some.
+    pub(crate) needs_sweep: bool,
+}
+
 /// Tracks which topology change is due, and since when.
 #[derive(Debug)]
 pub(crate) struct Proposals {
@@ -56,21 +64,22 @@ impl Proposals {
 
     /// Returns the next topology change that is due, which is one of these:
     /// - announce this node's new data directory, TLS key or address;
+    /// - give up a standby because this node's disk runs low;
     /// - retract a sweep whose time is in the future;
-    /// - end a pause for a standby, or forget an absent one;
+    /// - end a pause for a standby, or give up an absent one;
     /// - switch to the new ring once all data has moved to it;
     /// - free the names of dropped keyspaces;
     /// - remove a member that has left the ring and handed over its data;
     /// - purge tombstones.
     ///
-    /// Any member may propose the first kind; only voting members propose the others. To avoid collisions, each voter
+    /// Any member may propose the first two kinds; only voting members propose the others. To avoid collisions, each voter
     /// waits [`CONCLUDE_AFTER`] longer than the one ranked before it.
     pub(crate) fn next_change(
         &mut self,
         now: Now,
         core: &ShardCore,
         introduction: &Introduction,
-        is_disk_full: bool,
+        disk_pressure: DiskPressure,
         agreement: &Agreement,
         gossip: &Gossip,
     ) -> Option<TopologyChange> {
@@ -92,9 +101,11 @@ impl Proposals {
         let said = |node| gossip.said_by(node);
         let is_settled = |member: &Member| said(member.id()).is_some_and(|said| said.settled == view.epoch);
         // Sweeps limit how many objects a standby reads again after a move.
-        let has_dead = !topology.site.standbys.is_empty()
+        let has_dead = topology.site.enrolled().next().is_some()
             || topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
-        let interval = self.sweep_interval.min(if is_disk_full { SWEEP_INTERVAL_FULL } else { Duration::MAX });
+        // A standby that was given up has left a backlog, which takes three sweeps.
+        let is_urgent = disk_pressure.is_full || disk_pressure.needs_sweep && !topology.site.standbys.is_empty();
+        let interval = self.sweep_interval.min(if is_urgent { SWEEP_INTERVAL_FULL } else { Duration::MAX });
         let is_alone = topology.members.len() == 1 || is_planted(Planted::SweepTrustsOneClock);
         let agreed_time = if is_alone { Some(now.wall) } else { core.majority_time(now) };
         let standby_sweep = self.site.standby_sweep(topology, interval, now.instant);
@@ -115,6 +126,9 @@ impl Proposals {
         let is_awaited = || (is_sweep_due && is_confirmed || has_dropped) && gossip.members(now.instant).all(is_alive);
         let may_finish = self.held_until <= now.instant && !self.rest.lasts(now.instant, is_awaited);
         self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
+        if let Some(change) = self.site.relief(topology, is_sweep_due && disk_pressure.needs_sweep, now.instant) {
+            return Some(TopologyChange::Site(change));
+        }
         let rank = topology.keepers().iter().position(|keeper| *keeper == view.me)?;
         let has_left = |place: usize| {
             let member = &topology.members[place];
@@ -131,7 +145,7 @@ impl Proposals {
         };
         let change = if topology.epoch != view.epoch {
             None
-        } else if let Some(change) = self.site.next_change(topology, agreed_time, now.instant) {
+        } else if let Some(change) = self.site.next_change(topology, agreed_time, now) {
             Some(TopologyChange::Site(change))
         } else if let Some(time) = sweep_time.filter(retracts) {
             Some(TopologyChange::RetractSweep { epoch: view.epoch, time })

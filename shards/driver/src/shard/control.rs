@@ -16,6 +16,7 @@ use super::Shard;
 use crate::calls::{Call, CallAnswer, CallerTicket};
 use crate::cluster::admission::{JoinRefusal, ProbedVersion};
 use crate::cluster::control::{Control, ControlContext};
+use crate::cluster::proposals::DiskPressure;
 use crate::cluster::quotas::{QuotaShares, ShardUse};
 use crate::output::Outputs;
 
@@ -38,8 +39,10 @@ impl Shard {
         self.rate.count(stats.gets + stats.puts + stats.deletes, now.instant);
         if self.control.is_some() {
             self.calls.end_late(now, out);
-            let (state, is_disk_full) = (self.part(now), self.disk.is_full());
-            self.with_control(now, out, |control, cx| control.step(cx, state, is_disk_full));
+            let state = self.part(now);
+            let is_full = self.disk.is_full();
+            let needs_sweep = (is_full || self.disk.is_below_reserve()) && 0 < self.dead_objects();
+            self.with_control(now, out, |control, cx| control.step(cx, state, DiskPressure { is_full, needs_sweep }));
         }
     }
 

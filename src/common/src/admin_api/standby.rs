@@ -74,6 +74,9 @@ pub struct PromoteParams {
     pub even_if_alive: bool,
     #[serde(default)]
     pub even_if_incomplete: bool,
+    /// Left out unless it is set, because nodes of 0.4.0 refuse it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_if_clocks_differ: bool,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -103,6 +106,9 @@ pub struct SiteReport {
     /// The longest hold that this cluster grants a standby, if it has a limit.
     #[serde(default)]
     pub hold_max_seconds: Option<u32>,
+    /// What a command has dropped, and its warnings.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

@@ -7,14 +7,14 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::{Level, QuorumKind};
 use toml::Value;
 
+use rondo_protocol::limits::REPLICAS_DEFAULT;
+
 use super::keys::KeyspaceKeys;
 use super::problem::{Complaint, Problems};
 use crate::text::{parse_ttl, ttl_word};
 
 /// The keyspace that exists without being declared.
 pub const DEFAULT_KEYSPACE: &str = "default";
-/// The default replication factor (N) of a keyspace. While the cluster has fewer than N nodes, every node holds a copy.
-const REPLICAS_DEFAULT: u8 = 3;
 
 /// Validates the declared keyspaces, and returns them together with the default keyspace, sorted by name.
 pub(super) fn resolve_keyspaces(said: &[KeyspaceKeys], problems: &mut Problems) -> Vec<Keyspace> {

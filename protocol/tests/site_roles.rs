@@ -1,0 +1,150 @@
+//! The changes of a primary's standbys, and the settings that a site keeps when it follows.
+
+use rondo_protocol::access::Access;
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::now::Instant;
+use rondo_protocol::ring::VNodeBits;
+use rondo_protocol::standby::takeover::{TakeoverWatch, on_takeover_answer, takeover_proof};
+use rondo_protocol::standby::{RingCoverage, StandbyCursor};
+use rondo_protocol::topology::site::{
+    Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, Promotion, SiteChange, SiteError, SiteRole,
+};
+use rondo_protocol::topology::{ChangeError, Release, Site, Topology, TopologyChange, TopologyOptions, UnmetLevel};
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::wire::request::Level;
+
+use crate::options::member;
+
+const PRIMARY: u64 = 7;
+const STANDBY: u64 = 8;
+
+fn founded(cluster_id: u64, carts: Keyspace) -> Topology {
+    let bits = VNodeBits::new(2).expect("two bits");
+    Topology::found((cluster_id, "test"), bits, vec![member("n1")], vec![carts], Access::default()).expect("a ring")
+}
+
+fn carts(replicas: u8) -> Keyspace {
+    Keyspace::new("carts", replicas, ConflictPolicy::Lww)
+}
+
+fn changed(topology: &Topology, change: SiteChange) -> Result<Topology, SiteError> {
+    topology.amended(&TopologyChange::Site(change)).map_err(|error| match error {
+        ChangeError::Site(error) => error,
+        other => panic!("{other}"),
+    })
+}
+
+fn enrolled(topology: &Topology, confirmed: u64) -> Result<Topology, SiteError> {
+    let enrolment =
+        Enrolment { cluster_id: STANDBY, address: "b:7600".to_owned(), hold_seconds: 9, confirmed, last_switch: 0 };
+    changed(topology, SiteChange::LinkRequest(LinkRequest::Enrol(enrolment)))
+}
+
+fn released(topology: &Topology, release: Release) -> Topology {
+    changed(topology, SiteChange::Release { cluster_id: STANDBY, release }).expect("it has that standby")
+}
+
+fn swept(topology: &Topology) -> Result<Topology, ChangeError> {
+    topology.amended(&TopologyChange::Sweep { epoch: topology.epoch, time: Hlc::from_millis(topology.epoch) })
+}
+
+/// A primary whose standby has confirmed epoch 1, and delays the sweep after that of epoch 3.
+fn delayed() -> Topology {
+    let primary = swept(&enrolled(&founded(PRIMARY, carts(3)), 1).expect("it is a primary")).expect("the first sweep");
+    assert_eq!(swept(&primary), Err(SiteError::AwaitsStandby.into()));
+    primary
+}
+
+#[test]
+fn a_lost_standby_delays_no_sweep_and_stays_listed_until_it_is_forgotten() {
+    let lost = swept(&released(&delayed(), Release::Lost)).expect("it does not wait");
+    assert_eq!(lost.site.listed().map(Enrolment::release).collect::<Vec<_>>(), [Some(Release::Lost)]);
+    assert_eq!(released(&lost, Release::Forgotten).site.listed().count(), 0);
+    assert!(!lost.needs_newer_version_than(&delayed()), "a member of 0.4.0 can read it");
+}
+
+#[test]
+fn a_lost_standby_returns_only_when_it_has_copied_the_latest_sweep() {
+    let lost = released(&delayed(), Release::Lost);
+    assert!(lost.for_other_site().site.standbys.is_empty(), "a standby of any version enrols again");
+    assert_eq!(enrolled(&lost, 1), Err(SiteError::Obsolete));
+    assert!(enrolled(&lost, 3).expect("it delays nothing").site.standby(STANDBY).is_some());
+}
+
+#[test]
+fn a_forgotten_standby_returns_only_by_a_new_follow() {
+    let forgotten = released(&delayed(), Release::Forgotten);
+    assert_eq!(enrolled(&forgotten, 3), Err(SiteError::Forgotten));
+    assert!(enrolled(&forgotten, forgotten.epoch).expect("an operator asks").site.standby(STANDBY).is_some());
+}
+
+#[test]
+fn only_the_proof_of_its_own_successor_stops_a_primary() {
+    let primary = delayed();
+    let promoted =
+        |former, term| Site { term, promotion: Some(Promotion { former, as_of: Hlc(1) }), ..Site::default() };
+    let change = |id, site: Site| on_takeover_answer(&primary, STANDBY, &takeover_proof(id, &site));
+    assert_eq!(change(STANDBY, Site::default()), None);
+    assert_eq!(change(99, promoted(PRIMARY, 1)), None, "another cluster has the address");
+    assert_eq!(change(STANDBY, promoted(99, 1)), None, "it has replaced another primary");
+    assert_eq!(change(STANDBY, promoted(PRIMARY, 0)), None, "this cluster has taken over since");
+
+    let replaced = changed(&primary, change(STANDBY, promoted(PRIMARY, 1)).expect("a proof")).expect("a change");
+    assert_eq!(replaced.site.role, SiteRole::Fenced);
+    assert_eq!(changed(&replaced, SiteChange::Unfence), Err(SiteError::Replaced { address: "b:7600".to_owned() }));
+    assert_eq!(released(&replaced, Release::Forgotten).site.role, SiteRole::Primary);
+}
+
+#[test]
+fn a_primary_asks_at_its_start_and_whenever_a_standby_stands_still() {
+    let (primary, mut watch) = (delayed(), TakeoverWatch::default());
+    let mut asks = |millis, reached: &[(u64, Hlc)]| {
+        watch.due(&primary, primary.members[0].id(), reached, Instant::from_millis(millis)).len()
+    };
+    let reached = [(STANDBY, Hlc(5))];
+    assert_eq!([asks(0, &[]), asks(500, &[]), asks(1000, &reached), asks(2000, &reached)], [1, 0, 0, 1]);
+}
+
+/// `own` after it has followed `primary`, and has removed its old keys.
+fn following(own: &Topology, primary: &Topology) -> Topology {
+    let own_keyspaces = Some(own.own_keyspaces_beside(primary)).filter(|settings| !settings.is_empty());
+    let wanted = TopologyOptions { own_keyspaces, ..TopologyOptions::default() };
+    let link = Box::new(PrimaryLink {
+        cluster_id: primary.cluster_id,
+        addresses: Vec::new(),
+        learnt: Vec::new(),
+        login: LinkLogin::default(),
+        keyspaces: Vec::new(),
+        hold_seconds: 9,
+        since: own.epoch,
+        mirrored: 0,
+        coverage: RingCoverage::new(StandbyCursor::default()),
+        stage: LinkStage::Following,
+        has_lost_copies: false,
+    });
+    let changes = [
+        TopologyChange::SetOptions { known: TopologyOptions::default(), wanted },
+        TopologyChange::Site(SiteChange::Fence),
+        TopologyChange::Follow { link, primary: Box::new(primary.clone()) },
+        TopologyChange::FreeNames { epoch: own.epoch + 3 },
+        TopologyChange::Mirror(Box::new(primary.clone())),
+    ];
+    changes.iter().fold(own.clone(), |own, change| own.amended(change).expect("a valid change"))
+}
+
+#[test]
+fn a_cluster_keeps_its_own_replicas_and_compression_when_it_follows() {
+    let primary = enrolled(&founded(PRIMARY, Keyspace { write: Level::Count(5), ..carts(5) }), 1).expect("a primary");
+    let compress = TopologyChange::SetCompression { name: "carts".to_owned(), is_on: true };
+    let standby = following(&founded(STANDBY, carts(2)).amended(&compress).expect("it exists"), &primary);
+    assert_eq!(standby.keyspace("carts"), Some(Keyspace { write: Level::Count(2), ..carts(2) }));
+    assert!(standby.is_compressed("carts") && standby.mirrors(&primary) && !standby.has_options());
+
+    let untouched = following(&founded(STANDBY, carts(3)), &primary);
+    assert_eq!(untouched.keyspaces, primary.keyspaces);
+    let view = untouched.view(untouched.members[0].id()).expect("a ring");
+    assert_eq!(
+        UnmetLevel::all(&untouched.keyspaces, &view),
+        [UnmetLevel { keyspace: "carts".into(), count: 5, copies: 1 }]
+    );
+}
