@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 156] = [
+    pub const ALL: [Bug; 160] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -195,6 +195,10 @@ impl Bug {
         Bug::Protocol(ProtocolBug::TakeoverLacksMargin),
         Bug::Protocol(ProtocolBug::TakeoverKeepsBallots),
         Bug::Protocol(ProtocolBug::CopyNeedsNoLease),
+        Bug::Protocol(ProtocolBug::ReplacedPrimaryWrites),
+        Bug::Protocol(ProtocolBug::WrongClockDelaysTerm),
+        Bug::Protocol(ProtocolBug::DeferredObjectForgotten),
+        Bug::Protocol(ProtocolBug::RejoinTrustsAbsence),
     ];
 
     pub fn name(self) -> String {
@@ -231,6 +235,11 @@ impl Bug {
             Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
             Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),
             Bug::Protocol(ProtocolBug::CopyNeedsNoLease) => Some(SiteStory::UnheardPromotion),
+            Bug::Protocol(ProtocolBug::ReplacedPrimaryWrites | ProtocolBug::RejoinTrustsAbsence) => {
+                Some(SiteStory::ReturningPrimary)
+            }
+            Bug::Protocol(ProtocolBug::WrongClockDelaysTerm) => Some(SiteStory::WrongKeeperClock),
+            Bug::Protocol(ProtocolBug::DeferredObjectForgotten) => Some(SiteStory::FutureWrites),
             _ => None,
         }
     }
@@ -269,6 +278,7 @@ impl Bug {
     fn is_for(self, violation: &Violation) -> bool {
         match self {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => violation.checker == "shown",
+            Bug::Protocol(ProtocolBug::RejoinTrustsAbsence) => violation.checker == "rejoin",
             Bug::Protocol(ProtocolBug::RefillOmitsKeys) => violation.checker == "acknowledged",
             Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown) => violation.checker == "status",
             Bug::Protocol(ProtocolBug::SoleLossUnreported) => violation.checker == "status",

@@ -176,7 +176,7 @@ fn values(object: Option<&EncodedObject>, first: usize, world: &World) -> Vec<us
     siblings.filter_map(number_of).filter(|number| first <= *number).collect()
 }
 
-fn number_of(sibling: Sibling<'_>) -> Option<usize> {
+pub(super) fn number_of(sibling: Sibling<'_>) -> Option<usize> {
     let text = String::from_utf8_lossy(sibling.kind.value()?);
     Some(text.parse().expect("each value is the number of its write"))
 }

@@ -9,12 +9,15 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::standby::follower::{KeeperAnswer, MemberReport, StandbyAction, StandbyFollower, StandbyProgress};
 use rondo_protocol::standby::limits::PULL_WITHIN;
+use rondo_protocol::standby::takeover::{TakeoverWatch, on_takeover_answer, takeover_proof};
 use rondo_protocol::standby::{CopyOutcome, StandbyReply, StandbyRequest, StandbyTask};
-use rondo_protocol::topology::site::PrimaryLink;
+use rondo_protocol::topology::TopologyChange;
+use rondo_protocol::topology::site::{Enrolment, PrimaryLink};
 use rondo_protocol::wire::next_frame;
 
 use super::{FAULT_TIME, MILLI, QUANTUM};
 use crate::fault::Seat;
+use crate::node::Node;
 use crate::random::{Permille, Random, perhaps};
 use crate::schedule::Schedule;
 use crate::shard_event::ShardEvent;
@@ -35,6 +38,7 @@ struct Host {
 struct Hosted {
     life: u64,
     follower: Option<StandbyFollower>,
+    takeover_watch: TakeoverWatch,
     step_at: Instant,
 }
 
@@ -62,6 +66,11 @@ enum Traffic {
         from: NodeId,
         answer: KeeperAnswer,
     },
+    /// A takeover query arrives at the standby, and its answer at the node `from`.
+    Takeover {
+        from: Host,
+        standby: Enrolment,
+    },
 }
 
 /// A time in which some nodes cannot reach the other site. `nodes` has a bit for each seat.
@@ -83,6 +92,7 @@ pub(super) struct SiteLink {
     losses: Permille,
     delays: Permille,
     pub(super) outages: Vec<Outage>,
+    pub(super) asks_standbys: bool,
     random: Random,
 }
 
@@ -106,6 +116,7 @@ impl SiteLink {
             losses: perhaps(&mut random, &[2, 20]),
             delays: perhaps(&mut random, &[5, 30]),
             outages: (0..random.below(3)).map(|_| outage(&mut random)).collect(),
+            asks_standbys: false,
             random,
         }
     }
@@ -132,7 +143,7 @@ impl SiteLink {
         let world = &worlds[site];
         let state_of = |link: &PrimaryLink| (link.since, link.has_lost_copies);
         let latest = world.cluster.latest().site.link().map(state_of);
-        let of_node = |(hosted, node): (&Hosted, &crate::node::Node)| {
+        let of_node = |(hosted, node): (&Hosted, &Node)| {
             let follower = hosted
                 .follower
                 .as_ref()
@@ -171,6 +182,12 @@ impl SiteLink {
                 StandbyFollower::adopt(&mut hosted.follower, (node.id, node.shards), topology, node.now(now));
                 let host = Host { site, seat, life: node.life };
                 let actions = hosted.follower.as_mut().map(|follower| follower.step(node.now(now)));
+                if self.asks_standbys {
+                    let progress = node.shards()[0].core().site_progress();
+                    for standby in hosted.takeover_watch.due(topology, node.id, &progress, node.now(now).instant) {
+                        self.send(host, 0, Traffic::Takeover { from: host, standby }, now);
+                    }
+                }
                 actions.into_iter().flatten().for_each(|action| self.perform(host, action, world));
             }
         }
@@ -264,6 +281,16 @@ impl SiteLink {
                 if let Some(answer) = answer.filter(|_| !world.network.is_closed(to, from.seat)) {
                     let arrival = now + self.delay(QUANTUM);
                     self.traffic.at(arrival, Traffic::Answer { to: from, from: world.cluster.id(to), answer });
+                }
+            }
+            Traffic::Takeover { from, standby } => {
+                let decided = |node: &Node| node.shards().first().and_then(|shard| shard.driver.decided()).cloned();
+                let asked = worlds[1 - from.site].nodes.iter().find(|node| address_of(node.id) == standby.address);
+                let asker = Some(&worlds[from.site].nodes[from.seat.0]).filter(|node| node.life == from.life);
+                let Some((theirs, own)) = asked.and_then(decided).zip(asker.and_then(decided)) else { return };
+                let answer = takeover_proof(theirs.cluster_id, &theirs.site);
+                if let Some(change) = on_takeover_answer(&own, standby.cluster_id, &answer) {
+                    worlds[from.site].propose_at(from.seat, TopologyChange::Site(change));
                 }
             }
             Traffic::Answer { to, from, answer } => {

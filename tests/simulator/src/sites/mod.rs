@@ -1,13 +1,14 @@
 //! Two clusters, each a [`World`] with its own faults, of which one follows the other.
 //!
 //! `link` runs the followers and carries their traffic, `operator` gives the commands, and `writes` has the clients.
-//! `claims` checks what the clusters claim, and `losses` has the conditions of those claims. The worlds advance in turns
+//! `claims` and `rejoin` check what the clusters claim, and `losses` has the conditions of those claims. The worlds advance in turns
 //! of `QUANTUM`.
 
 mod claims;
 mod link;
 mod losses;
 mod operator;
+mod rejoin;
 mod story;
 mod writes;
 
@@ -26,6 +27,7 @@ use crate::world::{SiteMail, World};
 use link::SiteLink;
 use losses::SiteLosses;
 use operator::{Operator, OperatorCommand};
+use story::ClockStep;
 pub use story::SiteStory;
 use writes::Writes;
 
@@ -46,6 +48,8 @@ pub(crate) struct Sites {
     random: Random,
     /// The most that a clock of either site has been ahead.
     clocks_ahead: Duration,
+    /// The steps of wall clocks that a story still has to make, latest first.
+    clock_steps: Vec<ClockStep>,
     turns: u64,
 }
 
@@ -96,8 +100,11 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         losses: SiteLosses::default(),
         random,
         clocks_ahead: Duration::ZERO,
+        clock_steps: Vec::new(),
         turns: 0,
     };
+    // A primary of 0.4.0 does not ask its standbys, and goes on writing.
+    sites.link.asks_standbys = story.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
     story.into_iter().for_each(|story| story.arrange(&mut sites));
     let verdict = sites.act();
     let [one, other] = sites.worlds.map(|world| simulation::report(world, Ok(()), Vec::new()));
@@ -207,6 +214,9 @@ impl Sites {
             self.take_turn()?;
             self.turns += 1;
             if self.turns.is_multiple_of(TURNS_PER_LOOK) {
+                if self.operator.is_about_to_rejoin(&self.worlds) {
+                    rejoin::check(self)?;
+                }
                 self.operator.act(&mut self.worlds, &mut self.link);
                 claims::check(self)?;
                 if is_done(self) {
@@ -218,6 +228,10 @@ impl Sites {
     }
 
     fn take_turn(&mut self) -> Result<(), Violation> {
+        let now = self.now();
+        while let Some(ClockStep { site, nodes, millis, .. }) = self.clock_steps.pop_if(|step| step.at <= now) {
+            self.worlds[site].nodes.iter_mut().take(nodes).for_each(|node| node.clock_off_millis += millis);
+        }
         for site in 0..2 {
             let world = &mut self.worlds[site];
             world

@@ -8,7 +8,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::standby::follower::promotion;
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, StandbyCursor, StandbyRequest};
 use rondo_protocol::topology::site::{
-    Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError,
+    Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole,
 };
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
@@ -105,16 +105,26 @@ impl Operator {
             && worlds[self.primary()].cluster.latest().site.is_primary()
     }
 
+    /// True if the next step makes a former primary drop its keys.
+    pub(super) fn is_about_to_rejoin(&self, worlds: &[World; 2]) -> bool {
+        let [own, primary] = [self.standby(), self.primary()].map(|site| &worlds[site].cluster.latest().site);
+        own.role == SiteRole::Fenced && own.term < primary.term && self.follow_at <= worlds[0].now()
+    }
+
     /// Returns true if the standby has just become the primary.
     pub(super) fn note_takeover(&mut self, worlds: &[World; 2], clocks_ahead: Duration) -> bool {
         let (standby, now) = (self.standby(), worlds[0].now());
+        let current = self.reigns.len() - 1;
+        let primary = &worlds[self.primary()].cluster.latest().site;
+        if primary.promotion.is_some() {
+            self.reigns[current].writes_from = self.reigns[current].writes_from.min(primary.writes_from);
+        }
         let site = &worlds[standby].cluster.latest().site;
         let Some(from_epoch) = self.link.take_if(|_| site.is_primary()) else {
             self.link = site.link().map(|link| link.since);
             return false;
         };
-        let ended = self.reigns.len() - 1;
-        self.reigns[ended].lost_from = site.promotion.map(|promotion| true_time(promotion.as_of.minus(clocks_ahead)));
+        self.reigns[current].lost_from = site.promotion.map(|promotion| true_time(promotion.as_of.minus(clocks_ahead)));
         self.reigns.push(Reign { site: standby, from_epoch, writes_from: site.writes_from, lost_from: None });
         self.follow_at = now + self.random.time(Duration::ZERO, MILLI * 4000);
         true
@@ -153,18 +163,18 @@ impl Operator {
             Some(_) if !primary.site.is_primary() => {}
             Some(known) if !known.has_lost_copies && (primary.sweeps.swept.epoch <= saved(known) || !has_expired()) => {
             }
-            Some(_) | None if self.follow_at <= now => self.follow(&own, primary, worlds),
+            Some(_) | None if self.follow_at <= now => self.follow(&own, primary, worlds, link.asks_standbys),
             Some(_) | None => {}
         }
     }
 
     /// Takes the next step of `rondo standby follow --discard`.
-    fn follow(&mut self, own: &Topology, primary: Topology, worlds: &mut [World; 2]) {
+    fn follow(&mut self, own: &Topology, primary: Topology, worlds: &mut [World; 2], asks_standbys: bool) {
         let (hold_seconds, confirmed) = (self.hold_seconds, primary.epoch);
         if primary.site.standby(own.cluster_id).is_none_or(|known| known.confirmed < primary.sweeps.latest.epoch) {
             let enrolment = Enrolment {
                 cluster_id: own.cluster_id,
-                address: String::new(),
+                address: addresses_of(own).swap_remove(0),
                 hold_seconds,
                 confirmed,
                 last_switch: 0,
@@ -175,6 +185,16 @@ impl Operator {
             return;
         }
         if own.site.is_primary() {
+            // The operator waits for a former primary that can learn by itself that it is replaced.
+            let has_address = |standby: &Enrolment| {
+                primary
+                    .present()
+                    .any(|member| address_of(member.id()) == standby.address && primary.lost(member).is_none())
+            };
+            let is_replaced = primary.site.promotion.is_some() && own.site.term + 1 == primary.site.term;
+            if asks_standbys && is_replaced && own.site.listed().any(has_address) {
+                return;
+            }
             return worlds[self.standby()].request(TopologyChange::Site(SiteChange::Fence));
         }
         let link = Box::new(PrimaryLink {

@@ -22,9 +22,25 @@ pub enum SiteStory {
     LostCopies,
     /// The primary gets its first user, and removes it while the link is down.
     RemovedUser,
+    /// The standby is promoted while the link is down. The former primary must stop by itself when the link returns.
+    ReturningPrimary,
+    /// The clock of a keeper of the standby is a day ahead for a moment, and the standby is promoted later.
+    WrongKeeperClock,
+    /// All clocks of the primary are ahead for a moment while it takes writes.
+    FutureWrites,
+}
+
+/// A step of the wall clocks of the first `nodes` nodes of a site.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClockStep {
+    pub(super) at: Instant,
+    pub(super) site: usize,
+    pub(super) nodes: usize,
+    pub(super) millis: i64,
 }
 
 impl SiteStory {
+    /// The stories that seeds combine with other faults.
     pub(super) const ALL: [SiteStory; 5] = [
         SiteStory::LongOutage,
         SiteStory::UnseenRenewal,
@@ -58,6 +74,18 @@ impl SiteStory {
                 sites.worlds[0].plan_fault(at(11), Fault::ChangeUsers);
                 (3600, Some(10), Vec::new())
             }
+            SiteStory::ReturningPrimary => {
+                sites.link.asks_standbys = true;
+                (3600, Some(5), vec![(at(8), OperatorCommand::Promote(usize::MAX))])
+            }
+            SiteStory::WrongKeeperClock => {
+                sites.clock_steps = ClockStep::there_and_back((at(4), at(5)), (1, 1), 86_400_000);
+                (3600, None, vec![(at(9), OperatorCommand::Promote(usize::MAX))])
+            }
+            SiteStory::FutureWrites => {
+                sites.clock_steps = ClockStep::there_and_back((at(5), at(8)), (0, usize::MAX), 30_000);
+                (3600, None, Vec::new())
+            }
         };
         let outage = down_from.map(|from| Outage { from: at(from), until: Instant(0) + FAULT_TIME, nodes: u64::MAX });
         sites.link.outages = outage.into_iter().collect();
@@ -65,5 +93,11 @@ impl SiteStory {
         (operator.script, operator.hold_seconds, operator.follow_at) = (script, hold_seconds, Instant(0));
         // A later write of a key would hide what is wrong with it.
         sites.writes.rate = Permille(40);
+    }
+}
+
+impl ClockStep {
+    fn there_and_back((from, until): (Instant, Instant), (site, nodes): (usize, usize), millis: i64) -> Vec<ClockStep> {
+        vec![ClockStep { at: until, site, nodes, millis: -millis }, ClockStep { at: from, site, nodes, millis }]
     }
 }
