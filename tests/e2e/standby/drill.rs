@@ -139,12 +139,12 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
 
     (0..3).for_each(|index| b.node(index).launch());
     b.nodes().iter().for_each(|node| node.wait_until_ready());
-    shell.wait_for("rondo put unaware 2 --addr 10.1.0.1", 0, "");
+    shell.wait_for("rondo standby status --addr 10.1.0.1", 6, "has taken over");
+    shell.expect("rondo put unaware 2 --addr 10.1.0.1", 3, "takes no writes");
     shell.expect(rejoin, 0, "unsent/missing/default.jsonl");
     let is_lost = |made: &Purchase| (missing_from..=killed_ms).contains(&made.ended_ms);
     check_purchases(&shell, &connect(&a), &purchases, is_lost);
     assert_eq!(saved(&shell, "missing/late"), BTreeSet::from([1]));
-    shell.expect("rondo get unaware", 1, "");
     shell.expect("rondo batch unsent/deleted/default.jsonl && rondo get stale", 1, "deleted");
 
     [import, status, verify, switch].into_iter().for_each(|command| drop(shell.run(command)));

@@ -1,5 +1,6 @@
 //! Two real clusters, of which one follows the other.
 
+mod disaster;
 mod drill;
 mod mistakes;
 mod rejoin;
