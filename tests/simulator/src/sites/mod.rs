@@ -238,6 +238,8 @@ impl Sites {
                 .run(QUANTUM, |_| false)
                 .map_err(|Violation { checker, what }| Violation::new(checker, format!("site {site}: {what}")))?;
             let ahead = world.nodes.iter().map(|node| node.clock_off_millis.max(0) as u64).max();
+            // The steps of a story excuse no claim, because the other site's clocks are right meanwhile.
+            let ahead = ahead.filter(|_| self.clock_steps.len().is_multiple_of(2));
             self.clocks_ahead = self.clocks_ahead.max(Duration::from_millis(ahead.unwrap_or_default()));
         }
         self.losses.update(&mut self.worlds, self.operator.standby(), self.writes.all.len());
