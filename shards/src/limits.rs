@@ -133,6 +133,8 @@ pub const PORT_FREE_WITHIN: Duration = Duration::from_secs(3);
 pub const PORT_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// Maximum number of seed nodes that a joining node asks in parallel, each on its own thread.
 pub const ASKED_AT_ONCE: usize = 64;
+/// Maximum number of addresses of one name in `join` that are asked, each on its own thread.
+pub const SEED_ADDRESSES_MAX: usize = 16;
 /// Maximum number of joining nodes whose version a member probes or remembers, each with a thread. Others wait.
 pub const VERSION_PROBES_MAX: usize = 64;
 /// How long the result of such a probe is used. An unreachable node is probed again afterwards.

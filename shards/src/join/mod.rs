@@ -15,6 +15,7 @@
 mod member_keys;
 mod new_disk;
 mod newcomer;
+mod seeds;
 mod version_probe;
 
 use std::collections::hash_map::RandomState;
@@ -39,6 +40,7 @@ use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
+use seeds::SeedAnswers;
 pub(crate) use version_probe::VersionProbes;
 use version_probe::probe_version;
 
@@ -142,7 +144,7 @@ fn wait(
 ) -> Result<(Topology, Option<FoundingCommand>), StartError> {
     let (began, mut command, mut last) = (Instant::now(), None, String::new());
     loop {
-        let answers = newcomer.ask_all();
+        let answers: Vec<_> = newcomer.ask_all().into_iter().flat_map(SeedAnswers::into_all).collect();
         let is_founded = !answers.iter().all(|(_, answer)| matches!(answer, JoinAnswer::Waits(_)));
         let step = if is_founded { StartStep::Joining } else { StartStep::Unfounded };
         if on_step(step).is_break() {

@@ -11,6 +11,7 @@ use rondo_protocol::topology::{Member, Topology, TopologyChange, UsedFeatures};
 use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
 
 use super::newcomer::{JoinAnswer, Newcomer};
+use super::seeds::SeedAnswers;
 use crate::config::NodeConfig;
 use crate::limits::{JOIN_AGAIN_AFTER, NAME_FREE_WITHIN, OTHERS_HEARD_WITHIN};
 use crate::node::directory::{OnStep, StartStep};
@@ -56,7 +57,7 @@ pub(crate) fn rejoin_with_new_disk(
             return Err(StartError::Interrupted);
         }
         let (mut told, mut at_work, mut is_to_wait) = (0, None, false);
-        for (address, answer) in newcomer.ask_all() {
+        for (address, answer) in newcomer.ask_all().into_iter().filter_map(SeedAnswers::into_one) {
             match answer {
                 JoinAnswer::Admitted(topology) => {
                     told += 1;

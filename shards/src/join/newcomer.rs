@@ -12,7 +12,8 @@ use rondo_protocol::topology::Topology;
 use rondo_protocol::wire::{PeerFrame, PeerJoin, PeerReject, PeerVersion, RejectReason, decode_peer, next_frame};
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 
-use crate::limits::{ASKED_AT_ONCE, HELLO_HEARD_WITHIN, JOIN_AGAIN_AFTER, JOIN_ANSWER_WITHIN};
+use super::seeds::{SeedAnswers, at_once};
+use crate::limits::{ADDRESSES_TRIED_MAX, ASKED_AT_ONCE, HELLO_HEARD_WITHIN, JOIN_AGAIN_AFTER, JOIN_ANSWER_WITHIN};
 use crate::security::cluster_proof::{BINDING_LABEL, ClusterProof};
 use crate::security::tls::{FIRST_BYTE, NodeTls, peer_key};
 
@@ -47,18 +48,10 @@ pub(super) struct Newcomer<'a> {
 }
 
 impl Newcomer<'_> {
-    /// Sends a join request to every seed node, [`ASKED_AT_ONCE`] at a time.
-    pub(super) fn ask_all(&self) -> Vec<(String, JoinAnswer)> {
-        self.join.chunks(ASKED_AT_ONCE).flat_map(|some| self.ask_at_once(some)).collect()
-    }
-
-    fn ask_at_once(&self, addresses: &[String]) -> Vec<(String, JoinAnswer)> {
-        thread::scope(|scope| {
-            let ask = |address| scope.spawn(move || self.ask(address).unwrap_or_else(JoinAnswer::Failed));
-            let asked: Vec<_> = addresses.iter().map(|address| (address.clone(), ask(address))).collect();
-            let failed = |_| JoinAnswer::Failed(io::Error::other("internal error: the join request panicked"));
-            asked.into_iter().map(|(address, answer)| (address, answer.join().unwrap_or_else(failed))).collect()
-        })
+    /// Sends a join request to every address of every seed, [`ASKED_AT_ONCE`] seeds at a time.
+    pub(super) fn ask_all(&self) -> Vec<SeedAnswers> {
+        let ask_seed = |seed: &String| SeedAnswers::of(seed, |address| self.ask(address));
+        self.join.chunks(ASKED_AT_ONCE).flat_map(|some| at_once(some, ask_seed)).collect()
     }
 
     /// Answers other nodes' join requests by saying that this node is also waiting for admission. Runs until the
@@ -202,9 +195,11 @@ fn lacks_cluster_key(remedy: &str) -> JoinAnswer {
 }
 
 pub(super) fn connect(address: &str) -> io::Result<TcpStream> {
-    let unknown = || io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
-    let found = address.to_socket_addrs()?.next().ok_or_else(unknown)?;
-    let stream = TcpStream::connect_timeout(&found, JOIN_ANSWER_WITHIN)?;
+    let mut outcome = Err(io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve"));
+    for found in address.to_socket_addrs()?.take(ADDRESSES_TRIED_MAX) {
+        outcome = outcome.or_else(|_| TcpStream::connect_timeout(&found, JOIN_ANSWER_WITHIN));
+    }
+    let stream = outcome?;
     stream.set_read_timeout(Some(JOIN_ANSWER_WITHIN))?;
     Ok(stream)
 }
