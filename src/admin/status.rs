@@ -28,6 +28,7 @@ pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
         Phase::Draining => "draining",
         Phase::Failed => "failed",
     };
+    let site = admin.standby.report(status);
     NodeReport {
         pid: std::process::id(),
         name: status.name.clone(),
@@ -36,7 +37,7 @@ pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
         version: rondo_common::version::VERSION.to_owned(),
         commit: Some(rondo_common::version::COMMIT.to_owned()),
         phase: phase.to_owned(),
-        summary: summary(status),
+        summary: summary(status).with_site(site.is_well, &site.sentences),
         unready_reason: reason_of(status),
         missing_replicas: missing.said(),
         vnodes_below_quorum: missing.vnodes_below_quorum,
@@ -56,7 +57,7 @@ pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
         cluster_key_on_data_disk: Some(cluster_key_is_beside(data, keyring)),
         warnings: [admin.entrance.certificate.warnings(&status.advertised), admin.keys.warnings()].concat(),
         backup: Some(last_backup(status.backup_age)),
-        site: Some(admin.standby.report(status)),
+        site: Some(site),
         last_backup: admin.jobs.last_ended(JobKind::Backup),
         last_scrub: admin.jobs.last_ended(JobKind::Scrub),
         shards: status.shards.iter().map(shard_details).collect(),

@@ -24,7 +24,7 @@ impl Memory {
             uptime_seconds: status.uptime.as_secs(),
             epoch: status.view.epoch,
             ring_fingerprint: format!("{:016x}", status.view.ring.fingerprint()),
-            summary: summary(status),
+            summary: summary(status).with_site(site.is_well, &site.sentences),
             backup: Some(last_backup(status.backup_age)),
             site: Some(site),
             members: self.members(status),

@@ -12,7 +12,7 @@ let quotas = { users: [], keyspaces: [] };
 let commands = [];
 
 function drawStatus() {
-  if (silentSince == null) return overview && drawSummary(overview.summary, overview.name, load?.imbalance, cause);
+  if (silentSince == null) return overview && drawSummary(withRole(overview), overview.name, load?.imbalance, cause);
   const text = `${overview?.name ?? "The node"} has not responded since ${clock(silentSince)}.`;
   drawSummary({ is_well: false, text, remedy: "The page shows the last known state and keeps retrying." }, overview?.name);
 }

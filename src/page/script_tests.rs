@@ -10,7 +10,7 @@ use super::SCRIPTS;
 const READ: &[(&str, &str, &str)] = &[
     ("/overview", "", "name rack epoch uptime_seconds version commit summary backup members history"),
     ("/overview", "", "keyspaces cores healing events site"),
-    ("/overview", "/site", "is_well sentences"),
+    ("/overview", "/site", "is_well sentences role term links"),
     ("/overview", "/summary", "is_well text remedy moving is_only_moving others"),
     ("/overview", "/summary/moving", "done_percent"),
     ("/overview", "/backup", "text"),

@@ -1,5 +1,12 @@
 // The sentences at the top: the cluster's status, an imbalance, and the cause of slow requests.
 
+/** The summary, whose sentence begins with the role if the cluster is one of several sites. */
+function withRole({ summary, site: { role, term, links } }) {
+  if (role === "primary" && term === 0 && links.length === 0) return summary;
+  const name = { primary: "Primary", paused: "Primary", fenced: "Former primary" }[role] ?? "Standby";
+  return { ...summary, text: `${name}. ${summary.text}` };
+}
+
 function drawSummary({ is_well, text, remedy, moving, is_only_moving, others = [] }, nodeName, imbalance, cause) {
   const blamed = cause?.kind === "none" ? null : cause;
   const isFine = is_well || is_only_moving;

@@ -6,6 +6,7 @@
 //! This module does no I/O: the caller provides what the nodes have reported.
 
 mod clocks;
+mod site;
 
 use std::time::Duration;
 
@@ -357,7 +358,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             "`rondo quota list` names it. Delete keys, or raise the limit with `rondo quota set`.".into(),
         ),
         Trouble::RequestsFail => (
-            format!("Requests fail at {list}."),
+            format!("{} {list}.", site::REQUESTS_FAIL),
             "`rondo slow` names the likeliest cause, and `rondo clients` the users who are refused.".into(),
         ),
         Trouble::Throttled => (

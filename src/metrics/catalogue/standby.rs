@@ -19,6 +19,11 @@ pub(super) const STANDBYS: &[Family] = &[
         "1 if the cluster is a standby or changes its role, else 0",
         Node(|scrape| (!scrape.site.takes_writes).into()),
     ),
+    counter(
+        "rondo_standby_refusals_total",
+        "Requests refused because the cluster is a standby, or is about to become one",
+        Shard(|s| s.report.clients.standby_refusals),
+    ),
     counter("rondo_standby_objects_sent_total", "Objects sent to standbys", Shard(|s| s.stats.standby_objects_sent)),
     counter(
         "rondo_standby_sent_bytes_total",

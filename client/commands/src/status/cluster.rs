@@ -71,6 +71,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let nodes: Vec<Value> = survey.members().map(|(node, answer)| node_json(node, answer)).collect();
     let (epoch, backup) = (routing.epoch(), routing.extras().map(|extras| extras.backup).unwrap_or_default());
     let site = routing.extras().map(|extras| extras.site.clone()).unwrap_or_default();
+    let summary = summary.with_site(!site.is_unwell, &site.sentences);
     let object = json!({
         "site": { "is_well": !site.is_unwell, "sentences": site.sentences },
         "summary": summary, "epoch": epoch, "vnodes_below_quorum": below_quorum, "nodes": &nodes,

@@ -33,7 +33,8 @@ impl Clients {
             .map(|(usage, name)| (Arc::clone(name), usage))
             .collect();
         let usage = users.iter().fold(Usage::default(), |sum, (_, usage)| sum.and(*usage));
-        let setbacks = connections.activity.take_setbacks(&connections.answers, &users);
+        let setbacks =
+            connections.activity.take_setbacks(&connections.answers, connections.counters.standby_refusals, &users);
         users.sort_by_key(|(_, usage)| Reverse(usage.admitted()));
         users.truncate(USERS_OF_SECOND_MAX);
         users.shrink_to_fit();

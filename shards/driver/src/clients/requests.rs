@@ -26,7 +26,7 @@ impl Connections {
     pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<ClientWork> {
         let Received { request_id, bytes, command } = received;
         if let Some(error) = self.read_only.as_ref().and_then(|read_only| read_only.refusal_of(&command)) {
-            self.count_unadmitted(client);
+            self.count_role_refusal(client);
             self.reply(client, request_id, &Reply::Error(&error), now);
             return None;
         }

@@ -73,6 +73,13 @@ impl ReadOnly {
 }
 
 impl Connections {
+    /// Counts a request that is refused because of the cluster's role. It is a failure in the verdict.
+    #[cold]
+    pub(super) fn count_role_refusal(&mut self, client: Ticket) {
+        self.counters.standby_refusals += 1;
+        self.count_unadmitted(client);
+    }
+
     /// Checks the version of the connection, and that its user has the right and is not suspended. Returns `None` if the request is refused.
     pub(super) fn begin_standby(
         &mut self,

@@ -39,6 +39,7 @@ impl RedisClient<'_> {
         if let Some(read_only) = self.connections.read_only.as_ref().filter(|read_only| is_refused(step, read_only)) {
             let error =
                 format!("{} {}", if read_only.refuses_reads { "LOADING" } else { "READONLY" }, read_only.reason);
+            self.connections.count_role_refusal(self.state.client);
             return self.refuse(step, &error);
         }
         if let Step::Script(task) = step

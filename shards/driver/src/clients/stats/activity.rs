@@ -56,9 +56,10 @@ impl Activity {
     pub(in crate::clients) fn take_setbacks(
         &mut self,
         answers: &ReplyCounters,
+        standby_refusals: u64,
         users: &[(Arc<str>, Usage)],
     ) -> Setbacks {
-        let failed: u64 = answers.keyspaces().iter().map(KeyspaceAnswers::failed).sum();
+        let failed = standby_refusals + answers.keyspaces().iter().map(KeyspaceAnswers::failed).sum::<u64>();
         self.full_refusals.resize(answers.keyspaces().len(), 0);
         let gained = |(answers, before): (&'_ KeyspaceAnswers, &mut u64)| {
             let count = answers.full_refusals - core::mem::replace(before, answers.full_refusals);

@@ -14,4 +14,6 @@ pub struct ClientCounters {
     pub redis_commands: u64,
     /// Bytes of the replies to standbys, after compression.
     pub standby_bytes: u64,
+    /// Requests and Redis commands refused because the cluster is a standby, or is fenced.
+    pub standby_refusals: u64,
 }

@@ -1,0 +1,32 @@
+//! Adds the role of a standby to the summary of its cluster.
+
+use super::Summary;
+
+pub(super) const REQUESTS_FAIL: &str = "Requests fail at";
+
+/// The beginnings of the sentences in which a standby and a fenced cluster state their roles. Nodes of 0.4.0 tell
+/// clients their role in no other way.
+const REFUSING_ROLES: [&str; 2] = ["This cluster is a standby", "This cluster takes no writes"];
+
+impl Summary {
+    /// The summary of a cluster whose site is described by `sentences`. A standby is not well during its first copy, or
+    /// while it is behind. A primary serves all requests whatever its standbys do.
+    #[must_use]
+    pub fn with_site(mut self, is_site_well: bool, sentences: &[String]) -> Summary {
+        if !sentences.iter().any(|sentence| REFUSING_ROLES.iter().any(|role| sentence.starts_with(role))) {
+            return self;
+        }
+        if let Some(remedy) = self.remedy.as_mut().filter(|_| self.text.starts_with(REQUESTS_FAIL)) {
+            *remedy =
+                format!("This cluster refuses all writes: point the programs that write to the primary. {remedy}");
+        }
+        if self.is_well && !is_site_well {
+            self.text =
+                "The nodes are healthy, but this cluster takes no writes, and is not an up-to-date standby.".into();
+            self.remedy = Some("`rondo standby status` says how far it is, and what to do.".into());
+        }
+        self.is_well &= is_site_well;
+        self.is_only_moving &= is_site_well;
+        self
+    }
+}
