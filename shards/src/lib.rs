@@ -36,6 +36,7 @@ pub use node::call_queue::IncomingCall;
 pub use node::control_group::cores_of_quota;
 pub use node::directory::{OnStep, StartStep};
 pub use node::first_uses::FirstUse;
+pub use node::link_requests::SentLinkRequest;
 pub use node::machine_memory::memory_of_machine;
 pub use node::memory::{HTTP_BYTES_MAX, MemoryBound};
 pub use node::memory_budget::MemorySettings;

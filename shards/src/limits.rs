@@ -172,3 +172,7 @@ pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);
 pub const OTHERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// The number of first uses of Redis databases that wait for the record of commands.
 pub const FIRST_USES_MAX: usize = 256;
+/// The link requests of one user that wait for the record of commands: two for each standby that a primary can have.
+pub const LINK_REQUESTS_PENDING_MAX: usize = 16;
+/// How long such a request waits for its effect after its last repetition.
+pub const LINK_REQUEST_EFFECT_WITHIN: Duration = Duration::from_secs(10);

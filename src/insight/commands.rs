@@ -67,6 +67,15 @@ pub(super) fn record_first_uses(insight: &Insight, node: &Node) {
     }
 }
 
+/// Records the links and switches that standbys have asked of this cluster.
+pub(super) fn record_link_requests(insight: &Insight, node: &Node) {
+    for sent in node.take_granted_link_requests() {
+        let (from, command) = (sent.from.map(|from| from.to_string()).unwrap_or_default(), sent.request.command_text());
+        crate::http_server::log_own_command((&sent.user, &from), &command);
+        record(insight, Some(node), (&sent.user, from), &command, true);
+    }
+}
+
 pub(crate) fn report(insight: &Insight, node: &Node) -> CommandList {
     let unanswered = compare(insight, node, |_| true);
     CommandList { commands: locked(&insight.commands.0).commands.iter().rev().cloned().collect(), unanswered }

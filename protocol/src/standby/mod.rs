@@ -55,6 +55,8 @@ pub mod limits;
 mod messages;
 pub(crate) mod operation;
 mod pages;
+pub mod record;
+pub mod rights;
 pub(crate) mod serve;
 pub(crate) mod state;
 

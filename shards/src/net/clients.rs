@@ -112,7 +112,10 @@ impl Reactor {
             match asked {
                 ClientWork::Request(request) => self.route(request),
                 ClientWork::Changes(request) => self.deliver(Event::Changes(request)),
-                ClientWork::Standby(origin, request) => self.serve_standby(origin, *request),
+                ClientWork::Standby(origin, request) => {
+                    self.local.link_requests.note(&request, self.driver.view(), || self.clients.sender(client));
+                    self.serve_standby(origin, *request);
+                }
                 ClientWork::Topology { request_id } => {
                     let topology = self.driver.topology();
                     self.clients.send_topology(client, request_id, &topology, now);

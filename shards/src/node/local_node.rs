@@ -19,6 +19,7 @@ use crate::clock::Clock;
 use crate::config::{NodeConfig, Tuning};
 use crate::node::call_queue::CallQueue;
 use crate::node::first_uses::FirstUses;
+use crate::node::link_requests::LinkRequests;
 use crate::node::preflight::connections_max;
 use crate::node::start_error::{StartError, contradiction};
 use crate::security::anonymous_clients::AnonymousClients;
@@ -50,6 +51,7 @@ pub(crate) struct LocalNode {
     /// Incoming calls for the admin service.
     pub(crate) calls: CallQueue,
     pub(crate) first_uses: FirstUses,
+    pub(crate) link_requests: LinkRequests,
     pub(crate) admin: Option<AdminPort>,
     pub(crate) connections_max: usize,
     pub(crate) rewinds_clock: bool,
@@ -137,6 +139,7 @@ impl LocalNode {
             },
             calls: CallQueue::default(),
             first_uses: FirstUses::default(),
+            link_requests: LinkRequests::default(),
             admin: config.admin_listen.map(admin),
             connections_max: connections_max(config, topology.members.len()),
             rewinds_clock: config.rewinds_clock,

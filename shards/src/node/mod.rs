@@ -10,6 +10,7 @@ mod executors;
 pub(crate) mod first_uses;
 pub(crate) mod hold_watch;
 pub(crate) mod key_inspection;
+pub(crate) mod link_requests;
 pub(crate) mod local_node;
 pub(crate) mod machine_memory;
 mod membership;
