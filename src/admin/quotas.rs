@@ -6,7 +6,8 @@ use axum::response::Response;
 use rondo_common::admin_api::quotas::{
     KeyspaceQuotaParams, ListedKeyspaceQuota, ListedUserQuota, QUOTAS, QuotaList, UserQuotaParams,
 };
-use rondo_protocol::topology::{KeyspaceQuota, QuotaChange, TopologyChange, UserQuota};
+use rondo_protocol::access::ANONYMOUS;
+use rondo_protocol::topology::{ChangeError, KeyspaceQuota, QuotaChange, Topology, TopologyChange, UserQuota};
 use rondo_shards::Node;
 
 use super::cluster::{check_versions, decide};
@@ -30,8 +31,35 @@ pub(super) async fn limit_user(
             "{name} cannot suspend itself, because it could not resume; use another admin, or the admin socket"
         )));
     }
-    let change = QuotaChange::User { name, requests_per_second, bytes_per_second, is_suspended };
-    Ok(admin.ask_shards(move |node| set_quota(node, change).and_then(|()| quota_list(node))).await)
+    let execute = move |node: &Node| {
+        let is_only_suspension = requests_per_second.is_none() && bytes_per_second.is_none();
+        let change = QuotaChange::User { name: name.clone(), requests_per_second, bytes_per_second, is_suspended };
+        let topology = node.topology().ok_or_else(silent)?;
+        match is_suspended {
+            Some(is_suspended) if is_only_suspension && topology.site.link().is_some() => {
+                suspend_at_standby(node, &topology, &name, is_suspended)?;
+            }
+            Some(false) => {
+                set_quota(node, change)?;
+                // The cluster may have suspended the user while it was a standby.
+                topology.own_suspension(&name, false).map(|change| decide(node, change)).transpose()?;
+            }
+            Some(true) | None => set_quota(node, change)?,
+        }
+        quota_list(node)
+    };
+    Ok(admin.ask_shards(execute).await)
+}
+
+/// Suspends or resumes a user at this standby alone.
+fn suspend_at_standby(node: &Node, topology: &Topology, name: &str, is_suspended: bool) -> Result<(), Refusal> {
+    if name != ANONYMOUS && topology.access.user(name).is_none() {
+        return Err(conflict(ChangeError::UnknownUser { name: name.to_owned() }));
+    }
+    if !is_suspended && topology.quotas.user(name).is_some_and(|quota| quota.is_suspended) {
+        return Err(conflict(format!("the primary has suspended {name}: run `rondo user resume {name}` there first")));
+    }
+    topology.own_suspension(name, is_suspended).map_or(Ok(()), |change| decide(node, change).map(drop))
 }
 
 pub(super) async fn limit_keyspace(
@@ -52,7 +80,7 @@ pub(super) fn set_quota(node: &Node, change: QuotaChange) -> Result<(), Refusal>
 }
 
 fn quota_list(node: &Node) -> Result<Response, Refusal> {
-    let quotas = node.topology().ok_or_else(silent)?.quotas;
+    let quotas = node.topology().ok_or_else(silent)?.quotas_in_force();
     let sizes =
         node.sizes_for_quotas(quotas.keyspaces.iter().map(|quota| quota.name.clone()).collect()).ok_or_else(silent)?;
     let of_user = |UserQuota { name, requests_per_second, bytes_per_second, is_suspended }| {

@@ -83,6 +83,13 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::bit(0),
         is_used: |topology| topology.options.hold_max_seconds.is_some(),
     },
+    Feature {
+        name: "suspensions at a standby",
+        release: "0.5.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(3),
+        is_used: |topology| topology.options.suspended_users.is_some(),
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);

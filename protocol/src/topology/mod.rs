@@ -15,6 +15,7 @@ mod goal;
 mod growth;
 mod mirror;
 mod options;
+mod own_suspensions;
 mod quotas;
 mod readmission;
 mod samples;
@@ -322,7 +323,7 @@ impl Topology {
             self.members.iter().filter(|member| self.lost(member).is_some_and(|lost| lost.is_written_off));
         let written_off = written_off.map(Member::id).collect();
         let (dropped, sweeps, access) = (self.dropped.clone(), self.sweeps, Arc::new(self.access.clone()));
-        let (compressed, quotas) = (self.compressed.clone(), Arc::new(self.quotas.clone()));
+        let (compressed, quotas) = (self.compressed.clone(), Arc::new(self.quotas_in_force()));
         Ok(ClusterView {
             epoch,
             cluster_id,

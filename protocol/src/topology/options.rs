@@ -18,6 +18,8 @@ tagged! {
         /// The longest hold that this cluster grants a standby while it is the primary. Without it, the standby
         /// chooses.
         hold_max_seconds: u32 = 1,
+        /// The users that this cluster has suspended while it was a standby. Sorted, and not empty.
+        suspended_users: Vec<String> = 6,
     }
 }
 

@@ -101,7 +101,8 @@ impl Topology {
     }
 
     /// Removes the quotas of users and keyspaces that do not exist, which would otherwise apply to a later namesake.
-    pub(super) fn remove_unowned_quotas(&mut self) {
+    pub(crate) fn remove_unowned_quotas(&mut self) {
+        self.remove_unowned_suspensions();
         let Topology { quotas, access, keyspaces, .. } = self;
         quotas.users.retain(|quota| quota.name == ANONYMOUS || access.user(&quota.name).is_some());
         quotas.keyspaces.retain(|quota| keyspaces.iter().any(|keyspace| keyspace.name == quota.name));

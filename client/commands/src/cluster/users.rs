@@ -34,7 +34,9 @@ pub(crate) enum UserCommand {
     #[command(after_help = SET_HELP)]
     Set(UserArguments),
     /// Refuse all requests of a user, who keeps password and rights
-    #[command(after_help = "Example:\n  rondo user suspend shop")]
+    #[command(
+        after_help = "Example:\n  rondo user suspend shop\nAt a standby this applies to that cluster alone, and needs no link."
+    )]
     Suspend(NamedUser),
     /// Serve a suspended user again
     #[command(after_help = "Example:\n  rondo user resume shop")]
