@@ -43,7 +43,7 @@ pub struct Access {
     /// The users, sorted by [`User::id`].
     pub users: Vec<User>,
     /// The certificate authorities. The first one signs the certificates that nodes present to clients. Clients trust
-    /// every authority in the list.
+    /// every authority in the list. Those of another site come last ([`Authority::is_foreign`]).
     pub authorities: Vec<Authority>,
 }
 
@@ -64,6 +64,11 @@ pub struct Rights {
     pub monitor: bool,
     /// True if the user may follow the cluster as a standby, which reads all keys and users and can take over.
     pub standby: bool,
+    /// The keyspaces that a standby of this user may copy, or [`ALL_KEYSPACES`]. Sorted. Unlike `standby`, this gives
+    /// neither the key of an authority nor the primary's role ([`crate::standby::rights`]).
+    pub copies: Vec<String>,
+    /// True if an admin has allowed one switch to a standby of this user.
+    pub may_switch: bool,
     /// The user's rights on keyspaces, sorted by keyspace name.
     pub keyspaces: Vec<KeyspaceRight>,
 }
@@ -81,7 +86,7 @@ pub struct KeyspaceRight {
 pub struct Authority {
     /// The X.509 certificate, DER-encoded.
     pub certificate: Bytes,
-    /// The private key in PKCS#8 format, DER-encoded.
+    /// The private key in PKCS#8 format, DER-encoded. Empty if the authority is that of another site.
     pub private_key: Bytes,
 }
 
@@ -94,7 +99,7 @@ pub enum GuardedAction<'a> {
     Write(&'a [u8]),
     /// Read the state of the cluster.
     Monitor,
-    /// Copy the cluster to a standby, or compare it with one.
+    /// Be a standby with full trust: copy everything, including the keys of the authorities, and switch.
     Follow,
     /// Any action other than reading keys, writing keys and monitoring.
     Administer,
@@ -175,7 +180,25 @@ impl User {
     }
 }
 
+impl Authority {
+    /// The authority of another site, which has kept its private key.
+    pub fn foreign(certificate: Bytes) -> Authority {
+        Authority { certificate, private_key: Bytes::new() }
+    }
+
+    /// True if this cluster trusts the authority, but cannot sign with it.
+    pub fn is_foreign(&self) -> bool {
+        self.private_key.is_empty()
+    }
+}
+
 impl Rights {
+    /// Removes the rights that name a keyspace for which `is_kept` is false. Wildcards stay.
+    pub fn retain_keyspaces(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.keyspaces.retain(|right| right.keyspace == ALL_KEYSPACES || is_kept(&right.keyspace));
+        self.copies.retain(|name| name == ALL_KEYSPACES || is_kept(name));
+    }
+
     pub fn allow(&self, action: GuardedAction<'_>) -> bool {
         let (keyspace, writes) = match action {
             GuardedAction::Read(keyspace) => (keyspace, false),
@@ -261,7 +284,10 @@ impl Access {
     /// Returns the sorted names of the users whose rights name `keyspace` explicitly. Wildcard and admin rights do not
     /// count.
     pub fn users_of(&self, keyspace: &str) -> Vec<&str> {
-        let has_right = |user: &&User| user.rights.keyspaces.iter().any(|right| right.keyspace == keyspace);
+        let has_right = |user: &&User| {
+            user.rights.keyspaces.iter().any(|right| right.keyspace == keyspace)
+                || user.rights.copies.iter().any(|name| name == keyspace)
+        };
         let mut names: Vec<&str> = self.users.iter().filter(has_right).map(|user| user.name.as_str()).collect();
         names.sort_unstable();
         names
@@ -270,6 +296,25 @@ impl Access {
     pub fn user_of(&self, id: UserId) -> Option<&User> {
         let place = self.users.binary_search_by_key(&id, User::id).ok()?;
         Some(&self.users[place])
+    }
+
+    /// The authorities whose private keys this cluster has.
+    pub fn own_authorities(&self) -> impl Iterator<Item = &Authority> {
+        self.authorities.iter().filter(|authority| !authority.is_foreign())
+    }
+
+    pub fn has_foreign_authority(&self) -> bool {
+        self.authorities.iter().any(Authority::is_foreign)
+    }
+
+    /// Replaces the authorities of other sites by those of `certificates` that are not this cluster's own.
+    pub fn set_foreign_authorities(&mut self, certificates: impl IntoIterator<Item = Bytes>) {
+        self.authorities.retain(|authority| !authority.is_foreign());
+        for certificate in certificates {
+            if self.authorities.iter().all(|known| known.certificate != certificate) {
+                self.authorities.push(Authority::foreign(certificate));
+            }
+        }
     }
 
     /// Adds a user, or replaces the one of this name.
@@ -293,7 +338,7 @@ impl Access {
     /// Validates the access settings before the members agree on them.
     pub(crate) fn check(&self) -> Result<(), AccessError> {
         if USERS_MAX < self.users.len()
-            || self.users.iter().any(|user| USER_KEYSPACES_MAX < user.rights.keyspaces.len())
+            || self.users.iter().any(|user| USER_KEYSPACES_MAX < user.rights.keyspaces.len() + user.rights.copies.len())
         {
             return Err(AccessError::TooMany);
         }
@@ -324,19 +369,28 @@ newtypes!(PasswordHash);
 /// The name under which [`Rights::standby`] is encoded among the keyspaces. No keyspace can have it, so it grants nothing
 /// in versions up to 0.3.0, and they keep it.
 const STANDBY_RIGHT: &str = "(standby)";
+/// The same for [`Rights::may_switch`], and the prefix of each of [`Rights::copies`]. They grant nothing up to 0.4.0.
+const SWITCH_RIGHT: &str = "(switch)";
+const COPY_RIGHT_PREFIX: &str = "(copy)";
 
 impl Field for Rights {
     fn append(&self, out: &mut Vec<u8>) {
-        let standby = self.standby.then(|| KeyspaceRight { keyspace: STANDBY_RIGHT.to_owned(), may_write: false });
+        let flags = [self.standby.then_some(STANDBY_RIGHT), self.may_switch.then_some(SWITCH_RIGHT)];
+        let copies = self.copies.iter().map(|name| format!("{COPY_RIGHT_PREFIX}{name}"));
+        let names = flags.into_iter().flatten().map(str::to_owned).chain(copies);
+        let of_links = names.map(|keyspace| KeyspaceRight { keyspace, may_write: false });
         (self.admin, self.monitor).append(out);
-        standby.into_iter().chain(self.keyspaces.iter().cloned()).collect::<Vec<_>>().append(out);
+        of_links.chain(self.keyspaces.iter().cloned()).collect::<Vec<_>>().append(out);
     }
 
     fn read(reader: &mut Reader, _: &'static str) -> Result<Rights, DecodeError> {
         let (admin, monitor) = (reader.read("admin")?, reader.read("monitor")?);
         let mut keyspaces: Vec<KeyspaceRight> = reader.read("keyspaces")?;
         let standby = keyspaces.extract_if(.., |right| right.keyspace == STANDBY_RIGHT).count() != 0;
-        Ok(Rights { admin, monitor, standby, keyspaces })
+        let may_switch = keyspaces.extract_if(.., |right| right.keyspace == SWITCH_RIGHT).count() != 0;
+        let copies = keyspaces.extract_if(.., |right| right.keyspace.starts_with(COPY_RIGHT_PREFIX));
+        let copies = copies.map(|right| right.keyspace[COPY_RIGHT_PREFIX.len()..].to_owned()).collect();
+        Ok(Rights { admin, monitor, standby, copies, may_switch, keyspaces })
     }
 }
 

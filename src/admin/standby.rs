@@ -1,6 +1,7 @@
 //! `/admin/standby`: shows the role of the cluster, and changes it. `follow` makes the links.
 
 mod follow;
+mod link_rights;
 
 use std::time::{Instant, SystemTime};
 
@@ -55,7 +56,7 @@ fn execute(node: &Node, params: StandbyParams) -> Result<(), Refusal> {
     match params {
         StandbyParams::Follow(params) => follow::follow(node, &topology, params),
         StandbyParams::Fence => follow::fence(node, &topology),
-        StandbyParams::Switch(params) => switch(node, params),
+        StandbyParams::Switch(params) => link_rights::check_switch(&topology).and_then(|()| switch(node, params)),
         StandbyParams::Promote(_) if topology.site.role == SiteRole::Fenced => change_site(node, SiteChange::Unfence),
         StandbyParams::Promote(params) => promote(node, &topology, &params),
         StandbyParams::Forget { name } => {

@@ -7,15 +7,20 @@ use axum::response::{IntoResponse, Response};
 use rondo_common::admin_api::json_of;
 use rondo_common::admin_api::users::{
     AnonymousCount, CREATE_USER, ChangedAuthorities, ChangedUser, CreatedUser, ListedUser, NeededConfirmation,
-    RENEW_CA, RemovalParams, RightsParams, SET_USER, USERS, UserList, UserParams,
+    RENEW_CA, RemovalParams, RightsParams, SET_USER, SwitchConsent, USERS, UserList, UserParams,
 };
-use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access, Authority, KeyspaceRight, PasswordHash, Rights, User};
+use rondo_common::site_connections::cluster_authorities_in;
+use rondo_protocol::access::{
+    ALL_KEYSPACES, ANONYMOUS, Access, Authority, KeyspaceRight, PasswordHash, Principal, Rights, User,
+};
+use rondo_protocol::standby::rights::LinkRight;
+use rondo_protocol::topology::site::SiteError;
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::{Node, NodeStatus, new_authority};
 
 use super::cluster::decide;
 use super::context::Admin;
-use super::params::Params;
+use super::params::{CommandEffects, Params};
 use super::refusals::{Refusal, conflict, refusal, silent};
 
 /// The maximum number of certificate authorities: the old and the new one, while clients switch over during a rotation.
@@ -60,17 +65,43 @@ fn execute(node: &Node, params: UserParams) -> Result<Response, Refusal> {
         let needed = needed_confirmation(&topology.access, clients_without_login(&node.status()));
         return Ok((StatusCode::CONFLICT, Json(json_of(&needed))).into_response());
     }
+    if let (UserParams::Remove(RemovalParams { name, .. }), Some(link)) = (&params, topology.site.link()) {
+        let error = SiteError::IsStandby { primary: link.name() };
+        return Err(conflict(format!("{error}; `rondo user suspend {name}` stops that user at this standby")));
+    }
+    // The certificates would fill the line of the record.
+    let recorded = if let UserParams::AllowSwitch(SwitchConsent { name, .. }) = &params {
+        Some(CommandEffects(serde_json::json!({ "do": "allow_switch", "name": name }).to_string()))
+    } else {
+        None
+    };
     let (wanted, effect) = changed(&topology, params)?;
     let keys = node.member_keys(&topology).map_err(conflict)?;
     let change = TopologyChange::SetAccess { known: topology.access.clone(), wanted, keys };
-    topology.amended(&change).map_err(conflict)?;
+    let amended = topology.amended(&change).map_err(conflict)?;
     let epoch = decide(node, change)?;
     Ok(match effect {
         AccessChange::Created { name, password, is_first } => {
             CREATE_USER.respond(&CreatedUser { name, password, is_first: Some(is_first), epoch })
         }
-        AccessChange::User { name } => SET_USER.respond(&ChangedUser { name, epoch }),
+        AccessChange::User { name } => {
+            let warning = unaware_standby(&topology, &amended.access, &name);
+            (recorded.map(axum::Extension), SET_USER.respond(&ChangedUser { name, epoch, warning })).into_response()
+        }
         AccessChange::Authorities { count } => RENEW_CA.respond(&ChangedAuthorities { authorities: count, epoch }),
+    })
+}
+
+/// A warning if the user `name` has just lost its right as a standby. That cuts the link which would carry the change.
+fn unaware_standby(before: &Topology, after: &Access, name: &str) -> Option<String> {
+    let has_right = |access: &Access| {
+        access.user(name).is_some_and(|user| LinkRight::of(access, Principal::User(user.id())) != LinkRight::Nothing)
+    };
+    (!before.site.standbys.is_empty() && has_right(&before.access) && !has_right(after)).then(|| {
+        format!(
+            "A standby that logs in as {name} copies nothing from now on, and still admits {name} with its former \
+             rights. Run `rondo user suspend {name}` there, and `rondo standby follow` with another user."
+        )
     })
 }
 
@@ -135,18 +166,30 @@ fn changed(topology: &Topology, params: UserParams) -> Result<(Access, AccessCha
             return Err(refusal(StatusCode::NOT_FOUND, "anonymous access is already disabled"));
         }
         UserParams::Remove(RemovalParams { name, .. }) => return Err(unknown(&name)),
+        UserParams::AllowSwitch(consent) => {
+            let known = access.user(&consent.name).cloned().ok_or_else(|| unknown(&consent.name))?;
+            allow_switch(&mut access, known, &consent.ca)?;
+            AccessChange::User { name: consent.name }
+        }
         params @ (UserParams::RenewCa | UserParams::AddCa | UserParams::RetireCa) => {
-            match (params, access.authorities.len() < AUTHORITIES_MAX) {
+            let own = access.own_authorities().count();
+            match (params, own < AUTHORITIES_MAX) {
                 (UserParams::RetireCa, true) => {
                     return Err(conflict(
                         "nothing to retire: there is no second certificate authority; `rondo cluster ca --add` creates \
                          one",
                     ));
                 }
-                (_, true) => access.authorities.push(authority()?),
+                (_, true) => access.authorities.insert(own, authority()?),
                 (UserParams::AddCa, false) => {}
                 // Remove the older certificate authority. By this step of the rotation, clients trust the newer one.
-                (_, false) => drop(access.authorities.remove(0)),
+                (_, false) => {
+                    access.authorities.remove(0);
+                    // A primary needs no authority of another site, which may be the one that was stolen.
+                    if topology.site.is_primary() {
+                        access.set_foreign_authorities([]);
+                    }
+                }
             }
             AccessChange::Authorities { count: access.authorities.len() }
         }
@@ -154,7 +197,27 @@ fn changed(topology: &Topology, params: UserParams) -> Result<(Access, AccessCha
     Ok((access, answer))
 }
 
-fn authority() -> Result<Authority, Refusal> {
+/// Allows a switch to `user` alone, and trusts the authority of its standby, which this cluster will follow.
+fn allow_switch(access: &mut Access, user: User, ca: &str) -> Result<(), Refusal> {
+    if !user.rights.copies_all() {
+        let name = &user.name;
+        return Err(conflict(match user.rights.admin || user.rights.standby {
+            true => format!("{name} has full trust, and may switch without this command"),
+            false => format!("{name} lacks the right --copy '*', which a switch needs: `rondo user set` gives it"),
+        }));
+    }
+    let certificates = cluster_authorities_in(ca);
+    if !(1..=2 * AUTHORITIES_MAX).contains(&certificates.len()) {
+        let why = "this is not the CA file of a standby: give the file that `rondo cluster ca` prints there";
+        return Err(refusal(StatusCode::BAD_REQUEST, why));
+    }
+    access.set_foreign_authorities(certificates);
+    access.disallow_switches();
+    access.set(User { rights: Rights { may_switch: true, ..user.rights }, ..user });
+    Ok(())
+}
+
+pub(super) fn authority() -> Result<Authority, Refusal> {
     new_authority().map_err(|error| refusal(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
@@ -166,7 +229,7 @@ fn rights_of(params: &RightsParams, topology: &Topology) -> Result<Rights, Refus
             || rondo_shards::database_of(name).is_some()
             || topology.keyspaces.iter().any(|known| known.name == *name)
     };
-    if let Some(name) = params.read.iter().chain(&params.write).find(|name| !is_known(name)) {
+    if let Some(name) = params.read.iter().chain(&params.write).chain(&params.copy).find(|name| !is_known(name)) {
         let known: Vec<&str> = topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         let why = format!("there is no keyspace {name}; keyspaces are {}", known.join(", "));
         return Err(refusal(StatusCode::BAD_REQUEST, why));
@@ -176,7 +239,11 @@ fn rights_of(params: &RightsParams, topology: &Topology) -> Result<Rights, Refus
     keyspaces.extend(params.read.iter().filter(|name| !params.write.contains(name)).map(right(false)));
     keyspaces.sort();
     keyspaces.dedup();
-    Ok(Rights { admin: params.admin, monitor: params.monitor, standby: params.standby, keyspaces })
+    let mut copies = params.copy.clone();
+    copies.sort();
+    copies.dedup();
+    let RightsParams { admin, monitor, standby, .. } = *params;
+    Ok(Rights { admin, monitor, standby, copies, may_switch: false, keyspaces })
 }
 
 /// Generates a random password that is easy to type and can be selected with a double click.
@@ -187,24 +254,9 @@ fn new_password() -> Result<String, Refusal> {
 }
 
 fn user_list(access: &Access) -> UserList {
-    let keyspaces = |rights: &Rights, may_write| -> Vec<String> {
-        let those = rights.keyspaces.iter().filter(|right| right.may_write == may_write);
-        those.map(|right| right.keyspace.clone()).collect()
-    };
     let mut users: Vec<&User> = access.users.iter().collect();
     users.sort_by_key(|user| &user.name);
-    let listed = |User { name, rights, .. }: &User| {
-        let (read, write) = (keyspaces(rights, false), keyspaces(rights, true));
-        ListedUser {
-            name: name.clone(),
-            admin: rights.admin,
-            monitor: rights.monitor,
-            standby: rights.standby,
-            read,
-            write,
-        }
-    };
-    UserList { anonymous: access.allows_anonymous, users: users.into_iter().map(listed).collect() }
+    UserList { anonymous: access.allows_anonymous, users: users.into_iter().map(ListedUser::of).collect() }
 }
 
 #[cfg(test)]

@@ -294,7 +294,10 @@ fn look(
 /// Selects the cluster settings to save in the backup. A single-keyspace backup omits users and certificate
 /// authorities, because such a backup may be given to other people. It also omits the backup schedule.
 fn settings_of(topology: Topology, params: &BackupParams) -> ClusterSettings {
-    let Topology { keyspaces, access, backups, compressed, mut quotas, .. } = topology;
+    let mut quotas = topology.quotas_in_force();
+    let Topology { keyspaces, mut access, backups, compressed, .. } = topology;
+    // A restore accepts only authorities with their keys.
+    access.set_foreign_authorities([]);
     quotas.users.retain(|_| params.keyspace.is_none());
     let (access, schedule) = if params.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
     let compressed = compressed.into_iter().map(|keyspace| keyspace.name).collect();

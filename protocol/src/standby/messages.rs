@@ -13,6 +13,9 @@ use crate::wire::{Opcode, TopologyNode, begin_frame};
 /// The first version of the client protocol that has `STANDBY`.
 pub const STANDBY_SINCE_VERSION: u8 = 5;
 
+/// The name that a standby of release 0.4.0 gives itself. It needs the private keys of the primary's authorities.
+pub const FULL_TRUST_CLIENT_NAME: &str = "rondo-standby/0.4.0";
+
 /// The first words of the error with which a standby refuses a request.
 pub const STANDBY_REFUSAL: &str = "this cluster is a standby";
 

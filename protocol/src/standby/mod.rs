@@ -62,7 +62,8 @@ pub(crate) mod state;
 
 pub use cursor::{RingCoverage, StandbyCursor};
 pub use messages::{
-    DescribeQuery, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply, StandbyRequest,
+    DescribeQuery, FULL_TRUST_CLIENT_NAME, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply,
+    StandbyRequest,
 };
 pub use pages::{
     CopyOutcome, ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,

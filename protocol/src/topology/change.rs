@@ -529,7 +529,7 @@ impl Topology {
         }
         self.dropped.push(self.keyspaces.remove(place).name);
         // Remove the users' rights on the dropped keyspace, or they would apply to a later keyspace with the same name.
-        self.access.users.iter_mut().for_each(|user| user.rights.keyspaces.retain(|right| right.keyspace != name));
+        self.access.users.iter_mut().for_each(|user| user.rights.retain_keyspaces(|known| known != name));
         if let Some(next) = &mut self.next {
             next.replicas.remove(place);
         }

@@ -84,6 +84,13 @@ const FEATURES: &[Feature] = &[
         is_used: |topology| topology.options.hold_max_seconds.is_some(),
     },
     Feature {
+        name: "the right --copy between sites",
+        release: "0.5.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(2),
+        is_used: |topology| topology.access.has_foreign_authority(),
+    },
+    Feature {
         name: "suspensions at a standby",
         release: "0.5.0",
         version: PeerVersion::Seven,

@@ -107,7 +107,7 @@ impl Topology {
             self.site.ballot_base = self.site.ballot_base.max(primary.site.next_ballot_base(primary.epoch));
         }
         if self.has_keys() && !(is_planted(Planted::StandbyKeepsUsers) && primary.access.users.is_empty()) {
-            self.access.clone_from(&primary.access);
+            self.access = self.access.following(&primary.access).ok_or(SiteError::NoKeys)?;
         } else if !primary.access.users.is_empty() {
             return Err(SiteError::NoKeys.into());
         }

@@ -126,6 +126,10 @@ impl Topology {
                 site.take_over(*since, *writes_from, former.as_ref(), *promotion)?;
             }
         }
+        // An admin's consent is for one change of the roles.
+        if self.site.term != before.term {
+            self.access.disallow_switches();
+        }
         if self.site == before { Err(SiteError::Obsolete.into()) } else { Ok(()) }
     }
 
@@ -228,8 +232,8 @@ impl Topology {
 fn is_mirrored(change: &TopologyChange) -> bool {
     match change {
         TopologyChange::CreateKeyspace(_) | TopologyChange::DropKeyspace { .. } | TopologyChange::SetQuota(_) => true,
-        // With equal users the change only sets the keys of the members, which are the standby's own.
-        TopologyChange::SetAccess { known, wanted, .. } => known != wanted,
+        // With equal users the change only sets the keys of the members, or authorities that are the standby's own.
+        TopologyChange::SetAccess { known, wanted, .. } => !known.is_own_change(wanted),
         // The replication factor and the options are the standby's own too.
         TopologyChange::AlterKeyspace { known, wanted } => {
             *known != Keyspace { replicas: known.replicas, options: known.options.clone(), ..wanted.clone() }

@@ -101,6 +101,11 @@ impl TopologyChange {
             TopologyChange::CreateKeyspace(wanted) | TopologyChange::AlterKeyspace { wanted, .. } => {
                 !wanted.options.is_empty()
             }
+            // The authority of another site is no option, but needs a named feature too.
+            TopologyChange::SetAccess { wanted, .. } => wanted.has_foreign_authority(),
+            TopologyChange::Follow { primary, .. } | TopologyChange::Mirror(primary) => {
+                primary.access.has_foreign_authority()
+            }
             TopologyChange::Checked { change, .. } => change.has_options(),
             _ => false,
         }

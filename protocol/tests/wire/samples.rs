@@ -849,7 +849,7 @@ fn secured() -> Topology {
     let mut topology = agreed();
     topology.members.iter_mut().for_each(|member| member.key = Some(NodeKey([member.disk as u8; 32])));
     let right = KeyspaceRight { keyspace: "carts".to_owned(), may_write: true };
-    let rights = Rights { admin: false, monitor: true, standby: false, keyspaces: vec![right] };
+    let rights = Rights { monitor: true, keyspaces: vec![right], ..Rights::default() };
     topology.access = Access::closed();
     topology.access.set(User { name: "shop".to_owned(), password: PasswordHash::of(b"secret"), rights });
     let (certificate, private_key) = (Bytes::from_static(b"certificate"), Bytes::from_static(b"key"));

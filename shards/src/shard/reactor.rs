@@ -286,7 +286,7 @@ impl Reactor {
 
     pub(crate) fn serve_standby(&mut self, origin: Origin, request: StandbyRequest) {
         if let Some(reply) = self.drive(|driver, now, out| driver.serve_standby(now, origin, request, out)) {
-            self.clients.answer_standby(origin, &reply, self.now.instant);
+            self.clients.answer_standby(origin, reply, self.now.instant);
         }
     }
 
@@ -333,7 +333,7 @@ impl Reactor {
             Output::KeyInspected { origin, outcome } => self.waiting_threads.on_key_inspected(origin, outcome),
             Output::Standby { origin, outcome } => match *outcome {
                 StandbyOutcome::Pulled(outcome) if !is_of_thread(origin) => {
-                    self.clients.answer_standby(origin, &StandbyReply::Pulled(outcome), self.now.instant);
+                    self.clients.answer_standby(origin, StandbyReply::Pulled(outcome), self.now.instant);
                 }
                 outcome => self.waiting_threads.on_standby_outcome(origin, outcome),
             },

@@ -28,7 +28,7 @@ fn rights(user: &str) -> Rights {
     };
     let right = |(keyspace, may_write): (&str, bool)| KeyspaceRight { keyspace: keyspace.to_owned(), may_write };
     let keyspaces = keyspaces.into_iter().map(right).collect();
-    Rights { admin: user == "admin", monitor: user == "monitor", standby: false, keyspaces }
+    Rights { admin: user == "admin", monitor: user == "monitor", keyspaces, ..Rights::default() }
 }
 
 fn hello_of(user: &str, password: &str) -> ClientHello {

@@ -12,6 +12,7 @@ use rondo_common::site_connections::{SiteConnections, link_login};
 use rondo_common::text::time_text;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
+use rondo_protocol::standby::rights::LinkRight;
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
 use rondo_protocol::topology::site::{
     Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole,
@@ -21,6 +22,7 @@ use rondo_shards::Node;
 use tokio::runtime::Handle;
 
 use super::change_site;
+use super::link_rights::trust_primary;
 use crate::admin::cluster::decide;
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
@@ -55,11 +57,15 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
             format!("the primary has no keyspace {name}; it has {}", known.join(", ")),
         ));
     }
+    let kept = own.site.link().filter(|_| !params.discard && params.keyspaces.is_empty());
+    let followed = kept.map_or(&params.keyspaces, |link| &link.keyspaces);
+    LinkRight::of_login(&primary.topology.access, &login).check_keyspaces(followed).map_err(conflict)?;
     if let Some(link) = own.site.link().filter(|_| !params.discard) {
         return readdress(node, (own, link), &params, primary, login);
     }
     check_members(node, own, params.discard)?;
     give_members_keys(node, own, &primary.topology)?;
+    trust_primary(node, &primary.topology)?;
     let hold_seconds = params.hold_seconds.unwrap_or(HOLD_DEFAULT.as_secs() as u32);
     let confirmed = primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?;
     if own.site.is_primary() {
@@ -141,6 +147,7 @@ fn readdress(
         return Err(conflict(format!("this standby has other keyspaces or another hold: {again}")));
     }
     give_members_keys(node, own, &topology)?;
+    trust_primary(node, &topology)?;
     let readdress = SiteChange::Readdress { cluster_id: link.cluster_id, addresses, login };
     // The link cannot fetch a certificate authority that it does not trust yet.
     for change in [TopologyChange::Site(readdress), TopologyChange::Mirror(Box::new(topology))] {
@@ -179,10 +186,10 @@ fn give_members_keys(node: &Node, own: &Topology, primary: &Topology) -> Result<
 
 impl DescribedPrimary {
     fn ask(addresses: Vec<String>, login: &LinkLogin, ca: Option<&str>) -> Result<DescribedPrimary, Refusal> {
-        let given = link_login(login, ca.unwrap_or_default()).map_err(|why| refusal(StatusCode::BAD_REQUEST, why))?;
-        let (topology, _) = describe(&SiteConnections::new(given), &addresses, DescribeQuery::default())?;
-        // The link trusts the authorities of the topology, so the command must work with those.
-        let connections = SiteConnections::of_link(login, &topology.access).map_err(conflict)?;
+        let ca = ca.unwrap_or_default();
+        link_login(login, ca).map_err(|why| refusal(StatusCode::BAD_REQUEST, why))?;
+        let connections = Handle::current().block_on(SiteConnections::introduced_by(login, ca, &addresses));
+        let connections = connections.map_err(|why| conflict(format!("cannot ask the primary: {why}")))?;
         let (topology, SiteDescription { nodes, .. }) = describe(&connections, &addresses, DescribeQuery::default())?;
         let advertised = nodes.iter().filter_map(|node| Some(node.client_addr.as_deref()?.to_owned()));
         Ok(DescribedPrimary {

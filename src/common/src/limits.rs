@@ -91,6 +91,19 @@ pub const BATCH_OPERATIONS_AT_ONCE: usize = 256;
 pub(crate) const LINK_WRITE_BYTES: usize = 16 * 1024;
 /// Timeout for a connection to another cluster, including both handshakes.
 pub const LINK_CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// Timeout for resolving the name of another cluster. A resolver needs 5 s while its first server is down.
+pub(crate) const LINK_LOOK_UP_WITHIN: Duration = Duration::from_secs(8);
+/// The IP addresses of one such name that are tried for one connection, and the time after which the next one starts
+/// (RFC 8305).
+pub(crate) const LINK_RESOLVED_MAX: usize = 8;
+pub(crate) const LINK_NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+/// The connections that a search makes for each node behind an address. A random choice then misses the wanted node in
+/// one search of fifty.
+pub(crate) const LINK_DIALS_OF_ONE_NODE: usize = 4;
+/// The time between two searches for a node that was not found.
+pub(crate) const LINK_SEARCH_PAUSE: Duration = Duration::from_secs(2);
+/// The connections to one shard that are kept although they were made for another node: one for each copier.
+pub(crate) const LINK_SPARE_CONNECTIONS_MAX: usize = 4;
 /// The time after which an unused connection to another cluster is closed.
 pub(crate) const LINK_IDLE_MAX: Duration = Duration::from_secs(20);
 /// How long a command waits until a cluster has taken a step of a change of roles, or can be read again.

@@ -1,62 +1,49 @@
 //! Connections to the client ports of another cluster. Each carries one `STANDBY` request at a time, and is reused.
 //!
 //! Only silence fails a request. A page may take any time on a slow link, as long as its bytes keep arriving.
+//!
+//! An address may lead to any node. So a pull uses a connection whose greeting has named the pull's node, and `search`
+//! finds one.
+
+mod connection;
+mod search;
+mod trust;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use bytes::BytesMut;
 use rondo_client::Login;
-use rondo_client::tls::explain;
-use rondo_protocol::access::{Access, is_same_machine};
-use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
+use rondo_protocol::access::Access;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::standby::limits::PULL_WITHIN;
-use rondo_protocol::standby::{DescribeQuery, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply, StandbyRequest};
+use rondo_protocol::standby::{DescribeQuery, SiteDescription, StandbyReply, StandbyRequest};
 use rondo_protocol::topology::site::LinkLogin;
+use rondo_protocol::wire::Opcode;
 use rondo_protocol::wire::hello::HelloLogin;
-use rondo_protocol::wire::{ClientHello, ErrorReply, Opcode, ServerHello, missing_bytes, next_frame};
 use rondo_shards::decode_standby_reply;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::limits::{LINK_CONNECT_WITHIN, LINK_IDLE_MAX, LINK_WRITE_BYTES};
+use crate::limits::{LINK_IDLE_MAX, LINK_SPARE_CONNECTIONS_MAX};
 use crate::pem::pem_of_all;
-
-const CLIENT_NAME: &str = concat!("rondo-standby/", env!("CARGO_PKG_VERSION"));
+use connection::{SiteConnection, is_answer, text_of};
+use search::{AddressBook, DialCount, SiteNode};
+use trust::SiteTrust;
+pub use trust::cluster_authorities_in;
 
 #[derive(Debug)]
 pub struct SiteConnections {
-    login: Login,
-    idle: Mutex<IdleConnections>,
+    trust: SiteTrust,
+    idle: Mutex<HashMap<Destination, Vec<SiteConnection>>>,
+    addresses: Mutex<AddressBook>,
 }
 
-type IdleConnections = HashMap<(Arc<str>, ShardIndex), Vec<SiteConnection>>;
-
-struct SiteConnection {
-    stream: Box<dyn Duplex>,
-    used_at: Instant,
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum Destination {
+    /// Any node that answers at this address.
+    Address(Arc<str>),
+    Shard(SiteNode, ShardIndex),
 }
-
-trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
-
-/// The error reply of a node.
-#[derive(Debug)]
-struct Refused(String);
-
-impl std::fmt::Display for Refused {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Refused {}
 
 /// The outcome of [`SiteConnections::probe`].
 #[derive(Debug)]
@@ -73,17 +60,46 @@ pub fn link_login(LinkLogin(text): &LinkLogin, pem: &str) -> Result<Login, Strin
     if pem.is_empty() {
         return Ok(login);
     }
-    login.trust_pem(pem).map(Login::request_cluster_certificate).map_err(|error| error.to_string())
+    login.trust_pem(pem).map_err(|error| error.to_string())
 }
 
 impl SiteConnections {
-    pub fn new(login: Login) -> SiteConnections {
-        SiteConnections { login, idle: Mutex::default() }
+    fn new(trust: SiteTrust) -> SiteConnections {
+        SiteConnections { trust, idle: Mutex::default(), addresses: Mutex::default() }
     }
 
-    /// The connections of a link. Both of its clusters have the users and authorities `access`.
+    /// The connections of a link. Both of its clusters trust the authorities of `access`.
     pub fn of_link(login: &LinkLogin, access: &Access) -> Result<SiteConnections, String> {
-        link_login(login, &pem_of_all(access)).map(SiteConnections::new)
+        SiteTrust::of_cluster(link_login(login, "")?, &pem_of_all(access)).map(SiteConnections::new)
+    }
+
+    /// Connections to a cluster whose own authorities are among `pem`. They use TLS if `login` does.
+    pub fn of_cluster(login: Login, pem: &str) -> Result<SiteConnections, String> {
+        SiteTrust::of_cluster(login, pem).map(SiteConnections::new)
+    }
+
+    /// Further connections with the same login and authorities.
+    #[must_use]
+    pub fn with_same_trust(&self) -> SiteConnections {
+        SiteConnections::new(self.trust.clone())
+    }
+
+    /// Connections to the cluster at `addresses`, for an operator who has its CA file `pem`. That is the file of the
+    /// cluster's authority, or that of the nodes' `tls-cert`. It only verifies the first description. The connections
+    /// then trust the authorities that this names, as those of a link do.
+    pub async fn introduced_by(login: &LinkLogin, pem: &str, addresses: &[String]) -> Result<SiteConnections, String> {
+        let mut failures = Vec::new();
+        for trust in SiteTrust::of_file(link_login(login, pem)?, pem)? {
+            match SiteConnections::new(trust).describe(addresses, DescribeQuery::default()).await {
+                Ok((SiteDescription { topology: Some(topology), .. }, _)) => {
+                    return SiteConnections::of_link(login, &topology.access);
+                }
+                Ok((_, address)) => failures.push(format!("{address} has not described its cluster")),
+                Err(failure) => failures.push(failure),
+            }
+        }
+        failures.dedup();
+        Err(failures.join("; "))
     }
 
     /// Asks the first of `addresses` that answers, and returns that address too.
@@ -106,9 +122,6 @@ impl SiteConnections {
     /// Asks one address to describe its cluster, and distinguishes a refusal from silence.
     pub async fn probe(&self, address: &Arc<str>) -> ProbeOutcome {
         let request = StandbyRequest::Describe(Box::default());
-        let is_answer = |error: &io::Error| {
-            error.get_ref().is_some_and(|cause| cause.is::<Refused>() || cause.is::<tokio_rustls::rustls::Error>())
-        };
         match self.exchange(address, ShardIndex(0), &request).await {
             Ok(StandbyReply::Described(description)) => ProbeOutcome::Described(description),
             Ok(StandbyReply::Pulled(_)) => ProbeOutcome::Refused("it is still starting".to_owned()),
@@ -117,18 +130,21 @@ impl SiteConnections {
         }
     }
 
-    /// Sends a request to a shard. The error is a text for operators that names the address.
+    /// Sends a request to a shard. A pull may reach its node at another address. The error is a text for operators that
+    /// names `address`.
     pub async fn ask(
         &self,
         address: &Arc<str>,
         shard: ShardIndex,
         request: &StandbyRequest,
     ) -> Result<StandbyReply, String> {
-        self.exchange(address, shard, request).await.map_err(|error| {
-            // The node has probably restarted, which has broken the other connections too.
-            self.with_idle(|idle| idle.retain(|(known, _), _| known != address));
-            format!("{address}: {}", text_of(&error))
-        })
+        self.exchange(address, shard, request).await.map_err(|error| format!("{address}: {}", text_of(&error)))
+    }
+
+    pub fn close_unused(&self) {
+        let mut idle = locked(&self.idle);
+        idle.values_mut().for_each(|all| all.retain(|connection| connection.used_at.elapsed() < LINK_IDLE_MAX));
+        idle.retain(|_, all| !all.is_empty());
     }
 
     async fn exchange(
@@ -137,95 +153,97 @@ impl SiteConnections {
         shard: ShardIndex,
         request: &StandbyRequest,
     ) -> io::Result<StandbyReply> {
-        let (place, mut frame) = ((Arc::clone(address), shard), Vec::new());
-        request.encode(1, &mut frame);
-        let known = self.with_idle(|idle| idle.get_mut(&place)?.pop());
-        let mut connection = match known {
-            Some(connection) => connection,
-            None => within(LINK_CONNECT_WITHIN, self.connect(address, shard)).await?,
+        let (destination, mut connection) = if let StandbyRequest::Pull(query) = request {
+            let node = SiteNode { cluster_id: query.cluster_id, id: query.node };
+            (Destination::Shard(node, shard), self.connect_to_node(address, node, shard).await?)
+        } else {
+            let destination = Destination::Address(Arc::clone(address));
+            let connection = self.connect_at(address, (&destination, shard), true).await?;
+            locked(&self.addresses).add_entrance(address, connection.node.cluster_id);
+            (destination, connection)
         };
-        let body = connection.exchange(&frame, Opcode::StandbyReply).await?;
-        self.with_idle(|idle| idle.entry(place).or_default().push(connection));
+        let mut frame = Vec::new();
+        request.encode(1, &mut frame);
+        let body = connection.exchange(&frame, Opcode::StandbyReply).await.inspect_err(|_| {
+            // The node has probably restarted, which has broken its other connections too.
+            locked(&self.idle).values_mut().for_each(|all| all.retain(|other| other.node != connection.node));
+        })?;
+        locked(&self.idle).entry(destination).or_default().push(connection);
         decode_standby_reply(&body).map_err(io::Error::other)
     }
 
-    pub fn close_unused(&self) {
-        self.with_idle(|idle| {
-            idle.values_mut().for_each(|all| all.retain(|connection| connection.used_at.elapsed() < LINK_IDLE_MAX));
-            idle.retain(|_, all| !all.is_empty());
-        });
+    /// Tries the addresses that may lead to `node`. The error is that of `address`, if it was tried.
+    async fn connect_to_node(
+        &self,
+        address: &Arc<str>,
+        node: SiteNode,
+        shard: ShardIndex,
+    ) -> io::Result<SiteConnection> {
+        let (destination, began) = (Destination::Shard(node, shard), Instant::now());
+        if let Some(connection) = self.take_idle(&destination) {
+            return Ok(connection);
+        }
+        let (candidates, is_thorough) = locked(&self.addresses).candidates(node, address, began);
+        let mut failure = None;
+        for candidate in candidates.iter().take_while(|_| began.elapsed() < PULL_WITHIN) {
+            match self.connect_at(candidate, (&destination, shard), is_thorough).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) if failure.is_none() || candidate == address => failure = Some(error),
+                Err(_) => {}
+            }
+        }
+        if is_thorough {
+            locked(&self.addresses).on_not_found(node, Instant::now());
+        }
+        Err(failure.unwrap_or_else(|| io::ErrorKind::TimedOut.into()))
     }
 
-    fn with_idle<T>(&self, change: impl FnOnce(&mut IdleConnections) -> T) -> T {
-        change(&mut self.idle.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Connects to `address` until `destination` answers there, or only once unless `is_thorough`.
+    async fn connect_at(
+        &self,
+        address: &Arc<str>,
+        (destination, shard): (&Destination, ShardIndex),
+        is_thorough: bool,
+    ) -> io::Result<SiteConnection> {
+        let (mut dials, began) = (DialCount::default(), Instant::now());
+        loop {
+            // A search for another node may have found this one.
+            if let Some(connection) = self.take_idle(destination) {
+                return Ok(connection);
+            }
+            let error = match SiteConnection::open(&self.trust, address, shard, dials.count()).await {
+                Ok((connection, hello)) => {
+                    locked(&self.addresses).on_greeting(address, &hello);
+                    if !matches!(destination, Destination::Shard(node, _) if *node != connection.node) {
+                        return Ok(connection);
+                    }
+                    self.keep_spare(connection, hello.shard);
+                    io::Error::other(format!("another node answers there, {}", hello.node_name))
+                }
+                // A load balancer closes the connection if the node that it has chosen is down.
+                Err(error) if connection::is_closed(&error) => error,
+                Err(error) => return Err(error),
+            };
+            let goes_on = dials.count_miss(&locked(&self.addresses), address);
+            if !(goes_on && is_thorough && began.elapsed() < PULL_WITHIN) {
+                return Err(error);
+            }
+        }
     }
 
-    async fn connect(&self, address: &str, shard: ShardIndex) -> io::Result<SiteConnection> {
-        let (socket, login) = (TcpStream::connect(address).await?, self.login.current()?);
-        socket.set_nodelay(true)?;
-        let stream: Box<dyn Duplex> = match login.tls() {
-            Some(config) => {
-                let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-                let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-                Box::new(TlsConnector::from(config).connect(name, socket).await?)
-            }
-            None if is_same_machine(socket.local_addr()?.ip(), socket.peer_addr()?.ip()) => Box::new(socket),
-            None => {
-                return Err(io::Error::other(
-                    "a link to another machine needs TLS: pass a user with the right --standby, and the file that \
-                     `rondo cluster ca` prints there",
-                ));
-            }
-        };
-        let login = login.user().map(|(user, password)| HelloLogin { user: user.into(), password: password.into() });
-        let (mut connection, mut hello) = (SiteConnection { stream, used_at: Instant::now() }, Vec::new());
-        ClientHello { login, ..ClientHello::new(CLIENT_NAME, Some(shard)) }.encode(1, &mut hello);
-        let welcome = ServerHello::decode(connection.exchange(&hello, Opcode::HelloReply).await?);
-        match welcome.map_err(io::Error::other)?.version {
-            STANDBY_SINCE_VERSION.. => Ok(connection),
-            _ => Err(io::Error::other("it runs a version of rondo without standbys: upgrade it to 0.4.0 or later")),
+    fn take_idle(&self, destination: &Destination) -> Option<SiteConnection> {
+        locked(&self.idle).get_mut(destination)?.pop()
+    }
+
+    fn keep_spare(&self, connection: SiteConnection, shard: ShardIndex) {
+        let mut idle = locked(&self.idle);
+        let spare = idle.entry(Destination::Shard(connection.node, shard)).or_default();
+        if spare.len() < LINK_SPARE_CONNECTIONS_MAX {
+            spare.push(connection);
         }
     }
 }
 
-impl SiteConnection {
-    /// Sends `frame`, and returns the body of the reply.
-    async fn exchange(&mut self, frame: &[u8], expected: Opcode) -> io::Result<bytes::Bytes> {
-        for piece in frame.chunks(LINK_WRITE_BYTES) {
-            within(PULL_WITHIN, self.stream.write_all(piece)).await?;
-        }
-        within(PULL_WITHIN, self.stream.flush()).await?;
-        let foreign = |_| io::Error::other("it is not the client port of a rondo node (7600 by default)");
-        let mut incoming = BytesMut::with_capacity(1024);
-        let reply = loop {
-            if let Some(reply) = next_frame(&mut incoming, FRAME_BODY_BYTES_MAX).map_err(foreign)? {
-                break reply;
-            }
-            incoming.reserve(missing_bytes(&incoming).min(FRAME_BODY_BYTES_MAX));
-            if within(PULL_WITHIN, self.stream.read_buf(&mut incoming)).await? == 0 {
-                return Err(io::Error::other("the connection was closed"));
-            }
-        };
-        self.used_at = Instant::now();
-        match reply.header.known_opcode().map_err(foreign)? {
-            opcode if opcode == expected => Ok(reply.body),
-            Opcode::Error => Err(io::Error::other(Refused(ErrorReply::decode(reply.body).map_err(foreign)?.message))),
-            other => Err(io::Error::other(format!("it has answered with {other:?}"))),
-        }
-    }
-}
-
-impl std::fmt::Debug for SiteConnection {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SiteConnection").field("used_at", &self.used_at).finish_non_exhaustive()
-    }
-}
-
-fn text_of(error: &io::Error) -> String {
-    explain(error).unwrap_or_else(|| error.to_string())
-}
-
-async fn within<T>(limit: std::time::Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| Err(io::Error::other(format!("no answer within {limit:?}")));
-    tokio::time::timeout(limit, work).await.unwrap_or_else(late)
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -104,7 +104,10 @@ pub(crate) struct UserArguments {
     /// Allow monitoring the cluster: metrics, status, members
     #[arg(long)]
     monitor: bool,
-    /// Allow copying the whole cluster to a standby, including its users and its certificate authority
+    /// Allow a standby to copy these keyspaces; * means all keyspaces. A switch needs `rondo standby allow-switch`
+    #[arg(long, value_name = "KEYSPACE,…", value_delimiter = ',')]
+    copy: Vec<String>,
+    /// Trust a standby like an admin: it gets all keys and the key of the certificate authority, and may switch
     #[arg(long)]
     standby: bool,
     /// Grant all rights
@@ -125,14 +128,17 @@ pub(crate) struct UserArguments {
 
 impl UserArguments {
     fn has_rights(&self) -> bool {
-        self.admin || self.monitor || self.standby || !self.read.is_empty() || !self.write.is_empty()
+        self.admin
+            || self.monitor
+            || self.standby
+            || [&self.read, &self.write, &self.copy].iter().any(|names| !names.is_empty())
     }
 
     /// Sends the command that creates or changes the user.
     fn send_command<A: DeserializeOwned>(&self, route: &Route<RightsParams, A>) -> Result<Answered<A>, Failure> {
-        let (name, read, write) = (self.name.clone(), self.read.clone(), self.write.clone());
+        let (name, read, write, copy) = (self.name.clone(), self.read.clone(), self.write.clone(), self.copy.clone());
         let params =
-            RightsParams { name, admin: self.admin, monitor: self.monitor, standby: self.standby, read, write };
+            RightsParams { name, admin: self.admin, monitor: self.monitor, standby: self.standby, copy, read, write };
         call(&find(self.admin_port.as_ref(), &self.addr)?, route, params)
     }
 }
@@ -142,12 +148,13 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
     match command {
         UserCommand::Create(arguments) => create(&arguments),
         UserCommand::List(target) => list(&target),
-        UserCommand::Set(arguments) => {
-            arguments.send_command(&SET_USER)?.show(arguments.json, |out, _| match arguments.has_rights() {
-                true => writeln!(out, "{} has these rights and no others", arguments.name),
-                false => writeln!(out, "{} has no rights any more", arguments.name),
-            })
-        }
+        UserCommand::Set(arguments) => arguments.send_command(&SET_USER)?.show(arguments.json, |out, changed| {
+            match arguments.has_rights() {
+                true => writeln!(out, "{} has these rights and no others", arguments.name)?,
+                false => writeln!(out, "{} has no rights any more", arguments.name)?,
+            }
+            changed.warning.iter().try_for_each(|warning| writeln!(out, "{warning}"))
+        }),
         UserCommand::Suspend(NamedUser { name, target }) => suspend(&name, true, &target),
         UserCommand::Resume(NamedUser { name, target }) => suspend(&name, false, &target),
         UserCommand::Remove { name, yes, target } => remove(&name, yes, &target),
@@ -207,9 +214,12 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
         })?;
         return Ok(Exit::Refused);
     }
-    reply.answer()?.show(target.json, |out, _| match name {
+    reply.answer()?.show(target.json, |out, removed| match name {
         ANONYMOUS => writeln!(out, "The cluster is closed: each client needs a user and a password."),
-        name => writeln!(out, "{name} is removed"),
+        name => {
+            writeln!(out, "{name} is removed")?;
+            removed.warning.iter().try_for_each(|warning| writeln!(out, "{warning}"))
+        }
     })
 }
 
@@ -236,7 +246,7 @@ fn print_anonymous(out: &mut dyn Write, nodes: &[AnonymousCount]) -> io::Result<
 }
 
 /// The rights of a user in words.
-fn rights_of(user: &ListedUser) -> String {
+pub(crate) fn rights_of(user: &ListedUser) -> String {
     if user.admin {
         return "do everything".to_owned();
     }
@@ -246,8 +256,9 @@ fn rights_of(user: &ListedUser) -> String {
         names => Some(format!("{verb} {}", names.join(", "))),
     };
     let monitors = user.monitor.then(|| "monitor the cluster".to_owned());
-    let copies = user.standby.then(|| "copy the cluster to a standby".to_owned());
-    let rights = [keyspaces("write", &user.write), keyspaces("read", &user.read), monitors, copies];
+    let standby = user.standby.then(|| "copy the cluster to a standby, with full trust".to_owned());
+    let (copies, switches) = (keyspaces("copy", &user.copy), user.may_switch.then(|| "switch once".to_owned()));
+    let rights = [keyspaces("write", &user.write), keyspaces("read", &user.read), monitors, standby, copies, switches];
     match rights.into_iter().flatten().collect::<Vec<_>>().as_slice() {
         [] => "do nothing".to_owned(),
         rights => rights.join("; "),
@@ -284,7 +295,7 @@ mod tests {
     fn rights_are_told_in_words() {
         let told = |admin, monitor, read: &[&str], write: &[&str]| {
             let [read, write] = [read, write].map(|names| names.iter().map(|name| (*name).to_owned()).collect());
-            rights_of(&ListedUser { name: "x".to_owned(), admin, monitor, standby: false, read, write })
+            rights_of(&ListedUser { name: "x".to_owned(), admin, monitor, read, write, ..ListedUser::default() })
         };
         assert_eq!(told(true, false, &["a"], &[]), "do everything");
         assert_eq!(told(false, true, &["a", "b"], &["*"]), "write all keyspaces; read a, b; monitor the cluster");

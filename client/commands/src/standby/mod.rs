@@ -2,12 +2,14 @@
 //!
 //! Each command goes to the cluster whose role changes. `verify` and `rejoin` read both clusters themselves.
 
+mod allow_switch;
 mod comparison;
 mod reader;
 mod rejoin;
 mod stall;
 mod unsent;
 mod unsent_files;
+mod user_changes;
 mod verify;
 
 use std::io::{self, Read, Write};
@@ -41,6 +43,9 @@ pub(crate) enum StandbyCommand {
     /// Compare this standby with its primary while both serve
     #[command(after_help = verify::HELP)]
     Verify(NodeParams<verify::VerifyArguments>),
+    /// Allow one switch to a standby whose user may only copy
+    #[command(after_help = allow_switch::HELP)]
+    AllowSwitch(NodeParams<allow_switch::AllowSwitchArguments>),
     /// Exchange the roles of this standby and its primary, and lose nothing
     #[command(after_help = SWITCH_HELP)]
     Switch(NodeParams<SwitchArguments>),
@@ -61,12 +66,12 @@ pub(crate) enum StandbyCommand {
 }
 
 const FOLLOW_HELP: &str = "Examples:
-  rondo user create link --standby > link.password        (at the primary)
+  rondo user create link --copy '*' > link.password       (at the primary)
   rondo cluster ca --out primary.pem                      (at the primary)
   rondo standby follow 10.0.0.1 --user link --password-file link.password --ca primary.pem
   rondo standby follow 127.0.0.1:7600 --addr 127.0.0.1:7800 --keyspace carts
-The keyspaces, users, quotas and certificate authority of this cluster are replaced by those of the primary, so later commands need
-a login of the primary. The command ends when the copy has begun.";
+The keyspaces, users and quotas of this cluster are replaced by those of the primary, so later commands need a login of the primary.
+`rondo cluster ca` here then prints the CA file for both sites. The command ends when the copy has begun.";
 
 const STATUS_HELP: &str = "Examples:
   rondo standby status
@@ -76,7 +81,7 @@ Exits with 6 during the first copy, and if a standby is a minute behind or does 
 const SWITCH_HELP: &str = "Example, at the standby:
   rondo standby switch
 The primary pauses its writes, this cluster catches up and takes over, and the primary follows it. All members of the primary must
-run. If the switch fails, the primary goes on.";
+run. If the switch fails, the primary goes on. A link whose user may only copy needs `rondo standby allow-switch` at the primary.";
 
 const PROMOTE_HELP: &str = "Example, at the standby:
   rondo standby promote
@@ -91,16 +96,16 @@ forgotten, and may need a new copy.";
 /// How to reach the primary.
 #[derive(clap::Args, Debug)]
 pub(crate) struct PrimaryArguments {
-    /// Client addresses of the primary, HOST or HOST:PORT; its other nodes are reached at the addresses that they advertise
+    /// Client addresses of the primary, HOST or HOST:PORT: nodes, a name with several addresses, or a TCP load balancer
     #[arg(value_name = "PRIMARY,…", value_delimiter = ',', required = true)]
     addresses: Vec<String>,
-    /// A user of the primary with the right --standby
+    /// A user of the primary with the right --copy or --standby
     #[arg(long, value_name = "NAME", value_parser = parse_user, requires = "password_file")]
     user: Option<String>,
     /// The file with the password of that user
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
-    /// The file that `rondo cluster ca` prints at the primary; needed unless the primary runs on the same machine
+    /// The file that `rondo cluster ca` prints at the primary, or the CA file of its tls-cert; needed unless the primary runs on the same machine
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// How long the primary keeps deletes while this standby is away; a longer absence needs a new copy [default: 3d]
@@ -156,6 +161,7 @@ pub(crate) struct LimitArguments {
 
 pub(crate) fn run(command: StandbyCommand) -> Outcome {
     match command {
+        StandbyCommand::AllowSwitch(NodeParams { params, target }) => allow_switch::allow_switch(params, &target),
         StandbyCommand::Follow(NodeParams { params, target }) => follow(params, &target),
         StandbyCommand::Status(target) => {
             let site = target.call(&SITE, ())?;

@@ -10,6 +10,8 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use rondo_client::{Error, Login};
+use rondo_common::admin_api::users::CA;
+use rondo_common::exit::{Exit, Failure};
 use rondo_common::site_connections::SiteConnections;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
@@ -24,6 +26,8 @@ use rondo_protocol::topology::{Member, Topology};
 use tokio::task::JoinSet;
 
 use super::stall::StallTimer;
+use crate::connection::admin_client::send;
+use crate::connection::http_client::AdminAddress;
 use crate::limits::{COMPARED_BYTES, COMPARISON_STALL_MAX, SITE_CHANGE_WITHIN};
 
 pub(super) struct SiteReader {
@@ -53,9 +57,18 @@ pub(super) struct HeldObjects {
     pub(super) wall: Hlc,
 }
 
+/// Connections to the cluster behind `admin`, and to the other sites that it trusts. The operator's CA file has verified
+/// the admin port, which names the authorities of the nodes' own certificates. They use TLS if `login` does.
+pub(super) fn connections_via(admin: &AdminAddress, login: Login) -> Result<Arc<SiteConnections>, Failure> {
+    let answer = login.tls().map(|_| send(admin, &CA, ())).transpose()?;
+    // A cluster without users has no authority.
+    let pem = answer.filter(|answer| answer.http.status == 200).map(|answer| answer.http.body).unwrap_or_default();
+    SiteConnections::of_cluster(login, &pem).map(Arc::new).map_err(|why| Failure::new(Exit::Refused, why))
+}
+
 impl SiteReader {
-    pub(super) async fn open(login: Login, addresses: &[String]) -> Result<SiteReader, String> {
-        let connections = Arc::new(SiteConnections::new(login));
+    pub(super) async fn open(connections: &Arc<SiteConnections>, addresses: &[String]) -> Result<SiteReader, String> {
+        let connections = Arc::clone(connections);
         let (first, _) = connections.describe(addresses, DescribeQuery::default()).await?;
         let (mut given, mut answering) = (BTreeMap::new(), Vec::new());
         for address in addresses {

@@ -15,21 +15,23 @@ use bytes::Bytes;
 use indicatif::HumanCount;
 use rondo_common::admin_api::standby::{FENCE, FOLLOW, FollowParams, SITE};
 use rondo_common::exit::{Exit, Failure, Outcome};
-use rondo_common::site_connections::link_login;
+use rondo_common::site_connections::{SiteConnections, link_login};
 use rondo_common::text::set_bytes;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::live_values;
+use rondo_protocol::standby::rights::LinkRight;
 use rondo_protocol::topology::Topology;
 use rondo_protocol::topology::site::LinkLogin;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::comparison::{ComparisonProgress, KeyJudge, block_on};
-use super::reader::SiteReader;
+use super::reader::{SiteReader, connections_via};
 use super::unsent::{UnsentKind, UnsentRules};
 use super::unsent_files::{SavedFile, UnsentFiles};
+use super::user_changes::user_changes;
 use super::{PrimaryArguments, print_site};
 use crate::connection::admin_client::call;
 use crate::connection::admin_port::AdminTarget;
@@ -82,21 +84,26 @@ struct RejoinProgress<C> {
 struct UnsentOutcome {
     files: Vec<SavedFile>,
     lost_users: Vec<String>,
+    user_changes: Vec<String>,
 }
 
 pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
     let params = arguments.primary.params(&admin)?;
     let (site, addresses) = (call(&admin, &SITE, ())?.value, node_addresses(&params.addresses)?);
-    let there =
-        link_login(&LinkLogin(params.login.clone().unwrap_or_default()), params.ca.as_deref().unwrap_or_default());
-    let (there, here) = (there.map_err(bad_input)?, http_client::login()?.request_cluster_certificate());
-    let here = if here.user().is_some() { here } else { there.clone() };
+    let (link, ca) = (LinkLogin(params.login.clone().unwrap_or_default()), params.ca.as_deref().unwrap_or_default());
+    let (of_link, of_operator) = (link_login(&link, ca).map_err(bad_input)?, http_client::login()?);
+    let here = connections_via(&admin, if of_operator.user().is_some() { of_operator } else { of_link })?;
     let open = async || {
-        Ok::<_, String>((
-            SiteReader::open(here.clone(), std::slice::from_ref(&site.address)).await?,
-            SiteReader::open(there.clone(), &addresses).await?,
-        ))
+        // Each `block_on` has a runtime of its own, which the connections do not outlive.
+        let (here, there) =
+            (Arc::new(here.with_same_trust()), SiteConnections::introduced_by(&link, ca, &addresses).await?);
+        let former = SiteReader::open(&here, std::slice::from_ref(&site.address)).await?;
+        let primary = SiteReader::open(&Arc::new(there), &addresses).await?;
+        LinkRight::of_login(&primary.layout().topology.access, &link)
+            .check_keyspaces(&[])
+            .map_err(|why| why.to_string())?;
+        Ok::<_, String>((former, primary))
     };
     let even_if_promoted = block_on(async {
         let (former, primary) = open().await?;
@@ -116,7 +123,7 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         let (former, primary) = open().await?;
         Ok(save_unsent(former, primary, &directory).await)
     });
-    let (UnsentOutcome { files, lost_users }, progress) = saved.flatten().map_err(stays)?;
+    let (UnsentOutcome { files, lost_users, user_changes }, progress) = saved.flatten().map_err(stays)?;
     let site =
         call(&admin, &FOLLOW, FollowParams { discard: true, even_if_promoted, ..params }).map_err(|failure| {
             match failure.exit {
@@ -131,7 +138,8 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
     let path_of = |file: &SavedFile| file.path_in(&directory).display().to_string();
     let json_of = |file: &SavedFile| json!({ "file": path_of(file), "kind": file.kind.directory(), "keys": file.keys });
     let saved: Vec<Value> = files.iter().map(json_of).collect();
-    show(target.json, &json!({ "saved": saved, "lost_users": lost_users, "site": site.json }), |out| {
+    let object = json!({ "saved": saved, "lost_users": lost_users, "user_changes": user_changes, "site": site.json });
+    show(target.json, &object, |out| {
         for file @ SavedFile { kind, keys, .. } in &files {
             writeln!(out, "{}: {keys} key{}", path_of(file), if *keys == 1 { "" } else { "s" })?;
             kind.warning().map_or(Ok(()), |warning| writeln!(out, "  {warning}"))?;
@@ -139,7 +147,7 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         if files.is_empty() {
             writeln!(out, "The new primary has every write of this cluster, or a later one that replaces it.")?;
         }
-        lost_users.iter().try_for_each(|user| writeln!(out, "The new primary has no user {user}."))?;
+        user_changes.iter().try_for_each(|change| writeln!(out, "{change}"))?;
         print_site(out, &site.value)
     })
 }
@@ -202,7 +210,8 @@ async fn save_unsent(
     save(&comparison).map_err(refused)?;
     let comparison = comparison.compare(&unsent, |comparison| save(comparison).map(drop)).await.map_err(refused)?;
     let files = save(&comparison).map_err(refused)?;
-    Ok((UnsentOutcome { files, lost_users: unsent.lost_users() }, file))
+    let user_changes = user_changes(&unsent.former.layout().topology, &unsent.primary.layout().topology);
+    Ok((UnsentOutcome { files, lost_users: unsent.lost_users(), user_changes }, file))
 }
 
 impl KeyJudge for UnsentWrites {

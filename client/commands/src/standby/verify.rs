@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::comparison::{ComparisonProgress, KeyJudge, block_on};
-use super::reader::{HeldObjects, SiteReader};
+use super::reader::{HeldObjects, SiteReader, connections_via};
 use super::stall::StallTimer;
 use crate::connection::admin_port::AdminTarget;
 use crate::connection::http_client;
@@ -31,8 +31,8 @@ use crate::transfer::ProgressFile;
 
 pub(super) const HELP: &str = "Example, at the standby:
   RONDO_USER=link RONDO_PASSWORD=… RONDO_CACERT=ca.pem rondo standby verify
-Reads a digest of every key from every member of both clusters, so the user needs the rights --standby and --monitor. Exits with 6
-if a key differs.";
+Reads a digest of every key from every member of both clusters, so the user needs the rights --copy (or --standby) and --monitor.
+Exits with 6 if a key differs.";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct VerifyArguments {
@@ -63,9 +63,10 @@ struct DifferingKey {
 }
 
 pub(super) fn verify(arguments: &VerifyArguments, target: &AdminTarget) -> Outcome {
-    let (site, login) = (target.call(&SITE, ())?.value, http_client::login()?.request_cluster_certificate());
+    let site = target.call(&SITE, ())?.value;
+    let connections = connections_via(&target.admin.find()?, http_client::login()?)?;
     let outcome = block_on(async {
-        let standby = SiteReader::open(login.clone(), &[site.address]).await?;
+        let mut standby = SiteReader::open(&connections, &[site.address]).await?;
         let own = standby.layout();
         let link =
             own.topology.site.link().ok_or_else(|| format!("{}: run this at the standby", SiteError::NoStandby))?;
@@ -75,11 +76,12 @@ pub(super) fn verify(arguments: &VerifyArguments, target: &AdminTarget) -> Outco
         if own.topology.site.is_copying() {
             return Err(SiteError::Copying.to_string());
         }
-        let mut primary = SiteReader::open(login, &[&link.addresses[..], &link.learnt].concat()).await?;
+        let mut primary = SiteReader::open(&connections, &[&link.addresses[..], &link.learnt].concat()).await?;
         if primary.layout().topology.cluster_id != link.cluster_id {
             return Err(format!("another cluster answers at {}", link.name()));
         }
         primary.keyspaces.clone_from(&link.keyspaces);
+        standby.keyspaces.clone_from(&link.keyspaces);
         // A new link begins a new copy.
         let name = format!("verify-{:016x}.progress", own.topology.cluster_id);
         let file = ProgressFile::new(name, format!("{:x} {}", link.cluster_id, link.since));

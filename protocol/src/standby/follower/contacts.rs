@@ -25,16 +25,18 @@ use crate::ring::TokenRange;
 use crate::standby::limits::{
     DESCRIBE_INTERVAL, HURRIED_INTERVAL, LINK_ADDRESSES_MAX, PASS_INTERVAL, PROBE_PAUSE_MAX, SILENT_AFTER,
 };
+use crate::standby::rights::LinkRight;
 use crate::standby::{
     DescribeQuery, PullOutcome, PullQuery, PullSelection, SiteDescription, StandbyReply, StandbyRequest,
 };
 use crate::topology::Topology;
-use crate::topology::site::{LinkRequest, PrimaryLink};
+use crate::topology::site::{LinkLogin, LinkRequest, PrimaryLink};
 use crate::view::ClusterView;
 
 #[derive(Debug)]
 pub(super) struct Contacts {
     cluster_id: u64,
+    login: LinkLogin,
     contacts: Vec<Contact>,
     primary: Option<Primary>,
     link_request: Option<LinkRequest>,
@@ -87,6 +89,7 @@ impl Contacts {
     pub(super) fn new(link: &PrimaryLink) -> Contacts {
         let mut contacts = Contacts {
             cluster_id: link.cluster_id,
+            login: link.login.clone(),
             contacts: Vec::new(),
             primary: None,
             link_request: None,
@@ -98,6 +101,10 @@ impl Contacts {
 
     /// Takes the addresses of `link`. An address that stays keeps its request in progress.
     pub(super) fn set_addresses(&mut self, link: &PrimaryLink) {
+        // Another user may get another description of the same epoch.
+        if self.login != link.login {
+            return *self = Contacts::new(link);
+        }
         let mut before = core::mem::take(&mut self.contacts);
         let learnt = link.learnt.iter().filter(|address| !link.addresses.contains(address));
         for address in link.addresses.iter().chain(learnt) {
@@ -238,6 +245,12 @@ impl Primary {
                 route.given = given.cloned();
             }
         }
+    }
+
+    /// False if the user of `link` may only copy, and no admin has allowed a switch.
+    pub(super) fn lets_switch(&self, link: &PrimaryLink) -> bool {
+        let right = LinkRight::of_login(&self.topology.access, &link.login);
+        !matches!(right, LinkRight::Copy(_)) || right.check_switch().is_ok()
     }
 
     /// The number of shards of `node`, if passes ask it.

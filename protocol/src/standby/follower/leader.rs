@@ -96,6 +96,8 @@ fn end_of_switch(cx: &LeaderContext<'_>) -> Option<SiteChange> {
     let site = &cx.primary.topology.site;
     let is_paused = own_pause(cx).is_some();
     let is_over = match site.standby(cx.own.cluster_id) {
+        // The primary refuses all steps of the switch, also its cancellation.
+        Some(_) if !cx.primary.lets_switch(cx.link) => request.until <= cx.now.wall && !is_paused,
         // The standby's clock does not decide: until the primary has recorded the switch, a late `Pause` may stop it.
         Some(enrolment) => request.id <= enrolment.last_switch && !is_paused,
         // The primary has handed over to another standby, or can never pause for this one.
@@ -141,6 +143,9 @@ pub(super) fn next_link_request(cx: &LeaderContext<'_>) -> Option<LinkRequest> {
         return Some(LinkRequest::Enrol(enrolment));
     }
     let LinkStage::Switching(request) = &link.stage else { return None };
+    if !primary.lets_switch(link) {
+        return None;
+    }
     if let Some(pause) = own_pause(cx) {
         return handover(pause, request, cx).map(|handover| LinkRequest::HandOver(Box::new(handover)));
     }

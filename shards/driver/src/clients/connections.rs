@@ -14,6 +14,7 @@ use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::view::Keyspaces;
 use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, GetFrame, ServerHello};
 
@@ -75,6 +76,8 @@ pub(super) struct Connections {
     pub(super) fair_share: FairShare,
     pub(super) accounts: Accounts,
     pub(super) read_only: Option<ReadOnly>,
+    /// The keyspaces of the view that has the users of `accounts`.
+    pub(super) keyspaces: Keyspaces,
     /// Bytes of requests and replies, by key.
     pub(super) hot_bytes: HotKeys,
     /// The Redis commands that were joined into another one's request, which the core counts once.
@@ -135,6 +138,7 @@ impl Connections {
             closed: VecDeque::new(),
             accounts: Accounts::default(),
             read_only: None,
+            keyspaces: Vec::new().into(),
             hot_bytes: HotKeys::of_bytes(0x9e37_79b9_7f4a_7c15 ^ u64::from(shard.0) << 1),
             hot_joined: HotKeys::new(0x7f4a_7c15_9e37_79b9 ^ u64::from(shard.0) << 1),
             activity: Activity::default(),

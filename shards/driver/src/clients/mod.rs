@@ -230,7 +230,7 @@ impl Clients {
     }
 
     /// Replies to [`ClientWork::Standby`].
-    pub fn answer_standby(&mut self, origin: Origin, reply: &StandbyReply, now: Instant) {
+    pub fn answer_standby(&mut self, origin: Origin, reply: StandbyReply, now: Instant) {
         self.connections.answer_standby(origin, reply, now);
     }
 

@@ -4,10 +4,12 @@
 //! its memory.
 
 use bytes::Bytes;
-use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::now::Instant;
-use rondo_protocol::standby::{STANDBY_REFUSAL, STANDBY_SINCE_VERSION, StandbyReply, StandbyRequest};
+use rondo_protocol::standby::rights::LinkRight;
+use rondo_protocol::standby::{
+    FULL_TRUST_CLIENT_NAME, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, StandbyReply, StandbyRequest,
+};
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::topology::Site;
 use rondo_protocol::topology::site::SiteRole;
@@ -22,8 +24,8 @@ use super::{ClientWork, Connections};
 /// The fastest regular level of zstd. A page is compressed on the shard's own core.
 const COMPRESSION_LEVEL: i32 = 1;
 
-const NO_RIGHT: &str = "a standby needs a user with its right: run `rondo user create NAME --standby` at the primary, \
-    and give that user to `rondo standby follow`";
+const NEEDS_FULL_TRUST: &str =
+    "version 0.4.0 cannot use the right --copy: upgrade the standby, or give its user the right --standby";
 
 /// Why a cluster refuses all writes until an operator changes its role.
 #[derive(Clone, Debug)]
@@ -85,7 +87,7 @@ impl Connections {
         &mut self,
         client: Ticket,
         request_id: u32,
-        request: StandbyRequest,
+        mut request: StandbyRequest,
         now: Instant,
     ) -> Option<ClientWork> {
         let connection = self.all.get_mut(client)?;
@@ -93,11 +95,16 @@ impl Connections {
             self.refuse_opcode(client, request_id, Opcode::Standby, now);
             return None;
         }
-        let refusal = match self.accounts.access().allows(connection.principal, GuardedAction::Follow) {
-            true => self.accounts.get(connection.account).is_suspended().then(|| QuotaRefusal::Suspended.message()),
-            false => Some(NO_RIGHT),
+        let right = LinkRight::of(self.accounts.access(), connection.principal);
+        let refusal = match right.admit(&mut request, |name| self.keyspaces.named(name.as_bytes()).is_some()) {
+            Err(error) => Some(error.to_string()),
+            Ok(()) if self.accounts.get(connection.account).is_suspended() => {
+                Some(QuotaRefusal::Suspended.message().to_owned())
+            }
+            Ok(()) => (right != LinkRight::FullTrust && *connection.label.name == *FULL_TRUST_CLIENT_NAME)
+                .then(|| NEEDS_FULL_TRUST.to_owned()),
         };
-        if let Some(message) = refusal.map(str::to_owned) {
+        if let Some(message) = refusal {
             let error = ErrorReply { code: ErrorCode::Authentication, ends_connection: false, message };
             self.reply(client, request_id, &Reply::Error(&error), now);
             return None;
@@ -106,12 +113,23 @@ impl Connections {
         Some(ClientWork::Standby(Origin(client.to_u64(), request_id.into()), Box::new(request)))
     }
 
-    pub(super) fn answer_standby(&mut self, origin: Origin, reply: &StandbyReply, now: Instant) {
+    pub(super) fn answer_standby(&mut self, origin: Origin, mut reply: StandbyReply, now: Instant) {
         // `begin_standby` has made the origin of these two.
         let client = Ticket::from_u64(origin.0);
         let request_id = origin.1 as u32;
         let Some(connection) = self.all.get_mut(client) else { return };
         connection.in_flight -= 1;
+        if let StandbyReply::Described(description) = &mut reply
+            && let Some(topology) = &mut description.topology
+        {
+            // The description may be of a later epoch than the one that has admitted the request. If the user has no
+            // right in it, the standby must not get it without users, because it would remove its own.
+            let access = topology.access.clone();
+            match LinkRight::of(&access, connection.principal) {
+                LinkRight::Nothing => LinkRight::of(self.accounts.access(), connection.principal).restrict(topology),
+                right @ (LinkRight::Copy(_) | LinkRight::FullTrust) => right.restrict(topology),
+            }
+        }
         let body = compressed(&reply.to_bytes());
         self.counters.standby_bytes += body.len() as u64;
         self.send(client, now, |out| {

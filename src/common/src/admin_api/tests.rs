@@ -97,6 +97,7 @@ fn checks() -> Vec<Check> {
         check("POST /admin/users create", users::CREATE_USER, without_do),
         check("POST /admin/users set", users::SET_USER, without_do),
         check("POST /admin/users remove", users::REMOVE_USER, without_do),
+        check("POST /admin/users allow_switch", users::ALLOW_SWITCH, without_do),
         check("POST /admin/users renew_ca", users::RENEW_CA, nothing),
         check("POST /admin/users add_ca", users::ADD_CA, nothing),
         check("POST /admin/users retire_ca", users::RETIRE_CA, nothing),

@@ -1,5 +1,6 @@
 //! `/admin/users` and `/admin/ca`: users, their rights, and the certificate authorities.
 
+use rondo_protocol::access::User;
 use serde::{Deserialize, Serialize};
 
 use super::{HttpRequest, Route, Text, nullable};
@@ -16,6 +17,8 @@ pub const SET_USER: Route<RightsParams, ChangedUser> =
 /// Answers with 409 and a [`NeededConfirmation`] if the request would disable anonymous access without `yes`.
 pub const REMOVE_USER: Route<RemovalParams, ChangedUser> =
     command(|path, params| HttpRequest::post(path, &UserParams::Remove(params)));
+pub const ALLOW_SWITCH: Route<SwitchConsent, ChangedUser> =
+    command(|path, params| HttpRequest::post(path, &UserParams::AllowSwitch(params)));
 pub const RENEW_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::RenewCa));
 pub const ADD_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::AddCa));
 pub const RETIRE_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::RetireCa));
@@ -32,6 +35,8 @@ pub enum UserParams {
     Set(RightsParams),
     /// Removes a user, or disables anonymous access.
     Remove(RemovalParams),
+    /// Allows one switch to the standby of a user that may only copy.
+    AllowSwitch(SwitchConsent),
     /// Performs the next step of a certificate authority (CA) rotation. If there is one CA, adds a second. If there are
     /// two, removes the older one, so that the newer one signs certificates from then on.
     RenewCa,
@@ -54,6 +59,9 @@ pub struct RightsParams {
     /// Left out unless set, because versions up to 0.3.0 refuse the field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
+    /// Keyspaces that a standby of the user may copy. Left out if empty, because versions up to 0.4.0 refuse the field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copy: Vec<String>,
     /// Keyspaces whose keys the user may read.
     #[serde(default)]
     pub read: Vec<String>,
@@ -72,12 +80,21 @@ pub struct RemovalParams {
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct SwitchConsent {
+    /// The user of the standby's link.
+    pub name: String,
+    /// The standby's CA certificates as PEM.
+    pub ca: String,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct UserList {
     pub anonymous: bool,
     pub users: Vec<ListedUser>,
 }
 
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct ListedUser {
     pub name: String,
     pub admin: bool,
@@ -85,6 +102,11 @@ pub struct ListedUser {
     /// Since 0.4.0, and only if it is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
+    /// These two since 0.5.0, and only if they are set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copy: Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_switch: bool,
     pub read: Vec<String>,
     pub write: Vec<String>,
 }
@@ -102,6 +124,9 @@ pub struct CreatedUser {
 pub struct ChangedUser {
     pub name: String,
     pub epoch: u64,
+    /// Set if a standby may not learn of the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -125,6 +150,25 @@ pub struct AnonymousCount {
     pub node: String,
     #[serde(deserialize_with = "nullable")]
     pub clients: Option<usize>,
+}
+
+impl ListedUser {
+    pub fn of(User { name, rights, .. }: &User) -> ListedUser {
+        let keyspaces = |may_write| -> Vec<String> {
+            let those = rights.keyspaces.iter().filter(|right| right.may_write == may_write);
+            those.map(|right| right.keyspace.clone()).collect()
+        };
+        ListedUser {
+            name: name.clone(),
+            admin: rights.admin,
+            monitor: rights.monitor,
+            standby: rights.standby,
+            copy: rights.copies.clone(),
+            may_switch: rights.may_switch,
+            read: keyspaces(false),
+            write: keyspaces(true),
+        }
+    }
 }
 
 const fn command<Q, A>(encode: fn(&'static str, Q) -> HttpRequest) -> Route<Q, A> {
