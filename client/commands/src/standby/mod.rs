@@ -3,6 +3,7 @@
 //! Each command goes to the cluster whose role changes. `verify` and `rejoin` read both clusters themselves.
 
 mod allow_switch;
+mod backups;
 mod comparison;
 mod reader;
 mod rejoin;
@@ -160,6 +161,11 @@ pub(crate) struct LimitArguments {
 }
 
 pub(crate) fn run(command: StandbyCommand) -> Outcome {
+    let warning = backups::warning_for(&command);
+    perform(command).inspect(|_| warning.into_iter().for_each(crate::eprint_line))
+}
+
+fn perform(command: StandbyCommand) -> Outcome {
     match command {
         StandbyCommand::AllowSwitch(NodeParams { params, target }) => allow_switch::allow_switch(params, &target),
         StandbyCommand::Follow(NodeParams { params, target }) => follow(params, &target),
