@@ -101,20 +101,21 @@ fn saved(shell: &Shell, file: &str) -> BTreeSet<u64> {
 #[test]
 fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
     let blocks = PAGE.split("```").filter_map(|part| part.strip_prefix("sh\n"));
-    let [create, ca, follow, status, verify, switch, forget, promote, rejoin, import] =
+    let [create, ca, follow, status, both_cas, verify, allow, switch, forget, promote, rejoin, import] =
         blocks.flat_map(str::lines).collect::<Vec<_>>().try_into().expect("each command of the page is run");
     let (mut a, mut b) = (TestCluster::start_with(3, 1, REGISTERS), TestCluster::start(3, 2));
     let mut shell = Shell::beside(&a);
     shell.define("10.0.0.1", a.nodes()[0].client.ip());
     shell.define("10.1.0.1", b.nodes()[0].client.ip());
     let password = first_word(&shell.run("rondo user create shop --write default,carts,registers"));
-    [create, ca, follow, status].into_iter().for_each(|command| drop(shell.run(command)));
+    [create, ca, follow, status, both_cas].into_iter().for_each(|command| drop(shell.run(command)));
     let login = Login::new("shop", password).trust_pem(shell.run("cat ca.pem")).expect("a CA file");
     let connect = |cluster: &TestCluster| Client::connect_as(login.clone(), &cluster.addresses()).expect("it logs in");
 
     let shop = Shop::open([connect(&a), connect(&b)]);
     shop.wait_for_more();
     shell.expect(verify, 0, "The clusters agree");
+    shell.run(allow);
     shell.expect(switch, 0, "has every write");
     shop.wait_for_more();
     shell.run("rondo put stale x --addr 10.1.0.1");
@@ -147,7 +148,7 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
     shell.expect("rondo get unaware", 1, "");
     shell.expect("rondo batch unsent/deleted/default.jsonl && rondo get stale", 1, "deleted");
 
-    [import, status, verify, switch].into_iter().for_each(|command| drop(shell.run(command)));
+    [import, status, verify, allow, switch].into_iter().for_each(|command| drop(shell.run(command)));
     let client = connect(&b);
     for Purchase { number, .. } in &purchases {
         assert!(
