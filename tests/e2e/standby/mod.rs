@@ -1,8 +1,11 @@
 //! Two real clusters, of which one follows the other.
 
+mod addresses;
 mod drill;
 mod mistakes;
 mod rejoin;
+mod rights;
+mod role;
 mod serving;
 mod slow_link;
 
