@@ -1,6 +1,7 @@
 //! `/admin/standby`: shows the role of the cluster, and changes it. `follow` makes the links.
 
 mod follow;
+mod link_rights;
 mod notes;
 
 use std::time::{Instant, SystemTime};
@@ -61,6 +62,7 @@ fn execute(node: &Node, params: StandbyParams, clock_lead: Option<ClockLead>) ->
     match params {
         StandbyParams::Follow(params) => return follow::follow(node, &topology, params),
         StandbyParams::Switch(params) => {
+            link_rights::check_switch(&topology)?;
             check_switch(&topology, clock_lead)?;
             switch(node, params)?;
             return Ok(notes::warnings(node, &node.view(), &topology, &topology.keyspaces));

@@ -56,6 +56,8 @@ pub mod limits;
 mod messages;
 pub(crate) mod operation;
 mod pages;
+pub mod record;
+pub mod rights;
 pub(crate) mod serve;
 pub(crate) mod state;
 pub mod takeover;
@@ -63,7 +65,8 @@ pub mod unsent;
 
 pub use cursor::{RingCoverage, StandbyCursor};
 pub use messages::{
-    DescribeQuery, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply, StandbyRequest,
+    DescribeQuery, FULL_TRUST_CLIENT_NAME, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply,
+    StandbyRequest,
 };
 pub use pages::{
     CopyOutcome, ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,

@@ -90,6 +90,20 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::bit(1),
         is_used: |topology| topology.options.own_keyspaces.is_some(),
     },
+    Feature {
+        name: "the right --copy between sites",
+        release: "0.5.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(2),
+        is_used: |topology| topology.access.has_foreign_authority(),
+    },
+    Feature {
+        name: "suspensions at a standby",
+        release: "0.5.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(3),
+        is_used: |topology| topology.options.suspended_users.is_some(),
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);

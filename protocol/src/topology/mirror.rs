@@ -109,7 +109,7 @@ impl Topology {
         }
         if self.has_keys() && !(is_planted(Planted::StandbyKeepsUsers) && primary.access.users.is_empty()) {
             let was_open = self.access.allows_anonymous;
-            self.access.clone_from(&primary.access);
+            self.access = self.access.following(&primary.access).ok_or(SiteError::NoKeys)?;
             self.access.allows_anonymous &= was_open;
         } else if !primary.access.users.is_empty() {
             return Err(SiteError::NoKeys.into());

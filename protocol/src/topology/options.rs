@@ -21,6 +21,8 @@ tagged! {
         hold_max_seconds: u32 = 1,
         /// The settings of the keyspaces that a new standby has dropped, until it has created them again.
         own_keyspaces: Vec<OwnKeyspace> = 2,
+        /// The users that this cluster has suspended while it was a standby. Sorted, and not empty.
+        suspended_users: Vec<String> = 6,
     }
 }
 

@@ -1,9 +1,12 @@
 //! Two real clusters, of which one follows the other.
 
+mod addresses;
 mod disaster;
 mod drill;
 mod mistakes;
 mod rejoin;
+mod rights;
+mod role;
 mod serving;
 mod slow_link;
 
