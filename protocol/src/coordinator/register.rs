@@ -86,11 +86,13 @@ pub(crate) fn start(
         DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => (key, Purpose::Get(requester)),
         DataRequest::Change { key, change, .. } => match Version::of_context(&change.context, key.token()) {
             // The client has seen a topology epoch that this node does not know yet, so this node's view is outdated.
-            Ok(version) if plan.epoch < change.since || site.ballot_epoch(plan.epoch) < version.seen.epoch => {
+            Ok(version)
+                if site.ballot_epoch(plan.epoch) < site.ballot_epoch_since(change.since).max(version.seen.epoch) =>
+            {
                 return cx.refuse(requester, Refusal::EpochTooOld);
             }
             Ok(Version { written, seen }) => {
-                let since = Ballot { epoch: site.ballot_epoch(change.since), ..Ballot::default() };
+                let since = Ballot { epoch: site.ballot_epoch_since(change.since), ..Ballot::default() };
                 (key, Purpose::Change(requester, change, Version { written, seen: seen.max(since) }))
             }
             Err(_) => return cx.refuse(requester, Refusal::BadContext),

@@ -8,13 +8,11 @@ use crate::encoding::{DecodeError, Field, fields, kinds, optional, read_body};
 use crate::node::NodeId;
 use crate::topology::Topology;
 use crate::topology::site::LinkRequest;
+pub use crate::wire::site_fields::STANDBY_REFUSAL;
 use crate::wire::{Opcode, TopologyNode, begin_frame};
 
 /// The first version of the client protocol that has `STANDBY`.
 pub const STANDBY_SINCE_VERSION: u8 = 5;
-
-/// The first words of the error with which a standby refuses a request.
-pub const STANDBY_REFUSAL: &str = "this cluster is a standby";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StandbyRequest {

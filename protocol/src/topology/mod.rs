@@ -20,6 +20,7 @@ mod readmission;
 mod samples;
 pub mod site;
 mod site_changes;
+mod site_fields;
 mod space;
 pub mod sweeps;
 #[cfg(test)]

@@ -21,5 +21,6 @@ pub use rondo_wire::message::{
     ShardAliases, SiteSummary, SyncState, TopologyNode, TopologyReply, WATCH_SINCE_VERSION, begin_frame,
     client_message, client_reply, decode_client, decode_reply, encode_batch, encode_batch_reply, encode_data,
     encode_data_reply, encode_get, encode_keys, encode_keys_reply, encode_own_copy, encode_pong, error_reply, frame,
-    hello, missing_bytes, next_frame, opcode, quota, refusal_cause, reply, request, shard_aliases, take_found_value,
+    hello, missing_bytes, next_frame, opcode, quota, refusal_cause, reply, request, shard_aliases, site_fields,
+    take_found_value,
 };

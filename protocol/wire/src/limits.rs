@@ -108,3 +108,6 @@ const _: () = assert!(OBJECT_BYTES_MAX + CONTEXT_BYTES_MAX + 1024 < FRAME_BODY_B
 // Merging the objects of all replicas must not overflow the 16-bit sibling count in the object header.
 const _: () = assert!(SIBLINGS_STORED_MAX * REPLICAS_MAX <= u16::MAX as usize);
 const _: () = assert!(ACTORS_MAX * REPLICAS_MAX <= u16::MAX as usize);
+
+/// The most related clusters that a `HELLO_REPLY` names. A cluster has eight standbys, and one primary before it.
+pub const RELATED_CLUSTERS_MAX: usize = 16;

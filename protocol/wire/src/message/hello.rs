@@ -10,6 +10,7 @@ use core::fmt;
 use core::time::Duration;
 use std::sync::Arc;
 
+use super::site_fields::SiteFields;
 use super::{DecodeError, MoveProgress, Opcode, TopologyReply, begin_frame};
 use crate::encoding::{Field, Reader, fields};
 pub use crate::limits::HELLO_BODY_BYTES_MAX;
@@ -32,6 +33,8 @@ const LOGIN_BYTES_MAX: usize = USER_NAME_BYTES_MAX + 1 + PASSWORD_BYTES_MAX;
 const MECHANISM_NONE: u8 = 0;
 /// The wire code for authentication by `USER:PASSWORD`. Nodes without users refuse it as malformed.
 const MECHANISM_PASSWORD: u8 = 1;
+/// The byte after the login with which a client asks to be served only by a primary.
+const NEEDS_PRIMARY: u8 = 1;
 
 /// The client name that a node's REST server uses for its own connections to the cluster. Nodes do not count these
 /// connections as anonymous clients, because the REST server itself counts the anonymous clients that call it.
@@ -53,6 +56,8 @@ pub struct ClientHello {
     /// The client's name, shown to operators. Truncated to [`CLIENT_NAME_BYTES_MAX`] bytes.
     pub client_name: String,
     pub login: Option<HelloLogin>,
+    /// True if the node must refuse all requests for keys unless its cluster is a primary that takes writes.
+    pub needs_primary: bool,
 }
 
 /// The name and password of a user. Nodes accept a login only over TLS, or from their own machine.
@@ -83,7 +88,7 @@ impl ClientHello {
     pub fn new(client_name: &str, wanted_shard: Option<ShardIndex>) -> ClientHello {
         let client_name = client_name.to_owned();
         let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
-        ClientHello { version_min, version_max, wanted_shard, client_name, login: None }
+        ClientHello { version_min, version_max, wanted_shard, client_name, login: None, needs_primary: false }
     }
 
     /// The highest version that both sides support.
@@ -176,6 +181,8 @@ pub struct HelloExtras {
     /// `None` unless keys move. It follows `clock`, as does `site`.
     pub moving: Option<MoveProgress>,
     pub site: SiteSummary,
+    /// `None` if the node runs version 0.4.0 or an earlier one. It follows `site`.
+    pub site_fields: Option<SiteFields>,
 }
 
 /// How old the last good backup of the cluster is. Times are seconds since 1970.
@@ -209,7 +216,7 @@ pub struct ClockReport {
     pub swept_ahead_seconds: u64,
 }
 
-fields!(HelloExtras: program, troubles_of_others, backup; clock, moving, site);
+fields!(HelloExtras: program, troubles_of_others, backup; clock, moving, site, site_fields);
 fields!(SiteSummary: is_unwell, sentences);
 fields!(BackupAge: good_at, overdue_at);
 fields!(ClockReport: ahead_millis, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds);
@@ -227,6 +234,7 @@ impl ClientHello {
         out.extend_from_slice(&(login.len() as u16).to_le_bytes());
         out.extend_from_slice(name.as_bytes());
         out.extend_from_slice(login.as_bytes());
+        out.extend(self.needs_primary.then_some(NEEDS_PRIMARY));
         frame.finish(out);
     }
 
@@ -250,8 +258,9 @@ impl ClientHello {
             found => return Err(DecodeError::BadValue { what: "authentication mechanism", found: found.into() }),
         };
         let wanted_shard = (shard != SHARD_ANY).then_some(ShardIndex(shard));
+        let needs_primary = reader.read("needs primary").is_ok_and(|byte: u8| byte == NEEDS_PRIMARY);
         // Ignore any trailing bytes, because later versions may add fields.
-        Ok(ClientHello { version_min, version_max, wanted_shard, client_name, login })
+        Ok(ClientHello { version_min, version_max, wanted_shard, client_name, login, needs_primary })
     }
 }
 
@@ -274,10 +283,11 @@ impl ServerHello {
             port.append(out);
             self.troubles.append(out);
             self.extras.iter().for_each(|extras| extras.append(out));
-            if let Some(HelloExtras { clock: Some(clock), moving, site, .. }) = &self.extras {
+            if let Some(HelloExtras { clock: Some(clock), moving, site, site_fields, .. }) = &self.extras {
                 clock.append(out);
                 moving.append(out);
                 site.append(out);
+                site_fields.iter().for_each(|fields| fields.append(out));
             }
         }
         frame.finish(out);
@@ -311,8 +321,10 @@ impl ServerHello {
             hello.troubles = reader.read("troubles")?;
             let extras: Option<HelloExtras> = reader.read("extras").ok();
             let clock = reader.read("clock report").ok();
-            let (moving, site) = clock.and_then(|_| reader.read("move and standbys").ok()).unwrap_or_default();
-            hello.extras = extras.map(|extras| HelloExtras { clock, moving, site, ..extras });
+            let reports = clock.and_then(|_| reader.read("move and standbys").ok());
+            let site_fields = reports.as_ref().and_then(|_| reader.read("site fields").ok());
+            let (moving, site) = reports.unwrap_or_default();
+            hello.extras = extras.map(|extras| HelloExtras { clock, moving, site, site_fields, ..extras });
         }
         Ok(hello)
     }

@@ -21,6 +21,7 @@ pub mod refusal_cause;
 pub mod reply;
 pub mod request;
 pub mod shard_aliases;
+pub mod site_fields;
 mod topology_reply;
 mod watch;
 

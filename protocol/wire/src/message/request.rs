@@ -152,6 +152,8 @@ pub struct Change {
     ///
     /// A register detects retries by remembering a limited number of recent changes. If it has forgotten any change
     /// since that version, it cannot tell whether this one was already applied.
+    ///
+    /// A client of several sites adds [`SiteFields::since_offset`](super::site_fields::SiteFields::since_offset).
     pub since: u64,
     /// The context from the last reply that the client received for the key. Empty if there was no such reply.
     pub context: Bytes,

@@ -111,6 +111,12 @@ impl Follower {
         self.keys.get_mut(key).into_iter().for_each(|watched| watched.repeat(self.last_id));
     }
 
+    /// Forgets all states and requests, so that each key is reported again. Call [`Follower::route`] afterwards.
+    pub fn start_over(&mut self) {
+        let keys = self.keys.keys().map(|key| (key.clone(), WatchedKey::default())).collect();
+        *self = Follower { keys, last_id: self.last_id, ..Follower::new(self.wait, self.patience) };
+    }
+
     /// Assigns the watched keys to the shards that replicate them in `ring`, whose topology version is `epoch`.
     /// `copies` is the keyspace's replication factor, and `shards` returns a node's number of shards. A shard whose
     /// watched keys are unchanged keeps its resume position.

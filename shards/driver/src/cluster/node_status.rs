@@ -10,7 +10,7 @@ use rondo_protocol::now::Now;
 use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::{HelloExtras, Limits, ServerHello, SiteSummary, SyncState, TopologyReply};
+use rondo_protocol::wire::{HelloExtras, Limits, PeerVersion, ServerHello, SiteSummary, SyncState, TopologyReply};
 
 use super::introduction::Introduction;
 
@@ -60,6 +60,7 @@ impl NodeStatus {
     ) -> ServerHello {
         let view = core.view();
         let known = |all: Troubles| if version < 5 { all.without_those_of_requests() } else { all };
+        let is_old = |node: NodeId| links.last_version(node).is_some_and(|version| version < PeerVersion::Seven);
         ServerHello {
             version,
             node: view.me,
@@ -79,6 +80,7 @@ impl NodeStatus {
                 clock: Some(core.clock_report(now)),
                 moving: view.next.as_ref().map(|_| self.move_progress),
                 site: self.site.clone(),
+                site_fields: Some(view.site.fields(view.ring.nodes().iter().any(|node| is_old(node.id)))),
             }),
         }
     }

@@ -82,6 +82,11 @@ impl FeedCursor {
         FeedCursor { cluster_id, selection: hash_of(selection), floor, time, behind: times, listed: None }
     }
 
+    /// The cluster whose feed has returned this cursor.
+    pub fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
     pub(super) fn check(&self, cluster_id: u64, selection: &FeedSelection) -> Result<(), CursorError> {
         if self.cluster_id != cluster_id {
             return Err(CursorError::OtherCluster);
