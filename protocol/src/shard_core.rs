@@ -184,6 +184,7 @@ impl ShardCore {
         let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         let change = ViewChange::new(&before, &view);
         cx.state.clock.follow_sweep(view.sweeps.latest.time.max(view.site.writes_from));
+        cx.state.standby.on_role(&before.site.role, &view.site.role, now.instant);
         if view.site.term != before.site.term {
             cx.state.clock.change_term(before.site.term, view.site.term);
             cx.state.standby.forget_progress();

@@ -46,7 +46,9 @@ fn admit(
         cx.note_outside_coordinator(peer);
     }
     asker.check_epoch(cx)?;
-    if !matches!(ask, Ask::Read { .. }) && cx.members.view().site.role != SiteRole::Primary {
+    let view = cx.members.view();
+    let may_vote = view.site.role == SiteRole::Primary || cx.state.standby.is_in_grace(view, cx.now.instant);
+    if !may_vote && !matches!(ask, Ask::Read { .. }) {
         return Err(Refusal::Busy);
     }
     // A promise for a ballot in the future would lock all other coordinators out of the key.

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::limits::PAUSE_GRACE;
 use crate::causality::Hlc;
+use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::stats::{StandbyCounters, Stats};
 use crate::ticket::{Origin, Ticket};
+use crate::topology::site::SiteRole;
 use crate::view::ClusterView;
 use crate::wire::reply::Refusal;
 
@@ -23,6 +26,8 @@ pub(crate) struct StandbyState {
     merged: Vec<(Ticket, Result<(), Refusal>)>,
     /// How far the link with each other cluster is.
     progress: BTreeMap<u64, Hlc>,
+    /// The end of the [`PAUSE_GRACE`] of the latest pause.
+    grace_ends_at: Instant,
     pub(super) counters: StandbyCounters,
 }
 
@@ -65,6 +70,21 @@ impl StandbyState {
     pub(super) fn note(&mut self, cluster_id: u64, as_of: Hlc, view: &ClusterView) {
         self.progress.insert(cluster_id, as_of);
         self.progress.retain(|other, _| view.site.is_linked_with(*other));
+    }
+
+    /// Takes the role of a new view, and that of the view `before`.
+    pub(crate) fn on_role(&mut self, before: &SiteRole, role: &SiteRole, now: Instant) {
+        if let (SiteRole::Primary, SiteRole::Paused(_)) = (before, role) {
+            self.grace_ends_at = now + PAUSE_GRACE;
+        }
+    }
+
+    /// True at the start of a pause. A change of a register that the pause interrupts would have an unknown outcome,
+    /// which a Redis client cannot resolve. So the shard still votes, and bids for the changes that it has sent.
+    ///
+    /// It serves no pull meanwhile. So the passes of invariant 7 begin after its last vote.
+    pub(crate) fn is_in_grace(&self, view: &ClusterView, now: Instant) -> bool {
+        now < self.grace_ends_at && matches!(view.site.role, SiteRole::Paused(_))
     }
 
     /// Forgets the progress of the links, because the roles have changed.

@@ -76,7 +76,9 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     register.plan.deadline = last.unwrap_or(cx.now.instant).min(cx.now.instant + attempt_time(&register.plan));
     let view = cx.members.view();
     // A get or a repair may bid too, and an attempt may outlast the role of the cluster.
-    let refused = refused.or((cx.now.wall < view.writable_from).then_some(Refusal::Busy));
+    let may_finish = || register.is_out() && cx.state.standby.is_in_grace(view, cx.now.instant);
+    let is_closed = cx.now.wall < view.writable_from && (cx.now.wall < view.site.writes_from || !may_finish());
+    let refused = refused.or(is_closed.then_some(Refusal::Busy));
     let (epoch, is_first, wake) = (view.site.ballot_epoch(register.plan.epoch), register.pauses == 0, register.wake());
     let key = register.key.clone();
     let ticket = operations.insert(Operation::Register(register), Some(wake));
