@@ -85,6 +85,8 @@ pub(super) struct Connection {
     /// True if the connection's replies are held back for batching until
     /// [`Clients::release_replies`](super::Clients::release_replies) is called.
     pub(super) is_held: bool,
+    /// True if the client wants to be served only by a primary.
+    pub(super) needs_primary: bool,
     pub(super) stage: ConnectionStage,
 }
 
@@ -144,6 +146,7 @@ impl Connection {
             is_behind: false,
             is_listed: false,
             is_held: false,
+            needs_primary: false,
             stage: ConnectionStage::Serving,
         }
     }

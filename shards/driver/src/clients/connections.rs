@@ -75,6 +75,8 @@ pub(super) struct Connections {
     pub(super) fair_share: FairShare,
     pub(super) accounts: Accounts,
     pub(super) read_only: Option<ReadOnly>,
+    /// Replaces `read_only` for the clients that want only a primary. It is set whenever that is.
+    pub(super) not_primary: Option<ReadOnly>,
     /// Bytes of requests and replies, by key.
     pub(super) hot_bytes: HotKeys,
     /// The Redis commands that were joined into another one's request, which the core counts once.
@@ -135,6 +137,7 @@ impl Connections {
             closed: VecDeque::new(),
             accounts: Accounts::default(),
             read_only: None,
+            not_primary: None,
             hot_bytes: HotKeys::of_bytes(0x9e37_79b9_7f4a_7c15 ^ u64::from(shard.0) << 1),
             hot_joined: HotKeys::new(0x7f4a_7c15_9e37_79b9 ^ u64::from(shard.0) << 1),
             activity: Activity::default(),
@@ -163,7 +166,7 @@ impl Connections {
     }
 
     pub(super) fn open_binary(&mut self, greeting: &ClientGreeting, hello: &ServerHello, now: Instant) -> Ticket {
-        let ClientGreeting { request_id, version, principal, .. } = *greeting;
+        let ClientGreeting { request_id, version, principal, needs_primary, .. } = *greeting;
         if !self.admit() {
             let message = format!(
                 "shard {} has reached its limit of {} connections: close some, or try another node",
@@ -174,6 +177,7 @@ impl Connections {
         }
         let label = self.label(greeting.protocol, greeting.from, &greeting.client_name, now);
         let client = self.all.insert(Connection::new(Codec::Binary { version }, label));
+        self.all.get_mut(client).expect("it was just inserted").needs_primary = needs_primary;
         self.set_principal(client, principal);
         self.send(client, now, |out| hello.encode(request_id, out));
         client
@@ -224,9 +228,8 @@ impl Connections {
             let asked = if connection.rest.is_some() {
                 self.next_item(client, now.instant)
             } else {
-                let serves_gets = self.read_only.as_ref().is_none_or(|read_only| !read_only.refuses_reads);
                 if GetFrame::may_begin(&connection.incoming)
-                    && serves_gets
+                    && self.read_only_for(client).is_none_or(|read_only| !read_only.refuses_reads)
                     && self.take_gets(client, &mut BinaryGets, now, own) != 0
                 {
                     continue;

@@ -23,6 +23,8 @@ pub struct ClientGreeting {
     /// The shard that the client asks to connect to. `None` means any shard.
     pub wanted_shard: Option<ShardIndex>,
     pub principal: Principal,
+    /// True if the client wants to be served only by a primary.
+    pub needs_primary: bool,
     /// The name that the client gives itself.
     pub client_name: String,
     pub protocol: ClientProtocol,
@@ -60,6 +62,7 @@ pub fn greet(
                         version,
                         wanted_shard: hello.wanted_shard,
                         principal,
+                        needs_primary: hello.needs_primary,
                         protocol: match entrance.is_local && hello.client_name == REST_CLIENT_NAME {
                             true => ClientProtocol::Http,
                             false => ClientProtocol::Binary,

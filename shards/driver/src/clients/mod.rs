@@ -36,6 +36,7 @@ mod limiter;
 pub mod limits;
 mod lone_gets;
 mod lookahead;
+mod primary_only;
 mod redis;
 mod reports;
 mod requests;

@@ -25,7 +25,7 @@ impl Connections {
     /// the command yields one immediately.
     pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<ClientWork> {
         let Received { request_id, bytes, command } = received;
-        if let Some(error) = self.read_only.as_ref().and_then(|read_only| read_only.refusal_of(&command)) {
+        if let Some(error) = self.read_only_for(client).and_then(|read_only| read_only.refusal_of(&command)) {
             self.count_unadmitted(client);
             self.reply(client, request_id, &Reply::Error(&error), now);
             return None;
@@ -225,6 +225,7 @@ impl Connections {
         let is_over_quota = QuotaRefusal::in_reply(&reply).is_some();
         if let DataReply::Refused { refusal: Refusal::Busy | Refusal::EpochTooOld, retry_after } = reply
             && !is_over_quota
+            && !self.is_write_at_standby(ticket)
             && self.repeat_later(ticket, item, retry_after, now)
         {
             return None;

@@ -13,6 +13,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::request::DataRequest;
 
+use super::calls::RequestKind;
 use super::limits::REDIS_REPEAT_AFTER_MAX;
 use super::{ClientWork, Connections};
 
@@ -55,6 +56,11 @@ impl Connections {
         }
         self.repeated.push(Repeated { at, request: request.clone() });
         true
+    }
+
+    /// True if `call` has waited through the pause of a switch, and no retry can succeed at this site.
+    pub(super) fn is_write_at_standby(&self, call: Ticket) -> bool {
+        self.read_only.is_some() && self.calls.get(call).is_some_and(|call| call.asked != RequestKind::Get)
     }
 
     /// Returns the requests that are due for a retry, in the order in which they were refused.

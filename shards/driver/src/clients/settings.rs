@@ -53,6 +53,7 @@ impl Clients {
     /// after [`Clients::set_layout`].
     pub fn set_users(&mut self, view: &ClusterView, now: Instant) {
         self.connections.read_only = ReadOnly::of(&view.site);
+        self.connections.not_primary = ReadOnly::unless_primary(&view.site);
         let Connections { accounts, all, layout, .. } = &mut self.connections;
         let (access, shards) = (&view.access, view.ring.nodes().len() * usize::from(layout.1.get()));
         let has_new_users = *accounts.access() != **access;

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
 use rondo_protocol::now::Now;
 use rondo_protocol::ring::{ObjectKey, Token};
-use rondo_protocol::wire::reply::DataReply;
+use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_redis::{KeyCommand, KeyState, Moment, Protocol, Reply, encode_string};
 
@@ -67,7 +67,7 @@ impl RedisClient<'_> {
             self.connections.answers.count(keyspace, kind, &busy());
             let Connections { all, accounts, .. } = &mut *self.connections;
             all.get_mut(client)?.count_refusal(accounts, false, true);
-            self.send(|state, out| _ = state.settle(token, &busy(), out));
+            self.send(|state, out| _ = state.settle(token, &busy(), None, out));
             self.state.is_woken = true;
         }
         None
@@ -81,7 +81,8 @@ impl RedisClient<'_> {
         let (CallAnswers::One(answer), false) = (answers, is_of_task) else { return self.answer_task(answers) };
         self.state.note_written(answer);
         let mut ended = Ended::default();
-        self.send(|state, out| ended = state.settle(*token, answer, out));
+        let demoted = self.error_after_switch(answer);
+        self.send(|state, out| ended = state.settle(*token, answer, demoted, out));
         // Count each of the combined reads and writes in the metrics. Subtract one, because the request that carried
         // them was already counted.
         let Ended { reads, writes, read_bytes } = ended;
@@ -100,6 +101,15 @@ impl RedisClient<'_> {
         self.charge(0, bytes);
         self.connections.hot_bytes.count_bytes(key.borrowed(), bytes, self.now);
         self.connections.hot_joined.count_bytes(key.borrowed(), (reads + writes) as usize, self.now);
+    }
+
+    /// The error for a write that was refused during the pause of a switch, if the cluster has become a standby since.
+    /// It makes a Sentinel client look for the new master.
+    #[inline]
+    pub(super) fn error_after_switch(&self, answer: &DataReply) -> Option<String> {
+        let read_only = self.connections.read_only.as_ref()?;
+        let is_refused = matches!(answer, DataReply::Refused { refusal: Refusal::Busy | Refusal::EpochTooOld, .. });
+        is_refused.then(|| format!("READONLY {}", read_only.reason))
     }
 
     /// Handles a request that cannot start because the shard is out of request memory. Schedules the connection to
@@ -197,12 +207,12 @@ impl RedisConnection {
     }
 
     /// Handles the answer to the request for the key with this `token`. Replies to the queued Redis operations that the
-    /// answer completes.
-    fn settle(&mut self, token: Token, answer: &DataReply, out: &mut Vec<u8>) -> Ended {
+    /// answer completes. `demoted` replaces the error of a write.
+    fn settle(&mut self, token: Token, answer: &DataReply, demoted: Option<String>, out: &mut Vec<u8>) -> Ended {
         let mut ended = Ended::default();
         let Some(mut lane) = self.lanes.take(token) else { return ended };
         if let Some(address) = lane.sent.as_ref().and_then(|sent| sent.lone_set) {
-            let error = error_of(answer, false);
+            let error = demoted.or_else(|| error_of(answer, false));
             ended.writes = u32::from(error.is_none());
             self.complete(address, out, |out| match &error {
                 Some(error) => append_error(error, out),
@@ -215,7 +225,7 @@ impl RedisConnection {
             unreachable!("an answer is for a lane that was sent");
         };
         let is_get = first.is_read() || matches!(first.action, KeyAction::Delete { existed: None });
-        if let Some(error) = error_of(answer, is_get) {
+        if let Some(error) = demoted.filter(|_| !is_get).or_else(|| error_of(answer, is_get)) {
             self.fail_request(&mut lane, sent.operations, (answer, &error), out);
             self.lanes.restore(token, lane);
             return ended;

@@ -253,7 +253,8 @@ impl RedisClient<'_> {
             DataReply::Edited { .. } => return self.fail_task(CONTENDED),
             refused => {
                 let is_read = !matches!(script.place, ScriptPlace::Changing { .. });
-                return self.fail_task(&error_of(refused, is_read).unwrap_or_default());
+                let error = self.error_after_switch(refused).or_else(|| error_of(refused, is_read));
+                return self.fail_task(&error.unwrap_or_default());
             }
         }
         self.end_task(&reply);

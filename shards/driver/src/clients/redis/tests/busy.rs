@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use rondo_protocol::topology::site::{Site, SiteRole};
+
 use super::*;
 use crate::clients::limits::WRITES_BYTES_MAX;
 
@@ -72,4 +74,17 @@ fn a_command_that_waits_counts_as_buffered() {
     world.finish();
     world.clients.close(world.client, world.now.instant);
     assert_eq!(world.clients.connections.buffered, 0);
+}
+
+#[test]
+fn a_write_that_has_waited_through_a_switch_gets_the_error_of_a_replica() {
+    let mut world = World::new();
+    world.send("SET a 1\nINCR b\n");
+    (0..2).for_each(|_| world.refuse(0, Refusal::Busy));
+    world.copies.view.site = Site { role: SiteRole::Fenced, ..Site::default() }.into();
+    world.clients.set_users(&world.copies.view, world.now.instant);
+    world.wait(Duration::from_secs(1));
+    (0..2).for_each(|_| world.refuse(0, Refusal::Busy));
+    assert_eq!(world.read().matches("-READONLY this cluster is a standby").count(), 2);
+    assert!(!world.clients.has_repeated());
 }
