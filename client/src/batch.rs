@@ -8,7 +8,8 @@
 //! the user's quota, or did not fit into a reply. Those go to the same node again. While the quota refuses
 //! requests, a round takes only as many operations as the gate's window, the refused ones first.
 //!
-//! A register change keeps its client id and sequence number in every round, so that it is applied only once.
+//! A register change keeps its client id and sequence number in every round, so that it is applied only once. That
+//! also holds across a move to another site: see `prepare_for_new_site`.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use rondo_wire::message::BatchKind;
 use rondo_wire::message::client_message::batch_item_bytes;
 use rondo_wire::message::reply::Refusal;
 use rondo_wire::message::request::{Action, Change, Condition, DataRequest, RequestOptions};
+use rondo_wire::message::site_fields::SINCE_OF_ALL_SITES;
 use rondo_wire::register::Version;
 use rondo_wire::ring::ObjectKey;
 use rondo_wire::view::ConflictPolicy;
@@ -64,6 +66,8 @@ struct Chunk {
     is_repeated: bool,
     /// The number of the latest attempt. It grows when the changes are sent to a further node.
     attempt: usize,
+    /// The number of moves between sites for which the items were prepared.
+    moves: u64,
     sent_frames: Option<SentFrames>,
 }
 
@@ -100,6 +104,7 @@ async fn attempt_all(
     deadline: Instant,
     admit: Admit<'_>,
 ) -> Vec<Result<Outcome, Error>> {
+    let mut moves = pool.moves();
     let mut results = Vec::with_capacity(operations.len());
     let mut open = Vec::with_capacity(operations.len());
     for (place, operation) in operations.into_iter().enumerate() {
@@ -123,6 +128,12 @@ async fn attempt_all(
     // Rounds take operations from the end of `open`. So those below the index `tried_from` have not been tried.
     let (mut attempt, mut tried_from, mut was_refused) = (1, usize::MAX, false);
     while !open.is_empty() {
+        if pool.moves() != moves {
+            moves = pool.moves();
+            let may_be_applied = |place: usize| tried_from <= place && is_doubtful(&results[place]);
+            prepare_for_new_site(&mut open, pool.since(&pool.routing()), may_be_applied);
+            continue;
+        }
         pool.refresh_if_wanted();
         let rank = match (class, core::mem::take(&mut was_refused)) {
             (RequestClass::Lease, _) => Rank::Exempt,
@@ -134,7 +145,7 @@ async fn attempt_all(
             attempt = 1;
         }
         let lowest = round.iter().map(|open| open.place).fold(tried_from, usize::min);
-        let (mut chunks, mut sent) = (split(pool, round, options, attempt).await, JoinSet::new());
+        let (mut chunks, mut sent) = (split(pool, round, options, attempt, moves).await, JoinSet::new());
         // A single chunk needs no task.
         let mut only = if chunks.len() == 1 { chunks.pop() } else { None };
         for chunk in chunks {
@@ -156,8 +167,7 @@ async fn attempt_all(
             let has_advanced = answers.iter().any(Result::is_ok);
             for ((&place, request), result) in chunk.places.iter().zip(&*chunk.items).zip(answers) {
                 let (is_read, is_first) = (matches!(request, DataRequest::Get { .. }), place < tried_from);
-                let was_doubtful =
-                    !is_first && matches!(&results[place], Err(before) if before.changed() == Changed::Perhaps);
+                let was_doubtful = !is_first && is_doubtful(&results[place]);
                 let again =
                     |failed_at: &Option<_>| Open { place, request: request.clone(), failed_at: failed_at.clone() };
                 match &result {
@@ -180,7 +190,7 @@ async fn attempt_all(
                                 was_refused = true;
                                 open.push(again(&chunk.failed_at));
                             } else {
-                                attempt = attempt.max(chunk.attempt + 1);
+                                attempt = attempt.max(chunk.attempt + usize::from(!error.awaits_primary()));
                                 open.push(again(&address));
                             }
                         }
@@ -203,7 +213,7 @@ async fn attempt_all(
             }
         }
         if !open.is_empty() && !longest.is_zero() {
-            tokio::time::sleep(longest).await;
+            Box::pin(pool.back_off(longest, moves)).await;
         }
         tried_from = lowest;
         if !open.is_empty() && deadline <= Instant::now() {
@@ -218,6 +228,26 @@ async fn attempt_all(
         .zip(kinds)
         .map(|(result, kind)| result.and_then(|it| it.for_whom(matches!(kind, RequestKind::Change))))
         .collect()
+}
+
+fn is_doubtful(result: &Result<Outcome, Error>) -> bool {
+    result.as_ref().is_err_and(|error| error.changed() == Changed::Perhaps)
+}
+
+/// Prepares the open changes for the site to which the client has moved, and whose `since` is given.
+///
+/// A change that `may_be_applied` keeps its `since`, by which the register notices that it may have forgotten the
+/// change. If only the old site understands that number, the change is given up, and keeps its unknown outcome.
+#[cold]
+fn prepare_for_new_site(open: &mut Vec<Open>, since: u64, may_be_applied: impl Fn(usize) -> bool) {
+    open.retain_mut(|open| match &mut open.request {
+        DataRequest::Change { change, .. } if may_be_applied(open.place) => SINCE_OF_ALL_SITES <= change.since,
+        DataRequest::Change { change, .. } => {
+            change.since = since;
+            true
+        }
+        _ => true,
+    });
 }
 
 /// Takes the last `count` operations.
@@ -238,6 +268,9 @@ impl Chunk {
             Ok(pass) => pass,
             Err(refusal) => return (self, Attempt::unsent(refusal)),
         };
+        if pool.moves() != self.moves {
+            return (self, Attempt::unsent(Error::of_former_site(&"the cluster".into())));
+        }
         let sent_frames = self.sent_frames.take();
         let ask = match &*self.items {
             [request] => Ask::Data { request: request.clone(), sent_frames },
@@ -356,7 +389,7 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Op
         Operation::Delete { context, .. } if context.is_of_absent_key() => return Ok(None),
         Operation::Delete { context, .. } => DataRequest::Delete { key, options, context: context.checked()? },
         Operation::Change { condition, action, context, .. } => {
-            let (context, since) = (context.checked()?, routing.epoch());
+            let (context, since) = (context.checked()?, pool.since(&routing));
             let change = Change { client: 0, number: 0, since, context, condition, action };
             if let (Condition::Value(value), _) | (_, Action::Put(value)) = (&change.condition, &change.action)
                 && value.len() > VALUE_BYTES_MAX
@@ -370,7 +403,7 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Op
 }
 
 /// Groups operations by target and kind into frames of bounded size.
-async fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usize) -> Vec<Chunk> {
+async fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usize, moves: u64) -> Vec<Chunk> {
     let routing = pool.routing();
     let keyspace = routing.keyspace(&options.keyspace);
     let has_other_replicas = 1 < routing.nodes().len() && keyspace.is_none_or(|keyspace| 1 < keyspace.replicas);
@@ -384,6 +417,7 @@ async fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt
             failed_at,
             is_repeated,
             attempt,
+            moves,
             sent_frames: options.sent_frames.clone(),
         }
     };

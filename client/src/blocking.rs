@@ -44,6 +44,7 @@ use crate::options::Options;
 use crate::outcome::{Change, Get, Operation, Outcome, Written};
 use crate::retry::RetryPolicy;
 use crate::routing::Routing;
+use crate::sites::Sites;
 use crate::watch::WatchEvent;
 
 /// A blocking client of one cluster. `Send`, `Sync` and cheap to clone: calls from several threads share the
@@ -125,6 +126,14 @@ impl Client {
     /// The errors of the async method, or the background thread could not be started.
     pub fn connect_as<A: AsRef<str>>(login: Login, addresses: &[A]) -> Result<Client, Error> {
         Client::start(crate::Client::connect_as(login, addresses))
+    }
+
+    /// Connects to the primary among `sites`, and follows it; see [`crate::Client::connect_to_sites`].
+    ///
+    /// # Errors
+    /// The errors of the async method, or the background thread could not be started.
+    pub fn connect_to_sites(login: Login, sites: &Sites) -> Result<Client, Error> {
+        Client::start(crate::Client::connect_to_sites(login, sites))
     }
 
     fn start(connecting: impl Future<Output = Result<crate::Client, Error>>) -> Result<Client, Error> {

@@ -159,6 +159,13 @@ impl Cache {
         slices.asked.remove(name);
     }
 
+    /// Drops all results, and keeps those of the reads in progress out of the cache.
+    pub(crate) fn forget_all(&self) {
+        self.watched.forget_all();
+        let slices = &mut *self.lock();
+        (slices.new, slices.old, slices.asked) = Default::default();
+    }
+
     /// Marks the cache as used, so that writes invalidate its entries.
     pub(crate) fn begin_use(&self) {
         if !self.is_used.load(Ordering::SeqCst) {

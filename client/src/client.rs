@@ -51,12 +51,14 @@ use crate::outcome::{Change, Get, Operation, Outcome, Written};
 use crate::pool::Pool;
 use crate::retry::RetryPolicy;
 use crate::routing::{Routing, Target};
+use crate::sites::Sites;
 use crate::watch::cached;
 
 /// A client of one cluster. Cheap to clone; clones share connections, topology and retry budget.
 ///
 /// The client belongs to the cluster that answered first. A node of another cluster counts as down, at any address. If
-/// only such nodes answer, calls fail with [`Error::Rejected`], and the program must make a new client.
+/// only such nodes answer, calls fail with [`Error::Rejected`], and the program must make a new client. To
+/// follow a switch to a standby, see [`Client::connect_to_sites`].
 ///
 /// While its user exceeds a rate quota, the client slows all its calls down to that rate. A call then fails only if its
 /// timeout is too short, with an error for which [`Error::quota`] is set.
@@ -128,6 +130,31 @@ impl Client {
         addresses: &[A],
     ) -> Result<Client, Error> {
         Client::open(login, Some(cluster_id), RetryPolicy::until_timeout(), addresses).await
+    }
+
+    /// Like [`Client::connect_as`], for a primary and its standbys. The client uses the listed site that is the primary,
+    /// and follows a switch or a promotion. It never promotes a site, and uses none that is unrelated to the others.
+    ///
+    /// A call during a switch waits for the new primary, within its timeout. A change of a register is applied once,
+    /// a lock is kept or reported lost, and watches and feeds begin again. With one site this is `connect_as`.
+    ///
+    /// ```no_run
+    /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+    /// use rondo_client::{Client, Login, Sites};
+    ///
+    /// let sites: Sites = "10.0.0.1:7600,10.0.0.2:7600;10.1.0.1:7600,10.1.0.2:7600".parse()?;
+    /// let client = Client::connect_to_sites(Login::anonymous(), &sites).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// That of the first site, as in [`Client::connect_as`], if no site can be used.
+    pub async fn connect_to_sites(login: Login, sites: &Sites) -> Result<Client, Error> {
+        match sites.addresses() {
+            [only] => Client::connect_as(login, only).await,
+            _ => Ok(Client { pool: Pool::connect_to_sites(login, sites).await? }),
+        }
     }
 
     async fn open<A: AsRef<str>>(

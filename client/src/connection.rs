@@ -76,18 +76,17 @@ impl Connection {
         health: Arc<NodeHealth>,
     ) -> Result<(Connection, Routing), Error> {
         let address = target.address.clone();
-        let (peers, login) = look_up(&address, login).await.map_err(|error| unreachable(&address, error))?;
-        let opened = Opening::with_any(&peers, target, &login, cluster).await?;
-        let routing = opened
-            .session
-            .welcome()
-            .cloned()
-            .ok_or_else(|| unreachable(&address, "the node did not answer the connection handshake"))?;
+        let (opened, routing) = Opening::with_target(target, login, cluster).await?;
         let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, health, metrics.count_connection()).run());
         let queue_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_PER_CONNECTION_MAX));
         Ok((Connection { address, version, commands, queue_bytes }, routing))
+    }
+
+    /// Returns the topology from a handshake with the node at `address`, whichever cluster it belongs to.
+    pub(crate) async fn probe(address: &Arc<str>, login: &Login) -> Result<Routing, Error> {
+        Ok(Opening::with_target(&Target { address: address.clone(), shard: None }, login, None).await?.1)
     }
 
     /// Sends a request and waits for its reply. Waits slightly longer than `deadline` (by `ANSWER_GRACE`), so that the
@@ -179,6 +178,14 @@ struct Opening {
 }
 
 impl Opening {
+    async fn with_target(target: &Target, login: &Login, cluster: Option<u64>) -> Result<(Opening, Routing), Error> {
+        let address = &target.address;
+        let (peers, login) = look_up(address, login).await.map_err(|error| unreachable(address, error))?;
+        let opened = Opening::with_any(&peers, target, &login, cluster).await?;
+        let routing = opened.session.welcome().cloned();
+        Ok((opened, routing.ok_or_else(|| unreachable(address, "the node did not answer the connection handshake"))?))
+    }
+
     /// Connects to the first of `peers`, the IP addresses of `target`, that completes a handshake for `cluster`.
     async fn with_any(
         peers: &[SocketAddr],

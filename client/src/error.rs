@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rondo_wire::message::quota::QuotaRefusal;
 use rondo_wire::message::reply::{Receipt, Refusal};
+use rondo_wire::message::site_fields::STANDBY_REFUSAL;
 
 /// The error of a failed operation.
 ///
@@ -66,8 +67,8 @@ pub enum Error {
     /// The server closed the connection with an error, or rejected the request.
     ///
     /// This error is also returned if the node refuses the login, has a certificate that the client refuses, belongs to
-    /// another cluster, or is too old for the request. In these cases nothing was executed, and [`Error::changed`] is
-    /// [`Changed::Nothing`].
+    /// another cluster, is too old for the request, or belongs to a standby ([`Error::is_standby`]). In these cases
+    /// nothing was executed, and [`Error::changed`] is [`Changed::Nothing`].
     #[error("{address}{} {reason}", if is_entry_refused(reason) { ":" } else { " ended the connection:" })]
     Rejected {
         /// The address of the node.
@@ -129,6 +130,8 @@ const LOGIN_REFUSED: &str = "login refused: ";
 const NODE_REFUSED: &str = "not connected: ";
 /// The prefix of the reason in `Error::Rejected` when a node's version is too old for the request.
 const REQUEST_REFUSED: &str = "refused: ";
+/// The prefix of the reason in `Error::Rejected` when a client of several sites has asked one that is not the primary.
+const NO_PRIMARY: &str = "no primary: ";
 
 /// Why a connection could not be opened. The variants are in ascending priority: if several nodes fail for different
 /// reasons, the highest is reported.
@@ -145,7 +148,7 @@ pub(crate) enum NotOpened {
 }
 
 fn is_entry_refused(reason: &str) -> bool {
-    [LOGIN_REFUSED, NODE_REFUSED, REQUEST_REFUSED].iter().any(|beginning| reason.starts_with(beginning))
+    [LOGIN_REFUSED, NODE_REFUSED, REQUEST_REFUSED, NO_PRIMARY].iter().any(|beginning| reason.starts_with(beginning))
 }
 
 /// Whether a write may have happened.
@@ -173,6 +176,16 @@ impl Error {
     /// node involved in the request. The connection stays open.
     pub(crate) fn request_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{REQUEST_REFUSED}{reason}").into() }
+    }
+
+    /// Builds the error for a request that a client of several sites sends again when it has found the primary.
+    pub(crate) fn no_primary(address: &Arc<str>, reason: impl Display) -> Error {
+        Error::Rejected { address: address.clone(), reason: format!("{NO_PRIMARY}{reason}").into() }
+    }
+
+    /// Builds the error for a request that was not sent, because the client has moved to another site.
+    pub(crate) fn of_former_site(address: &Arc<str>) -> Error {
+        Error::no_primary(address, "the client has moved to another site")
     }
 
     /// Builds the error for a call that the client refuses because it cannot work in this keyspace.
@@ -227,8 +240,28 @@ impl Error {
             | Error::ConnectionLost { .. }
             | Error::Unreachable { .. }
             | Error::NotSent => true,
-            Error::Protocol { .. } | Error::Rejected { .. } | Error::BadInput(_) => false,
+            Error::Rejected { .. } => self.awaits_primary(),
+            Error::Protocol { .. } | Error::BadInput(_) => false,
         }
+    }
+
+    /// Returns whether the cluster has refused the request because it is a standby, or is about to become one. Nothing
+    /// has changed. A client of several sites returns this error only if none of them became the primary within the
+    /// timeout, and it is then retryable.
+    pub fn is_standby(&self) -> bool {
+        self.standby_message().is_some()
+    }
+
+    /// The node's message, if this is the refusal of a standby.
+    pub(crate) fn standby_message(&self) -> Option<&str> {
+        let Error::Rejected { reason, .. } = self else { return None };
+        let message = reason.strip_prefix(REQUEST_REFUSED).or_else(|| reason.strip_prefix(NO_PRIMARY))?;
+        message.starts_with(STANDBY_REFUSAL).then_some(message)
+    }
+
+    /// True if a client of several sites tries again, outside its budget, until it has found the primary.
+    pub(crate) fn awaits_primary(&self) -> bool {
+        matches!(self, Error::Rejected { reason, .. } if reason.starts_with(NO_PRIMARY))
     }
 
     /// Returns whether a quota has caused this refusal, and which. Such an error has the refusal [`Refusal::Busy`], or

@@ -36,6 +36,10 @@ pub struct FeedWanted {
 pub struct Feed {
     exchange: Exchange,
     follower: FeedFollower,
+    selection: FeedSelection,
+    memory_bytes: usize,
+    /// The cluster of the cursor from which the feed resumes.
+    cursor_cluster: Option<u64>,
     cursor_error: Option<CursorError>,
 }
 
@@ -52,8 +56,9 @@ pub enum FeedEvent {
         /// so the caller must check [`Get::expires_at`].
         get: Get,
     },
-    /// A full listing of the keys begins, because the feed is starting, its cursor has expired, or the cluster was
-    /// restored to an earlier state. The consumer should delete its stored cursor.
+    /// A full listing of the keys begins, because the feed is starting, its cursor has expired, the cluster was
+    /// restored to an earlier state, or another site has become the primary. The consumer should delete its stored
+    /// cursor.
     Reset,
     /// Reports a position within a long listing. A feed that resumes from it continues the listing, and ends it with
     /// [`FeedEvent::Loaded`]. It does not repeat [`FeedEvent::Reset`].
@@ -178,8 +183,10 @@ impl Client {
             None if wanted.is_from_now => FeedBeginning::Now,
             None => FeedBeginning::Listing,
         };
-        let follower = FeedFollower::new(selection, beginning, (FEED_WAIT, options.timeout), wanted.memory_bytes);
-        Feed { exchange, follower, cursor_error: None }
+        let follower =
+            FeedFollower::new(selection.clone(), beginning, (FEED_WAIT, options.timeout), wanted.memory_bytes);
+        let cursor_cluster = wanted.cursor.as_ref().map(FeedCursor::cluster_id);
+        Feed { exchange, follower, selection, memory_bytes: wanted.memory_bytes, cursor_cluster, cursor_error: None }
     }
 }
 
@@ -194,7 +201,16 @@ impl Feed {
             if let Some(error) = &self.exchange.fatal {
                 return Err(error.clone());
             }
+            let has_begun = self.exchange.routing.is_some();
+            if self.exchange.take_move() && has_begun {
+                self.begin_again();
+            }
             self.route().await?;
+            // A move during the routing may have given the positions of one site the topology of another.
+            if self.exchange.take_move() {
+                self.begin_again();
+                continue;
+            }
             let now = self.exchange.now();
             let Some(event) = self.follower.next_event(now) else {
                 self.exchange.run(&mut self.follower, now).await;
@@ -236,6 +252,9 @@ impl Feed {
                 FeedRoute { cluster_id: routing.cluster_id(), epoch: routing.epoch(), ring: routing.ring(), copies };
             match self.follower.route(route, shards_in(&routing)) {
                 Ok(()) => self.exchange.routing = Some(Arc::clone(&routing)),
+                Err(RouteError::Cursor(CursorError::OtherCluster)) if self.has_cursor_of_other_site() => {
+                    self.begin_again()
+                }
                 Err(RouteError::Cursor(error)) => return Err(self.end_with(error)),
                 // Only a survey gives the client an earlier topology than it had.
                 Err(RouteError::Outdated) if self.exchange.routing.is_some() => self.follower.start_over(),
@@ -251,6 +270,16 @@ impl Feed {
             }
         }
         Ok(())
+    }
+
+    fn has_cursor_of_other_site(&self) -> bool {
+        self.cursor_cluster.is_some_and(|cluster| self.exchange.client.pool().is_related(cluster))
+    }
+
+    /// Begins with a listing, because positions and watermarks of one site mean nothing at another.
+    fn begin_again(&mut self) {
+        let times = (FEED_WAIT, self.exchange.options.timeout);
+        self.follower = FeedFollower::new(self.selection.clone(), FeedBeginning::Listing, times, self.memory_bytes);
     }
 
     fn end_with(&mut self, reason: CursorError) -> Error {

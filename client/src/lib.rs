@@ -31,6 +31,7 @@
 //! | list keys | [`Client::keys`], [`KeysWanted`] |
 //! | merge what concurrent writers have written | [`Get::values`], [`Options::context`] |
 //! | log in, and use TLS | [`Client::connect_as`], [`Login`] |
+//! | follow a switch to a standby | [`Client::connect_to_sites`], [`Sites`] |
 //! | keep gets in the own zone | [`Client::set_rack`] |
 //! | know what an error means for a write | [`Error::changed`], [`Error::is_retryable`] |
 //!
@@ -78,6 +79,7 @@ pub mod routing;
 #[doc(hidden)]
 pub mod sent_frames;
 pub mod session;
+pub mod sites;
 pub mod tls;
 mod trust;
 pub mod update;
@@ -98,6 +100,7 @@ pub use rondo_wire::message::quota::QuotaRefusal;
 pub use rondo_wire::message::reply::{Receipt, Refusal};
 pub use rondo_wire::message::request::{Action, Condition, Level, QuorumKind};
 pub use routing::Routing;
+pub use sites::{Sites, SitesError};
 pub use update::Update;
 pub use watch::{Watch, WatchEvent};
 

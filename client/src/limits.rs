@@ -135,5 +135,19 @@ pub const LOCK_QUEUE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 /// The frames in a record of sent frames. A batch has one for each shard.
 pub(crate) const SENT_FRAMES_MAX: usize = 64;
 
+/// The most sites that a client takes: a primary and its eight standbys.
+pub const SITES_MAX: usize = 9;
+/// The most clusters that a client remembers as related to its own. Each site that is built anew adds one.
+pub const SITE_FAMILY_MAX: usize = 1024;
+/// The interval at which a client of several sites asks each for its role. It bounds the time for which the client
+/// keeps writing to a primary that was replaced and still answers. Each probe costs a handshake.
+pub const SITE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval of those probes while requests fail.
+pub const SITE_PROBE_INTERVAL_MIN: Duration = Duration::from_millis(250);
+/// How long the start of a client waits for the other sites once one can be used.
+pub const SITES_AWAITED_AT_START: Duration = Duration::from_secs(1);
+/// The delay after the refusal of a standby, for a client of several sites. A move to the primary ends it early.
+pub const PRIMARY_RETRY_AFTER: Duration = Duration::from_millis(100);
+
 const _: () = assert!(rondo_wire::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);
 const _: () = assert!(rondo_wire::limits::FRAME_BODY_BYTES_MAX <= QUEUED_BYTES_PER_CONNECTION_MAX);

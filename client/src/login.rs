@@ -44,6 +44,8 @@ pub struct Login {
     /// Returns the current CA file, if it can change.
     authorities: Option<Arc<dyn Fn() -> String + Send + Sync>>,
     client_name: Arc<str>,
+    /// True for the connections of a client of several sites.
+    pub(crate) needs_primary: bool,
 }
 
 /// The default client name.
@@ -98,7 +100,14 @@ impl Login {
 
     /// Creates a login without a user, for TLS to a cluster that allows anonymous clients.
     pub fn anonymous() -> Login {
-        Login { user: None, password: None, tls: None, authorities: None, client_name: CLIENT_NAME.into() }
+        Login {
+            user: None,
+            password: None,
+            tls: None,
+            authorities: None,
+            client_name: CLIENT_NAME.into(),
+            needs_primary: false,
+        }
     }
 
     /// Sets the name that identifies this program to operators, for example in the list of clients without a login in
@@ -184,7 +193,7 @@ impl Login {
             (Some((user, _)), Some(password)) => Some(Arc::new((user.to_owned(), password()?))),
             _ => self.user.clone(),
         };
-        Ok(Login { user, password: None, tls: self.tls(), authorities: None, client_name: self.client_name.clone() })
+        Ok(Login { user, password: None, tls: self.tls(), authorities: None, ..self.clone() })
     }
 
     /// True if [`Login::current`] runs a callback.
@@ -195,6 +204,11 @@ impl Login {
     /// The user name and password; `None` if anonymous. A password that can change is empty: see [`Login::current`].
     pub fn user(&self) -> Option<(&str, &str)> {
         self.user.as_deref().map(|(user, password)| (user.as_str(), password.as_str()))
+    }
+
+    /// Returns the login for connections that only a primary serves.
+    pub(crate) fn needing_primary(self) -> Login {
+        Login { needs_primary: true, ..self }
     }
 
     pub(crate) fn name_of_client(&self) -> &str {

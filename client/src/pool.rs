@@ -1,5 +1,7 @@
 //! The state that all clones of a client share: connection pool, topology, retry budget and gate.
 
+mod following;
+
 use core::time::Duration;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
@@ -20,7 +22,8 @@ use crate::dispatch::{Attempt, GetTimes};
 use crate::error::Error;
 use crate::gate::Gate;
 use crate::limits::{
-    CONNECT_TIMEOUT, CONNECTIONS_MAX, REFRESH_INTERVAL_MIN, WATCH_CONNECTIONS_PER_SHARD_MAX, WATCHES_PER_CONNECTION_MAX,
+    CONNECT_TIMEOUT, CONNECTIONS_MAX, PRIMARY_RETRY_AFTER, REFRESH_INTERVAL_MIN, WATCH_CONNECTIONS_PER_SHARD_MAX,
+    WATCHES_PER_CONNECTION_MAX,
 };
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
@@ -31,6 +34,7 @@ use crate::place::{ConnectionSlot, Place, SlotContent};
 use crate::retry::{RetryBudget, RetryPolicy, fit_delay, is_refused_by_one_node};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
+use following::FollowedSites;
 
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -41,6 +45,8 @@ pub(crate) struct Pool {
     /// The login for all connections.
     login: Login,
     seeds: Vec<Arc<str>>,
+    /// Replaces `seeds` if the program has listed several sites.
+    sites: Option<Box<FollowedSites>>,
     /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
     /// The rack in which the program runs.
@@ -81,16 +87,29 @@ impl Pool {
         let metrics = ClientMetrics::new();
         let (target, health, connection, routing) = open_any(&seeds, &login, cluster, &metrics).await?;
         Ok(Pool {
-            cache: Cache::default(),
-            metrics,
             gate: Gate::new(neighbour.is_none() && 1 < policy.attempts_max),
-            policy,
-            login,
             seeds,
             neighbour,
-            rack: RwLock::default(),
             health: Mutex::new([(target.address.clone(), health)].into_iter().collect()),
             places: Mutex::new([(target, ConnectionSlot::holding(connection))].into_iter().collect()),
+            ..Pool::new(login, policy, metrics, routing)
+        })
+    }
+
+    /// Creates a pool without seeds and connections.
+    fn new(login: Login, policy: RetryPolicy, metrics: ClientMetrics, routing: Routing) -> Pool {
+        Pool {
+            cache: Cache::default(),
+            metrics,
+            gate: Gate::new(1 < policy.attempts_max),
+            policy,
+            login,
+            seeds: Vec::new(),
+            sites: None,
+            neighbour: None,
+            rack: RwLock::default(),
+            health: Mutex::default(),
+            places: Mutex::default(),
             lease_places: Mutex::default(),
             watch_places: Mutex::default(),
             get_times: Mutex::default(),
@@ -100,7 +119,7 @@ impl Pool {
             budget: Mutex::default(),
             changers: Mutex::default(),
             started_at: Instant::now(),
-        })
+        }
     }
 
     pub(crate) fn has_neighbour(&self) -> bool {
@@ -140,7 +159,8 @@ impl Pool {
 
     /// Appends fallback targets to `targets`: all other known nodes (on any shard), then the seed addresses.
     pub(crate) fn with_any_node(&self, mut targets: Vec<Target>) -> Vec<Target> {
-        for address in self.routing().addresses().chain(&self.seeds) {
+        let seeds = self.sites.as_deref().map_or(&self.seeds[..], FollowedSites::seeds);
+        for address in self.routing().addresses().chain(seeds) {
             if !targets.iter().any(|target| target.address == *address) {
                 targets.push(Target { address: address.clone(), shard: None });
             }
@@ -168,7 +188,7 @@ impl Pool {
     /// Sends `ask` on `connection`, and waits for the answer.
     pub(crate) async fn send(self: &Arc<Pool>, connection: &Connection, ask: Ask, deadline: Instant) -> Attempt {
         let sent_at = Instant::now();
-        let answer = connection.ask(ask, deadline).await;
+        let answer = connection.ask(ask, deadline).await.map_err(|error| self.on_failure(connection.address(), error));
         if !connection.is_open() {
             self.refresh_later();
         }
@@ -197,13 +217,14 @@ impl Pool {
         target: &Target,
         deadline: Instant,
     ) -> Result<Connection, Error> {
-        let mut result = match place.get_or_open(|| self.open(target))? {
+        let failure = |error| self.on_failure(&target.address, error);
+        let mut result = match place.get_or_open(|| self.open(target)).map_err(failure)? {
             SlotContent::Open(connection) => return Ok(connection),
             SlotContent::Opening(result) => result,
         };
         let opened = timeout_at(deadline, result.wait_for(Option::is_some)).await;
         let opened = opened.ok().and_then(|opened| opened.ok()?.clone());
-        opened.unwrap_or_else(|| Err(unreachable(&target.address, "timed out while connecting")))
+        opened.unwrap_or_else(|| Err(unreachable(&target.address, "timed out while connecting"))).map_err(failure)
     }
 
     /// Returns a future that opens a connection to `target`, or the error with which one was just rejected.
@@ -225,6 +246,7 @@ impl Pool {
             let (connection, routing) = opened.inspect_err(|error| {
                 health.on_not_opened(error, Instant::now());
                 pool.is_refresh_wanted.store(true, Ordering::Relaxed);
+                pool.sites.iter().for_each(|sites| sites.want_probes());
             })?;
             health.on_opened(Instant::now());
             pool.learn(routing);
@@ -281,7 +303,7 @@ impl Pool {
     /// Replaces the topology of `epoch` with `routing`, even if that is older, as it is after a restore.
     pub(crate) fn replace_routing(&self, epoch: u64, routing: Routing) {
         let mut current = self.routing.write().unwrap_or_else(PoisonError::into_inner);
-        if current.epoch() == epoch {
+        if current.epoch() == epoch && current.cluster_id() == routing.cluster_id() {
             *current = Arc::new(routing);
         }
     }
@@ -374,6 +396,9 @@ impl Pool {
         if self.has_neighbour() && error.quota().is_some() {
             return None;
         }
+        if error.awaits_primary() {
+            return (Instant::now() + 2 * PRIMARY_RETRY_AFTER <= deadline).then_some(PRIMARY_RETRY_AFTER);
+        }
         let after = match error.rate_delay() {
             Some(asked) => (1 < self.policy.attempts_max).then_some(asked)?,
             // Source of jitter: each `RandomState` has different keys.
@@ -393,7 +418,8 @@ impl Pool {
     ) -> bool {
         // One node that refuses everything gets a third of the requests of three, which is more than the budget allows.
         let is_first_evasion = attempt == 1 && is_refused_by_one_node(error);
-        let is_free = is_first_evasion || class == RequestClass::Lease || error.rate_delay().is_some();
+        let is_free =
+            is_first_evasion || class == RequestClass::Lease || error.rate_delay().is_some() || error.awaits_primary();
         let may_retry =
             is_free || *is_paid.get_or_insert_with(|| lock(&self.budget).withdraw(self.started_at.elapsed()));
         if may_retry {

@@ -62,6 +62,9 @@ impl Client {
     /// A watch always reads a strict majority, and continues through node failures and ring changes. Of `options` it
     /// uses only the keyspace and the timeout. Invalid arguments are reported by [`Watch::next`].
     ///
+    /// When a client of several sites moves, the watch reports each key again. After a promotion that state may be
+    /// older, because the new primary may lack the last writes.
+    ///
     /// ```no_run
     /// # async fn run(client: rondo_client::Client) -> Result<(), rondo_client::Error> {
     /// use rondo_client::{Options, WatchEvent};
@@ -148,6 +151,9 @@ impl Watch {
         loop {
             if let Some(error) = &self.exchange.fatal {
                 return Err(error.clone());
+            }
+            if self.exchange.take_move() {
+                self.follower.start_over();
             }
             match self.follower.next_event() {
                 Some(FollowerEvent::Key { key, answer, asked_at }) => {

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rondo_client::{
     Action, Bytes, Changed, Client, Condition, Context, Error, Feed, FeedEvent, FeedWanted, Get, KeysWanted, Level,
-    Lock, Login, Operation, Options, Outcome, QuorumKind, Watch, WatchEvent,
+    Lock, Login, Operation, Options, Outcome, QuorumKind, Sites, Watch, WatchEvent,
 };
 
 #[derive(Default)]
@@ -138,7 +138,11 @@ impl Command {
             login = login.follow_ca_file(self.text("ca"));
         }
         let addresses = Vec::from_iter(self.all("address").map(|address| address.escape_ascii().to_string()));
-        let client = Client::connect_as(login, &addresses).await?;
+        let sites = Vec::from_iter(self.all("site").map(|site| site.escape_ascii().to_string())).join(";");
+        let client = match sites.parse::<Sites>() {
+            Ok(sites) => Client::connect_to_sites(login, &sites).await?,
+            Err(_) => Client::connect_as(login, &addresses).await?,
+        };
         client.set_rack(self.text("rack"));
         self.state().client = Some(client);
         self.add("feature", "keep_expiry");
@@ -270,6 +274,9 @@ impl From<Error> for Failure {
         let mut fields = format!("kind={} changed={changed} message={}", error.kind(), escape(error.to_string()));
         if let Error::Refused { retry_after: Some(delay), .. } = error {
             fields += &format!(" retry_after={}", delay.as_millis());
+        }
+        if error.is_standby() {
+            fields += " standby=1";
         }
         Failure(fields)
     }

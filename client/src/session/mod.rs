@@ -99,9 +99,10 @@ impl<T> Session<T> {
         client_name: &str,
         out: &mut Vec<u8>,
     ) -> Session<T> {
+        let needs_primary = login.needs_primary;
         let login =
             login.user().map(|(user, password)| hello::HelloLogin { user: user.into(), password: password.into() });
-        ClientHello { login, ..ClientHello::new(client_name, shard) }.encode(OWN_ID, out);
+        ClientHello { login, needs_primary, ..ClientHello::new(client_name, shard) }.encode(OWN_ID, out);
         let in_flight_max = in_flight_max.clamp(1, IN_FLIGHT_MAX);
         Session {
             stage: SessionStage::Greeting,

@@ -50,6 +50,8 @@ pub(crate) struct Exchange {
     ended: (mpsc::UnboundedSender<EndedRequest>, mpsc::UnboundedReceiver<EndedRequest>),
     /// The most recent error of a request to each node.
     errors: AHashMap<NodeId, Error>,
+    /// The number of the client's moves between sites that the state machine has followed.
+    moves: u64,
 }
 
 impl Exchange {
@@ -63,7 +65,20 @@ impl Exchange {
             permits: Vec::new(),
             ended: mpsc::unbounded_channel(),
             errors: AHashMap::new(),
+            moves: client.pool().moves(),
         }
+    }
+
+    /// Returns true if the client has moved to another site. The replies of the old site are then dropped, and the
+    /// caller must start its state machine over.
+    pub(crate) fn take_move(&mut self) -> bool {
+        let moves = self.client.pool().moves();
+        if moves == self.moves {
+            return false;
+        }
+        (self.moves, self.routing, self.ended) = (moves, None, mpsc::unbounded_channel());
+        self.errors.clear();
+        true
     }
 
     /// Checks whether the watch's or feed's state machine needs a new topology. If so, returns that topology and the
@@ -96,6 +111,7 @@ impl Exchange {
         let mut ended = tokio::select! {
             ended = self.ended.1.recv() => ended,
             () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => None,
+            () = self.client.pool().moved(self.moves) => None,
         };
         while let Some(request) = ended {
             self.on_ended(request, follower);
@@ -118,7 +134,7 @@ impl Exchange {
                 if !is_read {
                     self.end_if_unknown(&error);
                 }
-                let is_lasting = matches!(error, Error::Rejected { .. });
+                let is_lasting = matches!(error, Error::Rejected { .. }) && !error.awaits_primary();
                 let failure = if is_lasting { FollowerFailure::Lasting } else { FollowerFailure::Transient };
                 self.errors.insert(node, error);
                 follower.on_failure(id, failure, self.now());

@@ -115,5 +115,5 @@ async fn send(pool: &Arc<Pool>, target: &Target, query: FollowerQuery, deadline:
     if matches!(outcome, Err(Error::NoAnswer { .. })) && !wait.is_zero() {
         place.discard(|current| current.is_same(&connection));
     }
-    outcome
+    outcome.map_err(|error| pool.on_failure(&target.address, error))
 }

@@ -86,6 +86,15 @@ impl WatchedCache {
         }
     }
 
+    /// Invalidates all keys, as if this client had written them.
+    pub(crate) fn forget_all(&self) {
+        for keyspace in self.lock().values_mut() {
+            keyspace.entries.values_mut().for_each(WatchedEntry::on_write);
+            keyspace.value_bytes = 0;
+            keyspace.outdated.notify_one();
+        }
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, AHashMap<Bytes, WatchedKeyspace>> {
         // Poisoning is harmless: after a panic the entries only grow stale.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

@@ -1,0 +1,108 @@
+use super::HelloRole::{Copying, Fenced, Paused, Primary, Standby};
+use super::*;
+
+const A: u64 = 10;
+const B: u64 = 11;
+const C: u64 = 12;
+
+/// A report whose epoch rises with its term. The cluster's only address is its ID.
+fn report(cluster_id: u64, role: HelloRole, term: u16, related: &[u64]) -> Option<SiteReport> {
+    let fields = Some(SiteFields { role, term, since_offset: cluster_id << 32, related: related.to_vec() });
+    Some(SiteReport { cluster_id, epoch: term.into(), fields, addresses: vec![cluster_id.to_string().into()] })
+}
+
+fn released(cluster_id: u64) -> Option<SiteReport> {
+    report(cluster_id, Primary, 0, &[]).map(|report| SiteReport { fields: None, ..report })
+}
+
+fn at_a() -> SiteChoice {
+    let reports = vec![report(A, Primary, 0, &[B, C]), report(B, Standby, 0, &[A]), report(C, Copying, 0, &[A])];
+    SiteChoice::start(reports).expect("a site")
+}
+
+fn first_of(reports: [Option<SiteReport>; 2]) -> Option<usize> {
+    SiteChoice::start(reports.into()).map(|choice| choice.current())
+}
+
+#[test]
+fn a_client_starts_at_the_related_primary_of_the_highest_term() {
+    assert_eq!(first_of([report(A, Paused, 0, &[B]), report(B, Standby, 0, &[A])]), Some(0));
+    assert_eq!(first_of([report(A, Standby, 0, &[B]), report(B, Primary, 0, &[])]), Some(1));
+    assert_eq!(first_of([report(A, Primary, 0, &[]), report(B, Primary, 1, &[A])]), Some(1));
+    assert_eq!(first_of([report(A, Primary, 0, &[]), report(B, Primary, 9, &[C])]), Some(0));
+    assert_eq!(first_of([None, report(B, Standby, 0, &[A])]), Some(1));
+    assert_eq!(first_of([None, report(B, Primary, 0, &[])]), None, "it may be empty");
+    assert_eq!(first_of([None, None]), None);
+}
+
+#[test]
+fn a_client_moves_only_when_the_standby_has_taken_over() {
+    let mut choice = at_a();
+    assert!(!choice.on_probe(0, report(A, Standby, 1, &[B])));
+    assert!(!choice.on_refusal("this cluster is a standby, and follows the primary at 11"));
+    assert!(!choice.on_probe(0, None));
+    assert!(choice.on_probe(1, report(B, Primary, 1, &[A])));
+    assert_eq!((choice.current(), choice.cluster_id(), choice.since_offset()), (1, B, B << 32));
+}
+
+#[test]
+fn neither_a_former_primary_nor_a_node_that_lags_takes_a_client_back() {
+    let mut choice = at_a();
+    assert!(choice.on_probe(1, report(B, Primary, 1, &[A])));
+    for of_b in [None, report(B, Standby, 0, &[A]), report(B, Fenced, 1, &[A])] {
+        assert!(!choice.on_probe(1, of_b));
+        assert!(!choice.on_probe(0, report(A, Primary, 0, &[B])));
+    }
+    assert!(choice.on_probe(0, report(A, Primary, 2, &[B])));
+}
+
+#[test]
+fn a_client_leaves_a_promoted_site_that_an_operator_has_made_a_standby_again() {
+    let mut choice = at_a();
+    assert!(choice.on_probe(2, report(C, Primary, 1, &[A])));
+    assert!(!choice.on_probe(1, report(B, Primary, 1, &[A])), "of two equals the current one stays");
+    assert!(choice.on_probe(2, report(C, Standby, 1, &[B])));
+    assert!(choice.on_probe(1, report(B, Standby, 0, &[A]).map(|report| SiteReport { epoch: 5, ..report })));
+    assert_eq!(choice.current(), 0);
+}
+
+#[test]
+fn a_site_that_was_built_anew_is_used_once_it_is_related() {
+    let mut choice = SiteChoice::start(vec![report(A, Primary, 0, &[]), None]).expect("a site");
+    assert!(choice.on_probe(1, report(B, Primary, 1, &[A])));
+    assert!(!choice.on_probe(0, report(C, Primary, 7, &[])));
+    assert!(!choice.is_related(C));
+    assert!(choice.on_probe(0, report(C, Primary, 2, &[B])));
+}
+
+#[test]
+fn a_client_that_replaces_another_keeps_its_term_and_its_family() {
+    let mut earlier = at_a();
+    earlier.on_probe(1, report(B, Primary, 1, &[A]));
+    let resume = |reports: [_; 3]| earlier.clone().resume(reports.into()).map(|choice| choice.current());
+    assert_eq!(resume([report(A, Primary, 0, &[B]), None, None]), None);
+    assert_eq!(resume([None, report(99, Primary, 4, &[]), None]), None);
+    assert_eq!(resume([report(A, Primary, 0, &[B]), report(B, Primary, 1, &[A]), None]), Some(1));
+    assert_eq!(resume([report(A, Primary, 2, &[B]), None, None]), Some(0));
+}
+
+#[test]
+fn with_released_nodes_a_client_goes_only_to_a_listed_site_that_the_refusal_names() {
+    let refusal =
+        |named| format!("this cluster is a standby, and takes no writes: send them to the primary at {named}");
+    let mut choice = SiteChoice::start(vec![released(A), released(B), released(C)]).expect("a site");
+    assert!(!choice.on_probe(1, report(B, Standby, 3, &[A])));
+    for message in [refusal("99"), refusal("11"), refusal("10"), "this cluster is a standby to be".to_owned()] {
+        assert!(!choice.on_refusal(&message), "{message}");
+    }
+    assert!(choice.on_refusal(&refusal("98,12")));
+    assert_eq!((choice.current(), choice.since_offset(), choice.is_related(A)), (2, 0, true));
+}
+
+#[test]
+fn a_list_of_sites_is_checked() {
+    let parse = |text: &str| text.parse::<Sites>().map(|sites| sites.addresses().iter().map(Vec::len).collect());
+    assert_eq!(parse(" a:1, b:1, ; c:1"), Ok(vec![2, 1]));
+    assert_eq!(parse("a:1;"), Err(SitesError::NoAddress { number: 2 }));
+    assert_eq!(parse(&["a:1"; 10].join(";")), Err(SitesError::Count { count: 10 }));
+}
