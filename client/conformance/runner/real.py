@@ -27,11 +27,15 @@ _prctl = ctypes.CDLL(None).prctl
 
 class RealCluster:
     def __init__(self, program: Path, job: int) -> None:
-        self._program = program
+        self._program, self._job = program, job
         self._first_port = 7600 + 100 * job
         self._directory = tempfile.TemporaryDirectory(prefix="rondo-conformance-")
         self.path = Path(self._directory.name)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def new_site(self, site: int) -> "RealCluster":
+        """A further cluster with ports of its own, which the caller must start and close."""
+        return RealCluster(self._program, self._job + 100 * (site + 1))
 
     def address(self, node: int, offset: int = 0) -> str:
         return f"{HOST}:{self._first_port + 10 * node + offset}"

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from frames import BATCH_REPLY, DATA_REPLY, ERROR, NAMES, frame, golden, text, token_vectors
 from scripted_feed import ScriptedFeeds
 from scripted_registers import ScriptedRegisters
+from scripted_site import ScriptedSite
 
 # An address of this process alone, so that no other program takes over a port that a scenario has closed.
 HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
@@ -54,7 +55,11 @@ class Node:
 
 
 class ScriptedCluster:
-    def __init__(self, nodes: int, shards: int, version: int, replicas: int, policy: int, **limits: int) -> None:
+    def __init__(
+        self, nodes: int, shards: int, version: int, replicas: int, policy: int, cluster: int, **limits: int
+    ) -> None:
+        self.cluster = cluster
+        self.site: ScriptedSite | None = None
         self.limits = LIMITS | limits
         self.shards, self.version, self.replicas, self.epoch = shards, version, replicas, 1
         self.policies = {keyspace: policy for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": REGISTERS}
@@ -76,7 +81,7 @@ class ScriptedCluster:
 
     def listen(self, index: int) -> Node:
         listener = socket.create_server((HOST, 0))
-        node = Node(listener, f"{HOST}:{listener.getsockname()[1]}")
+        node = Node(listener, f"{HOST}:{listener.getsockname()[1]}", cluster=self.cluster)
         threading.Thread(target=self._accept, args=(index, node), daemon=True).start()
         return node
 
@@ -105,6 +110,11 @@ class ScriptedCluster:
                 node.cluster = cluster
                 for connection in node.connections:
                     shut(connection)
+
+    def change_site(self, site: ScriptedSite) -> None:
+        with self._lock:
+            self.site = site
+            self.epoch += 1
 
     def release(self) -> None:
         """Sends the held replies, the last one first."""
@@ -141,7 +151,7 @@ class ScriptedCluster:
                 threading.Thread(target=self._serve, args=(index, node, connection), daemon=True).start()
 
     def _serve(self, index: int, node: Node, connection: socket.socket) -> None:
-        shard, cluster = 0, node.cluster
+        shard, cluster, hello = 0, node.cluster, b""
         with contextlib.suppress(OSError), connection, connection.makefile("rb") as stream:
             while len(header := stream.read(20)) == 20:
                 opcode, length, number = struct.unpack_from("<BII", header, 3)
@@ -151,10 +161,13 @@ class ScriptedCluster:
                     self.violations.append(f"an invalid frame with the header {header.hex()}")
                     return
                 if NAMES[opcode] == "HELLO":
-                    shard = int.from_bytes(body[2:4], "little") % self.shards
+                    shard, hello = int.from_bytes(body[2:4], "little") % self.shards, body
                 with self._lock:
                     request = Request(index, shard, NAMES[opcode], body, self.clock(), cluster)
                     self.requests.append(request)
+                    if self.site and not node.is_hung and (error := self.site.refusal(request.name, hello)):
+                        connection.sendall(frame(ERROR, number, error))
+                        continue
                     behaviour = ["ignore"] if node.is_hung else self._behaviour(request.name)
                     self._reply(connection, request, number, behaviour)
                 if behaviour == ["stop-reading"]:
@@ -242,7 +255,7 @@ class ScriptedCluster:
             node = NODE_IDS[request.node]
             head = (min(self.version, body[1]), request.shard, self.shards, node, request.cluster, request.clock)
             limits = struct.pack("<7I", *self.limits.values())
-            later = bytes(11 if head[0] > 1 else 0)
+            later = bytes(11 if head[0] > 1 else 0) + (self.site.end_of_hello() if self.site else b"")
             return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + text(f"n{request.node}") + self._topology() + later
         if name == "PING":
             return 0x42, struct.pack("<Q", request.clock) + body

@@ -8,8 +8,10 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import quote, unquote, unquote_to_bytes
 
+import sites
 from adapter import Adapter, Failure, Reply, Unsupported, eventually, fields_of, require, result_of
 from frames import NAMES, change_id_offset, golden, token_vectors, without_choices
+from ledger import Ledger
 from real import FOUNDERS, RealCluster
 from scripted import OTHER_CLUSTER, OWN_CLUSTER, VNODE_BITS, Request, ScriptedCluster
 from scripted_registers import ScriptedRegisters
@@ -26,7 +28,10 @@ class Stage:
     def __init__(self, adapter: Adapter, real: RealCluster) -> None:
         self._adapter, self._real = adapter, real
         self._scripted: ScriptedCluster | None = None
+        self._scripted_sites: list[ScriptedCluster] = []
+        self._real_sites: list[RealCluster] = []
         self._shop: Shop | None = None
+        self._ledger: Ledger | None = None
         self._rack = ""
         self._features: list[bytes] = []
         self._variables = {"scenarios": quote(str(SCENARIOS))}
@@ -37,17 +42,21 @@ class Stage:
             for number, line in steps:
                 try:
                     self._step(self._expand(line).split())
-                    violations = self._scripted.violations if self._scripted else []
+                    violations = [violation for nodes in self._scripted_sites for violation in nodes.violations]
                     require(not violations, "; ".join(violations))
                 except Failure as failure:
                     raise Failure(f"{number}: {line}\n       {str(failure)[:8000]}") from None
         finally:
             if self._shop:
                 self._shop.stop()
-            if self._scripted:
-                for node in range(len(self._scripted.nodes)):
-                    self._scripted.kill(node)
-                self._scripted.has_ended.set()
+            if self._ledger:
+                self._ledger.stop()
+            for cluster in self._real_sites:
+                cluster.close()
+            for nodes in self._scripted_sites:
+                for node in range(len(nodes.nodes)):
+                    nodes.kill(node)
+                nodes.has_ended.set()
 
     def _expand(self, line: str) -> str:
         line = re.sub(r"\$(\w+)", lambda name: self._variables[name[1]], line)
@@ -80,15 +89,32 @@ class Stage:
             case ["scripted", *settings]:
                 numbers_of = {"nodes": 1, "shards": 1, "version": 3, "replicas": 3, "policy": 1}
                 numbers_of |= {name: int(value[0]) for name, value in fields_of(settings).items()}
-                self._scripted = ScriptedCluster(**numbers_of)
+                if "sites" in numbers_of:
+                    site_count, has_fields = numbers_of.pop("sites"), bool(numbers_of.pop("site_fields", 1))
+                    self._scripted_sites = sites.scripted_sites(site_count, has_fields, **numbers_of)
+                    self._name_sites([[node.address for node in nodes.nodes] for nodes in self._scripted_sites])
+                else:
+                    self._scripted_sites = [ScriptedCluster(cluster=OWN_CLUSTER, **numbers_of)]
+                self._step(["site", "0"])
+            case ["site", site] if self._scripted_sites:
+                self._scripted = self._scripted_sites[int(site)]
                 self._name_nodes([node.address for node in self._scripted.nodes])
+            case ["site", site]:
+                self._real = self._real_sites[int(site)]
+            case ["real", "sites"]:
+                self._real_sites = [self._real.new_site(site) for site in range(2)]
+                for cluster in self._real_sites:
+                    cluster.ensure_healthy()
+                self._name_sites([list(map(cluster.address, range(FOUNDERS))) for cluster in self._real_sites])
+                self._step(["site", "0"])
             case ["real"]:
                 self._real.ensure_healthy()
                 self._name_nodes([self._real.address(node) for node in range(FOUNDERS)])
                 self._variables["directory"] = quote(str(self._real.path))
             case ["connect", *settings]:
                 self._rack = fields_of(settings).get("rack", [b""])[0].decode()
-                self._step(self._expand(f"eventually connect $all {' '.join(settings)} -> ok").split())
+                listed = "$sites" if "sites" in self._variables else "$all"
+                self._step(self._expand(f"eventually connect {listed} {' '.join(settings)} -> ok").split())
             case ["needs", feature]:
                 if feature.encode() not in self._features:
                     raise Unsupported(feature)
@@ -124,6 +150,19 @@ class Stage:
             case ["strangers", "are", "unused"]:
                 names = {request.name for request in nodes.requests if request.cluster == OTHER_CLUSTER}
                 require(names == {"HELLO"}, f"the other cluster has received {names or 'no HELLO'}")
+            case ["role", role, term, *related]:
+                sites.set_role(nodes, role, int(term), [self._scripted_sites[int(site)] for site in related])
+            case ["switch", site]:
+                sites.switch(self._scripted_sites, self._scripted_sites[int(site)])
+                self._step(["site", site])
+            case ["is", "unused"]:
+                require(not sites.requests_for_keys(nodes), f"it has received {sites.requests_for_keys(nodes)}")
+            case ["served", *command]:
+                before = len(sites.requests_for_keys(nodes))
+                self._compare(self._call(command), ["ok"])
+                require(before < len(sites.requests_for_keys(nodes)), "another site has served it")
+            case ["since", term, epoch]:
+                sites.check_since(nodes, int(term), int(epoch))
             case ["store"]:
                 nodes.registers = ScriptedRegisters()
             case ["forget"]:
@@ -149,7 +188,8 @@ class Stage:
                 sent = [without_choices(NAMES[opcode], request.body) for request in self._requests(NAMES[opcode])]
                 require(without_choices(NAMES[opcode], body) in sent, f"they were {[body.hex(' ') for body in sent]}")
             case ["changes", count]:
-                bodies = [request.body for request in self._requests("CHANGE")]
+                requests = [request for site in self._scripted_sites for request in site.requests]
+                bodies = [request.body for request in requests if request.name == "CHANGE"]
                 ids = {body[change_id_offset(body) :][:16] for body in bodies}
                 require(len(ids) == int(count), f"the changes have {len(ids)} different ids")
             case ["copies", name]:
@@ -204,6 +244,17 @@ class Stage:
                 (self._real.path / file).write_text(value)
             case ["copy", source, file]:
                 (self._real.path / file).write_bytes((self._real.path / unquote(source)).read_bytes())
+            case ["restart"]:
+                self._real.ensure_healthy()
+            case ["switches", times] if self._ledger:
+                others = [cluster for cluster in self._real_sites if cluster is not self._real]
+                sites.switch_back_and_forth([self._real, *others], int(times), self._ledger)
+            case ["ledger", "open", name, *settings]:
+                self._ledger = Ledger(self._adapter, name, "lossy" in settings)
+            case ["ledger", "advances"] if self._ledger:
+                self._ledger.advance()
+            case ["ledger", "balances"] if self._ledger:
+                self._ledger.verify()
             case ["shop", "open", cart]:
                 self._shop = Shop(self._adapter, cart)
             case ["shop", "advances"] if self._shop:
@@ -253,6 +304,11 @@ class Stage:
     def _name_nodes(self, addresses: list[str]) -> None:
         self._variables |= {f"n{index}": address for index, address in enumerate(addresses)}
         self._variables["all"] = " ".join(f"address={address}" for address in addresses)
+
+    def _name_sites(self, listed: list[list[str]]) -> None:
+        for site, addresses in enumerate(listed):
+            self._variables |= {f"site{site}": ",".join(addresses), f"first{site}": addresses[0]}
+        self._variables["sites"] = " ".join(f"site={','.join(addresses)}" for addresses in listed)
 
     def _nodes(self) -> ScriptedCluster:
         assert self._scripted
