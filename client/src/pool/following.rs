@@ -7,10 +7,13 @@ use core::time::Duration;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rondo_wire::message::reply::Refusal;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::Pool;
 use crate::error::{Error, NotOpened};
+use crate::limits::SITE_TAKE_OVER_TIME;
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
 use crate::mutex::lock;
@@ -35,6 +38,7 @@ struct KnownSites {
     choice: SiteChoice,
     /// The topology that came with each report of the choice.
     welcomes: Vec<Option<Routing>>,
+    moved_at: Option<Instant>,
 }
 
 impl KnownSites {
@@ -60,7 +64,7 @@ impl Pool {
         let login = login.needing_primary();
         let (choice, welcomes) = survey(listed, &login).await?;
         listed.remember(&choice);
-        let (current, known) = (AtomicUsize::new(choice.current()), KnownSites { choice, welcomes });
+        let (current, known) = (AtomicUsize::new(choice.current()), KnownSites { choice, welcomes, moved_at: None });
         let pool =
             Pool::new(login.clone(), RetryPolicy::until_timeout(), ClientMetrics::new(), known.current_routing());
         let ((probes_wanted, wanted), moves) = (watch::channel(()), watch::Sender::new(0));
@@ -91,7 +95,8 @@ impl Pool {
         if let Some(message) = error.standby_message() {
             sites.want_probes();
             let known = &mut *lock(&sites.known);
-            if is_current() && known.choice.on_refusal(message) {
+            let has_settled = known.moved_at.is_none_or(|at| SITE_TAKE_OVER_TIME <= at.elapsed());
+            if has_settled && is_current() && known.choice.on_refusal(message) {
                 self.move_to(sites, known);
             }
             return Error::no_primary(address, message);
@@ -106,7 +111,8 @@ impl Pool {
         error
     }
 
-    fn move_to(&self, sites: &FollowedSites, known: &KnownSites) {
+    fn move_to(&self, sites: &FollowedSites, known: &mut KnownSites) {
+        known.moved_at = Some(Instant::now());
         *self.routing.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(known.current_routing());
         sites.current.store(known.choice.current(), Ordering::Relaxed);
         // A caller that awaits a reply holds its connection, which therefore stays open until then.
@@ -144,6 +150,13 @@ impl Pool {
         let Some(sites) = &self.sites else { return routing.epoch() };
         let known = lock(&sites.known);
         known.choice.since_offset().saturating_add(self.routing().epoch())
+    }
+
+    /// True if `error` may come from the pause of a switch. A node of version 0.4.0 answers as busy then, and the calls
+    /// that wait would exhaust the retry budget.
+    pub(super) fn may_be_paused(&self, error: &Error) -> bool {
+        matches!(error, Error::Refused { refusal: Refusal::Busy, .. })
+            && self.sites.as_ref().is_some_and(|sites| lock(&sites.known).choice.since_offset() == 0)
     }
 
     /// True if the client lists several sites, and `cluster_id` is or was one of them.
