@@ -319,13 +319,20 @@ impl Lease {
 
     async fn renew_until_lost(&self, valid_until: &watch::Sender<Instant>) {
         let interval = (self.duration - LEASE_MARGIN) / 3;
-        let mut pause = interval;
+        let pool = self.client.pool();
+        let (mut pause, mut moves) = (interval, pool.moves());
         loop {
             let until = *valid_until.borrow();
+            let renewal = async {
+                // A move ends the pause, because a promoted site may lack the lock.
+                pool.back_off(pause, moves).await;
+                moves = pool.moves();
+                self.renew_at_any_node(interval / 2).await
+            };
             let renewed = tokio::select! {
                 biased;
                 () = sleep_until(until) => return,
-                renewed = async { sleep(pause).await; self.renew_at_any_node(interval / 2).await } => renewed,
+                renewed = renewal => renewed,
             };
             pause = match renewed {
                 Ok(None) => return,
