@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"strings"
 	"sync"
 	"time"
 )
@@ -252,6 +253,7 @@ func (c *conn) onFrame(op opcode, id uint32, body []byte) *Error {
 			return c.failure(ErrRejected, "the node ended the connection: "+message, nil).withOutcomeUnknown(true)
 		default:
 			r.err = c.failure(ErrRejected, "refused: "+message, nil)
+			r.err.isStandby = code == codeTooOld && strings.HasPrefix(message, standbyRefusal)
 		}
 	}
 	now := time.Now()

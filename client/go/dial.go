@@ -22,7 +22,11 @@ const (
 	codeDamaged            = 2
 	codeTooManyConnections = 8
 	codeStopping           = 9
+	codeTooOld             = 10
 )
+
+// standbyRefusal begins the message by which the refusal of a standby differs from other errors with codeTooOld.
+const standbyRefusal = "this cluster is a standby"
 
 var errNoHandshake = fmt.Errorf("no handshake within %v", connectTimeout)
 

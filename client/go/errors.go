@@ -60,6 +60,10 @@ const (
 // After all other errors nothing has changed.
 var ErrOutcomeUnknown = errors.New("rondo: the write may have happened")
 
+// ErrStandby matches the refusal of a cluster that is not the primary. Its [Kind] is [ErrRejected]. It is retryable
+// only for a client of several sites, which returns it if none of them has become the primary within the timeout.
+var ErrStandby = errors.New("rondo: the cluster is a standby")
+
 // Error is the type of the errors of this package.
 type Error struct {
 	Kind Kind
@@ -73,6 +77,7 @@ type Error struct {
 	cause          error
 	// isStranger marks the rejection of a node that belongs to another cluster.
 	isStranger bool
+	isStandby  bool
 }
 
 // Error says what went wrong, and whether a write may have happened.
@@ -91,9 +96,10 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Is matches the error's [Kind], and [ErrOutcomeUnknown].
+// Is matches the error's [Kind], [ErrOutcomeUnknown] and [ErrStandby].
 func (e *Error) Is(target error) bool {
-	return target == error(e.Kind) || target == ErrOutcomeUnknown && e.outcomeUnknown
+	return target == error(e.Kind) || target == ErrOutcomeUnknown && e.outcomeUnknown ||
+		target == ErrStandby && e.isStandby
 }
 
 // Unwrap returns the error of the network or the context, or nil.

@@ -1,6 +1,7 @@
 package rondo
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -21,5 +22,26 @@ func TestTheDelayOfARefusalNamesItsQuota(t *testing.T) {
 		if !strings.Contains(err.Error(), c.words) || err.RetryAfter != c.delay {
 			t.Errorf("code %d with %v: %v", c.code, c.delay, err)
 		}
+	}
+}
+
+func TestTheRefusalOfAStandbyIsARejectionOfItsOwn(t *testing.T) {
+	node := startFakeNode(t)
+	keys := node.keyspace(t, "default")
+	for message, isStandby := range map[string]bool{standbyRefusal + ", and takes no writes": true, "upgrade n2": false} {
+		node.play(func(r *fakeRequest) bool {
+			if r.op == opPut {
+				r.reject(codeTooOld, message)
+			}
+			return r.op == opPut
+		})
+		err := early(t, inBackground(func() error { return errorOf(keys.Put(ctx, "a", nil)) }))
+		if errors.Is(err, ErrStandby) != isStandby || !errors.Is(err, ErrRejected) || err.(*Error).Kind != ErrRejected ||
+			IsRetryable(err) || errors.Is(err, ErrOutcomeUnknown) {
+			t.Error(err)
+		}
+	}
+	if err := NewStandbyRefusal(); !errors.Is(err, ErrStandby) || !errors.Is(err, ErrRejected) {
+		t.Error(err)
 	}
 }

@@ -164,6 +164,11 @@ func (r *fakeRequest) refuse(code uint16, delay time.Duration) {
 	r.reply(opDataReply, fakeRefusal(code, delay))
 }
 
+// reject sends an ERROR that leaves the connection open.
+func (r *fakeRequest) reject(code uint16, message string) {
+	r.reply(opError, append(le.AppendUint16(le.AppendUint32(nil, uint32(code)), uint16(len(message))), message...))
+}
+
 func (r *fakeRequest) answer() { r.answerFirst(1<<20, nil) }
 
 // answerFirst answers that many items of a batch, and refuses the others.

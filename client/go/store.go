@@ -34,3 +34,8 @@ func NewError(kind Kind) *Error { return &Error{Kind: kind} }
 // NewOutcomeUnknown returns an error that matches its kind and [ErrOutcomeUnknown], for a test of a program. The usual
 // kinds are [ErrUnacknowledged], [ErrNoAnswer] and [ErrConnectionLost].
 func NewOutcomeUnknown(kind Kind) *Error { return &Error{Kind: kind, outcomeUnknown: true} }
+
+// NewStandbyRefusal returns an error that matches [ErrStandby] and [ErrRejected], for a test of a program.
+func NewStandbyRefusal() *Error {
+	return &Error{Kind: ErrRejected, message: "refused: " + standbyRefusal, isStandby: true}
+}

@@ -54,6 +54,9 @@ func main() {
 				if errors.Is(err, rondo.ErrOutcomeUnknown) {
 					out.Set("changed", "perhaps")
 				}
+				if errors.Is(err, rondo.ErrStandby) {
+					out.Set("standby", "1")
+				}
 				if delay := err.(*rondo.Error).RetryAfter; delay > 0 {
 					out.Set("retry_after", fmt.Sprint(delay.Milliseconds()))
 				}
