@@ -12,6 +12,8 @@ type frame struct {
 	bytes int
 	round
 
+	// isOutdated means that the frame was not sent, because its stay has ended.
+	isOutdated bool
 	// unsent has the operations that the gate has cut off.
 	unsent  []*operation
 	reply   reply
@@ -21,6 +23,8 @@ type frame struct {
 // round is what the frames of one attempt have in common.
 type round struct {
 	turn
+	// stay is that for whose shards the operations are grouped.
+	stay    *stay
 	startAt time.Time
 	// itemsMax is 0 unless a reply was too small for the operations.
 	itemsMax int
@@ -47,7 +51,8 @@ func (c *call) runFrames(ctx context.Context, prepared []*operation) {
 	}
 }
 
-// split groups operations by shard and kind into frames of bounded size.
+// split groups operations by shard and kind into frames of bounded size. It leaves out those that must not move to
+// the current site.
 func (c *call) split(operations []*operation, r round) (frames []*frame) {
 	type group struct {
 		peer   *peer
@@ -60,8 +65,15 @@ func (c *call) split(operations []*operation, r round) (frames []*frame) {
 	if r.itemsMax > 0 {
 		itemsMax = min(itemsMax, r.itemsMax)
 	}
+	t := c.client.topology.Load()
+	if r.stay != t.stay {
+		r.stay, r.startAt = t.stay, time.Time{}
+	}
 	for _, o := range operations {
-		to := c.client.aimAt(o.token, o.preference)
+		if !o.moveTo(t, c.keyspace) {
+			continue
+		}
+		to := c.client.aimAt(t, o.token, o.preference)
 		g := group{to.route[0], to.route[0].shardOf(to.vnode), o.op, o.action}
 		f := last[g]
 		// A quarter of the limit leaves space for the largest item.
@@ -83,10 +95,15 @@ func (c *call) split(operations []*operation, r round) (frames []*frame) {
 func (c *call) sendFrame(ctx context.Context, f *frame) {
 	if delay := time.Until(f.startAt); delay > 0 {
 		// If the sleep is cut short, the attempt fails for the same reason.
-		c.client.sleep(ctx, delay)
+		c.client.sleepUntilMove(ctx, f.stay, delay)
 	}
 	first, count := f.operations[0], len(f.operations)
 	pass, err := c.client.passGate(ctx, count, f.rank, c.began, c.deadline)
+	t := c.client.topology.Load()
+	if f.isOutdated = t.stay != f.stay; f.isOutdated {
+		c.client.gate.leave(pass, gateOutcome{})
+		return
+	}
 	if 0 < pass.counted && pass.counted < count {
 		f.operations, f.unsent, count = f.operations[:pass.counted], f.operations[pass.counted:], pass.counted
 	}
@@ -96,7 +113,7 @@ func (c *call) sendFrame(ctx context.Context, f *frame) {
 			body = o.appendItem(body, c.keyspace)
 		}
 		r := request{first.op + opBatch, body, c.deadline, first.reads() * count, first.changes() * count, f.attempt}
-		f.reply = c.client.exchange(ctx, r, c.client.aimAt(first.token, first.preference))
+		f.reply = c.client.exchange(ctx, r, c.client.aimAt(t, first.token, first.preference))
 	}
 	f.answers = f.reply.answers(first.op, count)
 	var outcome gateOutcome
@@ -108,6 +125,9 @@ func (c *call) sendFrame(ctx context.Context, f *frame) {
 
 // settleFrame records the answers to a frame, and returns the frames that must follow.
 func (c *call) settleFrame(ctx context.Context, f *frame) []*frame {
+	if f.isOutdated {
+		return c.split(f.operations, f.round)
+	}
 	if f.answers == nil {
 		// A hook has ended the goroutine with runtime.Goexit.
 		f.reply.err = failure(ErrNoAnswer, "no reply").withOutcomeUnknown(f.operations[0].op.isWrite())
@@ -121,7 +141,7 @@ func (c *call) settleFrame(ctx context.Context, f *frame) []*frame {
 	}
 	var frames []*frame
 	if len(f.unsent) > 0 {
-		rest := round{turn: turn{f.attempt, resumed}, itemsMax: f.itemsMax}
+		rest := round{turn: turn{f.attempt, resumed}, stay: f.stay, itemsMax: f.itemsMax}
 		frames = append(frames, &frame{operations: f.unsent, bytes: f.bytes, round: rest})
 	}
 	f.attempt += f.reply.repeats

@@ -13,7 +13,7 @@ import (
 //     succeed: the other nodes may be unreachable, or unable to tell whether the change is new.
 //  2. No refusal is reported while another copy may take effect. The caller would report that nothing has changed, or
 //     send the change with a new version, and the register could then apply it twice.
-//  3. Each copy counts as an attempt, unless it gets a rate refusal.
+//  3. Each copy counts as an attempt, unless it gets a rate refusal or waits for the primary.
 type changeRace struct {
 	*race
 	silence time.Duration
@@ -71,7 +71,7 @@ func (c *changeRace) await(ctx context.Context) reply {
 // repeat enters the next node that answers, if all entrants are silent or down.
 func (c *changeRace) repeat(ctx context.Context, now time.Time) {
 	c.checkAt = now.Add(c.silence)
-	if !c.isGranted && c.attempt+c.repeats >= c.client.attempts {
+	if !c.isGranted && c.attempt+c.repeats >= c.client.attempts || c.stay().hasEnded() {
 		c.checkAt = c.deadline
 		return
 	}
@@ -119,7 +119,7 @@ func (c *changeRace) onCopyEvent(ctx context.Context, event reply) (reply, bool)
 		if a.err.outcomeUnknown {
 			c.doubt = a.err
 		}
-		if failure == nil || failure.Kind.retry() == never {
+		if failure == nil || failure.retry() == never {
 			failure = a.err
 		}
 	}
@@ -132,7 +132,7 @@ func (c *changeRace) onCopyEvent(ctx context.Context, event reply) (reply, bool)
 		delay, again := c.client.retryAfter(ctx, failure, &terms)
 		if c.checkAt, c.isGranted = time.Now().Add(delay), again; !again {
 			c.checkAt = c.deadline
-		} else if failure.isRateRefusal() {
+		} else if failure.isRateRefusal() || failure.awaitsPrimary {
 			c.repeats--
 		}
 	}

@@ -19,13 +19,17 @@ import (
 	"time"
 )
 
-// Client holds the connections to one cluster. Create one per process, and share it among goroutines.
+// Client holds the connections to a cluster. Create one per process, and share it among goroutines.
 //
 // It belongs to the cluster that answered first. A node of another cluster counts as down, also at a configured
 // address. If only such nodes answer, calls fail with [ErrRejected], and the program must make a new client.
+// Only a client from [ConnectSites] moves to another cluster.
 type Client struct {
 	settings
-	seeds       []*peer
+	// firstAddress names the client.
+	firstAddress string
+	// sites is nil for a client of one site.
+	sites       *sites
 	topology    atomic.Pointer[topology]
 	limits      atomic.Pointer[nodeLimits]
 	budget      retryBudget
@@ -47,9 +51,9 @@ type Client struct {
 	// spawning orders additions to tasks before the end of life.
 	spawning sync.Mutex
 
-	mu        sync.Mutex
-	clusterID uint64
-	peers     map[string]*peer
+	mu    sync.Mutex
+	stay  *stay
+	peers map[string]*peer
 }
 
 // Connect learns the topology from the first of addresses that answers. An address is HOST or HOST:PORT of any node;
@@ -57,6 +61,21 @@ type Client struct {
 //
 // It fails with [ErrUnreachable] if no node answers, and with [ErrRejected] if a login or certificate is refused.
 func Connect(ctx context.Context, addresses []string, options ...ClientOption) (*Client, error) {
+	return ConnectSites(ctx, [][]string{addresses}, options...)
+}
+
+// ConnectSites is [Connect] for a primary and its standbys: 1 to 9 sites, each with the addresses of some of its nodes.
+// The client sends all requests to the one that is the primary, also after a planned switch or a promotion. It never
+// promotes a site, and uses no cluster that is unrelated to the first site that answers.
+//
+// During a switch calls wait within their [Timeout], and else fail with [ErrStandby]. A change of a register is applied
+// at most once. After a move to another site, a [Lock] is renewed there or lost, a watch yields the state of each key
+// again, and a feed begins again with [FeedReset]. After a promotion the latest writes may be missing.
+//
+// With nodes of version 0.4.0 the client follows only planned switches, and only once a write is refused.
+//
+// If no site can be used, it fails with the error of the first.
+func ConnectSites(ctx context.Context, sites [][]string, options ...ClientOption) (*Client, error) {
 	c := &Client{
 		settings: settings{
 			log: slog.Default(), timeout: timeoutDefault, attempts: math.MaxInt,
@@ -64,7 +83,6 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 		},
 		budget:    retryBudget{retries: retriesSavedMax / 4, filledAt: time.Now()},
 		refreshes: make(chan *peer, 1),
-		peers:     map[string]*peer{},
 	}
 	for _, option := range options {
 		if err := option(&c.settings); err != nil {
@@ -72,27 +90,25 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 		}
 	}
 	c.log = slog.New(shieldedHandler{c.log.Handler()})
-	if len(addresses) == 0 {
-		return nil, failure(ErrBadInput, "the client needs the address of at least one node")
+	sites, err := checkSites(sites)
+	if err != nil {
+		return nil, err
 	}
-	for _, address := range addresses {
-		seed, err := withPort(address)
-		if err != nil {
-			return nil, err
-		}
-		if c.peers[seed] == nil && len(c.seeds) < routeMax {
-			c.peers[seed] = &peer{client: c, address: seed, isSeed: true}
-			c.seeds = append(c.seeds, c.peers[seed])
-		}
-	}
+	c.firstAddress = sites[0][0]
 	c.life, c.end = context.WithCancel(context.Background())
 	c.accepting, c.stopAccepting = context.WithCancel(c.life)
 	c.calls.drained = make(chan struct{}, 1)
-	// Each attempt to connect ends by itself.
-	hello := request{op: opHello, deadline: time.Now().Add(timeoutMax)}
-	if r := c.exchange(ctx, hello, aim{route: c.seeds}); r.err != nil {
+	if len(sites) == 1 {
+		only := c.newStay(sites[0])
+		c.begin(only)
+		err = c.hello(ctx, only).err
+	} else {
+		c.sites = newSites(c, sites)
+		err = c.sites.start(ctx)
+	}
+	if err != nil {
 		_ = c.Close()
-		return nil, r.err
+		return nil, err
 	}
 	isNear := func(m member) bool { return m.rack == c.rack }
 	if c.rack != "" && !slices.ContainsFunc(c.topology.Load().members, isNear) {
@@ -100,6 +116,11 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 	}
 	c.spawn(c.refreshWhenAsked)
 	return c, nil
+}
+
+// hello waits for the first connection to a seed. Each attempt to connect ends by itself.
+func (c *Client) hello(ctx context.Context, at *stay) reply {
+	return c.exchange(ctx, request{op: opHello, deadline: time.Now().Add(timeoutMax)}, aim{route: at.seeds})
 }
 
 // Keyspace returns a handle whose calls have the given options by default. It sends nothing.
@@ -130,19 +151,19 @@ func (c *Client) spawn(task func()) bool {
 	return true
 }
 
-// learn adopts a topology that supersedes the current one. It returns false for one of another cluster.
-func (c *Client) learn(clusterID uint64, t *topology) bool {
+// learn adopts a topology that supersedes the current one. It returns false for one of another cluster than that of
+// the stay.
+func (c *Client) learn(from *stay, clusterID uint64, t *topology) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.topology.Load()
-	if old != nil && (clusterID != c.clusterID || !t.supersedes(old)) {
-		return clusterID == c.clusterID
-	}
 	if old == nil {
-		c.clusterID = clusterID
+		from.clusterID = clusterID
 	}
-	c.adopt(t)
-	return true
+	if clusterID == from.clusterID && from == c.stay && (old == nil || t.supersedes(old)) {
+		c.adopt(t)
+	}
+	return clusterID == from.clusterID
 }
 
 // adopt needs mu.
@@ -153,12 +174,12 @@ func (c *Client) adopt(t *topology) {
 			continue
 		}
 		if c.peers[m.address] == nil {
-			c.peers[m.address] = &peer{client: c, address: m.address}
+			c.peers[m.address] = &peer{client: c, stay: c.stay, address: m.address}
 		}
 		t.peers[i] = c.peers[m.address]
 		t.peers[i].shards.Store(uint32(m.shards))
 	}
-	t.seeds, t.rack = c.seeds, c.rack
+	t.stay, t.rack = c.stay, c.rack
 	for address, p := range c.peers {
 		if !p.isSeed && !slices.Contains(t.peers, p) {
 			p.isRetired.Store(true)
@@ -171,7 +192,7 @@ func (c *Client) adopt(t *topology) {
 
 // noticeEpoch refreshes the topology if a node has replied with a later epoch.
 func (c *Client) noticeEpoch(epoch uint64, from *peer) {
-	if epoch > c.topology.Load().epoch {
+	if t := c.topology.Load(); epoch > t.epoch && from.stay == t.stay {
 		c.refreshSoon(from)
 	}
 }
@@ -204,7 +225,7 @@ func (c *Client) refreshWhenAsked() {
 func (c *Client) refresh(ctx context.Context, first *peer, deadline time.Time) *Error {
 	t := c.topology.Load()
 	route := t.route(rand.IntN(len(t.owners)), 0)
-	if first != nil {
+	if first != nil && first.stay == t.stay {
 		route = withFirst(route, first)
 	}
 	var r reply
@@ -214,12 +235,16 @@ func (c *Client) refresh(ctx context.Context, first *peer, deadline time.Time) *
 		}
 		to := aim{route: c.order(route, preference{failedAt: r.peer()})}
 		r = c.exchange(ctx, request{op: opTopology, deadline: deadline, reads: 1}, to)
+		if t.stay.hasEnded() {
+			return c.refresh(ctx, nil, deadline)
+		}
 	}
 	d := decoder{rest: r.body}
-	if t = d.topology(); !d.complete() {
+	learnt := d.topology()
+	if !d.complete() {
 		return r.invalid()
 	}
-	c.learn(c.clusterID, t)
+	c.learn(t.stay, t.stay.clusterID, learnt)
 	return nil
 }
 
@@ -246,15 +271,48 @@ func (c *Client) keyspaceInfo(ctx context.Context, name string, deadline time.Ti
 
 // sleep returns false if the context or the client has ended first.
 func (c *Client) sleep(ctx context.Context, duration time.Duration) bool {
+	return c.sleepUnless(ctx, nil, duration)
+}
+
+// sleepUnless is like sleep, but also returns true after a receive from wake.
+func (c *Client) sleepUnless(ctx context.Context, wake <-chan struct{}, duration time.Duration) bool {
 	timer := time.NewTimer(duration)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return true
+	case <-wake:
+		return true
 	case <-ctx.Done():
 	case <-c.life.Done():
 	}
 	return false
+}
+
+// checkSites returns the distinct addresses of each site, with their ports.
+func checkSites(sites [][]string) (checked [][]string, err *Error) {
+	if len(sites) == 0 || len(sites) > sitesMax {
+		return nil, failure(ErrBadInput, "a client has 1 to %d sites, not %d", sitesMax, len(sites))
+	}
+	for index, addresses := range sites {
+		var site []string
+		for _, text := range addresses {
+			address, err := withPort(text)
+			if err != nil {
+				return nil, err
+			}
+			if !slices.Contains(site, address) && len(site) < routeMax {
+				site = append(site, address)
+			}
+		}
+		if len(site) == 0 && len(sites) == 1 {
+			return nil, failure(ErrBadInput, "the client needs the address of at least one node")
+		} else if len(site) == 0 {
+			return nil, failure(ErrBadInput, "site %d needs the address of at least one node", index+1)
+		}
+		checked = append(checked, site)
+	}
+	return checked, nil
 }
 
 func withPort(address string) (string, *Error) {

@@ -6,13 +6,16 @@ import (
 	"crypto/tls"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
 
-// ConnectURL is [Connect] with the addresses and settings of a URL. The options take precedence.
+// ConnectURL is [ConnectSites] with the addresses and settings of a URL. The options take precedence.
 //
 //	rondo://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]...][?cacert=FILE&rack=NAME&timeout=5s]
+//
+// A semicolon begins the addresses of a further site: rondo://a1,a2;b1,b2.
 //
 // The parameters stand for [WithCAFile], [WithRack] and [WithTimeout]; any other is an error. The scheme rondos uses
 // TLS also without cacert, and then trusts the system's authorities. A user without a password takes it from the
@@ -20,38 +23,41 @@ import (
 //
 // An invalid URL gives [ErrBadInput]. No error quotes it.
 func ConnectURL(ctx context.Context, url string, options ...ClientOption) (*Client, error) {
-	addresses, configured, err := parseURL(url)
+	sites, configured, err := parseURL(url)
 	if err != nil {
 		return nil, err
 	}
-	return Connect(ctx, addresses, append(configured, options...)...)
+	return ConnectSites(ctx, sites, append(configured, options...)...)
 }
 
-// ConnectEnv is [Connect] with the variables that the command rondo reads. The options take precedence.
+// ConnectEnv is [ConnectSites] with the variables of the environment. The options take precedence.
 //
 //   - RONDO_ADDR: the addresses, separated by commas; by default 127.0.0.1:7600
+//   - RONDO_SITES: in place of RONDO_ADDR, such lists for several sites, separated by semicolons
 //   - RONDO_USER and RONDO_PASSWORD: both or none, as in [WithLogin]
 //   - RONDO_CACERT: the path for [WithCAFile]
 //
 // White space around a value is ignored, and an empty variable counts as not set.
 func ConnectEnv(ctx context.Context, options ...ClientOption) (*Client, error) {
-	addresses, configured, err := parseEnvironment()
+	sites, configured, err := parseEnvironment()
 	if err != nil {
 		return nil, err
 	}
-	return Connect(ctx, addresses, append(configured, options...)...)
+	return ConnectSites(ctx, sites, append(configured, options...)...)
 }
 
-func parseEnvironment() (addresses []string, options []ClientOption, err *Error) {
-	list := cmp.Or(variable("RONDO_ADDR"), "127.0.0.1")
-	// A password may have a comma, so the check comes before the split.
-	if mayHavePassword(list) {
-		return nil, nil, failure(ErrBadInput, "RONDO_ADDR has addresses of the form HOST[:PORT], not a URL or a login")
+func parseEnvironment() (sites [][]string, options []ClientOption, err *Error) {
+	name, lists := "RONDO_ADDR", []string{cmp.Or(variable("RONDO_ADDR"), "127.0.0.1")}
+	if text := variable("RONDO_SITES"); text != "" {
+		name, lists = "RONDO_SITES", strings.Split(text, ";")
 	}
-	for _, address := range strings.Split(list, ",") {
-		if strings.TrimSpace(address) != "" {
-			addresses = append(addresses, address)
-		}
+	// A password may have a comma, so the check comes before the split.
+	if slices.ContainsFunc(lists, mayHavePassword) {
+		return nil, nil, failure(ErrBadInput, "%s has addresses of the form HOST[:PORT], not a URL or a login", name)
+	}
+	isBlank := func(address string) bool { return strings.TrimSpace(address) == "" }
+	for _, list := range lists {
+		sites = append(sites, slices.DeleteFunc(strings.Split(list, ","), isBlank))
 	}
 	user, password := variable("RONDO_USER"), variable("RONDO_PASSWORD")
 	if (user == "") != (password == "") {
@@ -63,7 +69,7 @@ func parseEnvironment() (addresses []string, options []ClientOption, err *Error)
 	if path := variable("RONDO_CACERT"); path != "" {
 		options = append(options, WithCAFile(path))
 	}
-	return addresses, options, nil
+	return sites, options, nil
 }
 
 func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
@@ -73,7 +79,7 @@ func mayHavePassword(address string) bool {
 }
 
 // parseURL does not use url.Parse, which refuses lists of hosts, and quotes the password in its errors.
-func parseURL(text string) (addresses []string, options []ClientOption, err *Error) {
+func parseURL(text string) (sites [][]string, options []ClientOption, err *Error) {
 	scheme, rest, _ := strings.Cut(strings.TrimSpace(text), "://")
 	if scheme = strings.ToLower(scheme); scheme == "rondos" {
 		options = append(options, WithTLS(&tls.Config{}))
@@ -93,14 +99,16 @@ func parseURL(text string) (addresses []string, options []ClientOption, err *Err
 		}
 		options, authority = append(options, login), authority[at+1:]
 	}
-	addresses = strings.Split(authority, ",")
-	for i, address := range addresses {
+	for _, list := range strings.Split(authority, ";") {
+		sites = append(sites, strings.Split(list, ","))
+	}
+	for i, address := range slices.Concat(sites...) {
 		if _, err := withPort(address); err != nil {
 			return nil, nil, failure(ErrBadInput, "address %d of the URL is not HOST or HOST:PORT", i+1)
 		}
 	}
 	parameters, err := parseParameters(query)
-	return addresses, append(options, parameters...), err
+	return sites, append(options, parameters...), err
 }
 
 func parseLogin(text string) (ClientOption, *Error) {

@@ -14,7 +14,7 @@ import (
 )
 
 // describe applies a parsed configuration.
-func describe(addresses []string, options []ClientOption, err *Error) string {
+func describe(sites [][]string, options []ClientOption, err *Error) string {
 	var s settings
 	for _, option := range options {
 		must(0, option(&s).orNil())
@@ -23,7 +23,8 @@ func describe(addresses []string, options []ClientOption, err *Error) string {
 	if s.login != nil {
 		user, password, _ = s.login(ctx)
 	}
-	return fmt.Sprintf("%v %s:%s tls=%v rack=%s %v", must(addresses, err.orNil()), user, password, s.tls != nil, s.rack,
+	lists := fmt.Sprint(must(sites, err.orNil()))
+	return fmt.Sprintf("%s %s:%s tls=%v rack=%s %v", lists[1:len(lists)-1], user, password, s.tls != nil, s.rack,
 		s.timeout)
 }
 
@@ -31,6 +32,7 @@ var noDialer = WithDialer(func(context.Context, string, string) (net.Conn, error
 
 func setEnvironment(t *testing.T, addresses, user, password, caFile string) {
 	t.Setenv("RONDO_ADDR", addresses)
+	t.Setenv("RONDO_SITES", "")
 	t.Setenv("RONDO_USER", user)
 	t.Setenv("RONDO_PASSWORD", password)
 	t.Setenv("RONDO_CACERT", caFile)
@@ -42,6 +44,7 @@ func TestAURLGivesAddressesAndSettings(t *testing.T) {
 		"rondo://a":                             "[a] : tls=false rack= 0s",
 		" RONDOS://a_1:1,[::1]:2,b/? \n":        "[a_1:1 [::1]:2 b] : tls=true rack= 0s",
 		"rondo://shop@a?rack=x+%26&timeout=.5s": "[a] shop:variable tls=false rack=x+& 500ms",
+		"rondo://shop:;@a,b;c:1":                "[a b] [c:1] shop:; tls=false rack= 0s",
 		"rondo://shop:@a":                       "[a] shop: tls=false rack= 0s",
 		"rondo://s%40p:+:,@%2F%3F%23%25@a,b":    "[a b] s@p:+:,@/?#% tls=false rack= 0s",
 	} {
@@ -59,7 +62,7 @@ func TestAnInvalidURLIsRefusedWithoutItsPassword(t *testing.T) {
 		"rondo://shop:hunter2%@a", "rondo://shop:1/hunter2@a", "rondo://shop:1?hunter2=@a", "rondo://shop:1#hunter2@a",
 		"rondo://hunter2@a", "rondo://a?password=hunter2", "rondo://a?hunter2", "rondo://a?rack=",
 		"rondo://a?rack=x&rack=y", "rondo://a?timeout=5", "rondo://a?timeout=0s", "rondo://a?timeout=2m",
-		"rondo://shop:hunter2@a?cacert=go.mod",
+		"rondo://shop:hunter2@a?cacert=go.mod", "rondo://a;", "rondo://shop:hunter2;a",
 	} {
 		_, err := ConnectURL(ctx, text, quiet, noDialer)
 		if !errors.Is(err, ErrBadInput) || strings.Contains(err.Error(), "hunter2") {
@@ -79,6 +82,21 @@ func TestTheEnvironmentGivesAddressesAndALogin(t *testing.T) {
 	}
 	for _, wrong := range [][3]string{{"a", "shop", ""}, {"a", "", "hunter2"}, {"shop:hunter2,x@a"}, {","}} {
 		setEnvironment(t, wrong[0], wrong[1], wrong[2], "")
+		_, err := ConnectEnv(ctx, quiet, noDialer)
+		if !errors.Is(err, ErrBadInput) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: %v", wrong, err)
+		}
+	}
+}
+
+func TestSitesInTheEnvironmentReplaceItsAddresses(t *testing.T) {
+	setEnvironment(t, "unused", "", "", "")
+	t.Setenv("RONDO_SITES", "a,b:1;c,")
+	if got := describe(parseEnvironment()); got != "[a b:1] [c] : tls=false rack= 0s" {
+		t.Error(got)
+	}
+	for _, wrong := range []string{"a;", "a; ;b", "shop:hunter2;x@a", "a;b;c;d;e;f;g;h;i;j"} {
+		t.Setenv("RONDO_SITES", wrong)
 		_, err := ConnectEnv(ctx, quiet, noDialer)
 		if !errors.Is(err, ErrBadInput) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v", wrong, err)

@@ -28,6 +28,7 @@ type conn struct {
 	in      *bufio.Reader
 	version byte
 	limits  nodeLimits
+	report  *siteReport // only of a probe
 	wake    chan struct{}
 	closed  chan struct{}
 
@@ -97,6 +98,7 @@ func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWai
 		case <-progress:
 			timer.Stop()
 			continue
+		case <-c.peer.stay.ended:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
@@ -114,6 +116,9 @@ func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}
 	defer c.mu.Unlock()
 	if c.err != nil {
 		return 0, nil, c.failure(ErrUnreachable, "the connection has ended", nil)
+	}
+	if c.peer.stay.hasEnded() {
+		return 0, nil, errMoved()
 	}
 	if c.isFull() {
 		if c.progress == nil {
@@ -155,8 +160,8 @@ func (c *conn) abandon(id uint32) {
 // serve runs the connection until it fails, and returns why.
 func (c *conn) serve() *Error {
 	client := c.peer.client
-	c.report(true)
-	defer c.report(false)
+	c.reportState(true)
+	defer c.reportState(false)
 	client.spawn(func() { c.pump(c.write) })
 	client.spawn(func() { c.pump(c.read) })
 	ticker := time.NewTicker(silenceMax / 4)
@@ -175,7 +180,7 @@ func (c *conn) serve() *Error {
 	}
 }
 
-func (c *conn) report(isOpen bool) {
+func (c *conn) reportState(isOpen bool) {
 	client := c.peer.client
 	if hook := client.hooks.Connection; hook != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), connectionHookWait)
@@ -252,8 +257,7 @@ func (c *conn) onFrame(op opcode, id uint32, body []byte) *Error {
 		case closes:
 			return c.failure(ErrRejected, "the node ended the connection: "+message, nil).withOutcomeUnknown(true)
 		default:
-			r.err = c.failure(ErrRejected, "refused: "+message, nil)
-			r.err.isStandby = code == codeTooOld && strings.HasPrefix(message, standbyRefusal)
+			r.err = c.rejection(code, message)
 		}
 	}
 	now := time.Now()
@@ -274,6 +278,17 @@ func (c *conn) onFrame(op opcode, id uint32, body []byte) *Error {
 		u.replies <- r
 	}
 	return nil
+}
+
+// rejection is the error of an ERROR frame that leaves the connection open.
+func (c *conn) rejection(code uint16, message string) *Error {
+	err := c.failure(ErrRejected, "refused: "+message, nil)
+	err.isStandby = code == codeTooOld && strings.HasPrefix(message, standbyRefusal)
+	if sites := c.peer.client.sites; err.isStandby && sites != nil {
+		err.awaitsPrimary = true
+		sites.onRefusal(c.peer.stay, message)
+	}
+	return err
 }
 
 // checkLiveness returns why the connection must end, or else sends a ping if one is due.

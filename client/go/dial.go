@@ -17,6 +17,9 @@ const (
 	clientName         = "rondo-go/0.4.0"
 )
 
+// onlyAsPrimary follows the login of a HELLO. A cluster that is not the primary then refuses reads too.
+const onlyAsPrimary = 1
+
 // Codes of ERROR frames.
 const (
 	codeDamaged            = 2
@@ -172,6 +175,9 @@ func (d *dialing) greet(raw net.Conn) (g greeting, err error) {
 	hello := le.AppendUint16([]byte{1, protocolVersionMax}, d.shard)
 	hello = append(hello, byte(min(len(d.login), 1)), byte(len(clientName)))
 	hello = append(le.AppendUint16(hello, uint16(len(d.login))), clientName+d.login...)
+	if d.client.sites != nil {
+		hello = append(hello, onlyAsPrimary)
+	}
 	if _, err := c.socket.Write(appendFrame(nil, opHello, 0, 0, hello)); err != nil {
 		return g, handshakeError(err)
 	}
@@ -191,6 +197,9 @@ func (d *dialing) greet(raw net.Conn) (g greeting, err error) {
 	version, _, shards, _ := in.u8(), in.take(3), in.u16(), in.take(6)
 	clusterID, clock, limits, _ := in.u64(), in.u64(), in.nodeLimits(), in.text()
 	t := in.topology()
+	if c.peer.stay.isProbe {
+		c.report = &siteReport{clusterID, t, limits, in.siteFields()}
+	}
 	if op != opHello.reply() || in.invalid || version < 1 || version > protocolVersionMax {
 		return g, fmt.Errorf("%w to HELLO", errInvalid)
 	}
@@ -208,7 +217,12 @@ func handshakeError(err error) error {
 
 // accept adopts what a node has stated, or closes the connection.
 func (d *dialing) accept(g greeting) error {
-	if !d.client.learn(g.clusterID, g.topology) {
+	from := d.slot.peer.stay
+	if from.isProbe {
+		closeSocket(g.conn.raw)
+		return nil
+	}
+	if !d.client.learn(from, g.clusterID, g.topology) {
 		closeSocket(g.conn.raw)
 		return errStranger()
 	}

@@ -78,6 +78,9 @@ type Error struct {
 	// isStranger marks the rejection of a node that belongs to another cluster.
 	isStranger bool
 	isStandby  bool
+	// awaitsPrimary marks the failure of an attempt at a site that is not the primary, by a client that has others.
+	// Nothing has changed, and the retry counts neither as an attempt nor against the budget.
+	awaitsPrimary bool
 }
 
 // Error says what went wrong, and whether a write may have happened.
@@ -108,7 +111,7 @@ func (e *Error) Unwrap() error { return e.cause }
 // IsRetryable reports whether the same call may succeed later. After [ErrOutcomeUnknown] a retry may write twice.
 func IsRetryable(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && e.Kind.retry() != never
+	return errors.As(err, &e) && e.retry() != never
 }
 
 type retryClass int
@@ -119,6 +122,13 @@ const (
 	elsewhere        // the failure is specific to one node, so the first retry is immediate
 	elsewhereForFree // and that retry is outside the budget
 )
+
+func (e *Error) retry() retryClass {
+	if e.awaitsPrimary {
+		return later
+	}
+	return e.Kind.retry()
+}
 
 func (k Kind) retry() retryClass {
 	switch k {
@@ -207,6 +217,10 @@ func failure(kind Kind, format string, arguments ...any) *Error {
 }
 
 func errClosed() *Error { return failure(ErrClosed, "the client is closed") }
+
+func errMoved() *Error {
+	return &Error{Kind: ErrNotSent, message: "not sent: the client has moved to another site", awaitsPrimary: true}
+}
 
 func errStranger() *Error {
 	const message = "the address belongs to another cluster: make a new client, and start feeds without a cursor"

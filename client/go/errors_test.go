@@ -28,7 +28,7 @@ func TestTheDelayOfARefusalNamesItsQuota(t *testing.T) {
 func TestTheRefusalOfAStandbyIsARejectionOfItsOwn(t *testing.T) {
 	node := startFakeNode(t)
 	keys := node.keyspace(t, "default")
-	for message, isStandby := range map[string]bool{standbyRefusal + ", and takes no writes": true, "upgrade n2": false} {
+	for message, isStandby := range map[string]bool{standbyRefusal + " to be": true, "upgrade n2": false} {
 		node.play(func(r *fakeRequest) bool {
 			if r.op == opPut {
 				r.reject(codeTooOld, message)
@@ -36,8 +36,8 @@ func TestTheRefusalOfAStandbyIsARejectionOfItsOwn(t *testing.T) {
 			return r.op == opPut
 		})
 		err := early(t, inBackground(func() error { return errorOf(keys.Put(ctx, "a", nil)) }))
-		if errors.Is(err, ErrStandby) != isStandby || !errors.Is(err, ErrRejected) || err.(*Error).Kind != ErrRejected ||
-			IsRetryable(err) || errors.Is(err, ErrOutcomeUnknown) {
+		if errors.Is(err, ErrStandby) != isStandby || !errors.Is(err, ErrRejected) ||
+			err.(*Error).Kind != ErrRejected || IsRetryable(err) || errors.Is(err, ErrOutcomeUnknown) {
 			t.Error(err)
 		}
 	}

@@ -2,6 +2,7 @@ package rondo
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -57,7 +58,21 @@ func (c *Client) exchange(ctx context.Context, request request, to aim) reply {
 	r.withdrawAll()
 	r.client, r.body, r.route, r.failure = nil, nil, nil, reply{}
 	races.Put(r)
+	if result.err != nil && c.sites != nil && !to.stay().isProbe {
+		result.err = c.failureAt(ctx, to.stay(), result)
+	}
 	return result
+}
+
+// failureAt returns the error of a failed attempt of a client that has several sites.
+func (c *Client) failureAt(ctx context.Context, s *stay, failed reply) *Error {
+	switch {
+	case !s.hasEnded() && !errors.Is(ctx.Err(), context.Canceled):
+		c.sites.onFailure(failed.err)
+	case s.hasEnded() && failed.conn == nil && failed.err.Kind != ErrClosed:
+		return errMoved()
+	}
+	return failed.err
 }
 
 func (r *race) run(ctx context.Context, now time.Time) reply {
@@ -77,9 +92,12 @@ func (r *race) run(ctx context.Context, now time.Time) reply {
 		if sent >= 0 && r.changes > 0 {
 			return r.awaitChange(ctx, silence)
 		}
-		wake := r.deadline
+		wake, moved := r.deadline, r.stay().ended
 		if sent >= 0 {
-			wake = wake.Add(answerGrace)
+			wake, moved = wake.Add(answerGrace), nil
+		} else if r.stay().hasEnded() {
+			r.fail(reply{err: errMoved()})
+			return r.failure
 		}
 		if !now.Before(wake) || ctx.Err() != nil {
 			return r.timedOut(ctx, sent)
@@ -104,6 +122,7 @@ func (r *race) run(ctx context.Context, now time.Time) reply {
 				return event
 			}
 		case <-r.timer.C:
+		case <-moved:
 		case <-ctx.Done():
 		}
 	}
@@ -133,7 +152,7 @@ func (r *race) hedge(ctx context.Context, now time.Time, silence time.Duration) 
 		return r.isAnswering(e.slot.peer, now, silence)
 	})
 	index := r.untried(now, silence, true)
-	if index < 0 || len(r.entrants) == entrantsMax {
+	if index < 0 || len(r.entrants) == entrantsMax || r.stay().hasEnded() {
 		// A retry at the node that has refused is likelier to succeed than the silent ones are to answer.
 		return !isHopeless || r.failure.conn == nil
 	}
@@ -170,7 +189,10 @@ func (r *race) isAnswering(p *peer, now time.Time, silence time.Duration) bool {
 }
 
 func (r *race) enter(ctx context.Context, index int) {
-	r.tried |= 1 << index
+	if r.tried |= 1 << index; r.stay().hasEnded() {
+		r.fail(reply{err: errMoved()})
+		return
+	}
 	s := r.slotAt(r.route[index], r.op)
 	if r.op != opHello && s.isDone() {
 		r.send(ctx, s)

@@ -25,6 +25,9 @@ type fakeNode struct {
 	version    byte
 	unanswered uint32
 	tls        *tls.Config
+	epoch      uint64
+	// helloEnd follows the topology in a HELLO_REPLY.
+	helloEnd []byte
 	// script returns false to have the request answered normally.
 	script   func(*fakeRequest) bool
 	requests []*fakeRequest
@@ -45,6 +48,8 @@ type fakeItem struct {
 	key                      string
 	context, expected, value []byte
 	condition, action        byte
+	changer                  changer
+	since                    uint64
 }
 
 var quiet = WithLogger(slog.New(slog.NewTextHandler(io.Discard, nil)))
@@ -55,7 +60,7 @@ func startFakeNode(t *testing.T) *fakeNode {
 
 func fakeNodeAt(t *testing.T, listener net.Listener) *fakeNode {
 	n := &fakeNode{address: listener.Addr().String(), cluster: 7, unanswered: 1024, values: map[string][]byte{}}
-	n.members, n.version = []string{n.address}, 2
+	n.members, n.version, n.epoch = []string{n.address}, 2, 1
 	t.Cleanup(func() {
 		listener.Close()
 		n.disconnect()
@@ -183,7 +188,7 @@ func (r *fakeRequest) answerFirst(count int, refusal []byte) {
 			for _, limit := range []uint32{8 << 20, 4096, 1 << 20, 16448, 1024, n.unanswered, 60000} {
 				body = le.AppendUint32(body, limit)
 			}
-			body = n.appendTopology(append(body, 0))
+			body = append(n.appendTopology(append(body, 0)), n.helloEnd...)
 		case opTopology:
 			body = n.appendTopology(nil)
 		case opPing:
@@ -224,7 +229,8 @@ func (r *fakeRequest) items() (items []fakeItem) {
 			key, context := int(d.u32()), int(d.u32())
 			routed, item.context = d.take(key), d.take(context)
 		case opChange:
-			routed, _, item.context, item.condition = d.sized(), d.take(24), d.sized(), d.u8()
+			routed, item.changer, item.since = d.sized(), changer{d.u64(), d.u64()}, d.u64()
+			item.context, item.condition = d.sized(), d.u8()
 			if item.condition == ifValue {
 				item.expected = d.sized()
 			}
@@ -267,7 +273,7 @@ func (n *fakeNode) apply(op opcode, item fakeItem) []byte {
 // appendTopology needs mu. The ring has 16 vnodes.
 func (n *fakeNode) appendTopology(out []byte) []byte {
 	text := func(text string) { out = append(append(out, byte(len(text))), text...) }
-	out = le.AppendUint16(le.AppendUint16(le.AppendUint16(le.AppendUint64(out, 1), 4), uint16(len(n.members))), 3)
+	out = le.AppendUint16(le.AppendUint16(le.AppendUint16(le.AppendUint64(out, n.epoch), 4), uint16(len(n.members))), 3)
 	out = append(out, make([]byte, 18)...)
 	for i, address := range n.members {
 		out = append(out, byte(i), 0, 0, 0, 1, 0, 1, 0)

@@ -26,8 +26,8 @@ type FeedEventKind int
 const (
 	// FeedKey reports a state of a key. It may be repeated, but is never older than the previous one.
 	FeedKey FeedEventKind = iota + 1
-	// FeedReset begins a listing of all keys: at the start, because the cursor has expired, or after a restore.
-	// Delete the stored cursor then: after a restore, it may not cause the FeedReset again.
+	// FeedReset begins a listing of all keys: at the start, because the cursor has expired, after a restore, or after
+	// a move to another site. Delete the stored cursor then: after a restore, it may not cause the FeedReset again.
 	FeedReset
 	// FeedLoaded ends the listing, and has a cursor. Keys without an event since FeedReset are absent.
 	FeedLoaded
@@ -49,7 +49,8 @@ type FeedEvent struct {
 // Feed yields the changes of all keys that the query selects. A consumer that applies them converges on the cluster's
 // data, across restarts, node failures and ring changes. Expiry is not an event: apply [Entry.ExpiresAt].
 //
-// Errors are as in [Keyspace.Watch]. A cursor of another cluster, keyspace or query gives [ErrRejected].
+// Errors are as in [Keyspace.Watch]. A cursor of another cluster, keyspace or query gives [ErrRejected]. For
+// a client from [ConnectSites], a cursor of another of its sites gives a [FeedReset] instead.
 func (k *Keyspace) Feed(ctx context.Context, query FeedQuery, options ...Option) iter.Seq2[FeedEvent, error] {
 	return func(yield func(FeedEvent, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)

@@ -102,8 +102,13 @@ func (f *feed) init(query FeedQuery) *Error {
 	if f.resume, err = parseCursor(query.Cursor); err != nil {
 		return err
 	}
-	if f.resume.clusterID != f.client.clusterID || f.resume.selection != xxh3.Sum64(f.selection) {
+	isOwn := f.resume.clusterID == f.stay.clusterID
+	if !isOwn && !f.client.sites.isInFamily(f.resume.clusterID) || f.resume.selection != xxh3.Sum64(f.selection) {
 		return failure(ErrRejected, "the cursor belongs to another cluster, keyspace, prefix or part: start without it")
+	}
+	if !isOwn {
+		f.restart(true)
+		return nil
 	}
 	f.stage, f.floor, f.listed = following, f.resume.floor, f.resume.listed
 	f.latest, f.unconfirmed = f.resume.latest, f.resume.latest
@@ -125,16 +130,18 @@ func (f *feed) restart(lists bool) {
 // turn queues the events and sends the requests that are due, and returns the error of a stall.
 func (f *feed) turn(now time.Time) *Error {
 	// The client's topology is outdated, or the cluster was restored to an earlier one.
-	if f.resume != nil && f.client.topology.Load().epoch < f.floor.epoch && !f.client.survey(f.ctx) {
+	t := f.client.topology.Load()
+	if f.resume != nil && t.stay == f.stay && t.epoch < f.floor.epoch && !f.client.survey(f.ctx) {
 		if f.isDue(time.Now().Add(reconnectInterval), now); now.Before(f.deadline) {
 			return nil
 		}
 		return f.stall(refusal(refusalEpochTooOld, ""), now)
 	}
-	if epoch := f.client.topology.Load().epoch; epoch < f.floor.epoch || f.routed != nil && epoch < f.routed.epoch {
+	t = f.client.topology.Load()
+	if f.moveTo(t) || t.epoch < f.floor.epoch || f.routed != nil && t.epoch < f.routed.epoch {
 		f.restart(true)
 	}
-	if f.reroute() {
+	if f.reroute(t) {
 		f.createStreams()
 	}
 	if f.fatal != nil {
@@ -407,7 +414,7 @@ func (f *feed) cursor() string {
 			times[s.member].time = min(times[s.member].time, s.done.time)
 		}
 	}
-	c := feedCursor{clusterID: f.client.clusterID, selection: xxh3.Sum64(f.selection), floor: f.floor}
+	c := feedCursor{clusterID: f.stay.clusterID, selection: xxh3.Sum64(f.selection), floor: f.floor}
 	c.latest, c.listed, c.isListing = cmp.Or(f.unconfirmed, f.latest), f.listed, f.stage == listing
 	c.setTimes(times)
 	return c.String()

@@ -18,8 +18,10 @@ import (
 //     accepted read has its digest.
 type follower struct {
 	call
-	ctx     context.Context
-	ended   chan func()
+	ctx   context.Context
+	ended chan func()
+	// stay is that of the streams.
+	stay    *stay
 	routed  *topology
 	copies  int
 	streams []*stream
@@ -104,13 +106,24 @@ func (f *failures) add(err *Error, now time.Time) {
 }
 
 func newFollower(ctx context.Context, c call) follower {
-	memory := new(replyMemory)
-	return follower{call: c, ctx: ctx, ended: make(chan func()), reading: map[string]*keyRead{}, memory: memory}
+	return follower{
+		call: c, ctx: ctx, ended: make(chan func()), stay: c.client.topology.Load().stay,
+		reading: map[string]*keyRead{}, memory: new(replyMemory),
+	}
+}
+
+// moveTo drops all streams and returns true if the client's topology is of another site than they are.
+func (f *follower) moveTo(t *topology) bool {
+	if f.stay == t.stay {
+		return false
+	}
+	f.dropStreams(everyStream)
+	f.stay, f.routed = t.stay, nil
+	return true
 }
 
 // reroute takes over the client's topology. It returns true if the caller must create new streams.
-func (f *follower) reroute() bool {
-	t := f.client.topology.Load()
+func (f *follower) reroute(t *topology) bool {
 	if t == f.routed {
 		return false
 	}
@@ -311,7 +324,7 @@ func (f *follower) start(s *stream, r request, onReply func(reply, *Error)) {
 			if r.op == opWatchGet {
 				f.memory.onHandled(bytes, err != errDropped)
 			}
-			if !s.isDropped {
+			if !s.isDropped && !f.stay.hasEnded() {
 				onReply(answer, err)
 			}
 		}:
@@ -346,6 +359,7 @@ func (f *follower) wait() {
 	case handle := <-f.ended:
 		handle()
 	case <-due:
+	case <-f.stay.ended:
 	case <-f.ctx.Done():
 	case <-f.client.life.Done():
 		f.fatal = errClosed()
@@ -369,7 +383,11 @@ func (s *stream) isEpochRefused() bool {
 // downBy returns the error of a stream that has been failing for the timeout, or in a way that will last.
 func (f *follower) downBy(s *stream, now time.Time) *Error {
 	for _, failed := range [...]failures{s.pollFailures, s.readFailures} {
-		if failed.count > 0 && (failed.err.Kind == ErrRejected || now.Sub(failed.since) >= f.timeout) {
+		if failed.count == 0 {
+			continue
+		}
+		if isLasting := failed.err.Kind == ErrRejected && !failed.err.awaitsPrimary; isLasting ||
+			now.Sub(failed.since) >= f.timeout {
 			return failed.err
 		}
 	}
@@ -386,7 +404,7 @@ func (f *follower) stall(err *Error, now time.Time) *Error {
 		// The client's own cluster still answers, so the missing replicas may return.
 		err = &Error{Kind: ErrUnreachable, Address: err.Address, message: "another cluster has the replica's address"}
 	}
-	if f.stalledAt = now; err.Kind.retry() == never {
+	if f.stalledAt = now; err.retry() == never {
 		f.fatal = err
 		return nil
 	}

@@ -43,15 +43,15 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 	request := request{op: opKeys, body: body, deadline: c.deadline, reads: pageKeys}
 	var r reply
 	for t := (turn{1, fresh}); ; t = t.after(err) {
-		failedAt := r.peer()
+		failedAt, at := r.peer(), c.client.topology.Load().stay
 		r, err = c.client.askPaced(ctx, t.rank, c.began, request, func() aim {
 			// A cursor is the top 63 bits of a token.
-			return c.client.aimAt(cursor<<1, preference{failedAt: failedAt})
+			return c.client.aimAt(c.client.topology.Load(), cursor<<1, preference{failedAt: failedAt})
 		})
 		if err != nil {
 			terms := retryTerms{deadline: c.deadline, attempt: t.attempt, isRepeatable: true}
 			delay, again := c.client.retryAfter(ctx, err, &terms)
-			if again && c.client.sleep(ctx, delay) {
+			if again && c.client.sleepUntilMove(ctx, at, delay) {
 				continue
 			}
 			return nil, 0, err

@@ -65,11 +65,12 @@ func (l *lease) attempt(ctx context.Context) (*Lock, *Error) {
 	if err != nil {
 		return nil, err
 	}
+	at := l.keyspace.client.topology.Load().stay
 	until, err := l.renew(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
-	lock := &Lock{lease: l, fence: fence, validUntil: until}
+	lock := &Lock{lease: l, fence: fence, validUntil: until, renewedAt: at}
 	lock.ctx, lock.end = context.WithCancelCause(context.Background())
 	if !l.keyspace.client.spawn(lock.keep) {
 		return nil, errClosed()

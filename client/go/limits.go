@@ -84,6 +84,22 @@ const (
 	conflictBackoffMax   = 64 * time.Millisecond
 )
 
+// Several sites, as in docs/spec/sites.md.
+const (
+	// A primary has at most eight standbys.
+	sitesMax = 9
+	// Clusters that one report may name, and that a client remembers.
+	relatedClustersMax = 16
+	familyMax          = 1024
+	// Longest and shortest time between the beginnings of two probes of a site.
+	siteProbeInterval = 5 * time.Second
+	siteProbeGap      = 250 * time.Millisecond
+	// After the first eligible report, the start waits this long for the other sites.
+	siteStartGrace = time.Second
+	// After the refusal of a standby, a call waits this long for a move. The site itself may become the primary too.
+	primaryWait = 100 * time.Millisecond
+)
+
 // Pacing at a quota.
 const (
 	// Longest pause after a rate refusal. It is shorter than the time for which a node saves unused quota.

@@ -19,6 +19,8 @@ type Lock struct {
 
 	mu         sync.Mutex
 	validUntil time.Time
+	// renewedAt is the stay in which the latest successful renewal began.
+	renewedAt *stay
 }
 
 // Lock acquires a lock in a keyspace of registers. It waits for its turn until ctx ends, also through failures of
@@ -59,7 +61,8 @@ func (k *Keyspace) TryLock(ctx context.Context, name string, lease time.Duration
 func (l *Lock) Fence() uint64 { return l.fence }
 
 // Context ends when the lock is released or lost; after a loss its cause is [ErrLockLost]. Unless another client
-// deletes the lock's key, that is a second before another client can acquire it.
+// deletes the lock's key, that is a second before another client can acquire it. The exception is the promotion of a
+// standby that lacks the lock's latest writes: the holder learns of that when its client has moved there.
 func (l *Lock) Context() context.Context { return l.ctx }
 
 // Held reports whether the lease is certainly still valid.
@@ -109,34 +112,42 @@ func (l *Lock) timeLeft() time.Duration {
 
 // keep renews the lease after a third of its usable time. After each further sixth without a success, it sends
 // another renewal to the next node. It runs no request or hook itself, so nothing delays the signal of a loss.
+//
+// A move to another site makes a renewal due, because a promoted site may lack the lock.
 func (l *Lock) keep() {
 	defer l.end(l.errLost())
 	client, usable := l.lease.keyspace.client, l.lease.duration-leaseMargin
 	for skipped := 0; ; {
-		left, pause := l.timeLeft(), usable/6
+		left, pause, at := l.timeLeft(), usable/6, client.topology.Load().stay
 		switch {
 		case left <= 0:
 			return
-		case left > usable*2/3:
+		case left > usable*2/3 && l.isRenewedAt(at):
 			pause, skipped = left-usable*2/3, 0
 		default:
 			next := skipped
-			client.spawn(func() { l.renew(next) })
+			client.spawn(func() { l.renew(at, next) })
 			skipped++
 		}
-		if !client.sleep(l.ctx, min(pause, left)) {
+		if !client.sleepUntilMove(l.ctx, at, min(pause, left)) {
 			return
 		}
 	}
 }
 
-func (l *Lock) renew(skipped int) {
+func (l *Lock) isRenewedAt(s *stay) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.renewedAt == s
+}
+
+func (l *Lock) renew(at *stay, skipped int) {
 	until, err := l.lease.renew(l.ctx, skipped)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil && err.Kind == ErrLockHeld {
 		l.end(l.errLost())
 	} else if err == nil && time.Now().Before(l.validUntil) && until.After(l.validUntil) {
-		l.validUntil = until
+		l.validUntil, l.renewedAt = until, at
 	}
 }

@@ -151,7 +151,7 @@ func TestTheProgramsLoadDelaysNeitherRenewalNorRelease(t *testing.T) {
 		go keys.client.Keyspace("default").Put(ctx, "a", nil, Timeout(time.Minute))
 	}
 	node.await(t, opPut, 1)
-	eventually(t, "full", func() bool { return keys.client.seeds[0].slot(0, 0).conn.load() >= 2 })
+	eventually(t, "full", func() bool { return keys.client.stay.seeds[0].slot(0, 0).conn.load() >= 2 })
 	keys.client.emptyRetryBudget()
 	keys.client.throttle()
 	renewed := changes.Load() + 2

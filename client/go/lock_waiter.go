@@ -47,7 +47,7 @@ func (w *lockWaiter) wait(ctx context.Context) (*Lock, *Error) {
 		case err == nil || err.Kind == ErrLockHeld:
 			verdict = failure(ErrLockHeld, "the wait for the lock has ended")
 			w.publish(nil, verdict)
-		case err.Kind.retry() == never && err.Kind != ErrNotRemembered && !err.outcomeUnknown || err.Kind == ErrClosed:
+		case err.retry() == never && err.Kind != ErrNotRemembered && !err.outcomeUnknown || err.Kind == ErrClosed:
 			return nil, err
 		case hasEnded(ctx):
 			// The request had too little time, so an earlier result says more.

@@ -18,6 +18,9 @@ func (l nodeLimits) polls() int { return l.unanswered - l.unanswered/8 }
 func (c *Client) learnLimits(from *peer, lowest nodeLimits) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if from.stay != c.stay {
+		return
+	}
 	from.limits = lowest
 	for _, p := range c.peers {
 		if l := p.limits; l != (nodeLimits{}) {

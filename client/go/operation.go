@@ -31,10 +31,12 @@ type operation struct {
 	condition, action byte
 	amount            int64
 
-	token uint64
-	preference
+	token   uint64
 	changer changer
-	since   uint64
+	// stay is that for which the next three fields are set.
+	stay *stay
+	preference
+	since uint64
 	// hasOneReplica means that no other node can make a change without the first.
 	hasOneReplica bool
 	// result is that of the most informative attempt so far.
@@ -83,10 +85,14 @@ func (c *call) perform(ctx context.Context, o operation) answer {
 func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 	for t := (turn{1, c.rank}); ; {
 		pass, err := c.client.passGate(ctx, 1, t.rank, c.began, c.deadline)
-		r := reply{err: err}
+		r, known := reply{err: err}, c.client.topology.Load()
+		if !o.moveTo(known, c.keyspace) {
+			c.client.gate.leave(pass, gateOutcome{})
+			return buffer
+		}
 		if err == nil {
 			buffer = o.appendItem(c.appendTo(buffer[:0], o.op, c.needsTTL(o)), c.keyspace)
-			to, ctx := c.client.aimAt(o.token, o.preference), ctx
+			to, ctx := c.client.aimAt(known, o.token, o.preference), ctx
 			if to.isForLease = c.rank == exempt; c.isAwaited && ctx.Err() == nil {
 				ctx = context.WithoutCancel(ctx)
 			}
@@ -96,7 +102,7 @@ func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 		c.client.gate.leave(pass, gateOutcome{}.with(r, a.err))
 		a, o.failedAt, t.attempt = r.doubted(a), r.peer(), t.attempt+r.repeats
 		terms := c.retryTerms(o, t.attempt)
-		if delay, again := c.settle(ctx, o, a, &terms); !again || !c.client.sleep(ctx, delay) {
+		if delay, again := c.settle(ctx, o, a, &terms); !again || !c.client.sleepUntilMove(ctx, o.stay, delay) {
 			return buffer
 		}
 		t = t.after(a.err)
@@ -129,17 +135,33 @@ func (c *call) prepare(ctx context.Context, o *operation) *Error {
 		}
 	}
 	if o.op == opChange {
-		o.changer, o.since = c.client.changers.take(), c.client.topology.Load().epoch
+		o.changer = c.client.changers.take()
+	}
+	o.token = tokenOf(c.keyspace, o.key)
+	return nil
+}
+
+// moveTo prepares an operation for the site of a topology, unless its previous attempt went there too. It returns false
+// if the operation must end with its unknown outcome.
+//
+// A register that does not remember a change takes since as the proof that the change is new. So a change that may have
+// taken effect keeps its since, and stays at its site unless that is valid at all sites.
+func (o *operation) moveTo(t *topology, keyspace string) bool {
+	if o.stay == t.stay {
+		return true
+	}
+	if isDoubtful := o.result.err != nil && o.result.err.outcomeUnknown; !isDoubtful {
+		o.since = t.stay.sinceOffset.Load() + t.epoch
+	} else if o.op == opChange && o.since&validAtAllSites == 0 {
+		return false
 	}
 	// Two coordinators would compete for a register, so its replicas keep their order.
-	t := c.client.topology.Load()
-	info, _ := t.keyspace(c.keyspace)
+	info, _ := t.keyspace(keyspace)
 	if info.policy != registers {
 		o.equals, o.prefersRack = info.replicas, o.op == opGet
 	}
-	o.hasOneReplica = info.replicas == 1 || len(t.members) == 1
-	o.token = tokenOf(c.keyspace, o.key)
-	return nil
+	o.stay, o.hasOneReplica = t.stay, info.replicas == 1 || len(t.members) == 1
+	return true
 }
 
 // skip completes a prepared delete that covers no value, and returns whether it has. A node would take its empty

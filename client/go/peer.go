@@ -10,11 +10,12 @@ import (
 // peer holds the connections to one address.
 type peer struct {
 	client *Client
+	stay   *stay
 	// address is resolved again for each connection.
 	address string
 	isSeed  bool
 	shards  atomic.Uint32 // 0: not known yet
-	// isRetired is set when the address leaves the topology. Its connections close once they are idle.
+	// isRetired is set when the address leaves the topology, or the stay ends. Its connections close once idle.
 	isRetired atomic.Bool
 	health    health
 	// limits is guarded by the mutex of the client, and zero before the first connection.
@@ -117,6 +118,9 @@ func (p *peer) connect(s *slot, shard uint16) {
 	}
 	s.subscribers = nil
 	p.mu.Unlock()
+	if p.stay.isProbe {
+		return
+	}
 	err := s.err
 	if err == nil {
 		err = s.conn.serve()

@@ -21,7 +21,7 @@ func TestUndeliveredEventsNeedBoundedMemoryAndNoneIsLost(t *testing.T) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	f := newFollower(ctx, node.keyspace(t, "default").begin(ctx, nil))
-	f.reroute()
+	f.reroute(f.client.topology.Load())
 	for key := range keys {
 		if key < streams {
 			f.addStream(0, 0)
@@ -32,7 +32,7 @@ func TestUndeliveredEventsNeedBoundedMemoryAndNoneIsLost(t *testing.T) {
 	onState := func(key string, _ keyState) bool { read[key] = true; return true }
 	f.startReads(time.Now(), onState)
 	node.await(t, opWatchGet, keys)
-	eventually(t, "answered", func() bool { return f.client.seeds[0].slot(0, 0).conn.load() == 0 })
+	eventually(t, "answered", func() bool { return f.client.stay.seeds[0].slot(0, 0).conn.load() == 0 })
 	eventually(t, "within the bound", func() bool { return heapBytes()-before < keys<<20/2 })
 	for len(read) < keys && f.end() == nil {
 		f.wait()

@@ -27,7 +27,10 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 		c.reportRetry(ctx, err)
 		return err.RetryAfter, true
 	}
-	class, attempt := err.Kind.retry(), terms.attempt
+	if err.awaitsPrimary {
+		return c.retryAtPrimary(ctx, err, terms.deadline)
+	}
+	class, attempt := err.retry(), terms.attempt
 	if class == never || err.outcomeUnknown && !terms.isRepeatable || attempt >= c.attempts || ctx.Err() != nil {
 		return 0, false
 	}
@@ -49,6 +52,19 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 	return delay, true
 }
 
+// retryAtPrimary returns the longest wait for a move to another site.
+func (c *Client) retryAtPrimary(ctx context.Context, err *Error, deadline time.Time) (time.Duration, bool) {
+	if !err.isStandby {
+		// The client has moved already, and nothing was sent.
+		return 0, ctx.Err() == nil
+	}
+	if c.attempts == 1 || time.Until(deadline) < primaryWait+lastRetryTimeMin || ctx.Err() != nil {
+		return 0, false
+	}
+	c.reportRetry(ctx, err)
+	return primaryWait, true
+}
+
 // fitDelay fits a delay into the time that is left, or returns false if no retry fits. It never shrinks below asked.
 func fitDelay(delay, asked, left time.Duration) (time.Duration, bool) {
 	if reserve := min(max(delay-asked, 0), lastRetryTimeMin); delay < left-reserve {
@@ -65,11 +81,14 @@ type turn struct {
 	rank    priority
 }
 
-// after returns the turn of the retry that follows a failure. A rate refusal is not an attempt.
+// after returns the turn of the retry that follows a failure. A rate refusal is not an attempt, and neither is a
+// wait for the primary.
 func (t turn) after(err *Error) turn {
-	if !err.isRateRefusal() {
+	switch {
+	case err.awaitsPrimary:
+	case !err.isRateRefusal():
 		t.attempt++
-	} else if t.rank == fresh {
+	case t.rank == fresh:
 		t.rank = resumed
 	}
 	return t

@@ -30,8 +30,7 @@ type preference struct {
 	skipped int
 }
 
-func (c *Client) aimAt(token uint64, prefer preference) aim {
-	t := c.topology.Load()
+func (c *Client) aimAt(t *topology, token uint64, prefer preference) aim {
 	vnode, nearAmong := t.vnode(token), 0
 	if prefer.prefersRack {
 		nearAmong = prefer.equals
@@ -77,6 +76,8 @@ func (c *Client) order(route []*peer, prefer preference) []*peer {
 	}
 	return ordered
 }
+
+func (a aim) stay() *stay { return a.route[0].stay }
 
 func (a aim) slotAt(p *peer, op opcode) *slot {
 	switch {

@@ -83,4 +83,4 @@ func WithAttempts(attempts int) ClientOption {
 }
 
 // String names the first configured address.
-func (c *Client) String() string { return "rondo.Client(" + c.seeds[0].address + ")" }
+func (c *Client) String() string { return "rondo.Client(" + c.firstAddress + ")" }

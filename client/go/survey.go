@@ -27,7 +27,7 @@ func (c *Client) survey(ctx context.Context) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if latest.epoch != known.epoch && c.topology.Load().epoch == known.epoch {
+	if latest.epoch != known.epoch && c.stay == known.stay && c.topology.Load().epoch == known.epoch {
 		c.adopt(latest)
 	}
 	return true

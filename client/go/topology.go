@@ -17,7 +17,7 @@ type topology struct {
 
 	// peers has an entry for each member, nil if its address is unknown.
 	peers []*peer
-	seeds []*peer
+	stay  *stay
 	// rack is that of the client, or empty.
 	rack string
 	// routes caches the result of routesOf for each vnode.
@@ -160,7 +160,7 @@ func (t *topology) routesOf(vnode int) *routes {
 	for i := 0; i < len(t.peers) && len(route) < replicasMax; i++ {
 		add(t.peers[i])
 	}
-	for _, seed := range t.seeds {
+	for _, seed := range t.stay.seeds {
 		add(seed)
 	}
 	r := &routes{plain: route}

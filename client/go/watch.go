@@ -14,7 +14,8 @@ type KeyState struct {
 }
 
 // Watch yields the current state of 1 to 1,024 keys, and then their later states, including deletes and expiry. States
-// in between may be skipped, but a key never returns to an older one.
+// in between may be skipped, but a key never returns to an older one. After a move to another site ([ConnectSites]) it
+// yields the state of each key again, which after a promotion may be an older one.
 //
 // While too few replicas answer, it yields an error for which [IsRetryable] is true, once per [Timeout]. If the loop
 // continues, so does the watch, without a gap. Any other error ends the sequence; that of an ended context is
@@ -87,7 +88,13 @@ func (w *watch) init(keys []string) *Error {
 
 // turn sends the requests that are due, and returns the error of a stall.
 func (w *watch) turn(now time.Time) *Error {
-	if w.reroute() {
+	t := w.client.topology.Load()
+	if w.moveTo(t) {
+		for key := range w.keys {
+			w.keys[key] = &watchedKey{}
+		}
+	}
+	if w.reroute(t) {
 		w.createStreams()
 	}
 	var stalled *Error

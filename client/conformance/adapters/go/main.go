@@ -155,7 +155,14 @@ func connect(in fields) error {
 	if in.Has("ca") {
 		options = append(options, rondo.WithCAFile(in.Get("ca")))
 	}
-	connected, err := rondo.Connect(ctx, in["address"], options...)
+	var sites [][]string
+	for _, site := range in["site"] {
+		sites = append(sites, strings.Split(site, ","))
+	}
+	if sites == nil {
+		sites = [][]string{in["address"]}
+	}
+	connected, err := rondo.ConnectSites(ctx, sites, options...)
 	if old := client.Swap(connected); old != nil {
 		old.Close()
 	}

@@ -1,0 +1,113 @@
+package rondo
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+const roleStandby = 4
+
+func reportOf(cluster uint64, role byte, term uint16, related ...uint64) *siteReport {
+	fields := siteFields{hasRole: true, isPrimary: role <= rolePaused, term: term, related: related}
+	return &siteReport{clusterID: cluster, topology: &topology{epoch: 10}, siteFields: fields}
+}
+
+func reportWithoutRole(cluster uint64) *siteReport {
+	return &siteReport{clusterID: cluster, topology: &topology{members: []member{{address: fmt.Sprint("m:", cluster)}}}}
+}
+
+// startWith returns nil if the client cannot start. Site N has the address s:N.
+func startWith(reports ...*siteReport) *siteChoice {
+	c := new(siteChoice)
+	for index, report := range reports {
+		c.sites = append(c.sites, listedSite{addresses: []string{fmt.Sprint("s:", index)}, report: report})
+	}
+	if !c.start() {
+		return nil
+	}
+	return c
+}
+
+func TestTheStartChoosesThePrimaryOfTheFirstSitesFamily(t *testing.T) {
+	for name, c := range map[string]struct {
+		reports  []*siteReport
+		expected int
+	}{
+		"first":           {[]*siteReport{reportOf(1, rolePrimary, 0, 2), reportOf(2, roleStandby, 0, 1)}, 0},
+		"switched":        {[]*siteReport{reportOf(1, roleStandby, 1, 2), reportOf(2, rolePaused, 1, 1)}, 1},
+		"replaced":        {[]*siteReport{reportOf(1, rolePrimary, 0), reportOf(2, rolePrimary, 1, 1)}, 1},
+		"unrelated":       {[]*siteReport{reportOf(1, roleStandby, 0, 9), reportOf(2, rolePrimary, 5, 8)}, 0},
+		"first is down":   {[]*siteReport{nil, reportOf(2, roleStandby, 0, 1)}, 1},
+		"never linked":    {[]*siteReport{nil, reportOf(2, rolePrimary, 0)}, -1},
+		"without a role":  {[]*siteReport{nil, reportWithoutRole(2)}, 1},
+		"both promoted":   {[]*siteReport{reportOf(1, 3, 0), reportOf(2, 1, 1, 1), reportOf(3, 1, 1, 1)}, 1},
+		"through a third": {[]*siteReport{reportOf(1, 1, 0), reportOf(3, 1, 2, 2), reportOf(2, 4, 1, 1)}, 1},
+	} {
+		chosen := -1
+		if choice := startWith(c.reports...); choice != nil {
+			chosen = choice.current
+		}
+		if chosen != c.expected {
+			t.Errorf("%s: site %d", name, chosen)
+		}
+	}
+}
+
+func TestTheChoiceDoesNotReturnToAFormerPrimary(t *testing.T) {
+	former := reportOf(1, rolePrimary, 0, 2)
+	c := startWith(former, reportOf(2, roleStandby, 0, 1))
+	if c.onProbe(0, nil) || !c.onProbe(1, reportOf(2, rolePrimary, 1, 1)) {
+		t.Fatal("the choice has not waited for the promotion")
+	}
+	lagging := reportOf(2, roleStandby, 0, 1)
+	lagging.topology.epoch--
+	if c.onProbe(0, former) || c.onProbe(1, lagging) || c.onProbe(1, nil) || c.onProbe(0, former) {
+		t.Error("the choice has returned")
+	}
+}
+
+func TestARefusalNamesThePrimaryOnlyForTheNextProbeOfASiteWithoutARole(t *testing.T) {
+	const refusal = standbyRefusal + ": send them to the primary at "
+	c := startWith(reportWithoutRole(1), reportWithoutRole(2), reportWithoutRole(3))
+	c.onRefusal(refusal + "x:1, m:3")
+	if c.onProbe(1, reportWithoutRole(2)) || c.onProbe(2, nil) || c.onProbe(2, reportWithoutRole(3)) {
+		t.Fatal("moved without a current refusal")
+	}
+	c.onRefusal(refusal + "x:1, m:3")
+	if !c.onProbe(2, reportWithoutRole(3)) || !c.family[3] {
+		t.Fatal("not moved to the named member")
+	}
+	c.onRefusal(refusal + "s:1")
+	if c.onProbe(1, reportOf(2, roleStandby, 1, 3)) {
+		t.Fatal("moved to a known standby")
+	}
+	c = startWith(reportOf(1, roleStandby, 0, 9), reportOf(2, rolePrimary, 1))
+	if c.onRefusal(refusal + "s:1"); c.onProbe(1, reportOf(2, rolePrimary, 1)) {
+		t.Error("moved to an unrelated cluster at the primary's address")
+	}
+}
+
+func TestTheFamilyIsBounded(t *testing.T) {
+	c := startWith(reportOf(1, rolePrimary, 0), nil)
+	for cluster := range uint64(2 * familyMax) {
+		c.onProbe(1, reportOf(cluster+2, roleStandby, 0, 1))
+	}
+	if len(c.family) != familyMax {
+		t.Error(len(c.family))
+	}
+}
+
+func TestSiteFieldsAreAbsentOrComplete(t *testing.T) {
+	end := fakeHelloEnd(rolePaused, 3, 7, 8)
+	fieldsAt := len(end) - (1 + 2 + 8 + 4 + 2*8)
+	for length := range len(end) + 1 {
+		d := decoder{rest: end[:length]}
+		fields := d.siteFields()
+		if isComplete := length == len(end); d.invalid != (length > fieldsAt && !isComplete) ||
+			fields.hasRole != (length > fieldsAt) ||
+			isComplete && (!fields.isPrimary || fields.term != 3 || !slices.Equal(fields.related, []uint64{7, 8})) {
+			t.Errorf("%d bytes: %+v", length, fields)
+		}
+	}
+}
