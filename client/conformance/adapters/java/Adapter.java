@@ -62,6 +62,9 @@ public final class Adapter {
         } catch (RondoException error) {
             add("kind", error.kind().label());
             add("changed", error.isOutcomeUnknown() ? "perhaps" : "nothing");
+            if (error.isStandbyRefusal()) {
+                add("standby", 1);
+            }
             if (!error.retryAfter().isZero()) {
                 add("retry_after", error.retryAfter().toMillis());
             }

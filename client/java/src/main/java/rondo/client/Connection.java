@@ -248,7 +248,9 @@ final class Connection implements EventLoop.Handler {
             } else if (reported.closes()) {
                 fail(rejection("the node ended the connection: " + reported.message()).withOutcomeUnknown(true));
             }
-            rejection = rejection("refused: " + reported.message());
+            rejection = reported.isOfStandby()
+                    ? RondoException.standbyRefusal(peer.name + ": refused: " + reported.message())
+                    : rejection("refused: " + reported.message());
         }
         if (error != null) {
             return;

@@ -6,7 +6,8 @@ import java.util.Objects;
 /**
  * A failed call. {@link #isOutcomeUnknown} says whether a write may have happened.
  *
- * <p>A test double of {@link KeyspaceOperations} creates one with {@link #of} or {@link #outcomeUnknown}.
+ * <p>A test double of {@link KeyspaceOperations} creates one with {@link #of}, {@link #outcomeUnknown} or
+ * {@link #standbyRefusal}.
  */
 public final class RondoException extends RuntimeException {
     private static final long serialVersionUID = 1;
@@ -19,6 +20,8 @@ public final class RondoException extends RuntimeException {
     private final boolean isOutcomeUnknown;
     /** The delay that the node asked for, in nanoseconds. */
     private final long retryAfter;
+    /** Whether a cluster that is not the primary has refused the request. */
+    private final boolean isStandbyRefusal;
 
     /** The cause of the error at an address where a node of another cluster answers. */
     static final class OtherCluster extends Exception {
@@ -38,11 +41,17 @@ public final class RondoException extends RuntimeException {
     }
 
     private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter) {
+        this(kind, reason, cause, isOutcomeUnknown, retryAfter, false);
+    }
+
+    private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter,
+            boolean isStandbyRefusal) {
         super(isOutcomeUnknown ? reason + "; the write may have happened" : reason, cause);
         this.kind = kind;
         this.reason = reason;
         this.isOutcomeUnknown = isOutcomeUnknown;
         this.retryAfter = retryAfter;
+        this.isStandbyRefusal = isStandbyRefusal;
     }
 
     /**
@@ -63,6 +72,15 @@ public final class RondoException extends RuntimeException {
      */
     public static RondoException outcomeUnknown(ErrorKind kind, String message) {
         return of(kind, message).withOutcomeUnknown(true);
+    }
+
+    /**
+     * {@return an error for which {@link #isStandbyRefusal} is true}
+     *
+     * @param message the reason
+     */
+    public static RondoException standbyRefusal(String message) {
+        return new RondoException(ErrorKind.REJECTED, Objects.requireNonNull(message), null, false, 0, true);
     }
 
     /** The error of a call that has waited for its quota, and that no node has refused. */
@@ -109,6 +127,11 @@ public final class RondoException extends RuntimeException {
         return isOutcomeUnknown;
     }
 
+    /** {@return true if a cluster has refused because it is not the primary} The kind is {@link ErrorKind#REJECTED}. */
+    public boolean isStandbyRefusal() {
+        return isStandbyRefusal;
+    }
+
     /** {@return whether the same call may succeed later} After an unknown outcome, a retry may write twice. */
     public boolean isRetryable() {
         return kind.retry != ErrorKind.Retry.NEVER;
@@ -126,7 +149,7 @@ public final class RondoException extends RuntimeException {
      */
     public RondoException withRetryAfter(Duration delay) {
         check(!delay.isNegative(), "a delay must not be negative, not %s", delay);
-        return new RondoException(kind, reason, getCause(), isOutcomeUnknown, Options.nanos(delay));
+        return copy(isOutcomeUnknown, Options.nanos(delay));
     }
 
     boolean isRateRefusal() {
@@ -144,6 +167,10 @@ public final class RondoException extends RuntimeException {
 
     /** Returns a copy, which has the stack trace of the current thread. */
     RondoException withOutcomeUnknown(boolean isUnknown) {
-        return new RondoException(kind, reason, getCause(), isUnknown, retryAfter);
+        return copy(isUnknown, retryAfter);
+    }
+
+    private RondoException copy(boolean isUnknown, long delay) {
+        return new RondoException(kind, reason, getCause(), isUnknown, delay, isStandbyRefusal);
     }
 }

@@ -51,6 +51,19 @@ final class ConnectingTests {
         }
     }
 
+    public void theRefusalOfAStandbyIsARejectionOfItsOwn() throws Exception {
+        try (ScriptedNode node = new ScriptedNode();
+                RondoClient client = connect(RondoClient.builder(node.address()))) {
+            for (String message : List.of("this cluster is a standby to be", "upgrade n2")) {
+                node.script = request -> ScriptedNode.rejection(message);
+                RondoException error = expectError(ErrorKind.REJECTED, () -> client.keyspace("default").put("k", "v"));
+                expect(List.of(message.contains("standby"), false, false),
+                        List.of(error.isStandbyRefusal(), error.isRetryable(), error.isOutcomeUnknown()));
+            }
+            expect(2, node.items());
+        }
+    }
+
     public void aSlowResolverDelaysNoOtherNodeAndLeavesTheTimeForConnecting() throws Exception {
         CompletableFuture<Void> resolved = new CompletableFuture<>();
         Access.Resolver slow = host -> {

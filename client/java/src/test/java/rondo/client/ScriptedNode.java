@@ -48,6 +48,11 @@ final class ScriptedNode implements AutoCloseable {
         return new Response(Opcode.DATA_REPLY, refuse(new Encoder(), kind, delayMillis));
     }
 
+    /** An ERROR with code 10, which leaves the connection open. */
+    static Response rejection(String message) {
+        return new Response(Opcode.ERROR, new Encoder().u32(10).u16(message.length()).bytes(Codec.utf8(message)));
+    }
+
     int port() {
         return listener.getLocalPort();
     }
