@@ -125,7 +125,9 @@ public final class Adapter {
         if (client != null) {
             client.close();
         }
-        RondoClient.Builder builder = RondoClient.builder(in.get("address").toArray(String[]::new)).rack(field("rack"));
+        List<String> sites = has("site") ? in.get("site") : List.of(String.join(",", in.get("address")));
+        RondoClient.Builder builder = RondoClient.builder(sites.get(0).split(",")).rack(field("rack"));
+        sites.stream().skip(1).forEach(site -> builder.site(site.split(",")));
         if (has("password_file")) {
             Path file = Path.of(field("password_file"));
             builder.login(() -> Credentials.of(field("user"), Files.readString(file).strip()));

@@ -54,6 +54,10 @@ record Aim(List<Peer> route, int vnode, boolean isExact) {
         return new Aim(ranked.stream().map(Ranked::peer).toList(), vnode, false);
     }
 
+    Stay stay() {
+        return route.get(0).stay;
+    }
+
     Connection connectionAt(Peer peer, Request<?> request) {
         int shard = isExact ? vnode : peer.shardOf(vnode);
         if (request.isUrgent()) {

@@ -29,8 +29,10 @@ final class Call {
     private final Consumer<List<Answer>> onAnswers;
     private final boolean isUrgent;
     private int open;
-    private int equalReplicas;
     private boolean hasRegisters;
+    /** The stay for which the next two fields are set. */
+    private Stay stay;
+    private int equalReplicas;
     /** True if no other node can make a change without the first. */
     private boolean hasOneReplica;
     /** The retries up to this one are paid for. A call earns once, so each round of retries costs it once. */
@@ -61,7 +63,7 @@ final class Call {
             // If the time runs out now, the quota is the reason.
             part.stream().filter(operation -> operation.result == null)
                     .forEach(operation -> operation.result = Answer.OVER_QUOTA);
-            framesOf(part).forEach(Call.this::send);
+            framesOf(movable(part)).forEach(Call.this::send);
             return passed == all.size();
         }
 
@@ -141,14 +143,19 @@ final class Call {
 
     private void start(List<Operation> valid, KeyspaceInfo info) {
         hasRegisters = info != null && info.hasRegisters();
-        // Two coordinators would compete for a register, so its replicas keep their order.
-        equalReplicas = info == null || hasRegisters ? 0 : info.replicas();
-        hasOneReplica = info != null && info.replicas() == 1 || cluster.topology.members.size() == 1;
+        countReplicas(info);
         if (valid.size() != 1) {
             startSlice(valid, 0);
         } else if (prepare(valid.get(0))) {
             attempt(valid);
         }
+    }
+
+    private void countReplicas(KeyspaceInfo info) {
+        stay = cluster.stay;
+        // Two coordinators would compete for a register, so its replicas keep their order.
+        equalReplicas = info == null || hasRegisters ? 0 : info.replicas();
+        hasOneReplica = info != null && info.replicas() == 1 || cluster.topology.members.size() == 1;
     }
 
     private void startSlice(List<Operation> valid, int from) {
@@ -180,12 +187,31 @@ final class Call {
             Operation.Changer idle = cluster.changers.poll();
             operation.opcode = Opcode.CHANGE;
             operation.changer = idle != null ? idle : new Operation.Changer(RANDOM.nextLong(), 0);
-            operation.since = cluster.topology.epoch;
         }
-        return true;
+        return operation.moveTo(cluster.stay, cluster.since());
     }
 
-    private void attempt(List<Operation> due) {
+    /** Prepares operations for the current site, and ends those that must not go there. */
+    private List<Operation> movable(List<Operation> due) {
+        if (cluster.sites == null) {
+            return due;
+        }
+        if (stay != cluster.stay) {
+            countReplicas(cluster.topology.keyspaces.get(options.keyspace()));
+        }
+        List<Operation> kept = new ArrayList<>(due.size());
+        for (Operation operation : due) {
+            if (operation.moveTo(stay, cluster.since())) {
+                kept.add(operation);
+            } else {
+                end(operation, operation.result);
+            }
+        }
+        return kept;
+    }
+
+    private void attempt(List<Operation> operationsDue) {
+        List<Operation> due = movable(operationsDue);
         if (due.size() == 1) {
             offer(frameOf(due));
         } else {
@@ -341,7 +367,7 @@ final class Call {
                 unfit.add(operation);
                 return;
             }
-            operation.attempts += error.isRateRefusal() ? copies - 1 : copies;
+            operation.attempts += error.isRateRefusal() || error.awaitsPrimary() ? copies - 1 : copies;
             // The delay of a rate refusal is that of its node.
             operation.failedAt = error.isRateRefusal() ? operation.failedAt : reply.peer();
             boolean isChange = operation.opcode == Opcode.CHANGE;
@@ -376,7 +402,7 @@ final class Call {
                 cluster.loop.schedule(now() + quotaDelay, () -> cluster.gate.hold(held, began, deadline, true));
             }
             if (!failed.isEmpty()) {
-                cluster.loop.schedule(now() + backoff, () -> attempt(failed));
+                cluster.scheduleRetry(failed.get(0).stay, backoff, () -> attempt(failed));
             }
         }
     }

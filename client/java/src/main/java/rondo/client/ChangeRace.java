@@ -76,7 +76,8 @@ final class ChangeRace {
 
     /** Sends a copy to the next node that answers, if the nodes of all open copies are silent or down. */
     private void check() {
-        if (isCancelled.getAsBoolean() || !isGranted && attemptsBefore + copies >= cluster.retries.attemptsMax) {
+        if (isCancelled.getAsBoolean() || aim.stay().hasEnded
+                || !isGranted && attemptsBefore + copies >= cluster.retries.attemptsMax) {
             return;
         }
         long now = now();

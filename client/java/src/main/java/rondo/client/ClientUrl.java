@@ -31,7 +31,8 @@ final class ClientUrl {
     final boolean hasTls;
     final String user;
     final String password;
-    final String[] addresses;
+    /** The addresses of each site. */
+    final List<List<String>> sites;
     private final Map<String, String> parameters = new HashMap<>();
 
     ClientUrl(String text) {
@@ -41,7 +42,7 @@ final class ClientUrl {
         hasTls = parts.group(1).toLowerCase(Locale.ROOT).equals("rondos");
         user = decode(parts.group(2));
         password = decode(parts.group(3));
-        addresses = parts.group(4).split(",", -1);
+        sites = Arrays.stream(parts.group(4).split(";", -1)).map(site -> List.of(site.split(",", -1))).toList();
         String query = parts.group(5);
         for (String parameter : query == null || query.isEmpty() ? List.<String>of() : List.of(query.split("&", -1))) {
             String[] sides = parameter.split("=", 2);

@@ -15,6 +15,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import rondo.client.Request.Reply;
 import rondo.client.Topology.KeyspaceInfo;
@@ -37,12 +38,14 @@ final class Cluster implements EventLoop.Host {
     final EventLoop loop = new EventLoop(this, workers);
     /** The lowest limits of all nodes, because a retry may go to any. */
     volatile NodeLimits limits;
+    /** With one site, it is at the cluster that has answered first. With several, it is null before the start. */
+    volatile Stay stay;
 
     final HedgePolicy hedging = new HedgePolicy();
     final RetryPolicy retries;
     Topology topology;
-    /** The number of the cluster that has answered first. The client uses no node of another one. */
-    long id;
+    /** Null for a client of one site. */
+    final Sites sites;
 
     // A recovery replaces these.
     QuotaGate gate;
@@ -56,21 +59,68 @@ final class Cluster implements EventLoop.Host {
     private boolean isRefreshWanted;
     private Peer refreshFrom;
 
-    Cluster(Settings settings, Set<Address> addresses) {
+    Cluster(Settings settings, List<List<Address>> addresses) {
         this.settings = settings;
         calls = new Calls(settings.memoryBytes());
         retries = new RetryPolicy(settings.attempts(), now());
-        reset(List.copyOf(addresses));
+        sites = addresses.size() > 1 ? new Sites(this, addresses) : null;
+        stay = sites == null ? new Stay(addresses.get(0), false) : null;
+        reset();
     }
 
     static RondoException closed() {
         return new RondoException(ErrorKind.CLOSED, "the client is closed");
     }
 
-    /** Waits for the first seed. Each attempt to connect ends by itself after its timeout. */
+    /** Completes the future when the client has a topology. */
     void connect(CompletableFuture<Void> future) {
+        if (sites != null) {
+            sites.start(future);
+        } else {
+            hello(seeds, future::isDone, reply -> complete(future, reply));
+        }
+    }
+
+    /** Waits for the first of these nodes. Each attempt to connect ends by itself after its timeout. */
+    void hello(List<Peer> route, BooleanSupplier isCancelled, Consumer<Reply<Void>> caller) {
         Request<Void> hello = new Request<>(Opcode.HELLO, null, now() + Limits.TIMEOUT_MAX, 0, null);
-        Race.start(this, hello, new Aim(seeds, 0, true), future::isDone, reply -> complete(future, reply));
+        Race.start(this, hello, new Aim(route, 0, true), isCancelled, caller);
+    }
+
+    List<Peer> seedsOf(Stay site) {
+        return site.addresses.stream().map(address -> new Peer(this, site, address, true)).toList();
+    }
+
+    /** Ends the current stay, if there is one, and begins one at the site that has these addresses. */
+    void moveTo(List<Address> addresses, SiteChoice.Report report) {
+        Stay former = stay;
+        Stay next = new Stay(addresses, false);
+        next.clusterId = report.clusterId();
+        next.sinceOffset = report.fields().sinceOffset();
+        stay = next;
+        limits = report.limits();
+        peers.values().forEach(peer -> peer.isRetired = true);
+        resetPeers();
+        adopt(report.topology());
+        if (former != null) {
+            former.end(loop);
+            loop.defer(() -> List.copyOf(connections).forEach(Connection::wakeWaiting));
+            leases.onMove();
+        }
+    }
+
+    /** The value for a change that is first attempted now. */
+    long since() {
+        return stay.sinceOffset + topology.epoch;
+    }
+
+    /** Schedules the retry of an attempt at {@code failedAt}. A move to another site ends the delay. */
+    void scheduleRetry(Stay failedAt, long delay, Runnable retry) {
+        if (sites == null) {
+            loop.schedule(now() + delay, retry);
+        } else {
+            failedAt.scheduleUntilEnd(loop, now() + delay, retry);
+        }
     }
 
     static <T> void complete(CompletableFuture<T> future, Reply<T> reply) {
@@ -81,28 +131,28 @@ final class Cluster implements EventLoop.Host {
         }
     }
 
-    /** Adopts a topology that supersedes the current one. Returns false for one of another cluster. */
-    boolean learn(long clusterId, Topology learnt) {
-        if (topology != null && (clusterId != id || !learnt.supersedes(topology))) {
-            return clusterId == id;
+    /** Adopts a topology that supersedes the current one. Returns false if it is not of the stay's cluster. */
+    boolean learn(Stay from, long clusterId, Topology learnt) {
+        if (topology != null && (from != stay || clusterId != from.clusterId || !learnt.supersedes(topology))) {
+            return clusterId == from.clusterId;
         }
-        if (topology == null && !settings.rack().isEmpty()
-                && learnt.members.stream().noneMatch(member -> member.rack().equals(settings.rack()))) {
-            Log.warn("no node is in the client's rack " + settings.rack(), null);
-        }
-        id = clusterId;
+        from.clusterId = clusterId;
         adopt(learnt);
         return true;
     }
 
     void adopt(Topology learnt) {
+        if (topology == null && !settings.rack().isEmpty()
+                && learnt.members.stream().noneMatch(member -> member.rack().equals(settings.rack()))) {
+            Log.warn("no node is in the client's rack " + settings.rack(), null);
+        }
         topology = learnt;
         routes.clear();
         peers.values().forEach(peer -> peer.isRetired = !peer.isSeed);
         for (Topology.Member member : learnt.members) {
             Address address = Address.parse(member.address());
             if (address != null) {
-                Peer peer = peers.computeIfAbsent(address, key -> new Peer(this, address, false));
+                Peer peer = peers.computeIfAbsent(address, key -> new Peer(this, stay, address, false));
                 peer.shards = member.shards();
                 peer.isRetired = false;
             }
@@ -131,7 +181,7 @@ final class Cluster implements EventLoop.Host {
 
     /** Refreshes the topology if a node has replied with a later epoch. */
     void noticeEpoch(long epoch, Peer from) {
-        if (epoch > topology.epoch) {
+        if (epoch > topology.epoch && (from == null || from.stay == stay)) {
             refreshSoon(from);
         }
     }
@@ -160,7 +210,7 @@ final class Cluster implements EventLoop.Host {
 
     /** Fetches the topology. {@code caller} gets null after a success. */
     void refresh(Peer first, long deadline, Consumer<RondoException> caller) {
-        Set<Peer> route = new LinkedHashSet<>(first == null ? List.of() : List.of(first));
+        Set<Peer> route = new LinkedHashSet<>(first == null || first.stay != stay ? List.of() : List.of(first));
         route.addAll(route(topology.vnode(ThreadLocalRandom.current().nextLong())));
         refreshAmong(new ArrayList<>(route), deadline, caller);
     }
@@ -228,12 +278,15 @@ final class Cluster implements EventLoop.Host {
     @Override
     public void recover(Throwable failure) {
         List<Connection> lost = List.copyOf(connections);
-        reset(seeds.stream().map(seed -> seed.address).toList());
+        reset();
         String reason = "the client has closed its connections after " + failure.getClass().getName();
         calls.abortActive(RondoException.of(ErrorKind.CONNECTION_LOST, reason));
         lost.stream().filter(Connection::isOpen)
                 .forEach(connection -> report(listener -> listener.onConnection(connection.peer.name, false)));
         Log.warn(reason, failure);
+        if (sites != null && !calls.isClosed) {
+            sites.recover();
+        }
     }
 
     @Override
@@ -244,27 +297,37 @@ final class Cluster implements EventLoop.Host {
         workers.close();
     }
 
-    private void reset(List<Address> addresses) {
+    private void reset() {
         gate = new QuotaGate(loop);
         connections = new HashSet<>();
         changers = new ArrayDeque<>();
-        peers = new HashMap<>();
         routes = new HashMap<>();
-        seeds = addresses.stream().map(address -> new Peer(this, address, true)).toList();
-        seeds.forEach(seed -> peers.put(seed.address, seed));
+        resetPeers();
         isRefreshing = false;
         refreshFrom = null;
         if (topology != null) {
+            stay.waiting.clear();
             adopt(topology);
         }
+    }
+
+    private void resetPeers() {
+        peers = new HashMap<>();
+        seeds = stay == null ? List.of() : seedsOf(stay);
+        seeds.forEach(seed -> peers.put(seed.address, seed));
     }
 
     private void refreshAmong(List<Peer> route, long deadline, Consumer<RondoException> caller) {
         Request<Topology> request =
                 new Request<>(Opcode.TOPOLOGY, new byte[0], deadline, 1, (body, at) -> new Topology(body));
+        Stay asked = stay;
         Race.start(this, request, Aim.ordered(route, 0, Aim.Preference.after(null), hedging), () -> false, reply -> {
+            if (asked.hasEnded) {
+                refresh(null, deadline, caller);
+                return;
+            }
             if (reply.error() == null) {
-                learn(id, reply.value());
+                learn(asked, asked.clusterId, reply.value());
             } else if (route.remove(reply.peer()) && !route.isEmpty() && now() < deadline && !calls.isClosed) {
                 refreshAmong(route, deadline, caller);
                 return;

@@ -6,13 +6,16 @@ import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.security.NoSuchAlgorithmException;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
 /** Prepares a builder from a URL or from the variables that rondo's commands use. */
 final class Configuration {
     private static final String ADDRESSES = "RONDO_ADDR";
+    private static final String SITES = "RONDO_SITES";
     private static final String USER = "RONDO_USER";
     private static final String PASSWORD = "RONDO_PASSWORD";
     private static final String CA_FILE = "RONDO_CACERT";
@@ -21,7 +24,7 @@ final class Configuration {
 
     static RondoClient.Builder ofUrl(String text, Map<String, String> environment) {
         ClientUrl url = new ClientUrl(text);
-        RondoClient.Builder builder = RondoClient.builder(url.addresses);
+        RondoClient.Builder builder = builderOf(url.sites);
         if (url.user != null) {
             String password = url.password != null ? url.password : variable(environment, PASSWORD);
             check(password != null, "the URL has a user without a password: add it, or set %s", PASSWORD);
@@ -39,9 +42,12 @@ final class Configuration {
     }
 
     static RondoClient.Builder ofEnvironment(Map<String, String> environment) {
-        String list = Objects.requireNonNullElse(variable(environment, ADDRESSES), "127.0.0.1");
-        String[] addresses = Arrays.stream(list.split(",")).filter(part -> !part.isBlank()).toArray(String[]::new);
-        RondoClient.Builder builder = RondoClient.builder(addresses);
+        String sites = variable(environment, SITES);
+        Stream<String> lists = sites != null
+                ? Arrays.stream(sites.split(";", -1))
+                : Stream.of(Objects.requireNonNullElse(variable(environment, ADDRESSES), "127.0.0.1"));
+        RondoClient.Builder builder = builderOf(
+                lists.map(list -> Arrays.stream(list.split(",")).filter(part -> !part.isBlank()).toList()).toList());
         String user = variable(environment, USER);
         String password = variable(environment, PASSWORD);
         check((user == null) == (password == null), "%s is missing: a login needs a user and a password",
@@ -51,6 +57,12 @@ final class Configuration {
         }
         String caFile = variable(environment, CA_FILE);
         return caFile == null ? builder : builder.caFile(path(caFile));
+    }
+
+    private static RondoClient.Builder builderOf(List<List<String>> sites) {
+        RondoClient.Builder builder = RondoClient.builder(sites.get(0).toArray(String[]::new));
+        sites.stream().skip(1).forEach(site -> builder.site(site.toArray(String[]::new)));
+        return builder;
     }
 
     /** An empty variable counts as unset. Secrets that come from files often end with a line break. */

@@ -31,12 +31,14 @@ final class Connection implements EventLoop.Handler {
     NodeLimits limits = NodeLimits.BEFORE_HELLO;
     /** Why the connection is closed, or null. */
     RondoException error;
+    /** Null unless this is the connection of a probe that has succeeded. */
+    SiteChoice.Report report;
 
     private final Cluster cluster;
     private final Encoder in = new Encoder();
     private final Encoder out = new Encoder();
     private final Map<Integer, Unanswered<?>> unanswered = new HashMap<>();
-    /** They run once, when the connection can take a request or has failed. */
+    /** They run once, when the connection can take a request, has failed, or its stay has ended. */
     private final Set<Runnable> waiting = new LinkedHashSet<>();
     /** Null once the connection is open. */
     private Dial dial;
@@ -112,6 +114,12 @@ final class Connection implements EventLoop.Handler {
         } catch (Decoder.Malformed cause) {
             lose(cause);
         }
+    }
+
+    /** Gives the report to the race of a probe, and closes the connection. */
+    void onProbed(Handshake.Hello hello) {
+        report = new SiteChoice.Report(hello.clusterId(), hello.topology(), hello.limits(), hello.site());
+        fail(new RondoException(ErrorKind.CLOSED, "the probe has ended"));
     }
 
     boolean isOpen() {
@@ -231,8 +239,8 @@ final class Connection implements EventLoop.Handler {
         wakeWaiting();
     }
 
-    private void wakeWaiting() {
-        while (!waiting.isEmpty() && (error != null || canSend())) {
+    void wakeWaiting() {
+        while (!waiting.isEmpty() && (error != null || canSend() || peer.stay.hasEnded)) {
             Runnable first = waiting.iterator().next();
             waiting.remove(first);
             first.run();
@@ -248,9 +256,7 @@ final class Connection implements EventLoop.Handler {
             } else if (reported.closes()) {
                 fail(rejection("the node ended the connection: " + reported.message()).withOutcomeUnknown(true));
             }
-            rejection = reported.isOfStandby()
-                    ? RondoException.standbyRefusal(peer.name + ": refused: " + reported.message())
-                    : rejection("refused: " + reported.message());
+            rejection = refusalOf(reported);
         }
         if (error != null) {
             return;
@@ -318,6 +324,16 @@ final class Connection implements EventLoop.Handler {
         ErrorKind kind = cause instanceof Decoder.Malformed ? ErrorKind.PROTOCOL : ErrorKind.CONNECTION_LOST;
         String reason = peer.name + ": the connection ended before the reply";
         fail(new RondoException(kind, reason, cause).withOutcomeUnknown(true));
+    }
+
+    private RondoException refusalOf(NodeError reported) {
+        if (!reported.isOfStandby()) {
+            return rejection("refused: " + reported.message());
+        }
+        if (cluster.sites != null) {
+            cluster.sites.onRefusal(peer.stay, reported.message());
+        }
+        return RondoException.standbyRefusal(peer.name + ": refused: " + reported.message(), cluster.sites != null);
     }
 
     private RondoException rejection(String reason) {

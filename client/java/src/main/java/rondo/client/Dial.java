@@ -55,7 +55,11 @@ final class Dial {
     }
 
     void onHello(Handshake handshake, Handshake.Hello hello) {
-        if (!cluster.learn(hello.clusterId(), hello.topology())) {
+        if (peer.stay.isProbe) {
+            connection.onProbed(hello);
+            return;
+        }
+        if (!cluster.learn(peer.stay, hello.clusterId(), hello.topology())) {
             String reason = peer.name + ": the address belongs to another cluster";
             handshake.fail(new RondoException(ErrorKind.REJECTED, reason, new RondoException.OtherCluster()));
             return;
@@ -109,7 +113,7 @@ final class Dial {
     }
 
     private Handshake newHandshake(InetAddress address) {
-        Handshake handshake = new Handshake(cluster.loop, this, connection, details, address);
+        Handshake handshake = new Handshake(cluster, this, connection, details, address);
         open.add(handshake);
         return handshake;
     }

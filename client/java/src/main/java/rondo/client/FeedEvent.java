@@ -9,8 +9,8 @@ package rondo.client;
 public sealed interface FeedEvent<K, V>
         permits KeyState, FeedEvent.Reset, FeedEvent.Listing, FeedEvent.Loaded, FeedEvent.Progress {
     /**
-     * A listing of all keys begins: at the start, because the cursor has expired, or after a restore.
-     * Delete the stored cursor then: after a restore, it may not cause this event again.
+     * A listing of all keys begins: at the start, because the cursor has expired, after a restore, or after a move to
+     * another site. Delete the stored cursor then: after a restore, it may not cause this event again.
      *
      * @param <K> the type of keys
      * @param <V> the type of values

@@ -140,10 +140,15 @@ final class FeedFollower extends Follower {
 
     @Override
     RondoException turn(long now) {
-        if (resume != null && (resume.clusterId() != cluster.id || resume.selection() != Xxh3.sum64(selection))) {
+        boolean isOfOtherCluster = resume != null && resume.clusterId() != stay.clusterId;
+        if (isOfOtherCluster && (cluster.sites == null || !cluster.sites.isInFamily(resume.clusterId()))
+                || resume != null && resume.selection() != Xxh3.sum64(selection)) {
             String reason = "the cursor belongs to another cluster, keyspace, prefix or part: start without it";
             fatal = new RondoException(ErrorKind.REJECTED, reason);
             return null;
+        }
+        if (isOfOtherCluster) {
+            restart(true);
         }
         if (resume != null && cluster.topology.epoch < floor.epoch()) {
             survey(now);
@@ -185,6 +190,11 @@ final class FeedFollower extends Follower {
             statesBytes -= Limits.FEED_STATE_BYTES + oldest.next().capacity();
         }
         return true;
+    }
+
+    @Override
+    void onMove() {
+        restart(true);
     }
 
     @Override
@@ -425,8 +435,8 @@ final class FeedFollower extends Follower {
         Map<Long, Long> times = new HashMap<>();
         feedStreams().stream().filter(stream -> !stream.isListing)
                 .forEach(stream -> times.merge(stream.id.node, stream.done.time(), Math::min));
-        return FeedCursor.of(cluster.id, Xxh3.sum64(selection), floor, times, unconfirmed != 0 ? unconfirmed : latest,
-                stage == Stage.LISTING ? listed : null).toString();
+        return FeedCursor.of(stay.clusterId, Xxh3.sum64(selection), floor, times,
+                unconfirmed != 0 ? unconfirmed : latest, stage == Stage.LISTING ? listed : null).toString();
     }
 
     private List<FeedStream> feedStreams() {

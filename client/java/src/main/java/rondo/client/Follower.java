@@ -31,11 +31,15 @@ abstract class Follower {
     final Options options;
     final List<Stream> streams = new ArrayList<>();
     final Queue<FeedEvent<byte[], byte[]>> events = new ArrayDeque<>();
+    /** That of the streams. It is null before the first turn. */
+    Stay stay;
     Topology routed;
     int copies;
     RondoException fatal;
 
     private final Map<ByteBuffer, KeyRead> reading = new HashMap<>();
+    /** It waits for the end of the stay only while the consumer waits, so the stay keeps no unused subscription. */
+    private final Runnable onStayEnded = this::turnSoon;
     private CompletableFuture<FeedEvent<byte[], byte[]>> demand;
     private boolean hasKeyspace;
     private boolean isTurnDue;
@@ -122,6 +126,9 @@ abstract class Follower {
 
     /** Returns false to reject a state, which is then read again. */
     abstract boolean onState(ByteBuffer key, State state);
+
+    /** Forgets all that it has learnt at the former site. */
+    abstract void onMove();
 
     /** Forgets what a failed turn of the loop may have recorded without its event. */
     void onRecovery() {}
@@ -226,8 +233,11 @@ abstract class Follower {
     /** Returns the error of a stream that has been failing for the timeout, or in a way that will last; else null. */
     final RondoException downBy(Stream stream, long now) {
         for (Failures failed : List.of(stream.pollFailures, stream.readFailures)) {
-            if (failed.count > 0
-                    && (failed.error.kind() == ErrorKind.REJECTED || now - failed.since >= options.timeout())) {
+            if (failed.count == 0) {
+                continue;
+            }
+            boolean isLasting = failed.error.kind() == ErrorKind.REJECTED && !failed.error.awaitsPrimary();
+            if (isLasting || now - failed.since >= options.timeout()) {
                 return failed.error;
             }
         }
@@ -246,6 +256,7 @@ abstract class Follower {
         cluster.loop.defer(() -> {
             isTurnDue = false;
             cluster.loop.cancel(timer);
+            cluster.stay.waiting.remove(onStayEnded);
             if (demand != null && !demand.isDone()) {
                 serveDemand(now());
             }
@@ -257,6 +268,7 @@ abstract class Follower {
         wake = Long.MAX_VALUE;
         if (events.isEmpty() && fatal == null) {
             eventBytes = 0;
+            followMove();
             stalled = turn(now);
             startReads(now, false);
             startReads(now, true);
@@ -275,9 +287,21 @@ abstract class Follower {
                 Survey.start(cluster, hasMajority -> turnSoon());
             }
             demand.completeExceptionally(stalled);
-        } else if (wake != Long.MAX_VALUE) {
-            timer = cluster.loop.schedule(wake, this::turnSoon);
+        } else {
+            timer = wake == Long.MAX_VALUE ? null : cluster.loop.schedule(wake, this::turnSoon);
+            if (cluster.sites != null) {
+                stay.waiting.add(onStayEnded);
+            }
         }
+    }
+
+    private void followMove() {
+        if (stay != null && stay != cluster.stay) {
+            dropStreams(stream -> true);
+            routed = null;
+            onMove();
+        }
+        stay = cluster.stay;
     }
 
     /** Replicas whose requests fail come last. */
@@ -348,7 +372,7 @@ abstract class Follower {
         Topology.Member member = routed.members.get(stream.member);
         Peer peer = cluster.peerOf(member);
         Consumer<Reply<T>> caller = reply -> cluster.loop.defer(() -> {
-            if (stream.isDropped) {
+            if (stream.isDropped || stay != cluster.stay) {
                 return;
             }
             if (reply.error() != null && !reply.error().isRateRefusal()) {

@@ -13,6 +13,9 @@ import java.security.cert.CertificateException;
 
 /** Takes one socket through TCP, TLS and HELLO, and reports the result to its {@link Dial}. */
 final class Handshake implements EventLoop.Handler {
+    /** Follows the login of a HELLO. A cluster that is not the primary then refuses reads too. */
+    private static final int ONLY_AS_PRIMARY = 1;
+
     /** Null if the program's dialer has opened the socket. */
     final InetAddress address;
     /** What has arrived. After the handshake, it has the bytes that follow HELLO_REPLY. */
@@ -21,6 +24,7 @@ final class Handshake implements EventLoop.Handler {
     Transport transport;
 
     private final EventLoop loop;
+    private final boolean hasSeveralSites;
     private final Dial dial;
     private final Connection connection;
     private final Access.Details details;
@@ -30,11 +34,13 @@ final class Handshake implements EventLoop.Handler {
     private EventLoop.Timer timer;
     private boolean isClosed;
 
-    /** A decoded HELLO_REPLY. */
-    record Hello(int version, int shards, long clusterId, long clock, NodeLimits limits, Topology topology) {}
+    /** A decoded HELLO_REPLY. Only a probe reads the site fields. */
+    record Hello(int version, int shards, long clusterId, long clock, NodeLimits limits, Topology topology,
+            SiteFields site) {}
 
-    Handshake(EventLoop loop, Dial dial, Connection connection, Access.Details details, InetAddress address) {
-        this.loop = loop;
+    Handshake(Cluster cluster, Dial dial, Connection connection, Access.Details details, InetAddress address) {
+        this.loop = cluster.loop;
+        this.hasSeveralSites = cluster.sites != null;
         this.dial = dial;
         this.connection = connection;
         this.details = details;
@@ -138,8 +144,12 @@ final class Handshake implements EventLoop.Handler {
         }
         Encoder hello = new Encoder().u8(1).u8(Connection.VERSION_MAX).u16(connection.shard);
         hello.u8(Math.min(login.length, 1)).u8(Connection.CLIENT_NAME.length).u16(login.length);
+        hello.bytes(Connection.CLIENT_NAME).bytes(login);
+        if (hasSeveralSites) {
+            hello.u8(ONLY_AS_PRIMARY);
+        }
         Encoder frame = new Encoder();
-        Frames.append(frame, Opcode.HELLO, 0, 0, hello.bytes(Connection.CLIENT_NAME).bytes(login).toArray());
+        Frames.append(frame, Opcode.HELLO, 0, 0, hello.toArray());
         out = ByteBuffer.wrap(frame.toArray());
     }
 
@@ -169,7 +179,9 @@ final class Handshake implements EventLoop.Handler {
         NodeLimits limits = NodeLimits.decode(body);
         body.text();
         Decoder.require(1 <= version && version <= Connection.VERSION_MAX, "the node has chosen an unknown version");
-        return new Hello(version, shards, clusterId, clock, limits, new Topology(body));
+        Topology topology = new Topology(body);
+        SiteFields site = connection.peer.stay.isProbe ? SiteFields.decode(body) : SiteFields.NONE;
+        return new Hello(version, shards, clusterId, clock, limits, topology, site);
     }
 
     private void checkTime() {

@@ -68,8 +68,9 @@ final class Lease {
         }
         long fence = drawFence(key.detail() * 1000 - duration / 1000);
         long validUntil = now() + usable();
+        Stay stay = requests.cluster().stay;
         boolean isRenewed = tryTo(urgent(), renewal(), duration).orThrow().status() == Answer.CHANGED;
-        return isRenewed ? Lock.start(this, fence, validUntil) : null;
+        return isRenewed ? Lock.start(this, fence, validUntil, stay) : null;
     }
 
     /** Undoes what the attempts have left behind. After an error, the keys expire. The waiter may be null. */

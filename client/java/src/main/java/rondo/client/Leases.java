@@ -1,5 +1,6 @@
 package rondo.client;
 
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -16,7 +17,8 @@ final class Leases {
     /** The thread starts with the first timer. After the close, timers are discarded. */
     private final ScheduledThreadPoolExecutor timers = new ScheduledThreadPoolExecutor(
             1, task -> Workers.daemon("rondo-leases", task), new ThreadPoolExecutor.DiscardPolicy());
-    private final Set<CompletableFuture<Void>> holdings = ConcurrentHashMap.newKeySet();
+    /** Each held lock, with its task for a move to another site. */
+    private final Map<CompletableFuture<Void>, Runnable> holdings = new ConcurrentHashMap<>();
     private final Set<Acquisition> acquisitions = ConcurrentHashMap.newKeySet();
     private volatile boolean isClosed;
 
@@ -31,12 +33,17 @@ final class Leases {
     }
 
     /** Completes the future when the client closes, unless it is complete by then. */
-    void addHolding(CompletableFuture<Void> holding) {
-        holdings.add(holding);
+    void addHolding(CompletableFuture<Void> holding, Runnable onMove) {
+        holdings.put(holding, onMove);
         holding.whenComplete((none, error) -> holdings.remove(holding));
         if (isClosed) {
             holding.complete(null);
         }
+    }
+
+    /** Runs the task of each held lock on the thread of the timers. */
+    void onMove() {
+        holdings.values().forEach(task -> schedule(EventLoop.now(), task));
     }
 
     void add(Acquisition acquisition) {
@@ -58,7 +65,7 @@ final class Leases {
 
     void close() {
         isClosed = true;
-        holdings.forEach(holding -> holding.complete(null));
+        holdings.keySet().forEach(holding -> holding.complete(null));
         endWaits();
         timers.shutdownNow();
     }

@@ -92,6 +92,20 @@ final class Limits {
     static final long CONFLICT_BACKOFF_FIRST = 2 * MILLISECOND;
     static final long CONFLICT_BACKOFF_MAX = 64 * MILLISECOND;
 
+    // Several sites, as in docs/spec/sites.md.
+    /** A primary has at most eight standbys. */
+    static final int SITES_MAX = 9;
+    /** Clusters that one report may name, and that a client remembers. */
+    static final int RELATED_CLUSTERS_MAX = 16;
+    static final int FAMILY_MAX = 1024;
+    /** Longest and shortest time between the beginnings of two probes of a site. */
+    static final long SITE_PROBE_INTERVAL = 5 * SECOND;
+    static final long SITE_PROBE_GAP = 250 * MILLISECOND;
+    /** After the first eligible report, the start waits this long for the other sites. */
+    static final long SITE_START_GRACE = SECOND;
+    /** After the refusal of a standby, a call waits this long for a move. That site may become the primary too. */
+    static final long PRIMARY_WAIT = 100 * MILLISECOND;
+
     // Quotas, as in "Rules for clients" of docs/spec/wire.md.
     /** A busy node with a delay between these refuses because of a rate. */
     static final long RATE_DELAY_MIN = 50 * MILLISECOND;

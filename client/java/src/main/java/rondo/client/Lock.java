@@ -20,21 +20,27 @@ public final class Lock implements AutoCloseable {
     private final long fence;
     private final AtomicBoolean isReleased = new AtomicBoolean();
     private volatile long validUntil;
+    /** The stay in which the latest successful renewal began. */
+    private volatile Stay renewedAt;
     /** Completes when the lock is released or lost, or the client closes. */
     private final CompletableFuture<Void> holding = new CompletableFuture<>();
     private volatile Future<?> timer;
 
-    private Lock(Lease lease, long fence, long validUntil) {
+    private Lock(Lease lease, long fence, long validUntil, Stay renewedAt) {
         this.lease = lease;
         this.cluster = lease.requests.cluster();
         this.fence = fence;
         this.validUntil = validUntil;
+        this.renewedAt = renewedAt;
     }
 
-    static Lock start(Lease lease, long fence, long validUntil) {
-        Lock lock = new Lock(lease, fence, validUntil);
+    static Lock start(Lease lease, long fence, long validUntil, Stay renewedAt) {
+        Lock lock = new Lock(lease, fence, validUntil, renewedAt);
         lock.keepAt(lock.renewalDue(), 0);
-        lock.cluster.leases.addHolding(lock.holding);
+        lock.cluster.leases.addHolding(lock.holding, lock::onMove);
+        if (renewedAt != lock.cluster.stay) {
+            lock.cluster.leases.schedule(now(), lock::onMove);
+        }
         lock.holding.thenRun(() -> lock.timer.cancel(false));
         return lock;
     }
@@ -53,6 +59,8 @@ public final class Lock implements AutoCloseable {
      * {@return a future that completes when the lock is lost or released} Unless another client deletes the lock's key,
      * a loss is reported a second before another client can acquire it. Each future completes on a thread of its own,
      * and not on the client's executor, so no other callback delays it.
+     *
+     * <p>A promoted standby may lack the lock's latest writes. The holder learns that when its client has moved there.
      */
     public CompletableFuture<Void> ended() {
         CompletableFuture<Void> ended = new CompletableFuture<>();
@@ -118,13 +126,19 @@ public final class Lock implements AutoCloseable {
         long now = now();
         if (holding.isDone() || validUntil <= now) {
             holding.complete(null);
-        } else if (now < renewalDue()) {
+        } else if (now < renewalDue() && renewedAt == cluster.stay) {
             keepAt(renewalDue(), 0);
         } else {
             // The timer comes first, so that the loss is reported even if the renewal throws.
             keepAt(Math.min(now + lease.usable() / 6, validUntil), skipped + 1);
             renew(now, skipped);
         }
+    }
+
+    /** A move makes a renewal due, because a promoted site may lack the lock. It runs on the thread of the timers. */
+    private void onMove() {
+        timer.cancel(false);
+        keep(0);
     }
 
     /** Synchronized, so that {@link #timer} is the latest one even if it fires at once. */
@@ -142,13 +156,16 @@ public final class Lock implements AutoCloseable {
     private void renew(long now, int skipped) {
         Operation renewal = lease.renewal();
         renewal.skipped = skipped;
+        Stay stay = cluster.stay;
         var requests = lease.urgent().with(lease.requests.options().withTtl(lease.duration));
         long deadline = Math.min(requests.deadline(), validUntil);
         Call.of(requests, List.of(renewal), deadline, Function.identity()).submit().thenAccept(answers -> {
             if (answers.get(0).status() == Answer.CONFLICT) {
                 holding.complete(null);
-            } else if (answers.get(0).status() == Answer.CHANGED && now() < validUntil) {
-                validUntil = Math.max(validUntil, now + lease.usable());
+            } else if (answers.get(0).status() == Answer.CHANGED && now() < validUntil
+                    && validUntil < now + lease.usable()) {
+                validUntil = now + lease.usable();
+                renewedAt = stay;
             }
         });
     }

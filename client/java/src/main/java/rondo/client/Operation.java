@@ -30,6 +30,8 @@ final class Operation {
 
     byte[] routedKey;
     Changer changer;
+    /** The stay for which {@link #since} was last set or kept. */
+    Stay stay;
     long since;
     int attempts;
     Peer failedAt;
@@ -93,6 +95,24 @@ final class Operation {
     /** Whether an attempt has failed that may have written. */
     boolean isDoubtful() {
         return result != null && result.error().isOutcomeUnknown();
+    }
+
+    /**
+     * Prepares it for the current site. Returns false if it must end with its unknown outcome.
+     *
+     * <p>A register that does not remember a change takes {@code since} as the proof that the change is new. So a
+     * change that may have taken effect keeps that value, and stays at its site unless the value is valid at all sites.
+     */
+    boolean moveTo(Stay current, long currentSince) {
+        if (stay == current) {
+            return true;
+        }
+        stay = current;
+        if (!isDoubtful()) {
+            since = currentSince;
+            return true;
+        }
+        return opcode != Opcode.CHANGE || (since & Stay.VALID_AT_ALL_SITES) != 0;
     }
 
     String label() {

@@ -15,6 +15,7 @@ final class Peer {
     private static final int URGENT_LANE = -1;
     private static final int REQUEST_LANE = 0;
 
+    final Stay stay;
     final Address address;
     final String name;
     final boolean isSeed;
@@ -23,7 +24,7 @@ final class Peer {
     int shards;
     /** Null before the first connection. */
     NodeLimits limits;
-    /** Set when the address leaves the topology. Its connections close once they are idle. */
+    /** Set when the address leaves the topology, or the stay ends. Its connections close once they are idle. */
     boolean isRetired;
     /** The address of the name at which the last connection was opened, or null. */
     InetAddress reachedAt;
@@ -37,8 +38,9 @@ final class Peer {
     /** The connections that wait for the look-up in progress. */
     private final List<BiConsumer<Access.Details, Throwable>> lookingUp = new ArrayList<>();
 
-    Peer(Cluster cluster, Address address, boolean isSeed) {
+    Peer(Cluster cluster, Stay stay, Address address, boolean isSeed) {
         this.cluster = cluster;
+        this.stay = stay;
         this.address = address;
         this.name = address.toString();
         this.isSeed = isSeed;
@@ -97,7 +99,9 @@ final class Peer {
         shards = shardsOfNode;
         limits = stated;
         rejected = null;
-        cluster.learnLimits(stated);
+        if (!stay.hasEnded) {
+            cluster.learnLimits(stated);
+        }
         health.onAnswer(Opcode.HELLO, now());
         cluster.report(listener -> listener.onConnection(name, true));
     }
@@ -113,7 +117,7 @@ final class Peer {
             rejected = connection;
             rejectedUntil = now() + Limits.RECONNECT_INTERVAL;
         }
-        if (!isRetired && !cluster.calls.isClosed) {
+        if (!isRetired && !stay.isProbe && !cluster.calls.isClosed) {
             if (isNews) {
                 Log.warn(connection.error.getMessage(), null);
             }

@@ -15,7 +15,7 @@ import rondo.client.Request.Reply;
  *
  * <p>An entrant is a node whose connection is awaited, or to which the request was sent. A read may be sent to several,
  * and the first success counts. A write is sent to one: the first whose connection can take it. For HELLO, the race
- * ends when a connection is open.
+ * ends when a connection is open, or a probe has its report.
  */
 final class Race<T> {
     private final Cluster cluster;
@@ -46,10 +46,12 @@ final class Race<T> {
             this.connection = connection;
         }
 
-        /** The connection can take the request, or has failed. */
+        /** The connection can take the request, or has failed, or its stay has ended. */
         @Override
         public void run() {
-            if (request.opcode() == Opcode.HELLO
+            if (connection.report != null) {
+                finish(new Reply<>(connection, null, null));
+            } else if (request.opcode() == Opcode.HELLO
                     && (connection.isOpen() || connection.error.kind() == ErrorKind.REJECTED)) {
                 // Another seed would refuse the login too, or hide that this node is misconfigured.
                 finish(new Reply<>(connection, null, connection.error));
@@ -114,7 +116,7 @@ final class Race<T> {
             return;
         }
         boolean isHopeless = !isRead() || entrants.stream().noneMatch(entrant -> isAnswering(entrant.connection.peer));
-        int index = untried(true);
+        int index = aim.stay().hasEnded ? -1 : untried(true);
         boolean mayPay = !isPaid && entrants.size() == 1 && !cluster.gate.window.isActive(now);
         if (index >= 0 && (isHopeless || mayPay && cluster.hedging.spend())) {
             isPaid |= !isHopeless;
@@ -148,6 +150,10 @@ final class Race<T> {
 
     private void enter(int index) {
         tried.set(index);
+        if (aim.stay().hasEnded) {
+            fail(null, RondoException.moved());
+            return;
+        }
         Entrant entrant = new Entrant(aim.connectionAt(aim.route().get(index), request));
         entrants.add(entrant);
         if (entrant.connection.error != null || entrant.connection.canSend()) {
@@ -160,7 +166,9 @@ final class Race<T> {
     private void send(Entrant entrant) {
         Connection connection = entrant.connection;
         entrants.remove(entrant);
-        if (connection.error != null) {
+        if (aim.stay().hasEnded) {
+            fail(null, RondoException.moved());
+        } else if (connection.error != null) {
             ErrorKind kind = connection.error.kind();
             boolean isPlain = kind == ErrorKind.REJECTED || kind == ErrorKind.UNREACHABLE || kind == ErrorKind.CLOSED;
             RondoException error = connection.error;
@@ -217,6 +225,9 @@ final class Race<T> {
 
     private void finish(Reply<T> reply) {
         abandon();
+        if (reply.error() != null && cluster.sites != null && !aim.stay().isProbe && !aim.stay().hasEnded) {
+            cluster.sites.onFailure(reply.error());
+        }
         caller.accept(reply);
     }
 

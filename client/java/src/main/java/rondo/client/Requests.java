@@ -163,13 +163,15 @@ record Requests<K, V>(Cluster cluster, Admission admission, Options options, Cod
     private void attempt(
             Request<KeyPage<byte[]>> request, long token, Peer failedAt, int attempt, OpenCall<KeyPage<byte[]>> call) {
         Supplier<Aim> aim = () -> cluster.aimAt(token, Aim.Preference.after(failedAt));
+        Stay stay = cluster.stay;
         new PacedRead<>(cluster, request, aim, call::isDone, reply -> {
             // A rate refusal comes here only if there is no time for its delay.
             long delay = reply.error() == null || reply.error().isRateRefusal() || call.isDone()
                     ? RetryPolicy.NEVER
                     : cluster.retryDelay(reply.error(), true, attempt, request.deadline(), false);
             if (delay != RetryPolicy.NEVER) {
-                cluster.loop.schedule(now() + delay, () -> attempt(request, token, reply.peer(), attempt + 1, call));
+                int next = reply.error().awaitsPrimary() ? attempt : attempt + 1;
+                cluster.scheduleRetry(stay, delay, () -> attempt(request, token, reply.peer(), next, call));
             } else if (reply.error() == null && !call.keepReply(bytesOf(reply.value()))) {
                 call.completeExceptionally(cluster.calls.outOfMemory());
             } else {

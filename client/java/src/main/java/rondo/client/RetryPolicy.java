@@ -31,7 +31,8 @@ final class RetryPolicy {
     /** Returns the delay before the next attempt, or {@link #NEVER}. Attempts count from 1. */
     long delay(RondoException error, boolean isRepeatable, int attempt, long now, long deadline) {
         long delay = paidDelay(error, isRepeatable, attempt, now, deadline);
-        boolean isFree = error.isRateRefusal() || error.kind().retry == Retry.FREE && attempt == 1;
+        boolean isFree =
+                error.isRateRefusal() || error.awaitsPrimary() || error.kind().retry == Retry.FREE && attempt == 1;
         return delay == NEVER || isFree || withdraw(now) ? delay : NEVER;
     }
 
@@ -40,6 +41,14 @@ final class RetryPolicy {
         if (error.isRateRefusal()) {
             long asked = error.retryAfter().toNanos();
             return attemptsMax > 1 && asked < deadline - now ? asked : NEVER;
+        }
+        if (error.awaitsPrimary() && !error.isStandbyRefusal()) {
+            // The client has moved already, and nothing was sent.
+            return 0;
+        }
+        if (error.awaitsPrimary()) {
+            boolean fits = Limits.PRIMARY_WAIT + Limits.LAST_RETRY_TIME_MIN <= deadline - now;
+            return attemptsMax > 1 && fits ? Limits.PRIMARY_WAIT : NEVER;
         }
         Retry retry = error.kind().retry;
         if (retry == Retry.NEVER || error.isOutcomeUnknown() && !isRepeatable || attempt >= attemptsMax) {

@@ -6,6 +6,7 @@ import java.lang.invoke.MethodHandles;
 import java.net.InetAddress;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Objects;
@@ -18,13 +19,14 @@ import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
 /**
- * The connections to one cluster. Create one per process, and share it among threads.
+ * The connections to a cluster. Create one per process, and share it among threads.
  *
  * <p>The client knows the ring, and sends each request to the shard that owns its key. It pipelines the requests of all
  * threads, passes over late nodes, and retries where that is safe. Its threads are daemons.
  *
  * <p>It belongs to the cluster that answers first. A node of another cluster counts as down, at whichever address. If
- * only such nodes answer, calls fail with {@link ErrorKind#REJECTED}.
+ * only such nodes answer, calls fail with {@link ErrorKind#REJECTED}. Only a client of
+ * {@linkplain Builder#site several sites} moves to another cluster.
  *
  * <p>While the user is over its quota, the client paces all calls. They fail only if their timeout is too short, with
  * {@link ErrorKind#BUSY}.
@@ -48,7 +50,7 @@ public final class RondoClient implements AutoCloseable {
      * @param addresses HOST or HOST:PORT of any nodes; the default port is 7600
      */
     public static Builder builder(String... addresses) {
-        return new Builder(addresses);
+        return new Builder().site(addresses);
     }
 
     /**
@@ -56,7 +58,8 @@ public final class RondoClient implements AutoCloseable {
      *
      * <p>The form is {@code rondo://[USER[:PASSWORD]@]HOST[:PORT][,...][?cacert=FILE&rack=NAME&timeout=5s]}. A user
      * without a password has that in {@code RONDO_PASSWORD}. {@code cacert} enables TLS. So does the scheme
-     * {@code rondos}, which without {@code cacert} trusts the JVM's default authorities.
+     * {@code rondos}, which without {@code cacert} trusts the JVM's default authorities. A semicolon begins the
+     * addresses of a further {@linkplain Builder#site site}: {@code rondo://a1,a2;b1,b2}.
      *
      * @param url with {@code / ? # @ %} in its parts percent-encoded
      * @throws RondoException {@link ErrorKind#BAD_INPUT}, also for an unknown parameter; it never quotes the password
@@ -69,7 +72,8 @@ public final class RondoClient implements AutoCloseable {
      * {@return the settings that rondo's commands take from the environment}
      *
      * <p>These are {@code RONDO_ADDR} (comma-separated; the default is 127.0.0.1:7600), {@code RONDO_USER},
-     * {@code RONDO_PASSWORD} and {@code RONDO_CACERT}. An empty variable counts as unset.
+     * {@code RONDO_PASSWORD} and {@code RONDO_CACERT}. An empty variable counts as unset. {@code RONDO_SITES} takes the
+     * place of {@code RONDO_ADDR}: it has such a list for each {@linkplain Builder#site site}, separated by semicolons.
      *
      * @throws RondoException {@link ErrorKind#BAD_INPUT} for an invalid variable, or half of a login
      */
@@ -151,7 +155,7 @@ public final class RondoClient implements AutoCloseable {
     private static void initializeClasses() {
         try {
             for (Class<?> type : List.of(Answer.class, Call.class, Codec.class, Health.State.class, Lease.class,
-                    Level.class, Log.class, OpenCall.class, QuotaGate.class, Xxh3.class)) {
+                    Level.class, Log.class, OpenCall.class, QuotaGate.class, SiteFields.class, Xxh3.class)) {
                 MethodHandles.lookup().ensureInitialized(type);
             }
         } catch (IllegalAccessException impossible) {
@@ -161,7 +165,7 @@ public final class RondoClient implements AutoCloseable {
 
     /** The settings of a client. An invalid one throws a {@link RondoException} with {@link ErrorKind#BAD_INPUT}. */
     public static final class Builder {
-        private final Set<Address> addresses = new LinkedHashSet<>();
+        private final List<List<Address>> sites = new ArrayList<>();
         private Callable<Credentials> login;
         private Supplier<SSLContext> tls;
         private Dialer dialer;
@@ -174,14 +178,38 @@ public final class RondoClient implements AutoCloseable {
         private long timeout = Limits.TIMEOUT_DEFAULT;
         private long memoryBytes = Limits.MEMORY_BYTES_DEFAULT;
 
-        private Builder(String[] texts) {
-            check(texts.length > 0, "the client needs the address of at least one node", null);
-            for (int i = 0; i < texts.length; i++) {
+        private Builder() {}
+
+        /**
+         * Adds a further site: a standby of the first one, or its primary. The client sends all requests to the site
+         * that is the primary, also after a planned switch or a promotion. It never promotes a site, and uses no
+         * cluster that is unrelated to the first site that answers. A client has at most nine sites.
+         *
+         * <p>During a switch calls wait within their timeout, and else fail with
+         * {@link RondoException#isStandbyRefusal}. A change of a register is applied at most once. After a move to
+         * another site, a {@link Lock} is renewed there or lost, a watch reports the state of each key again, and a
+         * feed begins again with {@link FeedEvent.Reset}. So does a feed whose cursor is of another site. After a
+         * promotion the latest writes may be missing.
+         *
+         * <p>With nodes of version 0.4.0 the client follows only planned switches, and only once a write is refused.
+         *
+         * @param addresses HOST or HOST:PORT of any nodes of the site; the default port is 7600
+         * @return this builder
+         */
+        public Builder site(String... addresses) {
+            check(sites.size() < Limits.SITES_MAX, "a client has at most %d sites", Limits.SITES_MAX);
+            check(addresses.length > 0, "%s needs the address of at least one node",
+                    sites.isEmpty() ? "the client" : "site " + (sites.size() + 1));
+            Set<Address> site = new LinkedHashSet<>();
+            for (int i = 0; i < addresses.length; i++) {
                 // The error does not quote the text, which may be a part of a URL with a password.
-                Address address = Address.parse(texts[i]);
-                check(address != null, "address %d is not one HOST or HOST:PORT; fromUrl() takes a URL", i + 1);
-                addresses.add(address);
+                Address address = Address.parse(addresses[i]);
+                check(address != null, "address %s is not one HOST or HOST:PORT; fromUrl() takes a URL",
+                        i + 1 + (sites.isEmpty() ? "" : " of site " + (sites.size() + 1)));
+                site.add(address);
             }
+            sites.add(List.copyOf(site));
+            return this;
         }
 
         /**
@@ -337,7 +365,8 @@ public final class RondoClient implements AutoCloseable {
         }
 
         /**
-         * Learns the topology from the first node that answers.
+         * Learns the topology from the first node that answers. With several sites it first asks each for its role, and
+         * fails with the error of the first if none can be used.
          *
          * @return the client
          * @throws RondoException {@link ErrorKind#UNREACHABLE} if no node answers, and {@link ErrorKind#REJECTED} if a
@@ -347,7 +376,7 @@ public final class RondoClient implements AutoCloseable {
             initializeClasses();
             Access access = new Access(login, tls, dialer, resolver);
             Settings settings = new Settings(access, listener, hook, callbacks, attempts, rack, timeout, memoryBytes);
-            Cluster cluster = new Cluster(settings, addresses);
+            Cluster cluster = new Cluster(settings, List.copyOf(sites));
             RondoClient client = new RondoClient(cluster);
             cluster.loop.thread.start();
             try {

@@ -22,6 +22,8 @@ public final class RondoException extends RuntimeException {
     private final long retryAfter;
     /** Whether a cluster that is not the primary has refused the request. */
     private final boolean isStandbyRefusal;
+    /** Whether the attempt has failed because its site is not the primary, and the client has others. */
+    private final boolean awaitsPrimary;
 
     /** The cause of the error at an address where a node of another cluster answers. */
     static final class OtherCluster extends Exception {
@@ -41,17 +43,18 @@ public final class RondoException extends RuntimeException {
     }
 
     private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter) {
-        this(kind, reason, cause, isOutcomeUnknown, retryAfter, false);
+        this(kind, reason, cause, isOutcomeUnknown, retryAfter, false, false);
     }
 
     private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter,
-            boolean isStandbyRefusal) {
+            boolean isStandbyRefusal, boolean awaitsPrimary) {
         super(isOutcomeUnknown ? reason + "; the write may have happened" : reason, cause);
         this.kind = kind;
         this.reason = reason;
         this.isOutcomeUnknown = isOutcomeUnknown;
         this.retryAfter = retryAfter;
         this.isStandbyRefusal = isStandbyRefusal;
+        this.awaitsPrimary = awaitsPrimary;
     }
 
     /**
@@ -80,7 +83,16 @@ public final class RondoException extends RuntimeException {
      * @param message the reason
      */
     public static RondoException standbyRefusal(String message) {
-        return new RondoException(ErrorKind.REJECTED, Objects.requireNonNull(message), null, false, 0, true);
+        return standbyRefusal(Objects.requireNonNull(message), false);
+    }
+
+    static RondoException standbyRefusal(String reason, boolean hasOtherSites) {
+        return new RondoException(ErrorKind.REJECTED, reason, null, false, 0, true, hasOtherSites);
+    }
+
+    static RondoException moved() {
+        String reason = "not sent: the client has moved to another site";
+        return new RondoException(ErrorKind.NOT_SENT, reason, null, false, 0, false, true);
     }
 
     /** The error of a call that has waited for its quota, and that no node has refused. */
@@ -127,14 +139,17 @@ public final class RondoException extends RuntimeException {
         return isOutcomeUnknown;
     }
 
-    /** {@return true if a cluster has refused because it is not the primary} The kind is {@link ErrorKind#REJECTED}. */
+    /**
+     * {@return true if a cluster has refused because it is not the primary} The kind is {@link ErrorKind#REJECTED}. The
+     * error is retryable only for a client of several sites, which throws it if none becomes the primary in time.
+     */
     public boolean isStandbyRefusal() {
         return isStandbyRefusal;
     }
 
     /** {@return whether the same call may succeed later} After an unknown outcome, a retry may write twice. */
     public boolean isRetryable() {
-        return kind.retry != ErrorKind.Retry.NEVER;
+        return kind.retry != ErrorKind.Retry.NEVER || awaitsPrimary;
     }
 
     /** {@return the delay that the node asked for before a retry, or zero} */
@@ -150,6 +165,11 @@ public final class RondoException extends RuntimeException {
     public RondoException withRetryAfter(Duration delay) {
         check(!delay.isNegative(), "a delay must not be negative, not %s", delay);
         return copy(isOutcomeUnknown, Options.nanos(delay));
+    }
+
+    /** True if nothing has changed, and the retry counts neither as an attempt nor against the budget. */
+    boolean awaitsPrimary() {
+        return awaitsPrimary;
     }
 
     boolean isRateRefusal() {
@@ -171,6 +191,6 @@ public final class RondoException extends RuntimeException {
     }
 
     private RondoException copy(boolean isUnknown, long delay) {
-        return new RondoException(kind, reason, getCause(), isUnknown, delay, isStandbyRefusal);
+        return new RondoException(kind, reason, getCause(), isUnknown, delay, isStandbyRefusal, awaitsPrimary);
     }
 }

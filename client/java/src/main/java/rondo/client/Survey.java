@@ -10,6 +10,7 @@ import java.util.function.Consumer;
  */
 final class Survey {
     private final Cluster cluster;
+    private final Stay stay;
     private final long knownEpoch;
     private final Consumer<Boolean> caller;
     private Topology latest;
@@ -19,6 +20,7 @@ final class Survey {
 
     private Survey(Cluster cluster, Consumer<Boolean> caller) {
         this.cluster = cluster;
+        this.stay = cluster.stay;
         this.knownEpoch = cluster.topology.epoch;
         this.caller = caller;
     }
@@ -47,7 +49,7 @@ final class Survey {
         if (--open > 0) {
             return;
         }
-        boolean hasMajority = latest != null && answers > latest.members.size() / 2;
+        boolean hasMajority = !stay.hasEnded && latest != null && answers > latest.members.size() / 2;
         if (hasMajority && latest.epoch != knownEpoch && cluster.topology.epoch == knownEpoch) {
             cluster.adopt(latest);
         }

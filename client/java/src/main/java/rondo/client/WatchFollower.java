@@ -85,6 +85,11 @@ final class WatchFollower extends Follower {
         return true;
     }
 
+    @Override
+    void onMove() {
+        keys.replaceAll((key, former) -> new WatchedKey());
+    }
+
     /** Begins anew at each replica. Without a position, its first reply names all keys. */
     private void createStreams() {
         dropStreams(stream -> true);

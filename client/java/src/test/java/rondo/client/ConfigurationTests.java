@@ -36,8 +36,9 @@ final class ConfigurationTests {
     public void aUrlHasALoginSeveralHostsAndParameters() {
         ClientUrl url = new ClientUrl("rondo://sh%6Fp:a+b:c@d%2F%c3%a4@n_1,[::1]:2/?cacert=/a%20b&rack=x&timeout=1.5s");
         expect(List.of("shop", "a+b:c@d/\u00e4", List.of("n_1", "[::1]:2"), "/a b", "x", Duration.ofMillis(1500)),
-                List.of(url.user, url.password, List.of(url.addresses), url.caFile(), url.rack(), url.timeout()));
+                List.of(url.user, url.password, url.sites.get(0), url.caFile(), url.rack(), url.timeout()));
         expect(List.of(false, true), List.of(url.hasTls, new ClientUrl("rondos://n1").hasTls));
+        expect(List.of(List.of("a", "b"), List.of("c:1")), new ClientUrl("rondo://shop:;@a,b;c:1").sites);
         Map.of("250ms", 250L, "1m", 60_000L, "1s500ms", 1500L).forEach(
                 (text, millis) -> expect(millis, new ClientUrl("rondo://n1?timeout=" + text).timeout().toMillis()));
     }
@@ -46,7 +47,7 @@ final class ConfigurationTests {
         for (String rest : List.of("@n1?racks=x", "@n1?rack", "@n1?rack=", "@n1?rack=x&rack=y", "@n1?timeout=5",
                 "@n1?timeout=0s", "@n1?timeout=2m", "@n1?timeout=-1s", "@n1/default", "@n1#x", "@", "@n1,", "@n1:x", "",
                 "%@n1", "%zz@n1", "%ff@n1", "/x@n1", "?x=y@n1", "#@n1", "@n1?cacert=/no/such/file", "@n1?cacert=%00",
-                "x".repeat(256) + "@n1")) {
+                "x".repeat(256) + "@n1", "@n1;", ";n1")) {
             expectRefusal(() -> Configuration.ofUrl("rondo://shop:secret" + rest, Map.of()));
         }
         for (String url : List.of("redis://shop:secret@n1", "shop:secret@n1", "rondo://:secret@n1", "rondo://secret@n1",
@@ -54,6 +55,9 @@ final class ConfigurationTests {
             expectRefusal(() -> Configuration.ofUrl(url, Map.of()));
             expectRefusal(() -> RondoClient.builder(url));
             expectRefusal(() -> Configuration.ofEnvironment(Map.of("RONDO_ADDR", url)));
+        }
+        for (String sites : List.of("a;", "a; ;b", "shop:1;secret@a", "a;b;c;d;e;f;g;h;i;j")) {
+            expectRefusal(() -> Configuration.ofEnvironment(Map.of("RONDO_SITES", sites)));
         }
         expectRefusal(() -> RondoClient.builder("secret@n1"));
         expectRefusal(() -> Configuration.ofEnvironment(Map.of("RONDO_PASSWORD", "secret")));

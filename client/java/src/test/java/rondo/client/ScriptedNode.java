@@ -16,7 +16,15 @@ final class ScriptedNode implements AutoCloseable {
     final List<Received> received = new CopyOnWriteArrayList<>();
     /** USER:PASSWORD of each HELLO. */
     final List<String> logins = new CopyOnWriteArrayList<>();
+    /** The body of each data request. */
+    final List<byte[]> bodies = new CopyOnWriteArrayList<>();
+    volatile byte[] lastHello;
     volatile long clusterId = 7;
+    volatile long epoch = 1;
+    /** That of the keyspace {@code default}. */
+    volatile int policy = 1;
+    /** Follows the topology in a HELLO_REPLY. Null leaves each HELLO without a reply. */
+    volatile byte[] helloEnd = {};
     volatile String advertised;
     volatile byte[] value = {'v'};
     /** Decides on each data request. It runs on the connection's thread, so blocking stops the reading. */
@@ -134,16 +142,20 @@ final class ScriptedNode implements AutoCloseable {
         switch (opcode) {
             case HELLO -> {
                 int login = 8 + body[5];
-                logins.add(new String(body, login, body.length - login, StandardCharsets.UTF_8));
+                byte[] end = helloEnd;
+                lastHello = body;
+                logins.add(new String(body, login, (int) Decoder.number(body, 6, 2), StandardCharsets.UTF_8));
                 out.u32(Connection.VERSION_MAX).u32(1).u32(1).u64(clusterId).u64(1000);
                 List.of(8 << 20, 4096, 1 << 20, 16448, 1024, 1024, 60_000).forEach(out::u32);
                 topology(text(out, "n1"));
+                return end == null ? null : new Response(opcode.reply, out.bytes(end));
             }
             case PING -> out.u64(1000);
             case TOPOLOGY -> topology(out);
             default -> {
                 boolean isBatch = opcode.reply == Opcode.BATCH_GET.reply;
                 Received request = new Received(opcode, isBatch ? (int) Decoder.number(body, 8 + 8 * body[2], 4) : 1);
+                bodies.add(body);
                 received.add(request);
                 return script.respond(request);
             }
@@ -152,12 +164,16 @@ final class ScriptedNode implements AutoCloseable {
     }
 
     private void topology(Encoder out) {
-        out.u64(1).u16(1).u16(1).u16(1).bytes(new byte[18]).u32(1).u32(1);
-        text(text(text(out, "n1"), ""), advertised);
-        text(out.u32(1).u8(1), "default").bytes(new byte[16]).u32(0);
+        topology(out, epoch, advertised, policy);
     }
 
-    private static Encoder text(Encoder out, String text) {
+    static void topology(Encoder out, long epoch, String advertised, int policy) {
+        out.u64(epoch).u16(1).u16(1).u16(1).bytes(new byte[18]).u32(1).u32(1);
+        text(text(text(out, "n1"), ""), advertised);
+        text(out.u32(1).u8(policy), "default").bytes(new byte[16]).u32(0);
+    }
+
+    static Encoder text(Encoder out, String text) {
         return out.u8(text.length()).bytes(Codec.utf8(text));
     }
 

@@ -70,7 +70,7 @@ final class SurvivalTests {
         try (ScriptedNode node = new ScriptedNode()) {
             Access access = new Access(null, null, null, InetAddress::getAllByName);
             Cluster cluster = new Cluster(new Settings(access, null, null, Runnable::run, 9, "", 1, 1 << 24),
-                    Set.of(Address.parse(node.address())));
+                    List.of(List.of(Address.parse(node.address()))));
             cluster.loop.thread.start();
             try {
                 new Pending<Void, Void>(cluster, Admission.NEW, cluster::connect, none -> none).await();

@@ -1,0 +1,163 @@
+package rondo.client;
+
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Objects;
+import java.util.Set;
+
+/**
+ * Decides which of several sites a client uses ("The choice of the site" in docs/spec/sites.md). It has no I/O or
+ * clock.
+ *
+ * <p>An address does not prove which cluster answers at it, and a former primary may still claim its role. So:
+ *
+ * <ol>
+ *   <li>The client moves only within the family: the clusters that links connect with the one at which it has started.
+ *   <li>It moves only to a primary, and never to an earlier term.
+ * </ol>
+ *
+ * Nodes of version 0.4.0 state no role. The refusal of the current site names the primary instead.
+ */
+final class SiteChoice {
+    private static final String BEFORE_ADDRESSES = " primary at ";
+
+    final List<Site> sites;
+    final Set<Long> family = new HashSet<>();
+    /** The site in use, and the last accepted report of its cluster. Both are null before the start. */
+    Site current;
+    Report accepted;
+
+    /** What the HELLO_REPLY of a probe states. */
+    record Report(long clusterId, Topology topology, NodeLimits limits, SiteFields fields) {
+        List<Long> clusters() {
+            List<Long> all = new ArrayList<>(fields.related());
+            all.add(clusterId);
+            return all;
+        }
+
+        boolean hasMemberAt(Address address) {
+            return topology.members.stream().anyMatch(member -> address.equals(Address.parse(member.address())));
+        }
+    }
+
+    static final class Site {
+        final List<Address> addresses;
+        /** Null unless the latest probe has succeeded. */
+        Report report;
+        /**
+         * The addresses of the primary according to a refusal. They count only for this site's next probe: the roles
+         * may change again, and during a handover each site names the other.
+         */
+        private List<Address> named = List.of();
+
+        Site(List<Address> addresses) {
+            this.addresses = addresses;
+        }
+    }
+
+    SiteChoice(List<List<Address>> addresses) {
+        sites = addresses.stream().map(Site::new).toList();
+    }
+
+    /** Returns the site at which the client may start, or null. */
+    Site firstEligible() {
+        return sites.stream()
+                .filter(site -> site.report != null && (site == sites.get(0) || !site.report.fields.hasNeverHadALink()))
+                .findFirst().orElse(null);
+    }
+
+    /** Chooses the first site. Returns false if no report is eligible. */
+    boolean start() {
+        Site first = firstEligible();
+        if (first != null) {
+            choose(first);
+            followTerms();
+        }
+        return first != null;
+    }
+
+    /** Takes the message with which the current site has refused a request as a standby. */
+    void onRefusal(String message) {
+        int at = message.indexOf(BEFORE_ADDRESSES);
+        String list = at < 0 ? "" : message.substring(at + BEFORE_ADDRESSES.length());
+        setNamed(Arrays.stream(list.split(",")).map(Address::parse).filter(Objects::nonNull).toList());
+    }
+
+    /** Takes a site's report, or null if its probe has failed. Returns true if the client must move. */
+    boolean onProbe(Site site, Report report) {
+        List<Address> named = site.named;
+        site.report = report;
+        site.named = List.of();
+        if (report == null || accepted == null) {
+            return false;
+        }
+        if (report.clusterId == accepted.clusterId && report.topology.epoch >= accepted.topology.epoch) {
+            accepted = report;
+        }
+        return followTerms() || followRefusal(site, named);
+    }
+
+    private boolean followTerms() {
+        growFamily();
+        Site best = null;
+        for (Site site : sites) {
+            if (isCandidate(site.report) && (best == null || site.report.fields.term() > best.report.fields.term())) {
+                best = site;
+            }
+        }
+        if (best != null) {
+            choose(best);
+        }
+        return best != null;
+    }
+
+    private void growFamily() {
+        for (int size = 0; size < family.size(); ) {
+            size = family.size();
+            for (Site site : sites) {
+                if (site.report != null && site.report.clusters().stream().anyMatch(family::contains)) {
+                    site.report.clusters().forEach(this::addToFamily);
+                }
+            }
+        }
+    }
+
+    private boolean isCandidate(Report report) {
+        SiteFields own = accepted.fields;
+        return report != null && report.fields.isPrimary() && own.hasRole() && family.contains(report.clusterId)
+                && report.clusterId != accepted.clusterId
+                && (report.fields.term() > own.term() || report.fields.term() == own.term() && !own.isPrimary());
+    }
+
+    private boolean followRefusal(Site site, List<Address> named) {
+        Report report = site.report;
+        if (site == current || report.clusterId == accepted.clusterId
+                || report.fields.hasRole() && (accepted.fields.hasRole() || !report.fields.isPrimary())) {
+            return false;
+        }
+        boolean isNamed = named.stream().anyMatch(at -> site.addresses.contains(at) || report.hasMemberAt(at));
+        if (isNamed) {
+            choose(site);
+        }
+        return isNamed;
+    }
+
+    private void choose(Site site) {
+        current = site;
+        accepted = site.report;
+        addToFamily(accepted.clusterId);
+        setNamed(List.of());
+    }
+
+    private void addToFamily(long clusterId) {
+        if (family.size() < Limits.FAMILY_MAX) {
+            family.add(clusterId);
+        }
+    }
+
+    private void setNamed(List<Address> addresses) {
+        sites.forEach(site -> site.named = addresses);
+    }
+}

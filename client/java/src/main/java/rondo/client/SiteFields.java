@@ -1,0 +1,57 @@
+package rondo.client;
+
+import java.util.ArrayList;
+import java.util.List;
+
+/**
+ * The end of a HELLO_REPLY ("On the wire" in docs/spec/sites.md).
+ *
+ * @param hasRole false for a node up to version 0.4.0, which sends none of the fields
+ * @param isPrimary also true while the primary has paused for a switch
+ * @param related the numbers of the clusters with which it has or had a link
+ */
+record SiteFields(boolean hasRole, boolean isPrimary, int term, long sinceOffset, List<Long> related) {
+    static final SiteFields NONE = new SiteFields(false, false, 0, 0, List.of());
+    static final int PRIMARY = 1;
+    static final int PAUSED = 2;
+
+    /** Decodes what follows the topology. */
+    static SiteFields decode(Decoder in) throws Decoder.Malformed {
+        if (!skipEarlierFields(in)) {
+            return NONE;
+        }
+        int role = in.u8();
+        int term = in.u16();
+        long sinceOffset = in.u64();
+        int count = in.count(8);
+        Decoder.require(count <= Limits.RELATED_CLUSTERS_MAX, "a node names too many related clusters");
+        List<Long> related = new ArrayList<>(count);
+        while (related.size() < count) {
+            related.add(in.u64());
+        }
+        return new SiteFields(true, role == PRIMARY || role == PAUSED, term, sinceOffset, related);
+    }
+
+    /** False if the node does not tell. */
+    boolean hasNeverHadALink() {
+        return hasRole && term == 0 && related.isEmpty();
+    }
+
+    /** Returns whether more bytes follow them. An older node's reply ends at any of these fields. */
+    private static boolean skipEarlierFields(Decoder in) {
+        try {
+            in.text();
+            in.skip(2 + 8);
+            in.text();
+            in.skip(8 + 16 + 28);
+            boolean isMoving = in.u8() != 0;
+            in.skip(isMoving ? 7 : 1);
+            for (int sentences = in.count(1); sentences > 0; sentences--) {
+                in.text();
+            }
+            return in.hasMore();
+        } catch (Decoder.Malformed ended) {
+            return false;
+        }
+    }
+}

@@ -1,0 +1,111 @@
+package rondo.client;
+
+import static rondo.client.AllTests.expect;
+
+import java.util.Arrays;
+import java.util.List;
+import java.util.stream.IntStream;
+import rondo.client.SiteChoice.Report;
+
+/** The rules by which a client chooses its site. Site N has the address s:N, and cluster N a member at m:N. */
+final class SiteChoiceTests {
+    private static final String REFUSAL = "this cluster is a standby: send them to the primary at ";
+
+    public void theStartChoosesThePrimaryOfTheFirstSitesFamily() {
+        expect(0, chosen(primary(1, 0, 2L), standby(2, 0, 1L)));
+        expect(1, chosen(standby(1, 1, 2L), primary(2, 1, 1L)));
+        expect(1, chosen(primary(1, 0), primary(2, 1, 1L)));
+        expect(1, chosen(standby(1, 0), primary(2, 1, 1L), primary(3, 1, 1L)));
+        expect(1, chosen(primary(1, 0), primary(3, 2, 2L), standby(2, 1, 1L)));
+        expect(0, chosen(standby(1, 0, 9L), primary(2, 5, 8L)));
+    }
+
+    public void withoutTheFirstSiteTheStartAvoidsAClusterThatNeverHadALink() {
+        expect(1, chosen(null, standby(2, 0, 1L)));
+        expect(1, chosen(null, withoutRole(2)));
+        expect(-1, chosen(null, primary(2, 0)));
+    }
+
+    public void theChoiceDoesNotReturnToAFormerPrimary() {
+        Report former = primary(1, 0, 2L);
+        SiteChoice choice = startWith(former, standby(2, 0, 1L));
+        expect(List.of(false, true), List.of(probe(choice, 0, null), probe(choice, 1, primary(2, 1, 1L))));
+        Report lagging = report(2, 9, standby(2, 0, 1L).fields());
+        expect(false, probe(choice, 0, former) || probe(choice, 1, lagging) || probe(choice, 1, null)
+                || probe(choice, 0, former));
+    }
+
+    public void aRefusalNamesThePrimaryOnlyForTheNextProbeOfASiteWithoutARole() {
+        SiteChoice choice = startWith(withoutRole(1), withoutRole(2), withoutRole(3));
+        choice.onRefusal(REFUSAL + "x:1, m:3");
+        expect(false, probe(choice, 1, withoutRole(2)) || probe(choice, 2, null) || probe(choice, 2, withoutRole(3)));
+        choice.onRefusal(REFUSAL + "x:1, m:3");
+        expect(true, probe(choice, 2, withoutRole(3)) && choice.family.contains(3L));
+        choice.onRefusal(REFUSAL + "s:1");
+        expect(false, probe(choice, 1, standby(2, 1, 3L)));
+
+        SiteChoice withRoles = startWith(standby(1, 0, 9L), primary(2, 1));
+        withRoles.onRefusal(REFUSAL + "s:1");
+        expect(false, probe(withRoles, 1, primary(2, 1)));
+    }
+
+    public void theFamilyIsBounded() {
+        SiteChoice choice = startWith(primary(1, 0), null);
+        IntStream.range(2, 2 * Limits.FAMILY_MAX).forEach(cluster -> probe(choice, 1, standby(cluster, 0, 1L)));
+        expect(Limits.FAMILY_MAX, choice.family.size());
+    }
+
+    public void siteFieldsAreAbsentOrComplete() {
+        byte[] end = SiteTests.helloEnd(SiteFields.PAUSED, 3, 5, 8);
+        int fieldsAt = end.length - (1 + 2 + 8 + 4 + 8);
+        for (int length = 0; length <= end.length; length++) {
+            SiteFields expected = length == end.length ? new SiteFields(true, true, 3, 5, List.of(8L)) : null;
+            SiteFields found;
+            try {
+                found = SiteFields.decode(new Decoder(end, 0, length));
+            } catch (Decoder.Malformed incomplete) {
+                found = null;
+            }
+            expect(length <= fieldsAt ? SiteFields.NONE : expected, found);
+        }
+    }
+
+    private static int chosen(Report... reports) {
+        SiteChoice choice = startWith(reports);
+        return choice.current == null ? -1 : choice.sites.indexOf(choice.current);
+    }
+
+    private static SiteChoice startWith(Report... reports) {
+        var choice = new SiteChoice(
+                IntStream.range(0, reports.length).mapToObj(site -> List.of(new Address("s", site))).toList());
+        IntStream.range(0, reports.length).forEach(site -> probe(choice, site, reports[site]));
+        choice.start();
+        return choice;
+    }
+
+    private static boolean probe(SiteChoice choice, int site, Report report) {
+        return choice.onProbe(choice.sites.get(site), report);
+    }
+
+    private static Report primary(long cluster, int term, Long... related) {
+        return report(cluster, 10, new SiteFields(true, true, term, 0, Arrays.asList(related)));
+    }
+
+    private static Report standby(long cluster, int term, Long... related) {
+        return report(cluster, 10, new SiteFields(true, false, term, 0, Arrays.asList(related)));
+    }
+
+    private static Report withoutRole(long cluster) {
+        return report(cluster, 10, SiteFields.NONE);
+    }
+
+    private static Report report(long cluster, long epoch, SiteFields fields) {
+        Encoder out = new Encoder();
+        ScriptedNode.topology(out, epoch, "m:" + cluster, 1);
+        try {
+            return new Report(cluster, new Topology(new Decoder(out.array, 0, out.size)), null, fields);
+        } catch (Decoder.Malformed impossible) {
+            throw new AssertionError(impossible);
+        }
+    }
+}
