@@ -22,6 +22,7 @@ type sites struct {
 	choice siteChoice
 	// failures has the error of each site's latest probe.
 	failures []*Error
+	movedAt  time.Time
 }
 
 func newSites(c *Client, addresses [][]string) *sites {
@@ -124,6 +125,7 @@ func (s *sites) onProbe(index int, report *siteReport, err *Error) int {
 	s.failures[index] = err
 	if s.choice.onProbe(index, report) {
 		s.client.moveTo(s.addresses[s.choice.current], s.choice.accepted)
+		s.movedAt = time.Now()
 		return s.choice.current
 	}
 	if accepted := s.choice.accepted; accepted != nil {
@@ -136,10 +138,13 @@ func (s *sites) onProbe(index int, report *siteReport, err *Error) int {
 func (s *sites) onRefusal(from *stay, message string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !from.hasEnded() {
-		s.choice.onRefusal(message)
-		s.probeSoon()
+	if from.hasEnded() {
+		return
 	}
+	if time.Since(s.movedAt) >= takeOverTime {
+		s.choice.onRefusal(message)
+	}
+	s.probeSoon()
 }
 
 // onFailure takes the error of an attempt at the current site, which may be lost.
