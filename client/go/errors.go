@@ -60,6 +60,10 @@ const (
 // After all other errors nothing has changed.
 var ErrOutcomeUnknown = errors.New("rondo: the write may have happened")
 
+// ErrStandby matches the refusal of a cluster that is not the primary. Its [Kind] is [ErrRejected]. It is retryable
+// only for a client of several sites, which returns it if none of them has become the primary within the timeout.
+var ErrStandby = errors.New("rondo: the cluster is a standby")
+
 // Error is the type of the errors of this package.
 type Error struct {
 	Kind Kind
@@ -73,6 +77,10 @@ type Error struct {
 	cause          error
 	// isStranger marks the rejection of a node that belongs to another cluster.
 	isStranger bool
+	isStandby  bool
+	// awaitsPrimary marks the failure of an attempt at a site that is not the primary, by a client that has others.
+	// Nothing has changed, and the retry counts neither as an attempt nor against the budget.
+	awaitsPrimary bool
 }
 
 // Error says what went wrong, and whether a write may have happened.
@@ -91,9 +99,10 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Is matches the error's [Kind], and [ErrOutcomeUnknown].
+// Is matches the error's [Kind], [ErrOutcomeUnknown] and [ErrStandby].
 func (e *Error) Is(target error) bool {
-	return target == error(e.Kind) || target == ErrOutcomeUnknown && e.outcomeUnknown
+	return target == error(e.Kind) || target == ErrOutcomeUnknown && e.outcomeUnknown ||
+		target == ErrStandby && e.isStandby
 }
 
 // Unwrap returns the error of the network or the context, or nil.
@@ -102,7 +111,7 @@ func (e *Error) Unwrap() error { return e.cause }
 // IsRetryable reports whether the same call may succeed later. After [ErrOutcomeUnknown] a retry may write twice.
 func IsRetryable(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && e.Kind.retry() != never
+	return errors.As(err, &e) && e.retry() != never
 }
 
 type retryClass int
@@ -113,6 +122,13 @@ const (
 	elsewhere        // the failure is specific to one node, so the first retry is immediate
 	elsewhereForFree // and that retry is outside the budget
 )
+
+func (e *Error) retry() retryClass {
+	if e.awaitsPrimary {
+		return later
+	}
+	return e.Kind.retry()
+}
 
 func (k Kind) retry() retryClass {
 	switch k {
@@ -201,6 +217,10 @@ func failure(kind Kind, format string, arguments ...any) *Error {
 }
 
 func errClosed() *Error { return failure(ErrClosed, "the client is closed") }
+
+func errMoved() *Error {
+	return &Error{Kind: ErrNotSent, message: "not sent: the client has moved to another site", awaitsPrimary: true}
+}
 
 func errStranger() *Error {
 	const message = "the address belongs to another cluster: make a new client, and start feeds without a cursor"

@@ -8,6 +8,7 @@ use crate::encoding::{DecodeError, Field, fields, kinds, optional, read_body};
 use crate::node::NodeId;
 use crate::topology::Topology;
 use crate::topology::site::LinkRequest;
+pub use crate::wire::site_fields::STANDBY_REFUSAL;
 use crate::wire::{Opcode, TopologyNode, begin_frame};
 
 /// The first version of the client protocol that has `STANDBY`.
@@ -15,9 +16,6 @@ pub const STANDBY_SINCE_VERSION: u8 = 5;
 
 /// The name that a standby of release 0.4.0 gives itself. It needs the private keys of the primary's authorities.
 pub const FULL_TRUST_CLIENT_NAME: &str = "rondo-standby/0.4.0";
-
-/// The first words of the error with which a standby refuses a request.
-pub const STANDBY_REFUSAL: &str = "this cluster is a standby";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StandbyRequest {

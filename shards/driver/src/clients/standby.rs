@@ -75,10 +75,12 @@ impl ReadOnly {
 }
 
 impl Connections {
-    /// Counts a request that is refused because of the cluster's role. It is a failure in the verdict.
+    /// Counts a request that is refused because of the cluster's role. It is a failure in the verdict, unless the
+    /// client has asked for a primary, and so goes on to another site.
     #[cold]
     pub(super) fn count_role_refusal(&mut self, client: Ticket) {
-        self.counters.standby_refusals += 1;
+        let goes_on = self.all.get(client).is_some_and(|connection| connection.needs_primary);
+        self.counters.standby_refusals += u64::from(!goes_on);
         self.count_unadmitted(client);
     }
 

@@ -6,7 +6,8 @@ import java.util.Objects;
 /**
  * A failed call. {@link #isOutcomeUnknown} says whether a write may have happened.
  *
- * <p>A test double of {@link KeyspaceOperations} creates one with {@link #of} or {@link #outcomeUnknown}.
+ * <p>A test double of {@link KeyspaceOperations} creates one with {@link #of}, {@link #outcomeUnknown} or
+ * {@link #standbyRefusal}.
  */
 public final class RondoException extends RuntimeException {
     private static final long serialVersionUID = 1;
@@ -19,6 +20,10 @@ public final class RondoException extends RuntimeException {
     private final boolean isOutcomeUnknown;
     /** The delay that the node asked for, in nanoseconds. */
     private final long retryAfter;
+    /** Whether a cluster that is not the primary has refused the request. */
+    private final boolean isStandbyRefusal;
+    /** Whether the attempt has failed because its site is not the primary, and the client has others. */
+    private final boolean awaitsPrimary;
 
     /** The cause of the error at an address where a node of another cluster answers. */
     static final class OtherCluster extends Exception {
@@ -38,11 +43,18 @@ public final class RondoException extends RuntimeException {
     }
 
     private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter) {
+        this(kind, reason, cause, isOutcomeUnknown, retryAfter, false, false);
+    }
+
+    private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter,
+            boolean isStandbyRefusal, boolean awaitsPrimary) {
         super(isOutcomeUnknown ? reason + "; the write may have happened" : reason, cause);
         this.kind = kind;
         this.reason = reason;
         this.isOutcomeUnknown = isOutcomeUnknown;
         this.retryAfter = retryAfter;
+        this.isStandbyRefusal = isStandbyRefusal;
+        this.awaitsPrimary = awaitsPrimary;
     }
 
     /**
@@ -63,6 +75,24 @@ public final class RondoException extends RuntimeException {
      */
     public static RondoException outcomeUnknown(ErrorKind kind, String message) {
         return of(kind, message).withOutcomeUnknown(true);
+    }
+
+    /**
+     * {@return an error for which {@link #isStandbyRefusal} is true}
+     *
+     * @param message the reason
+     */
+    public static RondoException standbyRefusal(String message) {
+        return standbyRefusal(Objects.requireNonNull(message), false);
+    }
+
+    static RondoException standbyRefusal(String reason, boolean hasOtherSites) {
+        return new RondoException(ErrorKind.REJECTED, reason, null, false, 0, true, hasOtherSites);
+    }
+
+    static RondoException moved() {
+        String reason = "not sent: the client has moved to another site";
+        return new RondoException(ErrorKind.NOT_SENT, reason, null, false, 0, false, true);
     }
 
     /** The error of a call that has waited for its quota, and that no node has refused. */
@@ -109,9 +139,17 @@ public final class RondoException extends RuntimeException {
         return isOutcomeUnknown;
     }
 
+    /**
+     * {@return true if a cluster has refused because it is not the primary} The kind is {@link ErrorKind#REJECTED}. The
+     * error is retryable only for a client of several sites, which throws it if none becomes the primary in time.
+     */
+    public boolean isStandbyRefusal() {
+        return isStandbyRefusal;
+    }
+
     /** {@return whether the same call may succeed later} After an unknown outcome, a retry may write twice. */
     public boolean isRetryable() {
-        return kind.retry != ErrorKind.Retry.NEVER;
+        return kind.retry != ErrorKind.Retry.NEVER || awaitsPrimary;
     }
 
     /** {@return the delay that the node asked for before a retry, or zero} */
@@ -126,7 +164,12 @@ public final class RondoException extends RuntimeException {
      */
     public RondoException withRetryAfter(Duration delay) {
         check(!delay.isNegative(), "a delay must not be negative, not %s", delay);
-        return new RondoException(kind, reason, getCause(), isOutcomeUnknown, Options.nanos(delay));
+        return copy(isOutcomeUnknown, Options.nanos(delay));
+    }
+
+    /** True if nothing has changed, and the retry counts neither as an attempt nor against the budget. */
+    boolean awaitsPrimary() {
+        return awaitsPrimary;
     }
 
     boolean isRateRefusal() {
@@ -144,6 +187,10 @@ public final class RondoException extends RuntimeException {
 
     /** Returns a copy, which has the stack trace of the current thread. */
     RondoException withOutcomeUnknown(boolean isUnknown) {
-        return new RondoException(kind, reason, getCause(), isUnknown, retryAfter);
+        return copy(isUnknown, retryAfter);
+    }
+
+    private RondoException copy(boolean isUnknown, long delay) {
+        return new RondoException(kind, reason, getCause(), isUnknown, delay, isStandbyRefusal, awaitsPrimary);
     }
 }
