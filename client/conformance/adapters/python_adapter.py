@@ -42,9 +42,10 @@ class Command:
     def connect(self) -> Fields:
         while clients:
             clients.pop().close()
-        addresses = [address.decode() for address in self.fields["address"]]
+        addresses = [address.decode() for address in self.fields.get("address", [])]
         client = rondo.Client(
             *addresses,
+            sites=[site.decode() for site in self.fields["site"]] if "site" in self.fields else None,
             user=self.text("user"),
             password=self.text("password"),
             password_file=self.text("password_file"),
@@ -159,6 +160,8 @@ def serve(number: str, name: str, *words: str) -> None:
             "error",
             [("kind", kinds.get(type(error), error.kind)), ("changed", changed), ("message", error)],
         )
+        if isinstance(error, rondo.StandbyError):
+            fields.append(("standby", 1))
         if error.retry_after:
             fields.append(("retry_after", round(error.retry_after * 1000)))
     escaped = [f"{field}={quote(value if isinstance(value, bytes) else str(value))}" for field, value in fields]

@@ -19,6 +19,7 @@ from ._errors import (
     OutcomeUnknownError,
     RondoError,
     SiblingsError,
+    StandbyError,
     UnavailableError,
 )
 from ._locks import AsyncLock, Lock
@@ -52,6 +53,7 @@ __all__ = [
     "Reset",
     "RondoError",
     "SiblingsError",
+    "StandbyError",
     "UnavailableError",
     "Written",
 ]

@@ -20,6 +20,10 @@ class InvalidArgumentError(NotAppliedError, ValueError):
     """An argument or setting is invalid, or the keyspace does not exist or does not permit the request."""
 
 
+class StandbyError(InvalidArgumentError):
+    """The cluster is a standby. With several sites: none of them has become the primary within the timeout."""
+
+
 class UnavailableError(NotAppliedError):
     """Too few nodes could serve the request within its timeout."""
 
@@ -49,17 +53,24 @@ _INVALID = {"bad_input", "bad_key", "bad_quorum", "bad_ttl", "other_policy", "un
 
 
 def error_of(
-    kind: str, message: str, is_unknown: bool = False, is_retryable: bool = False, retry_after: float | None = None
+    kind: str,
+    message: str,
+    is_unknown: bool = False,
+    is_retryable: bool = False,
+    retry_after: float | None = None,
+    is_standby: bool = False,
 ) -> RondoError:
     """Builds the exception for an error of the Rust client."""
     error: RondoError
     if is_unknown:
         error = OutcomeUnknownError(message)
+    elif is_standby:
+        error = StandbyError(message)
     elif kind == "siblings":
         error = SiblingsError(message)
     elif kind in _CONFLICTS:
         error = ConflictError(message)
-    elif kind in _INVALID or kind == "rejected":
+    elif kind in _INVALID or (kind == "rejected" and not is_retryable):
         advice = ", or this user lacks the right" if kind == "unknown_keyspace" else ""
         error = InvalidArgumentError(message + advice)
     elif is_retryable:

@@ -23,7 +23,7 @@ class Completions:
 class Connections:
     def __init__(
         self,
-        addresses: list[str],
+        sites: list[list[str]],
         user: tuple[str, str] | None,
         user_and_file: tuple[str, str] | None,
         ca: tuple[bytes, str] | None,

@@ -2,6 +2,7 @@
 
 import copy
 import os
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TypedDict, TypeVar
 
@@ -29,6 +30,7 @@ class Settings:
     def __init__(
         self,
         *addresses: str,
+        sites: Iterable[str | Iterable[str]] | None = None,
         keyspace: str = "default",
         r: Level | None = None,
         w: Level | None = None,
@@ -43,7 +45,9 @@ class Settings:
         """Creates a client, which connects at its first request.
 
         Args:
-            addresses: `HOST[:PORT]` of any nodes. Default: `RONDO_ADDR`, or `127.0.0.1:7600`.
+            addresses: `HOST[:PORT]` of any nodes. Default: `RONDO_SITES`, `RONDO_ADDR`, or `127.0.0.1:7600`.
+            sites: Replaces `addresses` by those of a primary and of each of its standbys, such as
+                `[["a1", "a2"], ["b1", "b2"]]` or `"a1,a2;b1,b2"`. The client follows a switch or a promotion.
             keyspace: The keyspace of all requests; `using` selects another.
             r: Replicas that must answer a read. Default: the keyspace's.
             w: Replicas that must store a write. Default: the keyspace's.
@@ -60,7 +64,7 @@ class Settings:
         ca = (Path(ca_file).expanduser().read_bytes(), os.path.expanduser(ca_file)) if ca_file else None
         login = None if password_file else _login(user, password)
         file_login = _file_login(user, password, password_file) if password_file else None
-        self._connections = _native.Connections(_complete(addresses), login, file_login, ca, rack or "")
+        self._connections = _native.Connections(_sites(addresses, sites), login, file_login, ca, rack or "")
         self._set(
             _Options(
                 keyspace=keyspace,
@@ -132,10 +136,21 @@ def _variable(name: str) -> str | None:
     return os.environ.get(name, "").strip() or None
 
 
-def _complete(addresses: tuple[str, ...]) -> list[str]:
+def _sites(addresses: tuple[str, ...], sites: Iterable[str | Iterable[str]] | None) -> list[list[str]]:
+    if sites is not None and addresses:
+        raise error_of("bad_input", "give either addresses or sites")
+    if sites is None and not any(addresses):
+        sites = _variable("RONDO_SITES")
+    if sites is None:
+        return [_complete(addresses, _variable("RONDO_ADDR") or "127.0.0.1")]
+    listed = sites.split(";") if isinstance(sites, str) else sites
+    return [_complete((site,) if isinstance(site, str) else tuple(site), "") for site in listed]
+
+
+def _complete(addresses: tuple[str, ...], default: str) -> list[str]:
     if not all(isinstance(address, str) for address in addresses):
         raise TypeError('addresses are separate strings: Client("n1:7600", "n2:7600"), or Client(*addresses)')
-    typed = ",".join(addresses) or _variable("RONDO_ADDR") or "127.0.0.1"
+    typed = ",".join(addresses) or default
     if any(mark in typed for mark in ("://", "@", "?")):
         raise error_of("bad_input", "an address is HOST or HOST:PORT, not a URL, and has no login")
     names = [name.strip() for name in typed.split(",") if name.strip()]

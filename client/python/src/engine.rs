@@ -13,7 +13,7 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use pyo3::prelude::*;
-use rondo_client::{Client, Error, Login};
+use rondo_client::{Client, Error, Login, Sites};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
@@ -30,7 +30,10 @@ const STALE_AFTER: Duration = Duration::from_millis(1);
 /// the engine.
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Connections {
+    /// The addresses of all sites.
     addresses: Vec<String>,
+    /// Set if there are several sites. It then has the task of `cluster`.
+    sites: Option<Sites>,
     login: Login,
     /// Empty if the program has not named its rack.
     rack: String,
@@ -57,6 +60,7 @@ pub struct Engine {
 /// Holds the underlying Rust client, and connects it to the cluster on first use.
 pub struct Connector {
     addresses: Vec<String>,
+    sites: Option<Sites>,
     login: Login,
     rack: String,
     cluster: Arc<OnceLock<u64>>,
@@ -82,7 +86,7 @@ impl Connections {
     #[new]
     fn new(
         py: Python<'_>,
-        addresses: Vec<String>,
+        sites: Vec<Vec<String>>,
         user: Option<(String, String)>,
         user_and_file: Option<(String, PathBuf)>,
         ca: Option<(Vec<u8>, PathBuf)>,
@@ -101,7 +105,10 @@ impl Connections {
             }
             None => login,
         };
-        Ok(Connections { addresses, login, rack, cluster: Arc::default(), engine: Mutex::new(None) })
+        let addresses = sites.concat();
+        let sites = (sites.len() != 1).then(|| Sites::new(sites)).transpose();
+        let sites = sites.map_err(|error| invalid_argument(py, error.to_string()))?;
+        Ok(Connections { addresses, sites, login, rack, cluster: Arc::default(), engine: Mutex::new(None) })
     }
 
     /// Releases the engine (runtime and connections). Calls in progress and held locks keep it alive until they finish.
@@ -118,6 +125,7 @@ impl Connections {
         }
         let connector = Connector {
             addresses: self.addresses.clone(),
+            sites: self.sites.clone(),
             login: self.login.clone(),
             rack: self.rack.clone(),
             cluster: Arc::clone(&self.cluster),
@@ -234,11 +242,12 @@ impl Connector {
             return attempt.clone();
         }
         let ((sender, result), login, addresses) = (watch::channel(None), self.login.clone(), self.addresses.clone());
-        let cluster = self.cluster.get().copied();
+        let (sites, cluster) = (self.sites.clone(), self.cluster.get().copied());
         tokio::spawn(async move {
-            sender.send_replace(Some(match cluster {
-                Some(cluster) => Client::connect_to_cluster(cluster, login, &addresses).await,
-                None => Client::connect_as(login, &addresses).await,
+            sender.send_replace(Some(match (sites, cluster) {
+                (Some(sites), _) => Client::connect_to_sites(login, &sites).await,
+                (None, Some(cluster)) => Client::connect_to_cluster(cluster, login, &addresses).await,
+                (None, None) => Client::connect_as(login, &addresses).await,
             }));
         });
         attempt.insert(result).clone()

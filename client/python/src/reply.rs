@@ -79,7 +79,8 @@ pub fn into_python<'py>(
                 Error::Refused { retry_after, .. } => retry_after.map(|delay| delay.as_secs_f64()),
                 _ => None,
             };
-            return ("error", (error.kind(), error.to_string(), is_unknown, error.is_retryable(), retry_after))
+            let (message, is_retryable) = (error.to_string(), error.is_retryable());
+            return ("error", (error.kind(), message, is_unknown, is_retryable, retry_after, error.is_standby()))
                 .into_bound_py_any(py);
         }
     };

@@ -85,3 +85,18 @@ def test_a_password_in_the_wrong_place_is_not_shown() -> None:
         rondo.Client(user="shop", password_file="secret")
     shown = in_address.value, as_file.value, vars(rondo.Client(user="shop", password="secret"))
     assert "secret" not in repr(shown)
+
+
+def test_sites_come_from_an_argument_or_a_variable(cluster: Cluster, key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    absent = f"127.0.0.1:{free_base_port()}"
+    monkeypatch.setenv("RONDO_ADDR", absent)
+    monkeypatch.setenv("RONDO_SITES", f"{','.join(cluster.addresses)}; {absent}")
+    for client in (rondo.Client(), rondo.Client(sites=[cluster.addresses, absent])):
+        for _ in range(2):
+            client.put(key, "x")
+            client.close()
+    for sites in ("a;", [], [["a"], []], "a;user@b"):
+        with pytest.raises(rondo.InvalidArgumentError):
+            rondo.Client(sites=sites)
+    with pytest.raises(rondo.InvalidArgumentError, match="either"):
+        rondo.Client("a", sites="a;b")
