@@ -116,7 +116,8 @@ pub struct ChangeAnswer {
     pub is_behind: bool,
     pub objects: Vec<KeyedObject>,
     /// The answering replica's cursors for the other replicas, from before it began to read. A requester that has merged
-    /// all its objects inherits them. Only the answer at the first token of a virtual node has them, from version 6 on.
+    /// all its objects inherits them. Only the answer at the first token of a virtual node has them all, from version
+    /// 6 on. The others may have the one for the requester, which says only what it need not name.
     pub cursors: Vec<(NodeId, RepairCursor)>,
     /// Set if the request has named far more objects than the source has changed. Links before version 7 omit it.
     pub preview: Option<ChangePreview>,

@@ -128,6 +128,7 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
         has_met_epoch: false,
         has_gaps: false,
         own: cx.appended(),
+        fetched: None,
         own_before: position.map_or(task.since, |position| position.own),
         blind_max: opening::blind_max(&task),
         parts: Vec::new(),

@@ -59,11 +59,15 @@ pub(crate) fn begin(
 ) {
     let (mut source_state, epoch) = (SourceState::of(group, cx), cx.members.epoch());
     let cursors = match (requester, &task) {
-        (_, Task::Changes(scan)) if scan.tokens.first != cx.members.view().ring.bits().tokens(group.vnode).first => {
-            Vec::new()
+        (ScanRequester::Peer(PeerRequest { peer, .. }), Task::Changes(scan))
+            if scan.tokens.first != cx.members.view().ring.bits().tokens(group.vnode).first =>
+        {
+            Vec::from_iter(cx.state.repair.scheduler.fetched_from(group, peer.node).map(|cursor| (peer.node, cursor)))
         }
-        (ScanRequester::Peer(_), Task::Start | Task::Changes(_)) if source_state.cursor.is_some() => {
-            cx.state.repair.scheduler.cursors_for(group)
+        (ScanRequester::Peer(PeerRequest { peer, .. }), Task::Start | Task::Changes(_))
+            if source_state.cursor.is_some() =>
+        {
+            cx.state.repair.scheduler.cursors_for(group, peer.node)
         }
         _ => Vec::new(),
     };

@@ -73,3 +73,10 @@ fn a_merge_is_discarded_if_a_fill_has_placed_what_it_would_uncover() {
 fn a_pass_stays_with_a_source_whose_reads_only_queue() {
     assert_eq!(size::run(3_304_952_768, false).violation, None);
 }
+
+/// In this seed a replica catches up for an hour, and its peers pull from it several times meanwhile.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_backlog_is_not_named_again_to_a_replica_that_has_passed_it() {
+    check(86_000_018);
+}

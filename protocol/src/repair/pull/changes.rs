@@ -48,7 +48,12 @@ pub(crate) fn on_changes(
         return fail(ticket, operations, cx);
     }
     pull.drop_untrusted(&mut objects, cx);
-    if first == Some(cx.members.view().ring.bits().tokens(pull.task.group.vnode).first) {
+    let view = cx.members.view();
+    let for_us = cursors.iter().chain(&pull.relayed).find(|(node, _)| *node == view.me);
+    let fetched = for_us.and_then(|(_, cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, *cursor));
+    // The next pull begins at the source's cursor of this moment, so only what the source has fetched by now is old there.
+    let fetched = *pull.fetched.get_or_insert(fetched.unwrap_or_default());
+    if first == Some(view.ring.bits().tokens(pull.task.group.vnode).first) {
         pull.relayed = cursors;
     }
     pull.settle_matched(&matches, cx);
@@ -56,11 +61,7 @@ pub(crate) fn on_changes(
     if is_behind {
         // The source replica is behind, and is about to fetch our recent objects. They will then look new in its log.
         // The next pull must name them again, but none that the source has fetched already.
-        let view = cx.members.view();
-        let for_us = pull.relayed.iter().find(|(node, _)| *node == view.me);
-        let fetched =
-            for_us.and_then(|(_, cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, *cursor));
-        pull.own = pull.own.min(changes.position.own.max(fetched.unwrap_or_default()));
+        pull.own = pull.own.min(changes.position.own.max(fetched));
     }
     changes.preview = preview.or(changes.preview.take());
     if !changes.advance(next) {

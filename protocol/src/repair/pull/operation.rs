@@ -54,7 +54,9 @@ pub(crate) struct Pull {
     /// The local log position to save as [`PullPosition::own`]. The next pull sends the hashes of all local objects
     /// written after this position, so that the source replica can skip them.
     pub(super) own: Lsn,
-    /// The same position before this pull, which applies to inherited cursors.
+    /// The local record up to which the source had fetched everything when it first answered with changes.
+    pub(super) fetched: Option<Lsn>,
+    /// [`Pull::own`] before this pull, which applies to inherited cursors.
     pub(super) own_before: Lsn,
     /// If set, the pull reads no local digests until the source has shown more objects than this.
     pub(super) blind_max: Option<u32>,

@@ -56,9 +56,21 @@ impl RepairScheduler {
         pairs.chain(self.holder_positions.iter().map(|(holder, position)| (*holder, *position)))
     }
 
-    /// This replica's cursors for the other replicas of `group`.
-    pub(crate) fn cursors_for(&self, group: ReplicaGroup) -> Vec<(NodeId, RepairCursor)> {
-        self.pairs_of(group).filter_map(|pair| Some((pair.source, pair.position?.cursor))).collect()
+    /// This replica's cursors for the other replicas of `group`, as `requester` receives them. It cannot inherit the one
+    /// for itself, so that is [`RepairScheduler::fetched_from`].
+    pub(crate) fn cursors_for(&self, group: ReplicaGroup, requester: NodeId) -> Vec<(NodeId, RepairCursor)> {
+        let cursor_of = |pair: &Pair| match pair.source == requester {
+            true => self.fetched_from(group, requester),
+            false => pair.position.map(|position| position.cursor),
+        };
+        self.pairs_of(group).filter_map(|pair| Some((pair.source, cursor_of(pair)?))).collect()
+    }
+
+    /// The record of `source` up to which a pass has fetched the objects of `group`, even if no pull has succeeded yet.
+    /// It tells that replica which of its objects it need not name any more, and proves nothing else.
+    pub(crate) fn fetched_from(&self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
+        let of_pass = self.progress.get(&(group, source)).and_then(|progress| progress.position);
+        of_pass.or_else(|| self.pairs[self.place(group, source)?].position).map(|position| position.cursor)
     }
 
     /// Takes over the `cursors` of a source of which this replica has merged everything. `own` is for a pair without a
