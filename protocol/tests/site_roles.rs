@@ -1,6 +1,6 @@
 //! The changes of a primary's standbys, and the settings that a site keeps when it follows.
 
-use rondo_protocol::access::Access;
+use rondo_protocol::access::{Access, PasswordHash, Rights, User};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::VNodeBits;
@@ -97,12 +97,27 @@ fn only_the_proof_of_its_own_successor_stops_a_primary() {
 
 #[test]
 fn a_primary_asks_at_its_start_and_whenever_a_standby_stands_still() {
-    let (primary, mut watch) = (delayed(), TakeoverWatch::default());
+    let primary = delayed();
+    let mut watch = TakeoverWatch::new(&primary.site);
     let mut asks = |millis, reached: &[(u64, Hlc)]| {
         watch.due(&primary, primary.members[0].id(), reached, Instant::from_millis(millis)).len()
     };
     let reached = [(STANDBY, Hlc(5))];
     assert_eq!([asks(0, &[]), asks(500, &[]), asks(1000, &reached), asks(2000, &reached)], [1, 0, 0, 1]);
+}
+
+#[test]
+fn beside_a_user_that_only_copies_a_primary_asks_only_when_it_returns() {
+    let mut primary = delayed();
+    let rights = Rights { copies: vec!["*".to_owned()], ..Rights::default() };
+    primary.access.users.push(User { name: "link".to_owned(), password: PasswordHash::of(b"link"), rights });
+    let asks = |watch: &mut TakeoverWatch, millis, reached: &[(u64, Hlc)]| {
+        watch.due(&primary, primary.members[0].id(), reached, Instant::from_millis(millis)).len()
+    };
+    assert_eq!(asks(&mut TakeoverWatch::new(&Site::default()), 0, &[]), 0, "the standby has enrolled since the start");
+    let (mut returned, reached) = (TakeoverWatch::new(&primary.site), [(STANDBY, Hlc(5))]);
+    assert_eq!(asks(&mut returned, 0, &[]), 1);
+    assert_eq!([1000, 2000].map(|millis| asks(&mut returned, millis, &reached)), [0, 0]);
 }
 
 /// `own` after it has followed `primary`, and has removed its old keys.

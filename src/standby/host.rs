@@ -80,15 +80,15 @@ impl StandbyHost {
     /// Starts the thread, which ends with the node. Returns the queue of the calls for its follower.
     pub(crate) fn start(self: Arc<Self>, lifecycle: Arc<Lifecycle>) -> io::Result<flume::Sender<FollowerCall>> {
         let (queue, calls) = flume::bounded(CALLS_WAITING_FOR_THREAD_MAX);
-        let facts = lifecycle.with_node(|node| (node.view().me, node.tick_ages().len()));
-        let Some((me, shards)) = facts else { return Ok(queue) };
+        let facts = lifecycle.with_node(|node| (node.view(), node.tick_ages().len()));
+        let Some((view, shards)) = facts else { return Ok(queue) };
         let thread = HostThread {
             host: self,
             lifecycle,
-            me: (me, NonZeroU16::new(shards as u16).expect("a node has a shard")),
+            me: (view.me, NonZeroU16::new(shards as u16).expect("a node has a shard")),
             began: Instant::now(),
             topology: None,
-            takeover_watch: TakeoverWatch::default(),
+            takeover_watch: TakeoverWatch::new(&view.site),
             follower: None,
             connections: None,
             running: JoinSet::new(),

@@ -7,8 +7,11 @@
 //! A primary has no login at its standby, and may not trust its certificates. So the query needs neither, and the
 //! answer proves itself: it is a hash of the IDs of both clusters and the new term. A stranger at that address cannot
 //! compute it, and a stranger who asks learns only whether the cluster was promoted.
+//!
+//! A user with the right `--copy` can enrol and promote any cluster, and must not be able to stop the primary by that.
+//! While there is such a user, a member therefore asks only the standbys that it has not heard since its start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest, Sha256};
 
@@ -24,16 +27,27 @@ use crate::topology::{Release, Site, Topology};
 pub const TAKEOVER_QUERY: [u8; 1] = [3];
 
 /// Decides when a member of a primary asks its standbys.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct TakeoverWatch {
     /// When each standby was last looked at, and how far it had come.
     seen: BTreeMap<u64, (Instant, Hlc)>,
+    /// The standbys that were enrolled when this node started, and that it has not heard since.
+    unheard: BTreeSet<u64>,
 }
 
 impl TakeoverWatch {
+    /// The watch of a node that starts with `site`.
+    pub fn new(site: &Site) -> TakeoverWatch {
+        TakeoverWatch { seen: BTreeMap::new(), unheard: site.listed().map(|standby| standby.cluster_id).collect() }
+    }
+
     /// The standbys that the member `me` asks now. `progress` is how far each has reported to be.
     pub fn due(&mut self, own: &Topology, me: NodeId, progress: &[(u64, Hlc)], now: Instant) -> Vec<Enrolment> {
-        let may_take_over = |standby: &&Enrolment| standby.release() != Some(Release::TookOver);
+        self.unheard.retain(|cluster_id| progress.iter().all(|(heard, _)| heard != cluster_id));
+        let trusts_all = own.access.users.iter().all(|user| user.rights.copies.is_empty());
+        let may_take_over = |standby: &&Enrolment| {
+            standby.release() != Some(Release::TookOver) && (trusts_all || self.unheard.contains(&standby.cluster_id))
+        };
         let watched = || own.site.listed().filter(may_take_over);
         self.seen.retain(|cluster_id, _| watched().any(|standby| standby.cluster_id == *cluster_id));
         let mut due = Vec::new();

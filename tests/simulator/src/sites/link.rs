@@ -38,7 +38,7 @@ struct Host {
 struct Hosted {
     life: u64,
     follower: Option<StandbyFollower>,
-    takeover_watch: TakeoverWatch,
+    takeover_watch: Option<TakeoverWatch>,
     step_at: Instant,
 }
 
@@ -184,7 +184,8 @@ impl SiteLink {
                 let actions = hosted.follower.as_mut().map(|follower| follower.step(node.now(now)));
                 if self.asks_standbys {
                     let progress = node.shards()[0].core().site_progress();
-                    for standby in hosted.takeover_watch.due(topology, node.id, &progress, node.now(now).instant) {
+                    let watch = hosted.takeover_watch.get_or_insert_with(|| TakeoverWatch::new(&topology.site));
+                    for standby in watch.due(topology, node.id, &progress, node.now(now).instant) {
                         self.send(host, 0, Traffic::Takeover { from: host, standby }, now);
                     }
                 }
