@@ -12,8 +12,10 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::register::vote::Vote;
 use rondo_protocol::register::{Edit, Held, RegisterRecord};
 use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::standby::limits::PAUSE_GRACE;
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::topology::site::{Site, SitePause, SiteRole};
+use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
@@ -45,6 +47,7 @@ impl Edit for Append {
 struct Coordinator {
     shard: SmallShard,
     outside: Outside,
+    epoch: u64,
 }
 
 #[derive(Default)]
@@ -73,7 +76,8 @@ impl Outside {
 impl Coordinator {
     fn new(policy: ConflictPolicy) -> Coordinator {
         let view = support::small_view(1, &["n1", "n2", "n3"], Keyspace::new("registers", 3, policy));
-        let mut own = Coordinator { shard: SmallShard::new(support::boot(view), NOW), outside: Outside::default() };
+        let mut own =
+            Coordinator { shard: SmallShard::new(support::boot(view), NOW), outside: Outside::default(), epoch: 1 };
         ["n2", "n3"].into_iter().for_each(|other| own.handle(support::link(NodeId::of_name(other), true)));
         own
     }
@@ -97,8 +101,17 @@ impl Coordinator {
         self.handle(support::request(client, self.shard.now.instant, request));
     }
 
+    /// Gives the coordinator the next epoch, with another role.
+    fn adopt(&mut self, site: Site) {
+        let view = support::small_view(2, &["n1", "n2", "n3"], Keyspace::new("registers", 3, ConflictPolicy::Register));
+        let view = ClusterView { writable_from: site.writable_from(), site: site.into(), ..ClusterView::clone(&view) };
+        (self.outside.prepares, self.outside.accepts) = Default::default();
+        self.epoch = view.epoch;
+        self.handle(Event::ViewChanged { view: Arc::new(view) });
+    }
+
     fn vote(&mut self, from: NodeId, ticket: Ticket, vote: Vote) {
-        let stamp = Stamp::new(1, self.shard.now);
+        let stamp = Stamp::new(self.epoch, self.shard.now);
         let message = PeerMessage::RegVote { ticket, vote };
         self.handle(Event::Message { from: support::peer(from), stamp, message });
     }
@@ -272,4 +285,55 @@ fn a_get_of_any_copy_is_answered_without_the_other_replicas() {
     };
     assert_eq!(RegisterRecord::of(object).and_then(|record| record.value).as_deref(), Some(&b"a"[..]));
     assert_eq!(*refusal, Refusal::NotEnoughReplicas);
+}
+
+#[test]
+fn an_edit_that_was_sent_is_finished_at_the_start_of_a_pause_and_no_other_begins() {
+    for is_in_time in [true, false] {
+        let mut own = Coordinator::new(ConflictPolicy::Register);
+        own.edit(1, Append(b'a'));
+        own.promise(&Vote::Nothing);
+        own.adopt(Site { role: SiteRole::Paused(SitePause { standby: 9, since: 2 }), ..Site::default() });
+        own.edit(2, Append(b'b'));
+        assert_eq!(own.answers(), [b"refused"]);
+        if is_in_time {
+            // The other replicas learn of the pause late. The attempts meanwhile extend the grace.
+            for _ in 0..3 {
+                own.promise(&Vote::Refused(Refusal::EpochTooOld));
+                own.shard.pass(PAUSE_GRACE / 2, |effect| own.outside.note(effect));
+            }
+            own.promise(&Vote::Nothing);
+            assert_eq!(own.accept(&Vote::Taken).value.as_deref(), Some(&b"a"[..]));
+            assert_eq!(own.answers(), [&b"refused"[..], b"a"]);
+        } else {
+            own.shard.pass(PAUSE_GRACE, |effect| own.outside.note(effect));
+            own.promise(&Vote::Refused(Refusal::Busy));
+            (0..30).for_each(|_| own.shard.pass(PAUSE_GRACE, |effect| own.outside.note(effect)));
+            assert!(own.outside.prepares.is_empty(), "it has bid after the grace");
+            assert!(matches!(own.outside.replies[1], DataReply::Unknown { .. }));
+        }
+    }
+}
+
+#[test]
+fn a_change_that_the_former_primary_may_have_applied_and_forgotten_is_not_applied_again() {
+    let (former, new) = (Site::default(), Site { term: 1, ballot_base: 1 << 40, ..Site::default() });
+    let forgotten = Ballot { epoch: 2, dot: Dot { hlc: Hlc(5), actor: ActorId::from_u64(7) } };
+    let record = RegisterRecord { promised: forgotten, accepted: forgotten, forgotten, ..RegisterRecord::default() };
+    for (first_sent_to, is_applied) in [(&former, false), (&new, true)] {
+        let mut own = Coordinator::new(ConflictPolicy::Register);
+        own.adopt(new.clone());
+        let (since, context) = (first_sent_to.fields(false).since_offset + 2, Bytes::new());
+        let change =
+            Change { client: 1, number: 1, since, context, condition: Condition::Always, action: Action::Add(1) };
+        let key = ObjectKey::new(b"registers", b"log").expect("a short name");
+        let request = DataRequest::Change { key, options: RequestOptions::default(), change: Box::new(change) };
+        own.handle(support::request(1, NOW.instant, request));
+        own.promise(&Vote::Record(record.encode()));
+        if is_applied {
+            assert_eq!(own.accept(&Vote::Taken).value.as_deref(), Some(&b"1"[..]));
+        } else {
+            assert!(matches!(own.outside.replies[..], [DataReply::Refused { refusal: Refusal::NotRemembered, .. }]));
+        }
+    }
 }

@@ -16,6 +16,9 @@ use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 
 pub(crate) fn begin(asker: Asker, key: ObjectKey, ask: Ask, operations: &mut InFlight, cx: &mut Context<'_>) {
+    if !matches!(ask, Ask::Read { .. }) {
+        cx.state.standby.on_vote_asked(cx.now.instant);
+    }
     match admit(asker, &key, &ask, operations, cx) {
         Err(refusal) => asker.reply(Vote::Refused(refusal), cx),
         Ok(group) => {

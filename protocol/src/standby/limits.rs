@@ -69,9 +69,11 @@ pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 pub const SWITCH_LAG_MAX: Duration = Duration::from_secs(3);
 /// How long a switch waits for that lag.
 pub const SWITCH_WITHIN: Duration = Duration::from_secs(20);
-/// The first part of a pause, in which a shard finishes the changes of registers that were sent to the replicas. It is
-/// enough for two rounds with slow disks, and well below [`RETRY_FOR`], because pulls are refused meanwhile.
+/// The first part of a pause, in which a shard finishes the changes of registers that were sent to the replicas. It
+/// ends when the shard has not been asked for a vote for this long, which is enough for a round with slow disks.
 pub const PAUSE_GRACE: Duration = Duration::from_millis(400);
+/// The longest grace. Pulls are refused meanwhile, so it is below [`RETRY_FOR`].
+pub const PAUSE_GRACE_MAX: Duration = Duration::from_millis(900);
 /// The time after which a paused primary takes writes again, if no standby has taken over.
 pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The lag from which status and alerts report a standby as behind.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::limits::PAUSE_GRACE;
+use super::limits::{PAUSE_GRACE, PAUSE_GRACE_MAX};
 use crate::causality::Hlc;
 use crate::now::Instant;
 use crate::object::KeyedObject;
@@ -26,7 +26,8 @@ pub(crate) struct StandbyState {
     merged: Vec<(Ticket, Result<(), Refusal>)>,
     /// How far the link with each other cluster is.
     progress: BTreeMap<u64, Hlc>,
-    /// The end of the [`PAUSE_GRACE`] of the latest pause.
+    /// The start of the latest pause, and the end of its [`PAUSE_GRACE`].
+    paused_at: Instant,
     grace_ends_at: Instant,
     pub(super) counters: StandbyCounters,
 }
@@ -75,7 +76,15 @@ impl StandbyState {
     /// Takes the role of a new view, and that of the view `before`.
     pub(crate) fn on_role(&mut self, before: &SiteRole, role: &SiteRole, now: Instant) {
         if let (SiteRole::Primary, SiteRole::Paused(_)) = (before, role) {
-            self.grace_ends_at = now + PAUSE_GRACE;
+            (self.paused_at, self.grace_ends_at) = (now, now + PAUSE_GRACE);
+        }
+    }
+
+    /// Extends a grace that has not ended, because a coordinator is still at work. It may not know of the pause yet.
+    #[inline]
+    pub(crate) fn on_vote_asked(&mut self, now: Instant) {
+        if now < self.grace_ends_at {
+            self.grace_ends_at = (now + PAUSE_GRACE).min(self.paused_at + PAUSE_GRACE_MAX);
         }
     }
 
