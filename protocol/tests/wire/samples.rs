@@ -514,7 +514,7 @@ fn query() -> KeyQuery {
     KeyQuery { keyspace, options: RequestOptions::default(), cursor: cursor(5), prefix, keys_max: 100 }
 }
 
-fn server_hello() -> ServerHello {
+pub fn server_hello() -> ServerHello {
     ServerHello {
         version: 1,
         node: NodeId::of_name("n1"),
