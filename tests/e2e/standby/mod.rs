@@ -3,6 +3,7 @@
 mod addresses;
 mod disaster;
 mod drill;
+mod following;
 mod mistakes;
 mod rejoin;
 mod rights;
