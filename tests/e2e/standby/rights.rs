@@ -89,7 +89,8 @@ fn each_site_of_a_link_that_only_copies_changes_its_own_authority_and_can_be_res
 
     let third = TestCluster::start(1, 1);
     shell.define("@C", third.nodes()[0].client);
-    shell.run("rondo backup create --to $PWD/backups --addr @B && rondo backup restore $PWD/backups latest --addr @C");
+    shell.run("rondo backup create --cluster --to $PWD/backups --addr @B");
+    shell.run("rondo backup restore $PWD/backups latest --addr @C");
     shell.expect("rondo get key --addr @C", 0, "retire");
 }
 
