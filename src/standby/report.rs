@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use indicatif::HumanDuration;
 use rondo_common::admin_api::standby::{LinkReport, SiteReport};
+use rondo_common::summary::STANDBY_LOST;
 use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::follower::{ClockLead, StandbyProgress};
@@ -139,7 +140,7 @@ fn add_standby(report: &mut SiteReport, standby: &Enrolment, hold: Duration, kno
              here: it saves the writes that only this cluster has."
         ),
         _ if standby.release() == Some(Release::Lost) => format!(
-            "The standby at {address} is lost: it was away for longer than its hold, or while a disk here ran low. Copy \
+            "The standby at {address} {STANDBY_LOST} it was away for longer than its hold, or while a disk here ran low. Copy \
              again with `rondo standby follow --discard` there, or run `rondo standby forget {address}` here."
         ),
         (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),

@@ -48,10 +48,10 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
         ));
     }
     let mut primary = DescribedPrimary::ask(checked_addresses(&params.addresses)?, &login, params.ca.as_deref())?;
-    own.check_follow(&primary.topology).map_err(conflict)?;
-    if !(params.discard && params.even_if_promoted) {
+    if own.cluster_id != primary.topology.cluster_id && !(params.discard && params.even_if_promoted) {
         check_not_promoted(node, own, &primary.topology)?;
     }
+    own.check_follow(&primary.topology).map_err(conflict)?;
     if let Some(name) = params.keyspaces.iter().find(|name| primary.topology.keyspace(name).is_none()) {
         let known: Vec<&str> = primary.topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         return Err(refusal(
@@ -69,7 +69,12 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
     give_members_keys(node, own, &primary.topology)?;
     trust_primary(node, &primary.topology)?;
     let hold_seconds = params.hold_seconds.unwrap_or(HOLD_DEFAULT.as_secs() as u32);
-    let confirmed = primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?;
+    // A former primary stops when an enrolled standby says that it has taken over, as this one does until it follows.
+    let enrols_last = own.site.promotion.is_some_and(|promotion| promotion.former == primary.topology.cluster_id);
+    let confirmed = match enrols_last {
+        true => primary.topology.epoch,
+        false => primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?,
+    };
     if own.site.is_primary() {
         fence(node, own)?;
         // A program may have written since the first check.
@@ -81,8 +86,8 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
     notes.extend(keep_own_settings(node, &primary.topology)?);
     let link = Box::new(PrimaryLink {
         cluster_id: primary.topology.cluster_id,
-        addresses: primary.addresses,
-        learnt: primary.advertised,
+        addresses: primary.addresses.clone(),
+        learnt: primary.advertised.clone(),
         login,
         keyspaces: params.keyspaces,
         hold_seconds,
@@ -92,7 +97,11 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
         stage: LinkStage::Following,
         has_lost_copies: false,
     });
-    decide(node, TopologyChange::Follow { link, primary: Box::new(primary.topology) }).map(|_| notes)
+    decide(node, TopologyChange::Follow { link, primary: Box::new(primary.topology.clone()) })?;
+    if enrols_last {
+        primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?;
+    }
+    Ok(notes)
 }
 
 /// Saves this cluster's own N and compression before its keyspaces are dropped. Returns a warning if a member's version

@@ -8,6 +8,8 @@
 mod clocks;
 mod site;
 
+pub use site::STANDBY_LOST;
+
 use std::time::Duration;
 
 use rondo_protocol::limits::DISK_SLOW_LAG;

@@ -230,6 +230,7 @@ fn no_advice_leads_to_dropping_the_writes_of_a_promoted_site() {
         shell.run(&format!("rondo put {key} x --addr {site}"));
     }
     former.node(0).restart();
+    shell.wait_for("rondo standby status", 6, &format!("{} has taken over", promoted.nodes()[0].client));
 
     shell.expect("rondo standby rejoin @A --save wrong --addr @B", 3, "give the command there");
     for flags in ["", "--discard"] {
@@ -240,7 +241,11 @@ fn no_advice_leads_to_dropping_the_writes_of_a_promoted_site() {
     shell.wait_for("rondo get at-b --addr @C", 0, "x");
     second.node(0).kill();
     shell.run("rondo standby forget @C --addr @B");
+    shell.run("rondo standby promote --even-if-alive");
     shell.expect("rondo standby follow @A --discard --even-if-promoted --addr @B", 0, "is a standby of");
+    shell.run("rondo put again x");
+    shell.wait_for("rondo get again --addr @B", 0, "x");
+    shell.run("rondo put still x");
 }
 
 #[test]

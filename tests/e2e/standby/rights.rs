@@ -84,7 +84,7 @@ fn each_site_of_a_link_that_only_copies_changes_its_own_authority_and_can_be_res
         shell.run(&format!("rondo cluster ca --{step} --addr {site} && rondo put key {step}"));
         shell.wait_for("rondo get key --addr @B", 0, step);
     }
-    assert_eq!(shell.run("rondo cluster ca --addr @B | tee both.pem").matches("BEGIN").count(), 2);
+    assert_eq!(shell.run("rondo cluster ca --addr @B > both.pem && cat both.pem").matches("BEGIN").count(), 2);
     shell.run(&format!("for site in @A @B; do {} rondo get key --addr $site || exit; done", login("shop", "both.pem")));
 
     let third = TestCluster::start(1, 1);

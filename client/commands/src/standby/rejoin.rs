@@ -153,13 +153,16 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
 }
 
 fn check_roles(own: &Topology, primary: &Topology) -> Result<(), String> {
-    own.check_follow(primary).map_err(|error| error.to_string())?;
     let replaced_by = |topology: &Topology| topology.site.promotion.map(|promotion| promotion.former);
+    // This comes first, because a former primary that has stopped by itself is no primary either.
+    if replaced_by(own) == Some(primary.cluster_id) && primary.site.term <= own.site.term {
+        return Err(
+            "this cluster has replaced that one: give the command there, with an address of this one".to_owned()
+        );
+    }
+    own.check_follow(primary).map_err(|error| error.to_string())?;
     match own.site.link() {
         _ if own.site.term < primary.site.term => Ok(()),
-        _ if replaced_by(own) == Some(primary.cluster_id) => {
-            Err("this cluster has replaced that one: give the command there, with an address of this one".to_owned())
-        }
         // Two standbys of one primary were both promoted.
         _ if replaced_by(own).is_some() && replaced_by(own) == replaced_by(primary) => Ok(()),
         Some(link) if link.cluster_id == primary.cluster_id => Err("this cluster follows that one already".to_owned()),

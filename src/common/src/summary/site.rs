@@ -8,11 +8,23 @@ pub(super) const REQUESTS_FAIL: &str = "Requests fail at";
 /// clients their role in no other way.
 const REFUSING_ROLES: [&str; 2] = ["This cluster is a standby", "This cluster takes no writes"];
 
+/// The words after the address of a standby that the primary has given up.
+pub const STANDBY_LOST: &str = "is lost:";
+
 impl Summary {
     /// The summary of a cluster whose site is described by `sentences`. A standby is not well during its first copy, or
-    /// while it is behind. A primary serves all requests whatever its standbys do.
+    /// while it is behind. A primary serves all requests whatever its standbys do, so only a lost one counts, which
+    /// needs an operator.
     #[must_use]
     pub fn with_site(mut self, is_site_well: bool, sentences: &[String]) -> Summary {
+        if sentences.iter().any(|sentence| sentence.contains(STANDBY_LOST)) {
+            if self.is_well {
+                self.text = "The nodes are healthy, but a standby is lost.".into();
+                self.remedy = Some("`rondo standby status` says what to do.".into());
+            }
+            self.is_well = false;
+            self.is_only_moving = false;
+        }
         if !sentences.iter().any(|sentence| REFUSING_ROLES.iter().any(|role| sentence.starts_with(role))) {
             return self;
         }
