@@ -140,7 +140,10 @@ pub(super) fn fence(node: &Node, own: &Topology) -> Result<(), Refusal> {
     }
     check_members(node, own, true)?;
     let disks = own.members.iter().map(|member| member.disk).collect();
-    decide(node, TopologyChange::Checked { disks, change: Box::new(TopologyChange::Site(SiteChange::Fence)) }).map(drop)
+    let change = TopologyChange::Checked { disks, change: Box::new(TopologyChange::Site(SiteChange::Fence)) };
+    // A former primary that has just started may fence itself at the same moment.
+    let is_fenced = || node.topology().is_some_and(|latest| latest.site.role == SiteRole::Fenced);
+    decide(node, change).map(drop).or_else(|refusal| if is_fenced() { Ok(()) } else { Err(refusal) })
 }
 
 pub(super) fn checked_addresses(typed: &[String]) -> Result<Vec<String>, Refusal> {

@@ -1,7 +1,7 @@
 //! What a primary does when its standby is gone or has taken over, and what a site keeps on the way back.
 
 use super::{await_copy, shell_of};
-use crate::support::{TestCluster, eventually, http_get};
+use crate::support::{TestCluster, eventually, http, http_get};
 
 #[test]
 fn a_former_primary_stops_taking_writes_and_names_the_way_back() {
@@ -24,6 +24,15 @@ fn a_former_primary_stops_taking_writes_and_names_the_way_back() {
     let listed: serde_json::Value = serde_json::from_str(&shell.run("rondo keyspace list --json")).expect("JSON");
     let text = listed.to_string();
     assert!(text.contains("zstd") && !text.contains("\"replicas\":1"), "{text}");
+}
+
+#[test]
+fn a_cluster_that_is_fenced_twice_at_once_refuses_neither() {
+    let cluster = TestCluster::start(1, 1);
+    let (admin, headers) = (cluster.nodes()[0].admin, "host: localhost\r\ncontent-type: application/json\r\n");
+    let fence = || http(admin, "POST /admin/standby", headers, r#"{"do":"fence"}"#).map(|(status, _)| status);
+    let statuses = std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(fence)).map(|call| call.join().ok()?));
+    assert_eq!(statuses, [Some(200); 4]);
 }
 
 #[test]
