@@ -6,10 +6,11 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::standby::takeover::{TakeoverWatch, on_takeover_answer, takeover_proof};
 use rondo_protocol::standby::{RingCoverage, StandbyCursor};
+use rondo_protocol::topology::own_settings::UnmetLevel;
 use rondo_protocol::topology::site::{
     Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, Promotion, SiteChange, SiteError, SiteRole,
 };
-use rondo_protocol::topology::{ChangeError, Release, Site, Topology, TopologyChange, TopologyOptions, UnmetLevel};
+use rondo_protocol::topology::{ChangeError, Release, Site, Topology, TopologyChange, TopologyOptions};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
 

@@ -14,22 +14,12 @@
 //! not wait for the standby either, and a release needs no newer version.
 
 use super::Topology;
-use super::site::{Enrolment, Site, SiteError, SiteRole};
+use super::site::{Enrolment, Release, Site, SiteError, SiteRole};
 use crate::standby::limits::STANDBYS_MAX;
 
 /// The bits of [`Enrolment::confirmed`] below those of the release. An epoch needs them all only after 16,384
 /// recoveries.
 const EPOCH_BITS: u32 = 62;
-
-/// Why a primary keeps no tombstones for a standby.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Release {
-    /// The standby has delayed a sweep for too long.
-    Lost = 1,
-    /// The standby was promoted, so this cluster is a former primary.
-    TookOver = 2,
-    Forgotten = 3,
-}
 
 impl Enrolment {
     pub fn release(&self) -> Option<Release> {

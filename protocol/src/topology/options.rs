@@ -8,9 +8,8 @@
 
 use core::time::Duration;
 
-use super::OwnKeyspace;
 use super::site::Enrolment;
-use crate::encoding::{DecodeError, Reader, tagged};
+use crate::encoding::{DecodeError, Reader, fields, tagged};
 use crate::view::{Keyspace, KeyspaceOptions};
 
 tagged! {
@@ -25,6 +24,16 @@ tagged! {
         suspended_users: Vec<String> = 6,
     }
 }
+
+/// The settings of a keyspace that are a site's own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OwnKeyspace {
+    pub name: String,
+    pub replicas: u8,
+    pub is_compressed: bool,
+}
+
+fields!(OwnKeyspace: name, replicas, is_compressed);
 
 impl TopologyOptions {
     /// How long `standby` may delay a sweep: the hold that it has asked for, up to the limit.

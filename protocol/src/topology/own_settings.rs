@@ -4,20 +4,10 @@
 //! In between, the option [`own_keyspaces`](super::TopologyOptions::own_keyspaces) holds its own settings. Without it,
 //! a former primary with three copies would return from a disaster with the single copy of its small standby.
 
-use super::Topology;
-use crate::encoding::fields;
+use super::{OwnKeyspace, Topology};
 use crate::limits::REPLICAS_DEFAULT;
 use crate::view::{ClusterView, Keyspace};
 use crate::wire::request::Level;
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct OwnKeyspace {
-    pub name: String,
-    pub replicas: u8,
-    pub is_compressed: bool,
-}
-
-fields!(OwnKeyspace: name, replicas, is_compressed);
 
 /// A default level that counts more replicas than a site has.
 #[derive(Clone, PartialEq, Eq, Debug)]

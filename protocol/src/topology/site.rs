@@ -16,7 +16,6 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::Release;
 use crate::causality::Hlc;
 use crate::encoding::{fields, kinds, optional};
 use crate::limits::RECOVERY_EPOCHS;
@@ -71,6 +70,16 @@ pub struct Enrolment {
     pub confirmed: u64,
     /// The ID of the last switch that has paused the primary or was cancelled.
     pub last_switch: u64,
+}
+
+/// Why a primary keeps no tombstones for a standby.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Release {
+    /// The standby has delayed a sweep for too long.
+    Lost = 1,
+    /// The standby was promoted, so this cluster is a former primary.
+    TookOver = 2,
+    Forgotten = 3,
 }
 
 /// A primary, as its standby knows it.

@@ -4,7 +4,8 @@
 use indicatif::{HumanBytes, HumanCount};
 use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::topology::{OwnKeyspace, Topology, UnmetLevel};
+use rondo_protocol::topology::own_settings::UnmetLevel;
+use rondo_protocol::topology::{OwnKeyspace, Topology};
 use rondo_protocol::view::{ClusterView, Keyspace};
 use rondo_shards::Node;
 
