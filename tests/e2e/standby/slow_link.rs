@@ -11,6 +11,7 @@ use rondo_protocol::standby::limits::PULL_WITHIN;
 use super::{await_copy, shell_of};
 use crate::support::TestCluster;
 use crate::support::account::patient;
+use crate::support::shell::Shell;
 
 /// Writes a random value, which no compression shrinks below 60,000 bytes.
 const PUT_LARGE: &str = "rondo put large $(tr -dc a-zA-Z0-9+= < /dev/urandom | head -c 80000)";
@@ -42,6 +43,14 @@ fn relay(target: SocketAddr, passes: impl Fn(usize) -> bool + Send + Sync + 'sta
     address
 }
 
+/// Makes both clusters take writes. A primary does not ask a standby that it has forgotten whether it has taken over.
+fn promote_unnoticed(shell: &Shell) {
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(shell);
+    shell.run("rondo standby forget @B && rondo standby promote --even-if-alive --addr @B");
+    shell.wait_for("rondo put first value --addr @B", 0, "");
+}
+
 #[test]
 #[ignore = "second tier: slow"]
 fn a_page_that_travels_longer_than_the_timeout_arrives() {
@@ -63,9 +72,8 @@ fn a_page_that_travels_longer_than_the_timeout_arrives() {
 fn a_comparison_that_has_begun_outlasts_an_outage() {
     let (former, promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
     let mut shell = shell_of(&former, &promoted);
-    shell.run("rondo standby follow @A --addr @B");
-    await_copy(&shell);
-    shell.run(&format!("rondo standby promote --even-if-alive --addr @B && {PUT_LARGE} --addr @B"));
+    promote_unnoticed(&shell);
+    shell.wait_for(&format!("{PUT_LARGE} --addr @B"), 0, "");
     shell.wait_for("rondo put unsent value", 0, "");
     // The outage begins when the comparison reads the large value.
     let outage = Arc::new(OnceLock::new());
@@ -107,9 +115,7 @@ fn a_killed_verification_continues_with_the_keys_that_it_has_not_judged() {
 fn a_killed_rejoin_continues_and_saves_each_key_once_unless_the_cluster_has_taken_writes() {
     let (mut former, promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
     let mut shell = shell_of(&former, &promoted);
-    shell.run("rondo standby follow @A --addr @B");
-    await_copy(&shell);
-    shell.run("rondo standby promote --even-if-alive --addr @B");
+    promote_unnoticed(&shell);
     shell.wait_for("rondo put k0 old", 0, "");
     // A page holds one of the new values, so that the comparison has several rounds.
     for (cluster, value) in [(&former, "old".to_owned()), (&promoted, "new".repeat(200_000))] {
