@@ -104,6 +104,8 @@ pub const PULL_UNSYNCED_BYTES: usize = 256 * 1024;
 pub const HINTS_FETCHED_MAX: usize = 65_536;
 /// The same for a wounded replica. With more it has probably kept its objects, which the requester has too.
 pub const WOUNDED_FETCHED_MAX: u32 = 128;
+/// The bytes of such objects after which the requester compares the rest. Few objects may be a large virtual node.
+pub const WOUNDED_FETCHED_BYTES_MAX: u64 = 128 << 10;
 /// The number of fills that a shard runs at once, each from its own source into its own file.
 pub const FILL_SLOTS: usize = 4;
 /// The bytes of received pages that wait for the store, from which on fills request no more.

@@ -80,3 +80,10 @@ fn a_pass_stays_with_a_source_whose_reads_only_queue() {
 fn a_backlog_is_not_named_again_to_a_replica_that_has_passed_it() {
     check(86_000_018);
 }
+
+/// In this seed both peers begin a comparison with a replica just before its fill ends.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_filled_replica_does_not_send_its_objects_back() {
+    assert_eq!(size::run(87_000_408, false).violation, None);
+}

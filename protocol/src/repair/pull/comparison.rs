@@ -2,7 +2,7 @@
 //! that only differing ranges are listed and fetched.
 
 use super::operation::{Phase, Pull, PullStage, WantedNode};
-use super::{fail, go_on, merging, opening, waiting};
+use super::{fail, go_on, merging, opening, postpone, waiting};
 use crate::limits::{FEW_OBJECTS, PART_LEVEL_MAX, WANTED_OBJECTS};
 use crate::node::PeerShard;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -70,6 +70,9 @@ pub(crate) fn compared(
 ) {
     let Some((ticket, pull)) = waiting::take_answer(from, step, 0, operations, cx) else { return };
     let is_valid = pull.accept_answer(epoch, source_state);
+    if is_valid && pull.has_source_healed(source_state) {
+        return postpone(ticket, cx.now.instant, operations, cx);
+    }
     match &mut pull.stage {
         PullStage::Comparing { parts, theirs, .. } if is_valid && summaries.len() == parts.len() => {
             waiting::count_digests(&summaries, cx);

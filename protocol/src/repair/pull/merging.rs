@@ -7,7 +7,7 @@
 //! accepted only if no more reliable source is known.
 
 use super::operation::{Phase, Pull, PullStage, WantedNode};
-use super::{fail, go_on, waiting};
+use super::{fail, go_on, postpone, waiting};
 use crate::effect::Effect;
 use crate::limits::{MERGED_OBJECTS_MAX, PEER_WAIT_MAX, PULL_TIME_MAX, PULL_UNSYNCED_BYTES, REFUSED_KEYS_MAX};
 use crate::node::PeerShard;
@@ -48,6 +48,9 @@ pub(crate) fn on_objects(
     let group = pull.task.group;
     if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
+    }
+    if pull.has_source_healed(source_state) {
+        return postpone(ticket, cx.now.instant, operations, cx);
     }
     let PullStage::Fetching { wanted_nodes } = &mut pull.stage else { return fail(ticket, operations, cx) };
     let wanted_nodes = core::mem::take(wanted_nodes);
@@ -91,6 +94,7 @@ pub(super) fn take_in(ticket: Ticket, objects: Vec<KeyedObject>, operations: &mu
     cx.state.repair.counters.repair_objects += objects.len() as u64;
     cx.state.repair.counters.repair_moved_bytes += bytes;
     (pull.bytes, pull.end) = (pull.bytes + bytes, cx.now.instant + PULL_TIME_MAX);
+    pull.compare_if_costly();
     pull.unmerged = objects.into_iter().zip(covered).collect();
     merge_some(ticket, operations, cx);
 }

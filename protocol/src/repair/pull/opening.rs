@@ -5,11 +5,14 @@
 //!     │  ╰─────► the source's base applies ──► pull by cursor from there          ╰──► comparing
 //!     ╰──old source, or neither──► comparing
 //! ```
-//! A fill that has failed goes on at its token, from any source.
+//! A fill that has failed goes on at its token, from any source. A comparison with a wounded source begins again when
+//! that is intact.
 
 use super::operation::{Phase, Pull, PullStage};
 use super::{fail, go_on, postpone, waiting};
-use crate::limits::{HEAR_WHOLE_AFTER, HINTS_FETCHED_MAX, PULL_AGAIN_AFTER, WOUNDED_FETCHED_MAX};
+use crate::limits::{
+    HEAR_WHOLE_AFTER, HINTS_FETCHED_MAX, PULL_AGAIN_AFTER, WOUNDED_FETCHED_BYTES_MAX, WOUNDED_FETCHED_MAX,
+};
 use crate::node::{NodeId, PeerShard};
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
@@ -125,6 +128,26 @@ impl Pull {
         }
         // This pull leaves out the first tokens, so it must not succeed. The one after a fill compares them all.
         cx.state.repair.begin_fill(self.task, None);
+    }
+
+    /// True if the source had lost its data when this pull began, and is intact in the answer with `source_state`. It
+    /// then has all objects, not the few that the pull has expected. A new pull can start from its base, and gets a
+    /// cursor.
+    pub(super) fn has_source_healed(&self, source_state: SourceState) -> bool {
+        let had_lost = self.source_state.is_some_and(|first| !first.is_whole);
+        had_lost && source_state.is_whole && self.task.urgency != Urgency::Hints
+    }
+
+    /// Repeats the current slice with the local digests, once a wounded source has sent many bytes without them.
+    pub(super) fn compare_if_costly(&mut self) {
+        if self.blind_max.is_none() || self.task.urgency == Urgency::Hints || self.bytes <= WOUNDED_FETCHED_BYTES_MAX {
+            return;
+        }
+        let Some(walk) = self.walk() else { return };
+        walk.repeat(walk.pace().estimate);
+        (self.blind_max, self.begun) = (None, None);
+        self.parts.clear();
+        self.wanted_nodes.clear();
     }
 }
 
