@@ -106,9 +106,8 @@ fn draft(lifecycle: &Lifecycle, params: BackupParams, common: Option<String>) ->
     Ok(Plan { params, manifest, lineages, disk, data, keyring, common, scheduled: None })
 }
 
-/// Refuses the backup of a standby whose copy is incomplete. It would count as good, and `latest` would restore it.
 fn check_has_all_keys(site: &Site) -> Result<(), String> {
-    if site.is_copying() || site.link().is_some_and(|link| link.has_lost_copies) {
+    if !site.may_be_backed_up() {
         return Err("this standby has not copied all keys, so a backup would lack some: back up the primary, or wait \
                     until `rondo standby status` shows a complete copy"
             .to_owned());

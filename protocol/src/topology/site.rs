@@ -19,6 +19,7 @@ use core::time::Duration;
 use crate::causality::Hlc;
 use crate::encoding::{fields, kinds, optional};
 use crate::limits::RECOVERY_EPOCHS;
+use crate::planted::{Planted, is_planted};
 use crate::standby::RingCoverage;
 use crate::standby::limits::{STANDBYS_MAX, SWITCH_WITHIN};
 
@@ -317,6 +318,12 @@ impl Site {
     /// True during the first copy, when a key may be absent because it has not arrived.
     pub fn is_copying(&self) -> bool {
         self.link().is_some_and(|link| link.coverage.as_of() == Hlc(0))
+    }
+
+    /// False for a standby that may lack keys of any age. Its backup would count as good, and restore too little.
+    pub fn may_be_backed_up(&self) -> bool {
+        let has_lost_copies = self.link().is_some_and(|link| link.has_lost_copies);
+        !self.is_copying() && !has_lost_copies || is_planted(Planted::IncompleteCopyBackedUp)
     }
 
     /// The number that stands for this cluster's `epoch` in ballots. It is higher than all numbers of earlier terms.

@@ -3,6 +3,7 @@
 use rondo_wire::limits::RELATED_CLUSTERS_MAX;
 
 use super::site::{Site, SiteRole};
+use crate::planted::{Planted, is_planted};
 use crate::standby::limits::STANDBYS_MAX;
 use crate::wire::site_fields::{HelloRole, SINCE_OF_ALL_SITES, SiteFields};
 
@@ -22,7 +23,7 @@ impl Site {
         let (primary, former) = (self.link().map(|link| link.cluster_id), self.promotion.map(|it| it.former));
         SiteFields {
             role,
-            term: self.term,
+            term: if is_planted(Planted::TermUnreported) { 0 } else { self.term },
             since_offset: if has_old_member { 0 } else { SINCE_OF_ALL_SITES | self.ballot_base },
             related: primary.into_iter().chain(standbys).chain(former).collect(),
         }

@@ -331,6 +331,10 @@ pub enum Planted {
     DeferredObjectForgotten,
     /// Planted bug: a former primary takes a key that the new one lacks for deleted there.
     RejoinTrustsAbsence,
+    /// Planted bug: a cluster reports the term 0 to clients, so that they stay with a former primary.
+    TermUnreported,
+    /// Planted bug: a standby is backed up during its first copy.
+    IncompleteCopyBackedUp,
 }
 
 #[cfg(feature = "planted")]

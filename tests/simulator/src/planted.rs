@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 160] = [
+    pub const ALL: [Bug; 162] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -199,6 +199,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::WrongClockDelaysTerm),
         Bug::Protocol(ProtocolBug::DeferredObjectForgotten),
         Bug::Protocol(ProtocolBug::RejoinTrustsAbsence),
+        Bug::Protocol(ProtocolBug::TermUnreported),
+        Bug::Protocol(ProtocolBug::IncompleteCopyBackedUp),
     ];
 
     pub fn name(self) -> String {
@@ -235,9 +237,9 @@ impl Bug {
             Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
             Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),
             Bug::Protocol(ProtocolBug::CopyNeedsNoLease) => Some(SiteStory::UnheardPromotion),
-            Bug::Protocol(ProtocolBug::ReplacedPrimaryWrites | ProtocolBug::RejoinTrustsAbsence) => {
-                Some(SiteStory::ReturningPrimary)
-            }
+            Bug::Protocol(
+                ProtocolBug::ReplacedPrimaryWrites | ProtocolBug::RejoinTrustsAbsence | ProtocolBug::TermUnreported,
+            ) => Some(SiteStory::ReturningPrimary),
             Bug::Protocol(ProtocolBug::WrongClockDelaysTerm) => Some(SiteStory::WrongKeeperClock),
             Bug::Protocol(ProtocolBug::DeferredObjectForgotten) => Some(SiteStory::FutureWrites),
             _ => None,
@@ -255,6 +257,7 @@ impl Bug {
                     | ProtocolBug::SwitchBeforeDrained
                     | ProtocolBug::TakeoverLacksMargin
                     | ProtocolBug::TakeoverKeepsBallots
+                    | ProtocolBug::IncompleteCopyBackedUp
             )
         )
     }
@@ -279,6 +282,8 @@ impl Bug {
         match self {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => violation.checker == "shown",
             Bug::Protocol(ProtocolBug::RejoinTrustsAbsence) => violation.checker == "rejoin",
+            Bug::Protocol(ProtocolBug::TermUnreported) => violation.checker == "following",
+            Bug::Protocol(ProtocolBug::IncompleteCopyBackedUp) => violation.checker == "standby-backup",
             Bug::Protocol(ProtocolBug::RefillOmitsKeys) => violation.checker == "acknowledged",
             Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown) => violation.checker == "status",
             Bug::Protocol(ProtocolBug::SoleLossUnreported) => violation.checker == "status",

@@ -1,10 +1,11 @@
-//! The checkers `standby` and `takeover`.
+//! The checkers `standby`, `takeover` and `standby-backup`.
 //!
 //! - `standby`: a majority of the standby's replicas has each write that a majority acknowledged before the claimed
 //!   time, and no value that such a write has replaced. In the end both clusters have the same values and
 //!   users. No cluster is linked while a member has an earlier version.
 //! - `takeover`: the same holds for a new primary and the writes of earlier ones. After a switch these are all writes,
 //!   and after a promotion those before its time. Each write of a primary is later than all that it has copied.
+//! - `standby-backup`: a standby that may be backed up has the writes from before its link.
 
 use bytes::BytesMut;
 use rondo_protocol::now::Instant;
@@ -44,6 +45,11 @@ pub(super) fn check(sites: &mut Sites) -> Result<(), Violation> {
         is_kept && (ack.is_of_most || ended.len() == 1 && keeps_all[ack.reign])
     };
     check_site(sites, primary, "takeover", |ack| ack.reign < current && has_survived(ack))?;
+    let (standby, before_link) = (&sites.worlds[1 - primary].cluster.latest().site, sites.operator.before_link);
+    if standby.link().is_some() && standby.may_be_backed_up() && claimed.is_none_or(|claimed| claimed < before_link) {
+        let is_owed = |ack: &WriteAck| ack.is_of_most && ack.at < before_link && has_survived(ack);
+        check_site(sites, 1 - primary, "standby-backup", is_owed)?;
+    }
     let Some(claimed) = claimed else { return Ok(()) };
     check_site(sites, 1 - primary, "standby", |ack| ack.is_of_most && ack.at < claimed && has_survived(ack))
 }

@@ -1,13 +1,14 @@
 //! Two clusters, each a [`World`] with its own faults, of which one follows the other.
 //!
-//! `link` runs the followers and carries their traffic, `operator` gives the commands, and `writes` has the clients.
-//! `claims` and `rejoin` check what the clusters claim, and `losses` has the conditions of those claims. The worlds advance in turns
-//! of `QUANTUM`.
+//! `link` runs the followers and carries their traffic, `operator` gives the commands, `writes` has the clients, and
+//! `programs` follow the primary. `claims` and `rejoin` check what the clusters claim, and `losses` has the conditions of
+//! those claims. The worlds advance in turns of `QUANTUM`.
 
 mod claims;
 mod link;
 mod losses;
 mod operator;
+mod programs;
 mod rejoin;
 mod story;
 mod writes;
@@ -27,6 +28,7 @@ use crate::world::{SiteMail, World};
 use link::SiteLink;
 use losses::SiteLosses;
 use operator::{Operator, OperatorCommand};
+use programs::Programs;
 use story::ClockStep;
 pub use story::SiteStory;
 use writes::Writes;
@@ -44,6 +46,7 @@ pub(crate) struct Sites {
     link: SiteLink,
     operator: Operator,
     writes: Writes,
+    programs: Programs,
     losses: SiteLosses,
     random: Random,
     /// The most that a clock of either site has been ahead.
@@ -97,6 +100,7 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         link,
         operator,
         writes,
+        programs: Programs::new(Random::from_seed(seed ^ 0x7072_6f67)),
         losses: SiteLosses::default(),
         random,
         clocks_ahead: Duration::ZERO,
@@ -161,8 +165,9 @@ impl Sites {
         self.reach("standby", "the clusters do not become equal", |sites| {
             claims::difference(sites).map_or(Ok(()), Err)
         })?;
-        self.reach("takeover", "the primary takes no changes", |sites| {
-            sites.writes.change_all_registers(&mut sites.worlds, &sites.operator)
+        self.reach("takeover", "the programs cannot change their registers", |sites| {
+            let site = sites.programs.common_site()?;
+            sites.writes.change_all_registers(site, &mut sites.worlds[site])
         })?;
         self.await_caught_up()
     }
@@ -219,6 +224,7 @@ impl Sites {
                 }
                 self.operator.act(&mut self.worlds, &mut self.link);
                 claims::check(self)?;
+                self.programs.step(&self.worlds, &self.operator.reigns)?;
                 if is_done(self) {
                     break;
                 }

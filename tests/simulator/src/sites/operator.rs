@@ -52,6 +52,10 @@ pub(super) struct Operator {
     pub(super) script: Vec<(Instant, OperatorCommand)>,
     /// The `since` of the standby's link, once it has been seen.
     link: Option<u64>,
+    /// A time at which that link did not exist yet.
+    pub(super) before_link: Instant,
+    /// When the link was last looked at.
+    noted_at: Instant,
     /// Until this time a cluster that should follow is left alone, and its programs go on writing.
     pub(super) follow_at: Instant,
     pub(super) hold_seconds: u32,
@@ -75,6 +79,8 @@ impl Operator {
             reigns: vec![Reign { site: 0, from_epoch: 0, writes_from: Hlc(0), lost_from: None }],
             script,
             link: None,
+            before_link: Instant(0),
+            noted_at: Instant(0),
             follow_at: Instant(0) + random.time(MILLI * 100, MILLI * 2500),
             hold_seconds: *random.pick(&[2, 3600, 3600]),
             random: random.fork(),
@@ -121,7 +127,11 @@ impl Operator {
         }
         let site = &worlds[standby].cluster.latest().site;
         let Some(from_epoch) = self.link.take_if(|_| site.is_primary()) else {
-            self.link = site.link().map(|link| link.since);
+            let link = site.link().map(|link| link.since);
+            if core::mem::replace(&mut self.link, link) != link {
+                self.before_link = self.noted_at;
+            }
+            self.noted_at = now;
             return false;
         };
         self.reigns[current].lost_from = site.promotion.map(|promotion| true_time(promotion.as_of.minus(clocks_ahead)));

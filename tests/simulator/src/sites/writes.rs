@@ -106,14 +106,14 @@ impl Writes {
     }
 
     /// Changes each register that has not been changed since the clients have stopped. The error names one.
-    pub(super) fn change_all_registers(&mut self, worlds: &mut [World; 2], operator: &Operator) -> Result<(), String> {
+    pub(super) fn change_all_registers(&mut self, site: usize, world: &mut World) -> Result<(), String> {
         let is_due = |history: &KeyHistory| {
             history.policy == ConflictPolicy::Register
                 && history.acknowledged.iter().all(|number| *number < self.stopped_at)
         };
         let due: Vec<ObjectKey> =
             self.keys.iter().filter(|(_, history)| is_due(history)).map(|(key, _)| key.clone()).collect();
-        due.iter().for_each(|key| self.send(key.clone(), operator.primary(), &mut worlds[operator.primary()]));
+        due.iter().for_each(|key| self.send(key.clone(), site, world));
         due.first().map_or(Ok(()), |key| Err(format!("{key:?}")))
     }
 
