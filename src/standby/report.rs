@@ -8,7 +8,7 @@ use rondo_common::summary::STANDBY_LOST;
 use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::follower::{ClockLead, StandbyProgress};
-use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER};
+use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER, UNDATED_COPY_MILLIS};
 use rondo_protocol::topology::Release;
 use rondo_protocol::topology::site::{Enrolment, LinkStage, PrimaryLink, SiteRole};
 use rondo_protocol::view::ClusterView;
@@ -171,6 +171,9 @@ fn is_close(as_of_ms: Option<u64>, now_ms: u64) -> bool {
 }
 
 fn claim(as_of_ms: u64, now_ms: u64) -> String {
+    if as_of_ms == UNDATED_COPY_MILLIS {
+        return "cannot say up to when it has every write, because no node of the primary trusts its clock".to_owned();
+    }
     let lag = match lag_of(as_of_ms, now_ms) {
         lag if lag < BEHIND_AFTER => format!("{:.1} s ago", lag.as_secs_f64()),
         lag => format!("{} ago, which is too long", HumanDuration(lag)),

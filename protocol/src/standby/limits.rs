@@ -90,3 +90,5 @@ pub const SITE_CLOCKS_APART: Duration = Duration::from_secs(2);
 pub const CLOCK_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Readings of the primary's clocks count together if they are at most this far apart.
 pub const CLOCK_READINGS_APART_MAX: Duration = Duration::from_secs(10);
+/// The time of a complete copy that no clock has dated, in Unix milliseconds. 0 stands for the first copy.
+pub const UNDATED_COPY_MILLIS: u64 = 1;

@@ -4,8 +4,10 @@
 use indicatif::{HumanBytes, HumanCount};
 use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
+use rondo_protocol::standby::limits::UNDATED_COPY_MILLIS;
 use rondo_protocol::topology::own_settings::UnmetLevel;
 use rondo_protocol::topology::{OwnKeyspace, Topology};
+use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::{ClusterView, Keyspace};
 use rondo_shards::Node;
 
@@ -27,6 +29,7 @@ pub(super) fn own_keys(node: &Node) -> String {
 pub(super) fn discarded(node: &Node, own: &Topology) -> String {
     let origin = match (own.site.link(), own.site.promotion) {
         (Some(link), _) if link.as_of([]) == Hlc(0) => format!("an incomplete copy of {}", link.name()),
+        (Some(link), _) if link.as_of([]).millis() == UNDATED_COPY_MILLIS => format!("its copy of {}", link.name()),
         (Some(link), _) => format!("its copy of {} from {} or later", link.name(), time_text(link.as_of([]).millis())),
         (None, Some(_)) => {
             format!("with all writes since its promotion at {}", time_text(own.site.writes_from.millis()))

@@ -22,7 +22,9 @@ use rondo_common::admin_api::standby::{
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{parse_time, time_text, ttl_word};
-use rondo_protocol::standby::limits::{CLOCK_WAIT_MAX, HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MAX, SWITCH_WITHIN};
+use rondo_protocol::standby::limits::{
+    CLOCK_WAIT_MAX, HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MAX, SWITCH_WITHIN, UNDATED_COPY_MILLIS,
+};
 
 use super::cluster::users::parse_user;
 use super::connection::admin_client::{Answered, call};
@@ -242,6 +244,9 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
     }
     match site.missing_from_unix_ms {
         Some(0) => writeln!(out, "It was promoted with an incomplete copy: keys of any age may be missing."),
+        Some(UNDATED_COPY_MILLIS) => {
+            writeln!(out, "It was promoted with a copy that no trusted clock has dated: any write may be missing.")
+        }
         Some(time) => writeln!(
             out,
             "It was promoted: writes that the former primary acknowledged from {} on may be missing, and so may earlier \

@@ -38,7 +38,7 @@ use crate::probe;
 use crate::ring::{Token, TokenRange, VNode};
 use crate::standby::limits::{
     CLOCK_WAIT_MAX, COPIER_BYTES_MAX, COPIER_REQUESTS_MAX, KNOWN_MARKS_MAX, PULL_BYTES_MAX, PULL_BYTES_MIN,
-    PULL_ITEMS_MAX,
+    PULL_ITEMS_MAX, UNDATED_COPY_MILLIS,
 };
 use crate::standby::{
     ObjectMark, PullPosition, PullQuery, PullSelection, PullSince, RingCoverage, StandbyCursor, StandbyReply,
@@ -387,7 +387,7 @@ impl Pass {
             // If this node's clock is ahead, that of the primary limits the claim. If no member trusts its clock, the
             // latest write does. The claim is never 0, which stands for the first copy.
             let wall = firsts().map(|first| first.wall).max().filter(|wall| *wall != Hlc(0));
-            let limit = wall.unwrap_or(cursor.latest).max(Hlc::from_millis(1));
+            let limit = wall.unwrap_or(cursor.latest).max(Hlc::from_millis(UNDATED_COPY_MILLIS));
             cursor.as_of = cursor.as_of.max(limit.min(self.asked_at.wall));
             cursor.epoch = epoch;
             cursor.horizon = cursor.horizon.max(cx.primary.topology.sweeps.horizon.time);

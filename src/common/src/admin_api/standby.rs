@@ -100,7 +100,7 @@ pub struct SiteReport {
     pub sentences: Vec<String>,
     /// The link to the primary of a standby, or those to the standbys of a primary.
     pub links: Vec<LinkReport>,
-    /// Set if this term began with a promotion. It is 0 if the first copy was incomplete.
+    /// Set if this term began with a promotion. It is 0 if the first copy was incomplete, and 1 if no clock has dated it.
     #[serde(deserialize_with = "nullable")]
     pub missing_from_unix_ms: Option<u64>,
     /// The longest hold that this cluster grants a standby, if it has a limit.
