@@ -17,7 +17,7 @@ fn a_former_primary_stops_taking_writes_and_names_the_way_back() {
     former.node(0).restart();
 
     shell.wait_for("rondo standby status", 6, "has taken over, and is the primary. Run `rondo standby rejoin");
-    shell.expect("rondo put key value", 3, "takes no writes");
+    shell.expect("rondo put key value", 3, "takes no writes: the site at");
     shell.expect("rondo standby promote", 3, "both clusters would take writes");
     shell.run(&format!("rondo standby rejoin @B --save unsent {login}"));
     shell.wait_for("rondo standby status", 0, "has every write");

@@ -40,7 +40,10 @@ impl ReadOnly {
         let refuses_reads = site.is_copying();
         let reason = match &site.role {
             SiteRole::Primary | SiteRole::Paused(_) => return None,
-            SiteRole::Fenced => format!("{STANDBY_REFUSAL} to be, and takes no writes"),
+            SiteRole::Fenced => {
+                let successor = site.successor().map(|site| format!(": the site at {} has taken over", site.address));
+                format!("{STANDBY_REFUSAL} to be, and takes no writes{}", successor.unwrap_or_default())
+            }
             SiteRole::Standby(link) if refuses_reads => {
                 format!("{STANDBY_REFUSAL} whose first copy has not ended: use the primary at {}", link.name())
             }
