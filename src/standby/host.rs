@@ -101,7 +101,7 @@ impl StandbyHost {
         Ok(queue)
     }
 
-    /// Which site's clock is ahead, if this is a standby and they differ.
+    /// The site whose clock is ahead, if this is a standby and the clocks differ.
     pub(crate) fn clock_lead(&self) -> Option<ClockLead> {
         match *self.progress.lock().unwrap_or_else(PoisonError::into_inner) {
             LinkProgress::Standby { clock_lead, .. } => clock_lead,

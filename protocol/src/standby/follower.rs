@@ -195,7 +195,7 @@ impl StandbyFollower {
         }
     }
 
-    /// Which site's clock is ahead, if they differ. It stays known after the primary is lost.
+    /// The site whose clock is ahead, if the clocks differ. It stays known after the primary is lost.
     pub fn clock_lead(&self, now: Now) -> Option<ClockLead> {
         self.clock.lead(now)
     }

@@ -1,5 +1,5 @@
-//! What `follow` and `switch` tell the operator beside the new role: the keys that they drop, and what this cluster
-//! could not serve or protect.
+//! The notes of `follow` and `switch` for the operator: the keys that they drop, and all that this cluster could
+//! not serve or protect.
 
 use indicatif::{HumanBytes, HumanCount};
 use rondo_common::text::time_text;

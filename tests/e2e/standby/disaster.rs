@@ -1,7 +1,10 @@
-//! What a primary does when its standby is gone or has taken over, and what a site keeps on the way back.
+//! A primary whose standby is gone or has taken over, and the settings that a site keeps on the way back.
+
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::{await_copy, shell_of};
-use crate::support::{TestCluster, eventually, http, http_get};
+use crate::support::account::patient;
+use crate::support::{Mount, TestCluster, eventually, http, http_get, skip};
 
 #[test]
 fn a_former_primary_stops_taking_writes_and_names_the_way_back() {

@@ -106,7 +106,7 @@ pub struct SiteReport {
     /// The longest hold that this cluster grants a standby, if it has a limit.
     #[serde(default)]
     pub hold_max_seconds: Option<u32>,
-    /// What a command has dropped, and its warnings.
+    /// The data that a command has dropped, and its warnings.
     #[serde(default)]
     pub notes: Vec<String>,
 }
