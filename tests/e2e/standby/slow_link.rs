@@ -43,6 +43,14 @@ fn relay(target: SocketAddr, passes: impl Fn(usize) -> bool + Send + Sync + 'sta
     address
 }
 
+/// Lets the node advertise a closed port, so that another site cannot go around a relay.
+fn hide(cluster: &mut TestCluster) {
+    let node = cluster.node(0);
+    node.stop();
+    node.set("--advertise", &SocketAddr::new(node.client.ip(), 7500).to_string());
+    node.restart();
+}
+
 /// Makes both clusters take writes. A primary does not ask a standby that it has forgotten whether it has taken over.
 fn promote_unnoticed(shell: &Shell) {
     shell.run("rondo standby follow @A --addr @B");
@@ -54,7 +62,7 @@ fn promote_unnoticed(shell: &Shell) {
 #[test]
 #[ignore = "second tier: slow"]
 fn a_page_that_travels_longer_than_the_timeout_arrives() {
-    let (primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let (mut primary, standby) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
     let mut shell = shell_of(&primary, &standby);
     // Only a large reply is delayed, in 50 steps.
     let slow = relay(primary.nodes()[0].client, |sent| {
@@ -62,19 +70,23 @@ fn a_page_that_travels_longer_than_the_timeout_arrives() {
         true
     });
     shell.define("@SLOW", slow);
-    shell.run(&format!("{PUT_LARGE} && rondo standby follow @SLOW --addr @B"));
+    shell.run(PUT_LARGE);
+    let large = shell.run("rondo get large");
+    hide(&mut primary);
+    shell.run("rondo standby follow @SLOW --addr @B");
     await_copy(&shell);
-    assert_eq!(shell.run("rondo get large --addr @B"), shell.run("rondo get large"));
+    assert_eq!(shell.run("rondo get large --addr @B"), large);
 }
 
 #[test]
 #[ignore = "second tier: slow"]
 fn a_comparison_that_has_begun_outlasts_an_outage() {
-    let (former, promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let (former, mut promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
     let mut shell = shell_of(&former, &promoted);
     promote_unnoticed(&shell);
     shell.wait_for(&format!("{PUT_LARGE} --addr @B"), 0, "");
     shell.wait_for("rondo put unsent value", 0, "");
+    hide(&mut promoted);
     // The outage begins when the comparison reads the large value.
     let outage = Arc::new(OnceLock::new());
     let began = Arc::clone(&outage);
@@ -113,7 +125,7 @@ fn a_killed_verification_continues_with_the_keys_that_it_has_not_judged() {
 #[test]
 #[ignore = "second tier: slow"]
 fn a_killed_rejoin_continues_and_saves_each_key_once_unless_the_cluster_has_taken_writes() {
-    let (mut former, promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let (mut former, mut promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
     let mut shell = shell_of(&former, &promoted);
     promote_unnoticed(&shell);
     shell.wait_for("rondo put k0 old", 0, "");
@@ -122,9 +134,10 @@ fn a_killed_rejoin_continues_and_saves_each_key_once_unless_the_cluster_has_take
         let client = cluster.connect();
         (0..40).for_each(|key| drop(client.put(format!("k{key}"), value.clone(), &patient()).expect("stored")));
     }
+    hide(&mut promoted);
     for name in ["outdated", "unsent"] {
         let progress = former.directory.path().join(name).join("rejoin.progress");
-        let has_saved = move || std::fs::read_to_string(&progress).is_ok_and(|text| text.contains("Replaced"));
+        let has_saved = move || std::fs::read_to_string(&progress).is_ok_and(|text| text.contains("replaced"));
         let is_cut = has_saved.clone();
         shell.define("@CUT", relay(promoted.nodes()[0].client, move |_| !is_cut()));
         shell.kill_when(&format!("rondo standby rejoin @CUT --save {name}"), has_saved);
