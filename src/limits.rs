@@ -295,3 +295,8 @@ pub(crate) const FOLLOWER_STEP_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) const SITE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a change of roles waits for the link to a member. The members of a site that has just started dial each other.
 pub(crate) const MEMBER_LINK_WITHIN: Duration = Duration::from_secs(5);
+/// The most pages from which `follow` estimates the size of the primary's data. Each has up to 1 MiB, so the estimate for
+/// values of 100 kB is within about a quarter.
+pub(crate) const SIZE_SAMPLE_PAGES_MAX: usize = 8;
+/// The time for those pages, on a link of 10 Mbit/s.
+pub(crate) const SIZE_SAMPLE_WITHIN: Duration = Duration::from_secs(8);

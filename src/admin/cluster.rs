@@ -10,7 +10,7 @@ mod keyspaces;
 mod moves;
 mod pace;
 mod recovery;
-mod space;
+pub(super) mod space;
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -3,6 +3,7 @@
 mod follow;
 mod link_rights;
 mod notes;
+mod primary_size;
 
 use std::time::{Instant, SystemTime};
 
@@ -26,6 +27,7 @@ use super::params::AuditedParams;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
 use crate::calls::binary::ask_all;
+use crate::insight::Insight;
 use crate::limits::{LINK_CONNECT_WITHIN, SITE_CHANGE_WITHIN};
 use crate::standby::{clock_difference, cluster_name};
 
@@ -43,11 +45,11 @@ pub(super) async fn change(
     let Json(params) = params.map_err(|error| refusal(StatusCode::BAD_REQUEST, error.body_text()))?;
     understood.inspect(|understood| understood.set(&without_secrets(&params)));
     let host = std::sync::Arc::clone(&admin.standby);
-    let respond = move |node: &Node| {
-        execute(node, params, host.clock_lead())
+    let respond = move |insight: &Insight, node: &Node| {
+        execute(insight, node, params, host.clock_lead())
             .map(|notes| SITE.respond(&SiteReport { notes, ..host.report(&node.status()) }))
     };
-    Ok(admin.ask_shards(respond).await)
+    Ok(admin.ask_insight(respond).await)
 }
 
 fn without_secrets(params: &StandbyParams) -> StandbyParams {
@@ -57,10 +59,15 @@ fn without_secrets(params: &StandbyParams) -> StandbyParams {
 }
 
 /// Returns the notes for the operator.
-fn execute(node: &Node, params: StandbyParams, clock_lead: Option<ClockLead>) -> Result<Vec<String>, Refusal> {
+fn execute(
+    insight: &Insight,
+    node: &Node,
+    params: StandbyParams,
+    clock_lead: Option<ClockLead>,
+) -> Result<Vec<String>, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
     match params {
-        StandbyParams::Follow(params) => return follow::follow(node, &topology, params),
+        StandbyParams::Follow(params) => return follow::follow(insight, node, &topology, params),
         StandbyParams::Switch(params) => {
             link_rights::check_switch(&topology)?;
             check_switch(&topology, clock_lead)?;

@@ -9,6 +9,7 @@ use rondo_common::admin_api::cluster::{LACKS_SPACE, PlannedSpace, SPACE_REMEDY};
 use rondo_common::admin_api::insight::Unanswered;
 use rondo_common::admin_api::space::{HeldKeyspace, ReportedDisk, SpaceReport};
 use rondo_protocol::limits::NODE_FILL_BYTES_A_SECOND;
+use rondo_protocol::ring::Ring;
 use rondo_protocol::topology::{
     Goal, Member, MemberDisk, MemberTraffic, SpaceDemand, SpaceNeed, SpaceVerdict, Topology,
 };
@@ -23,14 +24,14 @@ use crate::insight::space::{SpaceAnswer, of_all};
 const LISTED_MAX: usize = 4;
 
 /// The figures that the members have reported about their disks.
-pub(super) struct ClusterSpace<'a> {
+pub(in crate::admin) struct ClusterSpace<'a> {
     topology: &'a Topology,
     answers: BTreeMap<String, SpaceAnswer>,
     unanswered: Vec<Unanswered>,
 }
 
 impl<'a> ClusterSpace<'a> {
-    pub(super) fn ask(insight: &Insight, node: &Node, topology: &'a Topology) -> ClusterSpace<'a> {
+    pub(in crate::admin) fn ask(insight: &Insight, node: &Node, topology: &'a Topology) -> ClusterSpace<'a> {
         let (answers, unanswered) = of_all(insight, node);
         ClusterSpace { topology, answers, unanswered }
     }
@@ -143,6 +144,31 @@ impl<'a> ClusterSpace<'a> {
         let demands: Vec<SpaceDemand> = self.topology.members.iter().enumerate().filter_map(demand).collect();
         let needs = SpaceNeed::judged(&demands, &self.disks(None)).into_iter();
         needs.map(|need| self.describe(need, "the plain values", "the rewrite pauses until there is space")).collect()
+    }
+
+    /// Describes the members that lack the space for the copy of another cluster, which replaces their keys. `copied` has
+    /// the bytes and the N of each keyspace.
+    pub(in crate::admin) fn too_small_for_copy(&self, ring: &Ring, copied: &[(u64, u8)]) -> Vec<String> {
+        let mut bytes_by_replicas = BTreeMap::<u8, f64>::new();
+        for &(bytes, replicas) in copied {
+            *bytes_by_replicas.entry(replicas).or_default() += bytes as f64;
+        }
+        let mut needs = BTreeMap::<_, f64>::new();
+        for (replicas, bytes) in bytes_by_replicas {
+            for share in ring.shares(replicas.into()) {
+                *needs.entry(share.node).or_default() += bytes * share.held as f64 / ring.bits().count() as f64;
+            }
+        }
+        let demand = |(index, member): (usize, &Member)| {
+            let freed = self.stored_bytes(&member.name).unwrap_or(0);
+            let needed_bytes = Some((*needs.get(&member.id())? as u64).saturating_sub(freed));
+            Some(SpaceDemand { member: index, needed_bytes, is_safe: true })
+        };
+        let demands: Vec<SpaceDemand> = self.topology.members.iter().enumerate().filter_map(demand).collect();
+        let needs = SpaceNeed::judged(&demands, &self.disks(None)).into_iter();
+        let tight = needs.filter(|need| need.verdict == SpaceVerdict::Tight).take(LISTED_MAX);
+        let if_tight = "the copy will stop until you enlarge the disk or add nodes";
+        tight.map(|need| self.describe(need, "the copy, before compression", if_tight).text).collect()
     }
 
     fn describe(&self, need: SpaceNeed, purpose: &str, if_tight: &str) -> PlannedSpace {

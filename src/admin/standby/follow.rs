@@ -23,11 +23,12 @@ use rondo_shards::Node;
 use tokio::runtime::Handle;
 
 use super::link_rights::trust_primary;
-use super::{change_site, notes};
+use super::{change_site, notes, primary_size};
 use crate::admin::cluster::decide;
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
 use crate::calls::binary::ask_all_once_linked;
+use crate::insight::Insight;
 use crate::limits::{CLIENT_PORT, MEMBER_LINK_WITHIN, SITE_CHANGE_WITHIN};
 
 /// The primary as it has last described itself.
@@ -39,7 +40,12 @@ struct DescribedPrimary {
 }
 
 /// Returns the notes for the operator.
-pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Result<Vec<String>, Refusal> {
+pub(super) fn follow(
+    insight: &Insight,
+    node: &Node,
+    own: &Topology,
+    params: FollowParams,
+) -> Result<Vec<String>, Refusal> {
     let login = LinkLogin(params.login.clone().unwrap_or_default());
     if params.login.as_ref().is_some_and(|login| !login.contains(':') || usize::from(u8::MAX) < login.len()) {
         return Err(refusal(
@@ -66,6 +72,8 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
         return readdress(node, (own, link), &params, primary, login).map(|()| Vec::new());
     }
     check_members(node, own, params.discard)?;
+    let size = primary_size::estimate(&primary.connections, &primary.addresses, &params.keyspaces);
+    let of_space = notes::lacking_space(insight, node, (own, &primary.topology), Handle::current().block_on(size));
     give_members_keys(node, own, &primary.topology)?;
     trust_primary(node, &primary.topology)?;
     let hold_seconds = params.hold_seconds.unwrap_or(HOLD_DEFAULT.as_secs() as u32);
@@ -83,6 +91,7 @@ pub(super) fn follow(node: &Node, own: &Topology, params: FollowParams) -> Resul
     }
     let mut notes = Vec::from_iter(params.discard.then(|| notes::discarded(node, own)));
     notes.extend(notes::warnings(node, &node.view(), &primary.topology, &primary.topology.keyspaces));
+    notes.extend(of_space);
     notes.extend(keep_own_settings(node, &primary.topology)?);
     let link = Box::new(PrimaryLink {
         cluster_id: primary.topology.cluster_id,

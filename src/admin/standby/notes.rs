@@ -11,6 +11,9 @@ use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::{ClusterView, Keyspace};
 use rondo_shards::Node;
 
+use super::primary_size::KeyspaceBytes;
+use crate::admin::cluster::space::ClusterSpace;
+use crate::insight::Insight;
 use crate::keyspace_sizes::keyspace_sizes;
 
 /// The keys of this cluster, as in "it has …".
@@ -48,6 +51,11 @@ pub(super) fn warnings(node: &Node, view: &ClusterView, source: &Topology, keysp
              and refuses those requests: add nodes, or lower the level at the primary."
         ));
     }
+    let status = node.status();
+    let troubles = status.peers.iter().filter_map(|peer| peer.said?.troubles).fold(status.troubles, Troubles::and);
+    if troubles.contains(Trouble::DiskFull) {
+        warnings.push("A disk of this cluster is full, and refuses puts: `rondo status` names it.".to_owned());
+    }
     if !source.access.users.is_empty() && !node.has_cluster_key() {
         warnings.push(
             "This cluster has no cluster key, so it stores the users of the primary and the link's password unencrypted: \
@@ -62,6 +70,28 @@ pub(super) fn warnings(node: &Node, view: &ClusterView, source: &Topology, keysp
         );
     }
     warnings
+}
+
+/// The warnings for the members of `own` whose disks cannot hold their part of the data of `primary`, which has `size`.
+pub(super) fn lacking_space(
+    insight: &Insight,
+    node: &Node,
+    (own, primary): (&Topology, &Topology),
+    size: Result<KeyspaceBytes, String>,
+) -> Vec<String> {
+    let size = match size {
+        Ok(size) => size,
+        Err(why) => {
+            return vec![format!("The size of the primary's data is unknown ({why}): check that it fits here.")];
+        }
+    };
+    let settings = own.own_keyspaces_beside(primary);
+    let with_replicas = |keyspace: &Keyspace| {
+        let own = settings.iter().find(|own| own.name == keyspace.name);
+        Some((*size.get(&keyspace.name)?, own.map_or(keyspace.replicas, |own| own.replicas)))
+    };
+    let copied: Vec<(u64, u8)> = primary.keyspaces.iter().filter_map(with_replicas).collect();
+    ClusterSpace::ask(insight, node, own).too_small_for_copy(&node.view().ring, &copied)
 }
 
 /// The warning for settings that the cluster could not keep, for the reason `why`.

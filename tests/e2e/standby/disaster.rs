@@ -91,3 +91,25 @@ fn follow_says_what_it_drops_and_what_the_site_cannot_serve() {
         assert!(said.contains(words), "{words}: {said}");
     }
 }
+
+#[test]
+fn follow_warns_if_the_copy_does_not_fit() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let Some(_mount) = Mount::tmpfs(place.path(), "size=256m") else { return skip("this user may not mount") };
+    let (primary, mut standby) = (TestCluster::start(1, 1), TestCluster::lay_out(1, 1));
+    standby.configure("disk-free-min-mib = 20\n");
+    standby.node(0).set("--data", &place.path().join("data").to_string_lossy());
+    standby.found();
+    let (shell, client) = (shell_of(&primary, &standby), primary.connect());
+    shell.run("rondo keyspace create small && rondo put key value --keyspace small");
+    for key in 0..200 {
+        client.put(format!("k{key}"), vec![0; 100_000], &patient()).expect("stored");
+    }
+    // Twice the minimum must stay free, so 5 MiB are left for the copy.
+    let free = statvfs(place.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("it is mounted");
+    let filler = std::fs::File::create(place.path().join("filler")).expect("created");
+    fallocate(&filler, FallocateFlags::empty(), 0, free - (45 << 20)).expect("there is space");
+    shell.wait_for("rondo standby follow @A --discard --addr @B", 0, "for the copy, before compression");
+    let said = shell.run("rondo standby follow @A --discard --keyspace small --addr @B");
+    assert!(!said.contains("disk"), "{said}");
+}
