@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use rondo_common::admin_api::jobs::JobList;
+use rondo_common::admin_api::jobs::{JobList, JobState};
 use rondo_common::admin_api::overview::NodeEvent;
 use rondo_common::clock::unix_millis;
+use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_shards::{DiskCondition, NodeStatus, PeerStatus, Phase};
 
 use crate::limits::EVENTS_KEPT;
@@ -27,7 +28,10 @@ impl Events {
     pub(super) fn look(&mut self, status: &NodeStatus, jobs: &JobList) {
         let members = status.peers.iter().map(|peer| (peer.name.clone(), state_of_peer(status, peer)));
         let members = members.chain([(status.name.clone(), own_state(status))]);
-        let jobs = jobs.jobs.iter().map(|job| (format!("{} {}", job.kind, job.id), job.state.word().to_owned()));
+        let jobs = jobs
+            .jobs
+            .iter()
+            .map(|job| (format!("The {} job {}", job.kind, job.id), state_of_job(job.state).to_owned()));
         self.learn(unix_millis(), members.chain(jobs).collect());
     }
 
@@ -35,13 +39,29 @@ impl Events {
         // Skip the first sample, because there is no earlier state to compare it with.
         if !self.facts.is_empty() {
             for (about, state) in facts.iter().filter(|(about, state)| self.facts.get(*about) != Some(*state)) {
-                let is_trouble = !matches!(state.as_str(), ANSWERS | "catches up" | "running" | "done" | "cancelled");
+                let is_trouble =
+                    !matches!(state.as_str(), ANSWERS | "catches up" | "has begun" | "is done" | "was cancelled");
                 self.events.push_front(NodeEvent { unix_ms, text: format!("{about} {state}"), is_trouble });
             }
             self.events.truncate(EVENTS_KEPT);
         }
         self.facts = facts;
     }
+}
+
+fn state_of_job(state: JobState) -> &'static str {
+    match state {
+        JobState::Running => "has begun",
+        JobState::Done => "is done",
+        JobState::Damaged => "has found damage",
+        JobState::Failed => "has failed",
+        JobState::Cancelled => "was cancelled",
+    }
+}
+
+/// A quota that throttles a user is no problem of the node.
+fn has_problem(troubles: Troubles) -> bool {
+    troubles.iter().any(|trouble| trouble != Trouble::Throttled)
 }
 
 /// The state of another member, in a few words.
@@ -51,9 +71,7 @@ pub(super) fn state_of_peer(status: &NodeStatus, peer: &PeerStatus) -> String {
         _ if peer.shards_linked < status.shards.len() => "is out of reach",
         "partly" | "suspected" => "is suspected",
         _ if is_behind => "catches up",
-        _ if peer.said.and_then(|said| said.troubles).is_some_and(|troubles| !troubles.is_empty()) => {
-            "reports a problem"
-        }
+        _ if peer.said.and_then(|said| said.troubles).is_some_and(has_problem) => "reports a problem",
         _ => ANSWERS,
     };
     state.to_owned()
@@ -66,7 +84,7 @@ pub(super) fn own_state(status: &NodeStatus) -> String {
         (Phase::Failed, _) => "has a failed shard".to_owned(),
         (Phase::Serving, Some(shard)) => format!("has a disk that is {}", shard.disk.word()),
         (Phase::Serving, None) if !status.sync.is_in_sync() => "catches up".to_owned(),
-        (Phase::Serving, None) if !status.troubles.is_empty() => "reports a problem".to_owned(),
+        (Phase::Serving, None) if has_problem(status.troubles) => "reports a problem".to_owned(),
         (Phase::Serving, None) => ANSWERS.to_owned(),
     }
 }
@@ -90,8 +108,17 @@ mod tests {
         assert!(told(&events).is_empty());
         learn(&mut events, &[("n1", ANSWERS), ("n2", "is out of reach")]);
         learn(&mut events, &[("n1", ANSWERS), ("n2", "is out of reach")]);
-        learn(&mut events, &[("n1", ANSWERS), ("n2", ANSWERS), ("scrub 1", "running")]);
-        assert_eq!(told(&events), [("scrub 1 running", false), ("n2 answers", false), ("n2 is out of reach", true)]);
+        learn(&mut events, &[("n1", ANSWERS), ("n2", ANSWERS), ("The scrub job 1", "has begun")]);
+        assert_eq!(
+            told(&events),
+            [("n2 answers", false), ("The scrub job 1 has begun", false), ("n2 is out of reach", true)]
+        );
+    }
+
+    #[test]
+    fn a_throttled_user_is_no_problem_of_a_node() {
+        assert!(!has_problem([Trouble::Throttled].into_iter().collect()));
+        assert!(has_problem([Trouble::Throttled, Trouble::DiskSlow].into_iter().collect()));
     }
 
     #[test]

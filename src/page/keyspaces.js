@@ -2,7 +2,7 @@
 
 function drawKeyspaces(keyspaces, quotas) {
   rows(part("keyspace-rows"), "keyspace-row", keyspaces, (row, keyspace) => {
-    const of = (value, text) => (value == null ? "–" : `${keyspace.is_estimate ? "~" : ""}${text(value)}`);
+    const of = (value, text) => (value == null ? "–" : `${keyspace.is_estimate && value ? "~" : ""}${text(value)}`);
     const ratio = keyspace.compression_ratio == null ? "–" : `${keyspace.compression_ratio.toFixed(1)} ×`;
     const limit = quotas.find(({ name }) => name === keyspace.name);
     const used = limit?.bytes == null ? "" : `${percent(limit.bytes / limit.bytes_max)} of `;
