@@ -1,5 +1,6 @@
 //! Converts keys, values, contexts and times to and from their text on the command line and in JSON.
 
+use std::fmt::Display;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
@@ -97,6 +98,12 @@ pub fn ttl_word(ttl: Option<Duration>) -> String {
     unit.map_or_else(String::new, |(name, unit)| format!("{}{name}", millis / unit))
 }
 
+/// A number with its noun, as in "1 key" and "2 keys". The plural of `noun` must end with a plain s.
+pub fn counted(count: impl Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
 /// Converts `time` to milliseconds since 1970.
 pub fn unix_millis_of(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64
@@ -145,6 +152,11 @@ pub fn time_text(unix_ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_thing_is_singular() {
+        assert_eq!([0, 1, 11].map(|count| counted(count, "key")), ["0 keys", "1 key", "11 keys"]);
+    }
 
     #[test]
     fn a_context_survives_being_printed_and_typed() {

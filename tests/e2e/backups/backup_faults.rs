@@ -80,7 +80,7 @@ fn a_wrong_answer_at_any_request_breaks_no_chain_and_restores_nothing_older() {
         put_all(&cluster, value);
         shell.run(&format!("{CREATE} {flags}"));
     }
-    shell.wait_for("rondo backup prune PLACE --keep 1s --dry-run", 0, "1 backups would be removed");
+    shell.wait_for("rondo backup prune PLACE --keep 1s --dry-run", 0, "1 backup would be removed");
     let before = s3.objects();
     let expired = before.keys().next().and_then(|key| key.rsplit_once('/')).expect("the oldest backup").0;
     for fault in [S3Fault::Error(404, "NoSuchKey"), S3Fault::Error(403, "AccessDenied"), S3Fault::EmptyListing] {

@@ -177,8 +177,8 @@ fn backups_are_made_and_restored_and_losses_are_accepted() {
     shell.run("rondo put 7 apple --keyspace carts && rondo put session revoked");
     shell.define("ID", first_word(&shell.run("rondo backup create --cluster --to PLACE")));
     shell.run("rondo delete session && rondo keyspace drop carts --yes");
-    shell.wait_for("rondo backup restore PLACE latest --keyspace carts", 0, "1 keys restored");
-    shell.expect("rondo backup restore PLACE latest --keyspace carts --as old-carts", 0, "1 keys restored");
+    shell.wait_for("rondo backup restore PLACE latest --keyspace carts", 0, "1 key restored");
+    shell.expect("rondo backup restore PLACE latest --keyspace carts --as old-carts", 0, "1 key restored");
     shell.expect("rondo get 7 --keyspace old-carts && rondo keyspace list | grep old-carts.*siblings", 0, "apple");
     shell.expect("rondo get session", 1, "");
     for command in [

@@ -118,7 +118,7 @@ fn a_killed_verification_continues_with_the_keys_that_it_has_not_judged() {
     shell.kill_when(&verify, || shell.try_run("ls verify-*.progress").0 == 0);
     shell.run("rondo user resume link && for key in {1..9}; do rondo put $key later; done");
     let said = shell.expect(&format!("{verify} --resume"), 0, "deleted ones: 1.");
-    assert!(said.contains("continues after 1 keys"), "{said}");
+    assert!(said.contains("continues after 1 key\n"), "{said}");
     shell.expect(&format!("! ls verify-*.progress && {verify} --resume"), 0, "deleted ones: 10.");
 }
 

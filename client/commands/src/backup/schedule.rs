@@ -10,7 +10,7 @@ use rondo_common::backups::retention;
 use rondo_common::backups::retention::Retention;
 use rondo_common::clock::unix_millis;
 use rondo_common::exit::{Exit, Failure, Outcome};
-use rondo_common::text::ttl_word;
+use rondo_common::text::{counted, ttl_word};
 use serde_json::json;
 
 use crate::cluster_key::{ClusterKeyFlag, location_of};
@@ -125,7 +125,8 @@ pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
     let verb = if arguments.dry_run { "would be removed" } else { "removed" };
     show(arguments.json, &json!(pruned), |out| {
         pruned.removed.iter().try_for_each(|name| writeln!(out, "{name}: {verb}"))?;
-        writeln!(out, "{} backups {verb}, {}; {} kept", pruned.removed.len(), HumanBytes(pruned.bytes), pruned.kept)
+        let backups = counted(pruned.removed.len(), "backup");
+        writeln!(out, "{backups} {verb}, {}; {} kept", HumanBytes(pruned.bytes), pruned.kept)
     })
 }
 

@@ -16,7 +16,7 @@ use std::time::Instant;
 
 use indicatif::HumanCount;
 use rondo_common::exit::{Exit, Failure, Outcome};
-use rondo_common::text::{key_bytes, key_text};
+use rondo_common::text::{counted, key_bytes, key_text};
 use rondo_protocol::key_list::KeyCursor;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -126,9 +126,8 @@ pub(crate) fn export(arguments: &ExportArguments) -> Outcome {
     } else {
         let verb = if arguments.dry_run { "would be written" } else { "written" };
         let rejected = if rejected == 0 { String::new() } else { format!("; {} rejected", HumanCount(rejected)) };
-        let (keys, place) = (HumanCount(keys), destination.name());
-        let plural = if keys.0 == 1 { "" } else { "s" };
-        eprint_line(format!("{keys} key{plural} of keyspace {keyspace} {verb} to {place} ({time:.1?}){rejected}"));
+        let (keys, place) = (counted(HumanCount(keys), "key"), destination.name());
+        eprint_line(format!("{keys} of keyspace {keyspace} {verb} to {place} ({time:.1?}){rejected}"));
     }
     Ok(if rejected == 0 { Exit::Done } else { Exit::BadInput })
 }

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use rondo_common::admin_api::insight::{CLUSTER_HOT_KEYS, ClusterHotKeys, KeyRate, ShownKey};
 use rondo_common::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 use rondo_common::exit::{Exit, Failure, Outcome};
+use rondo_common::text::counted;
 use serde_json::{Value, json};
 
 use crate::arguments::parse_address;
@@ -84,11 +85,7 @@ fn failures_of<T>(results: impl IntoIterator<Item = Result<T, Failure>>) -> (Vec
 
 fn print(out: &mut dyn Write, keys: &ClusterHotKeys) -> io::Result<()> {
     let (all, nodes) = (keys.requests_per_second, keys.nodes.len());
-    writeln!(
-        out,
-        "{all:.1} requests per second in the last minute, on {nodes} node{}",
-        if nodes == 1 { "" } else { "s" }
-    )?;
+    writeln!(out, "{all:.1} requests per second in the last minute, on {}", counted(nodes, "node"))?;
     let table = |heading, keys: &[KeyRate], rate: fn(f64) -> String| {
         Table::of(["key", "keyspace", heading, "share", "node/core"], keys, |hot| {
             cells![

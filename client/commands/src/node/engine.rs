@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use rondo_common::exit::Outcome;
+use rondo_common::text::counted;
 use rondo_storage::{Identity, STORE_DIR, disk_bytes};
 use serde::Serialize;
 use serde_json::json;
@@ -43,7 +44,7 @@ pub(crate) fn show(data: &Path, is_json: bool) -> Outcome {
     output::show(is_json, &object, |out| {
         let left = if identity.is_clean { "shut down cleanly" } else { "in use, or not shut down cleanly" };
         writeln!(out, "node {node_name} (incarnation {incarnation}), {left}")?;
-        writeln!(out, "engine {engine}, {} shards, layout {layout}", identity.shards)?;
+        writeln!(out, "engine {engine}, {}, layout {layout}", counted(identity.shards, "shard"))?;
         for ShardSizes { shard, store_bytes, log_bytes, .. } in &shards {
             writeln!(out, "shard {shard}: store {store_bytes} bytes, log {log_bytes} bytes on disk")?;
         }

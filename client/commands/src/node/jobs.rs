@@ -13,6 +13,7 @@ use rondo_common::admin_api::{Route, decode};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::signals;
 use rondo_common::signals::Hangup;
+use rondo_common::text::counted;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -74,7 +75,8 @@ pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
     let params = ScrubParams { share_percent: Some(arguments.share), resume: arguments.resume };
     arguments.job.perform(&SCRUB, params, "state", |out, result: &ScrubResult| {
         let ScrubResult { objects, files, bytes, damaged, damage } = result;
-        writeln!(out, "{objects} objects and {files} files, {}: {damaged} damaged places", HumanBytes(*bytes))?;
+        let (objects, files) = (counted(objects, "object"), counted(files, "file"));
+        writeln!(out, "{objects} and {files}, {}: {}", HumanBytes(*bytes), counted(damaged, "damaged place"))?;
         damage.iter().try_for_each(|damage| {
             writeln!(out, "  {}: {}", damage.place, damage.what)?;
             damage.key.iter().try_for_each(|key| writeln!(out, "    {key}"))
@@ -87,10 +89,10 @@ pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
     let params = RepairParams { keyspace: arguments.keyspace.clone(), node: arguments.node.clone() };
     arguments.job.perform(&REPAIR, params, "compared", |out, result: &RepairResult| {
         if let Some(comparisons) = result.comparisons {
-            let seconds = result.seconds;
-            writeln!(out, "{comparisons} comparisons of a virtual node with another replica, in {seconds:.1} s")?;
+            let (comparisons, seconds) = (counted(comparisons, "comparison"), result.seconds);
+            writeln!(out, "{comparisons} of a virtual node with another replica, in {seconds:.1} s")?;
         }
-        writeln!(out, "{} objects fetched, {}", result.objects, HumanBytes(result.bytes))
+        writeln!(out, "{} fetched, {}", counted(result.objects, "object"), HumanBytes(result.bytes))
     })
 }
 

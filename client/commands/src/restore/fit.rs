@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rondo_common::config::keyspaces::policy_word;
 use rondo_common::exit::{Exit, Failure};
-use rondo_common::text::ttl_word;
+use rondo_common::text::{counted, ttl_word};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
@@ -114,7 +114,8 @@ impl Misfits {
         let mut lines = Vec::new();
         if 0 < *homeless {
             lines.push(format!(
-                "keyspace {name} does not exist, but the backup has {homeless} keys in it; create it with: {}",
+                "keyspace {name} does not exist, but the backup has {} in it; create it with: {}",
+                counted(homeless, "key"),
                 creation(name, policy, chains.iter().map(Chain::newest))
             ));
         }

@@ -10,6 +10,7 @@ use std::time::Instant;
 use rondo_client::Options;
 use rondo_client::blocking::Client;
 use rondo_common::exit::Failure;
+use rondo_common::text::counted;
 use rondo_protocol::ring::Token;
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +73,9 @@ impl RestoreProgress {
             }
         }
         match &position {
-            Some(position) => eprint_line(format!("rondo: the restore continues after {} keys", position.tally.keys())),
+            Some(position) => {
+                eprint_line(format!("rondo: the restore continues after {}", counted(position.tally.keys(), "key")))
+            }
             None => file.remove(),
         }
         Ok(RestoreProgress::at(file, position.unwrap_or_default()))

@@ -13,7 +13,7 @@ use rondo_common::admin_api::space::SPACE;
 use rondo_common::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalParams, RightsParams, USERS};
 use rondo_common::config::keyspaces::{parse_policy, with_defaults};
 use rondo_common::exit::{Exit, Failure};
-use rondo_common::text::ttl_word;
+use rondo_common::text::{counted, ttl_word};
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access};
 use rondo_protocol::topology::{ClusterSettings, Quotas};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
@@ -83,7 +83,8 @@ impl Settings {
         let users = self.saved.access.users.len();
         if 0 < users {
             eprint_line(format!(
-                "rondo: only keys are restored; --cluster adds the keyspaces, the {users} users and the CA"
+                "rondo: only keys are restored; --cluster adds the keyspaces, the {} and the CA",
+                counted(users, "user")
             ));
         }
     }
@@ -174,7 +175,11 @@ impl Destination {
             );
         } else if !users.is_empty() {
             let authority = if has_old_ca { ", and the former CA is valid again" } else { "" };
-            eprint_line(format!("rondo: {added} users restored, {} already existed{authority}", users.len() - added));
+            eprint_line(format!(
+                "rondo: {} restored, {} already existed{authority}",
+                counted(added, "user"),
+                users.len() - added
+            ));
         }
         if let Some(schedule) = settings.saved.schedule.as_ref().filter(|_| self.is_new) {
             let [every, keep] =

@@ -2,7 +2,7 @@
 
 use rondo_common::backups::coverage::Coverage;
 use rondo_common::exit::{Exit, Outcome};
-use rondo_common::text::key_text;
+use rondo_common::text::{counted, key_text};
 use rondo_storage::backup::Losses;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -82,10 +82,11 @@ pub(super) fn report(
         "whole": coverage.is_whole(), "coverage": coverage,
     });
     show(arguments.target.json, &object, |out| {
+        let (have, were) = if *left_alone == 1 { ("has", "was") } else { ("have", "were") };
         writeln!(
             out,
-            "{restored} keys restored; {already} already existed, {left_alone} have a different value and \
-             were left unchanged"
+            "{} restored; {already} already existed, {left_alone} {have} a different value and {were} left unchanged",
+            counted(restored, "key")
         )?;
         writeln!(
             out,

@@ -16,7 +16,7 @@ use indicatif::HumanCount;
 use rondo_common::admin_api::standby::{FENCE, FOLLOW, FollowParams, SITE};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::site_connections::{SiteConnections, link_login};
-use rondo_common::text::set_bytes;
+use rondo_common::text::{counted, set_bytes};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
@@ -141,7 +141,7 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
     let object = json!({ "saved": saved, "lost_users": lost_users, "user_changes": user_changes, "site": site.json });
     show(target.json, &object, |out| {
         for file @ SavedFile { kind, keys, .. } in &files {
-            writeln!(out, "{}: {keys} key{}", path_of(file), if *keys == 1 { "" } else { "s" })?;
+            writeln!(out, "{}: {}", path_of(file), counted(keys, "key"))?;
             kind.warning().map_or(Ok(()), |warning| writeln!(out, "  {warning}"))?;
         }
         if files.is_empty() {
@@ -196,7 +196,10 @@ async fn save_unsent(
     let (comparison, saved) = match file.load::<RejoinProgress<ComparisonProgress>>().map_err(|_| changed())? {
         Some(progress) if progress.epoch != epoch => return Err(changed()),
         Some(RejoinProgress { comparison, files, .. }) => {
-            eprint_line(format!("rondo: the comparison continues after {} keys", HumanCount(comparison.keys())));
+            eprint_line(format!(
+                "rondo: the comparison continues after {}",
+                counted(HumanCount(comparison.keys()), "key")
+            ));
             (comparison, files)
         }
         None => (ComparisonProgress::at_start(), Vec::new()),

@@ -10,7 +10,7 @@ use std::time::Instant;
 use indicatif::HumanCount;
 use rondo_common::admin_api::standby::SITE;
 use rondo_common::exit::{Exit, Failure, Outcome};
-use rondo_common::text::{key_text, set_bytes};
+use rondo_common::text::{counted, key_text, set_bytes};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::lacks;
@@ -121,7 +121,7 @@ async fn compare(
         file.remove();
     } else if let Some(saved) = file.load()? {
         (progress, *verification.found()) = saved;
-        eprint_line(format!("rondo: the comparison continues after {} keys", HumanCount(progress.keys())));
+        eprint_line(format!("rondo: the comparison continues after {}", counted(HumanCount(progress.keys()), "key")));
     }
     let save = |progress: &ComparisonProgress| {
         file.save_or_warn((progress, &*verification.found()));

@@ -66,13 +66,13 @@ fn a_key_of_an_earlier_time_replaces_the_current_value_under_every_policy() {
         assert!(said.contains(&format!("by then is {first}")), "{said}");
         shell.expect(&format!("{restore} --existing skip"), 0, "0 keys restored");
         assert_eq!(values(&cluster, keyspace, "7")[0], "current");
-        shell.expect(&format!("{restore} --existing overwrite"), 0, "1 keys restored");
+        shell.expect(&format!("{restore} --existing overwrite"), 0, "1 key restored");
         assert_eq!(values(&cluster, keyspace, "7"), old, "{keyspace}");
         assert_eq!(values(&cluster, keyspace, "70"), ["current"], "{keyspace}");
         shell.expect(&restore, 0, "1 already existed");
 
         shell.run(&format!("rondo delete 7 --keyspace {keyspace} --timeout 20s"));
-        shell.expect(&format!("RESTORE {} --keyspace {keyspace} --key 7", time_of(&second, 0)), 0, "1 keys restored");
+        shell.expect(&format!("RESTORE {} --keyspace {keyspace} --key 7", time_of(&second, 0)), 0, "1 key restored");
         assert_eq!(values(&cluster, keyspace, "7"), ["new"], "{keyspace}");
     }
 }
@@ -89,13 +89,13 @@ fn a_prefix_selects_its_keys_and_a_key_that_the_backup_lacks_is_reported() {
     shell.run("rondo delete user:2 && rondo delete --key-hex 00ff");
 
     let said = shell.expect("RESTORE now --prefix user:", 3, "add --existing overwrite");
-    assert!(said.contains("1 keys restored; 0 already existed, 1 have a different value"), "{said}");
+    assert!(said.contains("1 key restored; 0 already existed, 1 has a different value"), "{said}");
     let told = shell.run("RESTORE now --prefix user: --existing overwrite --json 2> /dev/null");
     let told: Value = serde_json::from_str(&told).expect("JSON");
     assert!(told["backup"] == name && told["restored"] == 1 && told["already"] == 1, "{told}");
     let found = ["user:1", "user:2", "user:9", "user", "order:1"].map(|key| values(&cluster, "default", key).concat());
     assert_eq!(found, ["old", "old", "new", "new", "new"]);
-    shell.expect("RESTORE now --key 00ff --key-hex", 0, "1 keys restored");
+    shell.expect("RESTORE now --key 00ff --key-hex", 0, "1 key restored");
     shell.expect("RESTORE now --prefix 00 --prefix-hex", 0, "1 already existed");
 
     shell.expect("RESTORE now --key user:9 --existing overwrite", 1, "user:9 of keyspace default did not exist");
@@ -135,7 +135,7 @@ fn a_time_selects_only_a_complete_backup_and_a_dropped_keyspace_is_found() {
     let named = said.split("has it is ").nth(1).and_then(|rest| rest.split(';').next()).expect("a name");
     assert!((&*second..&*third).contains(&named), "{said}");
     shell.expect("RESTORE latest --keyspace never", 2, "no readable backup in backups has it");
-    shell.expect(&format!("RESTORE {second} --keyspace dropped --as found --key k"), 0, "1 keys restored");
+    shell.expect(&format!("RESTORE {second} --keyspace dropped --as found --key k"), 0, "1 key restored");
 
     shell.expect(&format!("RESTORE {} --key k", time_of(&first, -1)), 2, &format!("oldest complete one is {first}"));
     shell.expect("RESTORE 2999-01-01 --key k", 2, "in the future");
@@ -167,7 +167,7 @@ fn the_restores_in_the_manual_run_as_written() {
     let lines = include_str!("../../../../docs/backups.md").lines();
     let commands: Vec<&str> = lines.filter_map(|line| line.strip_prefix("$ ")).collect();
     assert_eq!(commands.len(), 3);
-    commands.iter().for_each(|command| drop(shell.expect(command, 0, " keys restored")));
+    commands.iter().for_each(|command| drop(shell.expect(command, 0, " restored;")));
     let found = [("carts", "7"), ("old-carts", "7"), ("carts", "user:7:b")];
     assert_eq!(found.map(|(keyspace, key)| values(&cluster, keyspace, key).concat()), ["old"; 3]);
 }
@@ -246,6 +246,6 @@ fn a_killed_restore_continues_unless_its_keys_are_gone() {
     assert_eq!(counts.take(2).sum::<usize>(), kept.len(), "{said}");
 
     shell.run(&format!("! ls {} && cp saved {name} rondo delete {sample} --keyspace copy", name.trim()));
-    shell.expect("RESTORE COPY --resume", 0, "1 keys restored; 5999 already existed");
+    shell.expect("RESTORE COPY --resume", 0, "1 key restored; 5999 already existed");
     kept.check_all(&cluster.connect(), &patient().keyspace("copy"));
 }
