@@ -32,6 +32,7 @@ jobs:
       options: --privileged --init --volume /dev:/dev
     env:
       RONDO_RELEASED: /opt/released
+      RONDO_ADVISORIES: /opt/advisory-db
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2
@@ -49,4 +50,7 @@ jobs:
           curl --fail --silent --show-error --location --output released.tar "$RELEASED_URL"
           tar -xf released.tar -C "$RONDO_RELEASED"
           rm released.tar
+      - name: Fetch the advisories of RustSec
+        if: inputs.full || github.event_name == 'schedule'
+        run: git clone --depth 1 https://github.com/rustsec/advisory-db "$RONDO_ADVISORIES"
       - run: .ci/run ${{ (inputs.full || github.event_name == 'schedule') && '--full' || '' }}

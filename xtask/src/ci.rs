@@ -2,6 +2,7 @@
 //!
 //! A step that fails does not hide the later ones: all run, and the exit status says whether any failed.
 
+mod advisories;
 mod background;
 mod base_tools;
 mod count;

@@ -1,10 +1,11 @@
 //! Counts tests from the output of the test harness, so that only tests that ran are counted.
 
+use super::advisories::NO_DATABASE;
 use super::steps::Scope;
 
-/// Parts of the reasons for a skip that no installation can remove: an interface that newer kernels lack, and another
-/// kind of processor.
-const UNAVOIDABLE: [&str; 2] = ["cgroup v1", "x86-64"];
+/// Parts of the reasons for a skip that no installation can remove: an interface that newer kernels lack, another
+/// kind of processor, and a database that no package has.
+const UNAVOIDABLE: [&str; 3] = ["cgroup v1", "x86-64", NO_DATABASE];
 /// Part of the reason for a skip for lack of a released version. Its files are not in the repository.
 const NO_RELEASE: &str = "has no program of";
 

@@ -1,7 +1,7 @@
 //! The steps of `cargo xtask ci`, in their order.
 
 use super::second_tier::Group;
-use super::{first_command, planted_features, python_module};
+use super::{advisories, first_command, planted_features, python_module};
 use crate::{dist, instructions, style};
 use Action::{Call, Cargo, CargoWithoutTools, Ignored, Release, TestBuild};
 use Scheduling::{Background, Foreground, Waiting};
@@ -89,6 +89,7 @@ pub const STEPS: &[Step] = &[
     step("format", Foreground, Cargo("fmt --all --check")),
     step("style", Foreground, Call(style::check)),
     step("features", Foreground, Call(planted_features::check)),
+    full("advisories", Foreground, Call(advisories::check)),
     step("build", Foreground, Cargo("test --workspace --no-run -q")),
     step("linters", Foreground, Ignored(Group::Linters)),
     step("released", Foreground, Ignored(Group::Released)),
