@@ -4,7 +4,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::{await_copy, shell_of};
 use crate::support::account::patient;
-use crate::support::{Mount, TestCluster, eventually, http, http_get, skip};
+use crate::support::{Mount, TestCluster, eventually, http, http_get, metric, skip};
 
 #[test]
 fn a_former_primary_stops_taking_writes_and_names_the_way_back() {
@@ -95,9 +95,9 @@ fn follow_says_what_it_drops_and_what_the_site_cannot_serve() {
 #[test]
 fn follow_warns_if_the_copy_does_not_fit() {
     let place = tempfile::tempdir().expect("a temporary directory");
-    let Some(_mount) = Mount::tmpfs(place.path(), "size=256m") else { return skip("this user may not mount") };
+    let Some(_mount) = Mount::tmpfs(place.path(), "size=640m") else { return skip("this user may not mount") };
     let (primary, mut standby) = (TestCluster::start(1, 1), TestCluster::lay_out(1, 1));
-    standby.configure("disk-free-min-mib = 20\n");
+    standby.configure("disk-free-min-mib = 80\n");
     standby.node(0).set("--data", &place.path().join("data").to_string_lossy());
     standby.found();
     let (shell, client) = (shell_of(&primary, &standby), primary.connect());
@@ -105,11 +105,15 @@ fn follow_warns_if_the_copy_does_not_fit() {
     for key in 0..200 {
         client.put(format!("k{key}"), vec![0; 100_000], &patient()).expect("stored");
     }
+    // The first write allocates a segment of the log.
+    shell.run("rondo put own value --addr @B");
     // Twice the minimum must stay free, so 5 MiB are left for the copy.
     let free = statvfs(place.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("it is mounted");
     let filler = std::fs::File::create(place.path().join("filler")).expect("created");
-    fallocate(&filler, FallocateFlags::empty(), 0, free - (45 << 20)).expect("there is space");
-    shell.wait_for("rondo standby follow @A --discard --addr @B", 0, "for the copy, before compression");
+    fallocate(&filler, FallocateFlags::empty(), 0, free - (165 << 20)).expect("there is space");
+    assert!(eventually(|| metric(standby.nodes()[0].admin, "rondo_disk_free_bytes") as u64 <= 166 << 20));
+    // The copy that does not fit comes last, because it uses up the space.
     let said = shell.run("rondo standby follow @A --discard --keyspace small --addr @B");
     assert!(!said.contains("disk"), "{said}");
+    shell.wait_for("rondo standby follow @A --discard --addr @B", 0, "for the copy, before compression");
 }
