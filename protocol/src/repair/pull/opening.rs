@@ -61,7 +61,9 @@ pub(crate) fn on_start(
         .filter(may_use)
         .zip(source_state.cursor)
         .and_then(|(base, cursor)| Some((base, cursor.at(repair.scheduler.start_from(task, base, cursor)?))));
-    let is_coming = repair.incomplete.has(task.group) && !cx.members.view().is_present(task.group);
+    let is_coming = repair.incomplete.has(task.group)
+        && !cx.members.view().is_present(task.group)
+        && !is_planted(Planted::WoundedSourceCounts);
     if pull.slot.is_some() && source_state.cursor.is_some() {
         pull.choose_fill(cx);
     } else if let Some((base, cursor)) = start {
