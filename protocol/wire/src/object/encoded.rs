@@ -61,8 +61,9 @@ fn vector_place(object: &[u8]) -> Range<usize> {
 ///
 /// The kinds are 1 for a value, 2 for a tombstone, and 3 for an expiring value, which has `u64 milliseconds of Unix
 /// time` between length and bytes. The vector covers the dot of every sibling. Equal objects have equal bytes. There is
-/// at least one sibling, unless forged contexts have let two writes replace each other. A register (version 2) starts
-/// in the same way and is followed by more data: see [`RegisterRecord::encode`].
+/// at least one sibling, unless the object is [trimmed](EncodedObject::trimmed), or forged contexts have let two writes
+/// replace each other. A register (version 2) starts in the same way and is followed by more data: see
+/// [`RegisterRecord::encode`].
 ///
 /// The bytes may be a slice of a larger allocation (see [`EncodedObject::put`]). Copy them if you keep a few objects
 /// for a long time.

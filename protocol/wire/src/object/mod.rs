@@ -8,6 +8,7 @@ pub(crate) mod layout;
 pub mod merge;
 pub mod put;
 pub mod sibling;
+mod trim;
 
 pub use crate::encoding::ObjectDecodeError;
 pub use conflict_policy::ConflictPolicy;
