@@ -7,7 +7,7 @@
 use axum::http::StatusCode;
 use rondo_common::behind::behind;
 use rondo_common::clock::unix_millis;
-use rondo_common::quorums::keyless;
+use rondo_common::quorums::{gaining, keyless};
 use rondo_common::summary::{Member, RingFacts, Summary};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
@@ -136,8 +136,12 @@ pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
         Member { id: peer.node, name: &peer.name, clock: said.map(|said| clock(said.clock_ahead_millis)), report }
     };
     let members: Vec<Member<'_>> = std::iter::once(own).chain(status.peers.iter().map(other)).collect();
+    let (current, next) = (&status.view.ring, status.view.next.as_ref().map(|next| next.ring()));
+    let (takers, givers) = next.map(|next| (gaining(current, next), gaining(next, current))).unwrap_or_default();
     let ring = RingFacts {
-        keyless: keyless(&status.view.ring),
+        takers,
+        givers,
+        keyless: keyless(current),
         vnodes_below_quorum: missing.vnodes_below_quorum,
         moving: status.moving.map(Into::into),
     };

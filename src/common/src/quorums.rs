@@ -57,6 +57,12 @@ pub fn keyless(ring: &Ring) -> Vec<&str> {
     shares.filter(|(_, share)| share.owned == 0).map(|(node, _)| node.name.as_str()).collect()
 }
 
+/// The names of the nodes that own more virtual nodes in `after` than in `before`. Both rings have the same members.
+pub fn gaining<'a>(before: &'a Ring, after: &Ring) -> Vec<&'a str> {
+    let shares = before.nodes().iter().zip(before.shares(1)).zip(after.shares(1));
+    shares.filter(|((_, was), is)| was.owned < is.owned).map(|((node, _), _)| node.name.as_str()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -76,6 +76,9 @@ pub struct RingFacts<'a> {
     /// The number of virtual nodes that may lack a quorum: at most half of their replicas are known to be reachable.
     pub vnodes_below_quorum: usize,
     pub moving: Option<MoveReport>,
+    /// The members that gain keys in the current step of a move, and those that lose some. Only a member knows them.
+    pub takers: Vec<&'a str>,
+    pub givers: Vec<&'a str>,
 }
 
 impl Summary {
@@ -165,7 +168,7 @@ impl Summary {
                 (text + &count, Some(remedy + BLOCKED_MOVE_HINT))
             }
             (Some((text, remedy)), _) => (text + &count, Some(remedy)),
-            (None, Some(moving)) => (format!("Keys are moving: {}.", moving.in_words()), Some(MOVE_REMEDY.to_owned())),
+            (None, Some(moving)) => (keys_are_moving(moving, ring.takers, ring.givers), Some(MOVE_REMEDY.to_owned())),
             (None, None) => match throttled.take() {
                 Some((text, remedy)) => (format!("The nodes are healthy. {text} {remedy}"), None),
                 None => (all_is_well(members.len(), ring.keyless), None),
@@ -183,6 +186,14 @@ struct Facts<'a> {
     /// The estimated time until every member is in sync with the other replicas of its keys; zero if unknown.
     time_left: Duration,
     keeps_quorum: bool,
+}
+
+fn keys_are_moving(moving: MoveReport, takers: Vec<&str>, givers: Vec<&str>) -> String {
+    let progress = format!("Keys are moving: {}.", moving.in_words());
+    if takers.is_empty() {
+        return progress;
+    }
+    format!("{progress} {} taking them over from {}.", Names(takers).are(), Names(givers).list())
 }
 
 fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
@@ -423,7 +434,7 @@ mod tests {
         };
         let nodes: Vec<Member<'_>> = names.into_iter().zip(nodes).map(member).collect();
         let keyless = nodes.get(3).map(|node| node.name).into_iter().filter(|_| nodes.len() == 4).collect();
-        let ring = RingFacts { keyless, vnodes_below_quorum: below_quorum, moving: None };
+        let ring = RingFacts { keyless, vnodes_below_quorum: below_quorum, ..RingFacts::default() };
         let Summary { is_well, text: found, remedy: to_do, .. } = Summary::of(&nodes, ring);
         assert_eq!((found.as_str(), is_well), (text, remedy.is_empty()));
         let to_do = to_do.unwrap_or_default();
@@ -444,13 +455,19 @@ mod tests {
     }
 
     #[test]
+    fn a_move_names_the_nodes_that_take_and_give_keys() {
+        let text = keys_are_moving(MoveReport { done_percent: 5, seconds_left: None }, vec!["n4"], vec!["n1", "n2"]);
+        assert_eq!(text, "Keys are moving: 5 % done. n4 is taking them over from n1 and n2.");
+    }
+
+    #[test]
     fn a_move_is_no_fault_and_hides_none() {
         let summary = |troubles: &[Trouble], wounded_vnodes| {
             let sync = SyncState { comparisons_left: 9, wounded_vnodes, ..IN_SYNC };
             let report = MemberReport { troubles: troubles.iter().copied().collect(), sync, unreachable: Vec::new() };
             let member = Member { id: NodeId::of_name("n4"), name: "n4", report: Some(report), clock: None };
             let moving = Some(MoveReport { done_percent: 34, seconds_left: Some(300) });
-            let summary = Summary::of(&[member], RingFacts { keyless: vec!["n4"], vnodes_below_quorum: 0, moving });
+            let summary = Summary::of(&[member], RingFacts { keyless: vec!["n4"], moving, ..RingFacts::default() });
             assert_eq!((summary.is_well, summary.moving), (false, moving));
             (summary.text, summary.is_only_moving)
         };

@@ -84,6 +84,7 @@ impl Survey {
             keyless: keyless(ring),
             vnodes_below_quorum: availability.vnodes_below_quorum,
             moving: moving.map(Into::into),
+            ..RingFacts::default()
         };
         (Summary::of(&members, facts), availability)
     }
