@@ -32,6 +32,7 @@ use crate::register::voting::{Ask, Asker};
 use crate::register::{Registers, acceptor};
 use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
+use crate::repair::trims::state::Trims;
 use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
 use crate::repair::{DroppedKeyspaces, Wounded, read_repair, store_scan};
@@ -76,6 +77,7 @@ impl ShardCore {
             repair: RepairState::new(&boot),
             read_repairs: ReadRepairs::default(),
             dropped_keyspaces: DroppedKeyspaces::new(&boot.view),
+            trims: Trims::new(boot.repair.sweep_interval),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
             clock,
             clock_skew: ClockSkew::default(),
@@ -260,7 +262,8 @@ impl ShardCore {
         };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
         let feeds = self.state.feeds.next_deadline(self.state.is_stopping);
-        self.next_wake().into_iter().chain(repair).chain(watches).chain(feeds).min()
+        let trims = self.state.trims.next_at();
+        self.next_wake().into_iter().chain(repair).chain(trims).chain(watches).chain(feeds).min()
     }
 
     /// Returns the earliest time at which a request must be woken, for example to hedge. Unlike the other deadlines in

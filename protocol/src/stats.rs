@@ -56,6 +56,8 @@ pub struct Stats {
     pub standby_objects_sent: u64,
     /// Objects of the primary that a majority of this standby's replicas has taken.
     pub standby_objects_copied: u64,
+    /// Expired objects whose values were dropped while a standby delayed the sweeps.
+    pub standby_objects_trimmed: u64,
     /// Gauge: change feed requests in progress.
     pub feeds: u64,
     /// Gauge: the largest lag among the change feeds that were recently behind, in milliseconds. A feed's lag is the
@@ -209,5 +211,5 @@ counters! {
 
 counters! {
     /// Counters of the objects that pass between a primary and its standbys.
-    StandbyCounters: standby_objects_sent, standby_objects_copied
+    StandbyCounters: standby_objects_sent, standby_objects_copied, standby_objects_trimmed
 }

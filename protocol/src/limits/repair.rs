@@ -259,3 +259,10 @@ pub const HINT_OFFERS_MAX: usize = 4096;
 pub const DAMAGED_KEYS_MAX: usize = 4096;
 /// Maximum number of stale keys that a shard fetches concurrently for read repair.
 pub const READ_REPAIRS_MAX: usize = 64;
+/// The smallest expired object that is trimmed. Its tombstone takes about as much of the disk.
+pub const TRIM_BYTES_MIN: u32 = 256;
+/// The objects that a shard loads at a time to trim them, and the bytes at which it begins no further one.
+pub const TRIMS_AT_ONCE: usize = 32;
+pub const TRIM_BYTES_AT_ONCE: u64 = 1024 * 1024;
+/// The pause between two such batches. It allows 16,000 trims a second.
+pub const TRIM_PAUSE: Duration = Duration::from_millis(2);

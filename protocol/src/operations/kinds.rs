@@ -24,6 +24,7 @@ use crate::register::voting::Voting;
 use crate::repair::pull::operation::Pull;
 use crate::repair::read_repair::operation::ReadRepair;
 use crate::repair::store_scan::operation::StoreScan;
+use crate::repair::trims::operation::Trim;
 use crate::replica::merge::Merge;
 use crate::replica::serve_fetch::ServeFetch;
 use crate::ring::ObjectKey;
@@ -430,6 +431,25 @@ impl OperationKind for ObjectCopy {
 
     fn on_epoch_end(&mut self, cx: &mut Context<'_>) -> Progress {
         self.end(cx)
+    }
+}
+
+impl OperationKind for Trim {
+    fn written_key(&self) -> Option<(&ObjectKey, bool)> {
+        Some((&self.key, true))
+    }
+
+    fn on_key_ready(&mut self, _ticket: Ticket, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Progress {
+        self.apply(current, cx);
+        Progress::Settled
+    }
+
+    fn on_timer(&mut self, _cx: &mut Context<'_>) -> Progress {
+        Progress::Settled
+    }
+
+    fn on_local_failure(&mut self, _refusal: Refusal, _cx: &mut Context<'_>) -> Progress {
+        Progress::Settled
     }
 }
 

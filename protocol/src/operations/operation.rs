@@ -21,6 +21,7 @@ use crate::register::voting::Voting;
 use crate::repair::pull::operation::Pull;
 use crate::repair::read_repair::operation::ReadRepair;
 use crate::repair::store_scan::operation::StoreScan;
+use crate::repair::trims::operation::Trim;
 use crate::replica::merge::Merge;
 use crate::replica::serve_fetch::ServeFetch;
 use crate::ring::ObjectKey;
@@ -76,6 +77,8 @@ pub(crate) enum Operation {
     StandbyPull(Box<PageRead>),
     /// The merge of one of the primary's objects into the replicas of this standby.
     StandbyCopy(ObjectCopy),
+    /// The replacement of an expired object with a tombstone.
+    Trim(Trim),
 }
 
 /// Evaluates `$call` with the content of any variant. Unlike a trait object, this lets the compiler inline each call.
@@ -103,6 +106,7 @@ macro_rules! each_kind {
             Operation::FeedScan($kind) => $call,
             Operation::StandbyPull($kind) => $call,
             Operation::StandbyCopy($kind) => $call,
+            Operation::Trim($kind) => $call,
         }
     };
 }

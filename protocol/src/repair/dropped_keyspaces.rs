@@ -11,7 +11,7 @@
 pub(crate) mod state;
 
 use super::store_scan;
-use super::store_scan::operation::{ScanRequester, Task};
+use super::store_scan::operation::Task;
 use crate::limits::REMOVAL_PAUSE;
 use crate::operations::in_flight::InFlight;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
@@ -21,7 +21,7 @@ use crate::ticket::Ticket;
 /// Starts removing the keys of the next dropped keyspace.
 pub(super) fn remove_next(operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.dropped_keyspaces.begin_next();
-    store_scan::begin(ScanRequester::Own, nowhere(VNode(0)), Task::RemoveDropped, operations, cx);
+    store_scan::begin_own(Task::RemoveDropped, operations, cx);
 }
 
 /// Requests the next page of a dropped keyspace's keys from the store, in order to remove them.

@@ -164,7 +164,7 @@ pub(super) fn forget(group: ReplicaGroup, removal: u64, key: &ObjectKey, cx: &mu
     true
 }
 
-/// Handles the end of a store scan that counted hints, removed hints or removed a dropped keyspace.
+/// Handles the end of a store scan for this shard's own housekeeping.
 pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
     let hints = &mut cx.state.repair.hints;
     match task {
@@ -176,6 +176,7 @@ pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'
         }
         Task::Count { .. } => (hints.count, hints.offer_at) = (Count::Done, Instant(0)),
         Task::RemoveDropped => cx.state.dropped_keyspaces.on_scan_ended(),
+        Task::Trim => cx.state.trims.on_scan_ended(),
         Task::Compare(_)
         | Task::Changes(_)
         | Task::RefuseCursor
@@ -203,8 +204,7 @@ pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
         (!ranges.is_empty()).then(|| (ranges, cx.state.repair.keyspaces_among(view, copies)))
     };
     let task = Task::Count { since, parts: factors.into_iter().filter_map(part).collect(), keyspaces: None };
-    let nowhere = ReplicaGroup { vnode: VNode(0), copies: Copies::default() };
-    store_scan::begin(ScanRequester::Own, nowhere, task, operations, cx);
+    store_scan::begin_own(task, operations, cx);
 }
 
 /// Accounts for an object found by the startup scan, if it is a hint.

@@ -45,6 +45,7 @@ mod stalls;
 pub(crate) mod state;
 pub(crate) mod store_scan;
 pub mod tree_node;
+pub(crate) mod trims;
 pub(crate) mod view_change;
 pub(crate) mod wounds;
 
@@ -55,6 +56,7 @@ use crate::shard_state::context::Context;
 pub use behind_cause::BehindCause;
 pub use command::RepairCommand;
 use state::RepairState;
+use store_scan::operation::Task;
 use view_change::ViewChange;
 
 pub(crate) use dropped_keyspaces::state::DroppedKeyspaces;
@@ -90,6 +92,9 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::drop_former_copies(cx);
     ingest::proceed(operations, cx);
     hints::offer(operations, cx);
+    if trims::begin_pass(cx) {
+        store_scan::begin_own(Task::Trim, operations, cx);
+    }
 }
 
 /// Executes an operator's repair command. A comparison is only scheduled here and runs in the background.

@@ -1,5 +1,5 @@
-//! Scans of the local store: for the repairs of this shard and of its peers, for counting and removing hints, and for
-//! removing dropped keyspaces.
+//! Scans of the local store: for the repairs of this shard and of its peers, for counting and removing hints, for
+//! removing dropped keyspaces, and for trimming expired objects.
 //!
 //! ```text
 //! begun ──all fingerprints are known────────────┬──► answered, for a peer when everything is durable
@@ -20,16 +20,16 @@ use super::change_scan::ChangeScan;
 use super::messages::SourceState;
 use super::rate_limiter::RepairTraffic;
 use super::tree_node::{mark_of, part_of};
-use super::{dropped_keyspaces, hints, pull};
+use super::{dropped_keyspaces, hints, pull, trims};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
-use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES};
+use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, TRIM_PAUSE};
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::replica::peer_request::PeerRequest;
-use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
+use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
@@ -87,6 +87,12 @@ pub(crate) fn begin(
     go_on(ticket, operations, cx);
 }
 
+/// Starts a scan for this shard's housekeeping that concerns no single replica group.
+pub(super) fn begin_own(task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let nowhere = ReplicaGroup { vnode: VNode(0), copies: Copies::default() };
+    begin(ScanRequester::Own, nowhere, task, operations, cx);
+}
+
 /// Processes a page of scan results from the store, and charges the rate limiter for it.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.repair.page_read_at = cx.now.instant;
@@ -118,6 +124,19 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         operations.remove(ticket);
         return;
     }
+    if matches!(operations.get_mut(ticket), Some(Operation::StoreScan(scan)) if matches!(scan.task, Task::Trim)) {
+        if !trims::is_needed(cx) {
+            return answer(ticket, operations, cx);
+        }
+        if let Some(bytes) = trims::step(operations, cx) {
+            let (rate_limiter, now) = (&mut cx.state.repair.rate_limiter, cx.now.instant);
+            if bytes != 0 {
+                rate_limiter.spend(RepairTraffic::Objects, bytes, now);
+            }
+            let rested = rate_limiter.rests_until(RepairTraffic::Objects, now).unwrap_or(now);
+            return operations.wake_at(ticket, rested.max(now + TRIM_PAUSE));
+        }
+    }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
     if let Some(until) = store_scan.export_waits_until(&cx.state.repair.rate_limiter, cx.now.instant) {
         return operations.wake_at(ticket, until);
@@ -138,6 +157,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         let keyspaces = match &store_scan.task {
             Task::RemoveDropped => return dropped_keyspaces::scan(ticket, ranges, operations, cx),
             Task::Count { keyspaces, .. } => keyspaces.clone(),
+            Task::Trim => None,
             _ => cx.state.repair.keyspaces_among(cx.members.view(), store_scan.group.copies),
         };
         if is_planted(Planted::HintsReadNeighbours)
@@ -231,7 +251,7 @@ impl StoreScan {
                 (ranges, *keyspaces) = parts.pop().unwrap_or_default();
                 ranges
             }
-            Task::RemoveDropped => cx.members.own_vnodes().map(|vnode| bits.tokens(vnode)).collect(),
+            Task::RemoveDropped | Task::Trim => cx.members.own_vnodes().map(|vnode| bits.tokens(vnode)).collect(),
         };
     }
 
@@ -258,6 +278,8 @@ impl StoreScan {
                 hints::counted(&found, cx);
             } else if let Task::RemoveDropped = self.task {
                 dropped_keyspaces::found(&found.key, cx);
+            } else if let Task::Trim = self.task {
+                trims::on_found(found, cx);
             } else if cx.members.group(&found.key) == Some(self.group) && !self.note(found, bits, cx) {
                 return self.rest.clear();
             }
@@ -338,7 +360,12 @@ impl StoreScan {
             }
             Task::Forget { removal, .. } => return hints::forget(self.group, *removal, &found.key, cx),
             Task::Survey(survey) => return survey.add(found),
-            Task::Export(_) | Task::RefuseCursor | Task::Start | Task::Count { .. } | Task::RemoveDropped => {}
+            Task::Export(_)
+            | Task::RefuseCursor
+            | Task::Start
+            | Task::Count { .. }
+            | Task::RemoveDropped
+            | Task::Trim => {}
         }
         true
     }

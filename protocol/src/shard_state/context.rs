@@ -33,6 +33,7 @@ use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
 use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
+use crate::repair::trims::state::Trims;
 use crate::repair::{DroppedKeyspaces, LocalReplica};
 use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
@@ -64,6 +65,7 @@ pub(crate) struct CoreState {
     pub(crate) repair: RepairState,
     pub(crate) read_repairs: ReadRepairs,
     pub(crate) dropped_keyspaces: DroppedKeyspaces,
+    pub(crate) trims: Trims,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
     /// This shard's answers to its own key listing requests, for when it is both coordinator and replica. They are

@@ -101,6 +101,10 @@ impl StandbyState {
         self.progress.clear();
     }
 
+    pub(crate) fn count_trim(&mut self) {
+        self.counters.standby_objects_trimmed += 1;
+    }
+
     pub(crate) fn add_stats(&self, stats: &mut Stats) {
         self.counters.add_stats(stats);
     }

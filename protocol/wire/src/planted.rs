@@ -335,6 +335,10 @@ pub enum Planted {
     TermUnreported,
     /// Planted bug: a standby is backed up during its first copy.
     IncompleteCopyBackedUp,
+    /// Planted bug: a primary keeps expired values for an absent standby.
+    ExpiredValuesKept,
+    /// Planted bug: a primary drops the values that have expired by its clocks of one moment.
+    TrimTrustsOneMoment,
 }
 
 #[cfg(feature = "planted")]

@@ -35,4 +35,9 @@ pub(super) const STANDBYS: &[Family] = &[
         "Objects of the primary that a majority of their replicas here has taken",
         Shard(|s| s.stats.standby_objects_copied),
     ),
+    counter(
+        "rondo_standby_objects_trimmed_total",
+        "Expired objects whose values were dropped while a standby delayed the sweeps",
+        Shard(|s| s.stats.standby_objects_trimmed),
+    ),
 ];

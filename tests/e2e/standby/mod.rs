@@ -3,6 +3,7 @@
 mod addresses;
 mod disaster;
 mod drill;
+mod expired;
 mod following;
 mod mistakes;
 mod rejoin;

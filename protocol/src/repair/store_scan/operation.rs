@@ -25,7 +25,7 @@ pub(crate) enum ScanRequester {
     /// The scan was requested by one of this shard's own pulls, in the step with this ticket.
     Pull(Ticket),
     Peer(PeerRequest),
-    /// The scan serves this shard's own housekeeping: counting or removing hints, or removing dropped keyspaces.
+    /// The scan serves this shard's own housekeeping: hints, dropped keyspaces or expired objects.
     Own,
 }
 
@@ -69,6 +69,8 @@ pub(crate) enum Task {
     Count { since: Option<Lsn>, parts: Vec<(VecDeque<TokenRange>, KeyspaceFilter)>, keyspaces: KeyspaceFilter },
     /// Removes the keys of a dropped keyspace.
     RemoveDropped,
+    /// Finds the expired objects that a standby keeps from being purged.
+    Trim,
 }
 
 /// A scan of the local store that is in progress.
@@ -115,7 +117,8 @@ impl Task {
             | Task::Start
             | Task::Forget { .. }
             | Task::Count { .. }
-            | Task::RemoveDropped => false,
+            | Task::RemoveDropped
+            | Task::Trim => false,
         }
     }
 
@@ -132,7 +135,8 @@ impl Task {
             | Task::RefuseCursor
             | Task::Start
             | Task::Survey(_)
-            | Task::RemoveDropped => None,
+            | Task::RemoveDropped
+            | Task::Trim => None,
         }
     }
 

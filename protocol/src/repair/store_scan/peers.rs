@@ -171,7 +171,8 @@ pub(super) fn answer(question: PeerRequest, scan: StoreScan, cx: &mut Context<'_
         | Task::Doubt { .. }
         | Task::Forget { .. }
         | Task::Count { .. }
-        | Task::RemoveDropped => {
+        | Task::RemoveDropped
+        | Task::Trim => {
             return;
         }
     };
