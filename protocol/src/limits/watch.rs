@@ -51,5 +51,7 @@ pub const FEED_PREFIX_LENGTHS_MAX: usize = 64;
 pub const FEED_SCANS_MAX: usize = 8;
 /// Maximum number of starts for which a shard can tell that they followed a restore. A cursor rarely outlasts more.
 pub const FEED_DOWNTIMES_MAX: usize = 16;
+/// A downtime that ends further ahead of the clock comes from a wrong clock. A small step back must not hide a restore.
+pub const DOWNTIME_AHEAD_MAX: Duration = Duration::from_secs(10);
 /// How long a feed's lag stays visible in the metrics. It is longer than the usual scrape interval.
 pub const FEED_LAG_KEPT: Duration = Duration::from_secs(20);

@@ -11,7 +11,7 @@
 
 use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader};
-use crate::limits::FEED_DOWNTIMES_MAX;
+use crate::limits::{DOWNTIME_AHEAD_MAX, FEED_DOWNTIMES_MAX};
 
 /// The end of the latest downtime until the shard has read its clock.
 const OPEN: Hlc = Hlc(u64::MAX);
@@ -30,6 +30,12 @@ impl Downtimes {
             self.0.push((bound, OPEN));
         }
         self.0.drain(..self.0.len().saturating_sub(FEED_DOWNTIMES_MAX));
+    }
+
+    /// Forgets the saved downtimes that a clock which was far ahead has ended. The last life may have issued watermarks
+    /// within them, and crashed before it saved them in their shortened form.
+    pub(super) fn forget_future(&mut self, wall: Hlc) {
+        self.0.retain(|(_, end)| *end == OPEN || *end <= wall.plus(DOWNTIME_AHEAD_MAX));
     }
 
     pub(super) fn on_first_time(&mut self, time: Hlc) {
@@ -81,6 +87,16 @@ mod tests {
         downtimes.on_start(Hlc(30), false);
         downtimes.on_first_time(Hlc(40));
         assert_eq!([25, 35].map(|time| downtimes.contains(Hlc(time))), [false, true]);
+    }
+
+    #[test]
+    fn a_start_under_a_wrong_clock_does_not_make_the_next_one_look_like_a_restore() {
+        let second = |number: u64| Hlc::from_millis(number * 1000);
+        let mut downtimes = Downtimes(vec![(second(1), second(3)), (second(5), second(3600))]);
+        downtimes.on_start(second(10), false);
+        downtimes.forget_future(second(12));
+        downtimes.on_first_time(second(12));
+        assert_eq!([2, 9, 11].map(|time| downtimes.contains(second(time))), [true, false, true]);
     }
 
     #[test]

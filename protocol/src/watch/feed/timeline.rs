@@ -98,15 +98,16 @@ impl Timeline {
         self.time = self.time.max(wall);
         let is_due = |(time, lsn): &(Hlc, Lsn)| *lsn < durable && time.plus(FEED_SAMPLE_INTERVAL) <= self.time;
         if !self.has_clock || self.samples.last().is_none_or(is_due) {
-            self.add_sample(durable);
+            self.add_sample(wall, durable);
         }
     }
 
     #[cold]
-    fn add_sample(&mut self, durable: Lsn) {
+    fn add_sample(&mut self, wall: Hlc, durable: Lsn) {
         if !core::mem::replace(&mut self.has_clock, true) {
             let at_start = self.filled.values_mut().chain([&mut self.begun]).filter(|mark| mark.time == AT_START);
             at_start.for_each(|mark| mark.time = self.time);
+            self.downtimes.forget_future(wall);
             self.downtimes.on_first_time(self.time);
         }
         self.samples.push((self.time, durable));
