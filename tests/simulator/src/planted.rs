@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 162] = [
+    pub const ALL: [Bug; 164] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -201,6 +201,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::RejoinTrustsAbsence),
         Bug::Protocol(ProtocolBug::TermUnreported),
         Bug::Protocol(ProtocolBug::IncompleteCopyBackedUp),
+        Bug::Protocol(ProtocolBug::ExpiredValuesKept),
+        Bug::Protocol(ProtocolBug::TrimTrustsOneMoment),
     ];
 
     pub fn name(self) -> String {
@@ -242,6 +244,8 @@ impl Bug {
             ) => Some(SiteStory::ReturningPrimary),
             Bug::Protocol(ProtocolBug::WrongClockDelaysTerm) => Some(SiteStory::WrongKeeperClock),
             Bug::Protocol(ProtocolBug::DeferredObjectForgotten) => Some(SiteStory::FutureWrites),
+            Bug::Protocol(ProtocolBug::ExpiredValuesKept) => Some(SiteStory::ExpiringValues),
+            Bug::Protocol(ProtocolBug::TrimTrustsOneMoment) => Some(SiteStory::JumpBesideExpiry),
             _ => None,
         }
     }
@@ -284,6 +288,9 @@ impl Bug {
             Bug::Protocol(ProtocolBug::RejoinTrustsAbsence) => violation.checker == "rejoin",
             Bug::Protocol(ProtocolBug::TermUnreported) => violation.checker == "following",
             Bug::Protocol(ProtocolBug::IncompleteCopyBackedUp) => violation.checker == "standby-backup",
+            Bug::Protocol(ProtocolBug::ExpiredValuesKept | ProtocolBug::TrimTrustsOneMoment) => {
+                violation.checker == "trims"
+            }
             Bug::Protocol(ProtocolBug::RefillOmitsKeys) => violation.checker == "acknowledged",
             Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown) => violation.checker == "status",
             Bug::Protocol(ProtocolBug::SoleLossUnreported) => violation.checker == "status",

@@ -87,3 +87,10 @@ fn a_backlog_is_not_named_again_to_a_replica_that_has_passed_it() {
 fn a_filled_replica_does_not_send_its_objects_back() {
     assert_eq!(size::run(87_000_408, false).violation, None);
 }
+
+/// In this seed a member of the primary starts while all its clocks are ahead, and again after they are corrected.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_standby_does_not_take_a_corrected_clock_for_a_restore() {
+    assert_eq!(sites::run(93_001_517, false).violation, None);
+}

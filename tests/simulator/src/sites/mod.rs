@@ -1,8 +1,8 @@
 //! Two clusters, each a [`World`] with its own faults, of which one follows the other.
 //!
 //! `link` runs the followers and carries their traffic, `operator` gives the commands, `writes` has the clients, and
-//! `programs` follow the primary. `claims` and `rejoin` check what the clusters claim, and `losses` has the conditions of
-//! those claims. The worlds advance in turns of `QUANTUM`.
+//! `programs` follow the primary. `claims`, `rejoin` and `trims` check what the clusters claim, and `losses` has the
+//! conditions of those claims. The worlds advance in turns of `QUANTUM`.
 
 mod claims;
 mod link;
@@ -11,6 +11,7 @@ mod operator;
 mod programs;
 mod rejoin;
 mod story;
+mod trims;
 mod writes;
 
 use core::time::Duration;
@@ -37,6 +38,8 @@ const MILLI: Duration = Duration::from_millis(1);
 const QUANTUM: Duration = Duration::from_millis(4);
 /// The operator acts, and the claims are checked, once in this many turns.
 const TURNS_PER_LOOK: u64 = 25;
+/// Each story is told in one of this many seeds.
+const STORY_CHANCES: usize = 20;
 const FAULT_TIME: Duration = Duration::from_secs(14);
 /// After the faults, each goal is reached within this time.
 const HEAL_TIME_MAX: Duration = Duration::from_secs(90);
@@ -51,6 +54,8 @@ pub(crate) struct Sites {
     random: Random,
     /// The most that a clock of either site has been ahead.
     clocks_ahead: Duration,
+    /// The most that a story puts all clocks of the primary ahead for a whole sweep interval: the condition of claim Y7.
+    lasting_jump: Duration,
     /// The steps of wall clocks that a story still has to make, latest first.
     clock_steps: Vec<ClockStep>,
     turns: u64,
@@ -58,7 +63,7 @@ pub(crate) struct Sites {
 
 /// Runs two clusters with the faults and the commands of `seed`.
 pub fn run(seed: u64, readable: bool) -> Report {
-    let story = SiteStory::ALL.get(Random::from_seed(seed).index(4 * SiteStory::ALL.len()));
+    let story = SiteStory::ALL.get(Random::from_seed(seed).index(STORY_CHANCES));
     run_sites(seed, story.copied(), true, readable)
 }
 
@@ -74,6 +79,9 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         let mut profile = profile_of(site, &mut random);
         if story == Some(SiteStory::LongOutage) {
             profile.sweep_interval = MILLI * 100;
+        }
+        if matches!(story, Some(SiteStory::ExpiringValues | SiteStory::JumpBesideExpiry)) {
+            profile.sweep_interval = MILLI * 1000;
         }
         if story == Some(SiteStory::LostCopies) {
             // The keepers are lost only while all members know the latest epoch.
@@ -104,13 +112,14 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         losses: SiteLosses::default(),
         random,
         clocks_ahead: Duration::ZERO,
+        lasting_jump: Duration::ZERO,
         clock_steps: Vec::new(),
         turns: 0,
     };
     // A primary of 0.4.0 does not ask its standbys, and goes on writing.
     sites.link.asks_standbys = story.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
     story.into_iter().for_each(|story| story.arrange(&mut sites));
-    let verdict = sites.act();
+    let verdict = sites.act(!has_faults && story == Some(SiteStory::ExpiringValues));
     let [one, other] = sites.worlds.map(|world| simulation::report(world, Ok(()), Vec::new()));
     let of_site = |site: usize, tail: Vec<String>| tail.into_iter().map(move |line| format!("site {site} {line}"));
     let tail = of_site(0, one.tail).chain(of_site(1, other.tail)).collect();
@@ -151,8 +160,11 @@ fn upgrades(profile: &Profile, random: &mut Random) -> Vec<Step> {
 }
 
 impl Sites {
-    fn act(&mut self) -> Result<(), Violation> {
+    fn act(&mut self, must_trim: bool) -> Result<(), Violation> {
         self.run(FAULT_TIME, |_| false)?;
+        if must_trim {
+            trims::check_freed(self)?;
+        }
         self.worlds.iter_mut().for_each(World::heal);
         self.link.heal();
         self.operator.end_script();
@@ -261,7 +273,10 @@ impl Sites {
                     SiteMail::Written(number, reply) => {
                         self.writes.on_reply(number, reply, &self.worlds, &self.operator)?
                     }
-                    SiteMail::Appended(key, object) => claims::check_time(self, site, &key, &object)?,
+                    SiteMail::Appended(key, object) => {
+                        claims::check_time(self, site, &key, &object)?;
+                        trims::check_time(self, &key, &object)?;
+                    }
                 }
             }
         }

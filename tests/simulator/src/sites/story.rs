@@ -28,6 +28,10 @@ pub enum SiteStory {
     WrongKeeperClock,
     /// All clocks of the primary are ahead for a moment while it takes writes.
     FutureWrites,
+    /// The link is down while many values expire.
+    ExpiringValues,
+    /// The same, and all clocks of the primary are ahead for less than a sweep interval.
+    JumpBesideExpiry,
 }
 
 /// A step of the wall clocks of the first `nodes` nodes of a site.
@@ -41,12 +45,15 @@ pub(super) struct ClockStep {
 
 impl SiteStory {
     /// The stories that seeds combine with other faults.
-    pub(super) const ALL: [SiteStory; 5] = [
+    pub(super) const ALL: [SiteStory; 8] = [
         SiteStory::LongOutage,
         SiteStory::UnseenRenewal,
         SiteStory::UnheardPromotion,
         SiteStory::LostCopies,
         SiteStory::RemovedUser,
+        SiteStory::ExpiringValues,
+        SiteStory::WrongKeeperClock,
+        SiteStory::FutureWrites,
     ];
 
     pub(super) fn arrange(self, sites: &mut Sites) {
@@ -83,8 +90,20 @@ impl SiteStory {
                 (3600, None, vec![(at(9), OperatorCommand::Promote(usize::MAX))])
             }
             SiteStory::FutureWrites => {
-                sites.clock_steps = ClockStep::there_and_back((at(5), at(8)), (0, usize::MAX), 30_000);
+                let (from, until, millis) = (at(5), at(8), 30_000);
+                sites.clock_steps = ClockStep::there_and_back((from, until), (0, usize::MAX), millis);
+                if sites.worlds[0].profile.sweep_interval <= until - from {
+                    sites.lasting_jump = Duration::from_millis(millis.unsigned_abs());
+                }
                 (3600, None, Vec::new())
+            }
+            SiteStory::ExpiringValues | SiteStory::JumpBesideExpiry => {
+                sites.writes.expiring = Permille(700);
+                if self == SiteStory::JumpBesideExpiry {
+                    let times = (at(9), at(9) + Duration::from_millis(800));
+                    sites.clock_steps = ClockStep::there_and_back(times, (0, usize::MAX), 10_000);
+                }
+                (3600, Some(3), Vec::new())
             }
         };
         let outage = down_from.map(|from| Outage { from: at(from), until: Instant(0) + FAULT_TIME, nodes: u64::MAX });

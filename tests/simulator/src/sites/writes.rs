@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use rondo_protocol::limits::TRIM_BYTES_MIN;
 use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
@@ -12,6 +13,7 @@ use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Level, QuorumKind, RequestOptions};
 
 use super::MILLI;
+use super::claims::number_of;
 use super::operator::{Operator, RENEWED};
 use crate::checkers::Violation;
 use crate::random::{Permille, Random};
@@ -62,6 +64,8 @@ pub(super) struct Writes {
     pub(super) keys: BTreeMap<ObjectKey, KeyHistory>,
     /// The chance of a write in each turn.
     pub(super) rate: Permille,
+    /// The share of the puts that have a time to live.
+    pub(super) expiring: Permille,
     /// The number of the first write after the clients have stopped.
     stopped_at: usize,
     random: Random,
@@ -87,6 +91,7 @@ impl Writes {
             all: Vec::new(),
             keys,
             rate: *random.pick(&[Permille(40), Permille(150), Permille(400)]),
+            expiring: Permille(60),
             stopped_at: 0,
             random,
         }
@@ -120,8 +125,10 @@ impl Writes {
     fn send(&mut self, key: ObjectKey, site: usize, world: &mut World) {
         let (number, random) = (self.all.len(), &mut self.random);
         let history = self.keys.get_mut(&key).expect("it is one of the keys");
-        let (deletes, value) = (random.happens(Permille(250)), Bytes::from(number.to_string()));
-        let ttl = (!deletes && random.happens(Permille(60))).then(|| random.time(MILLI * 100, Duration::from_secs(6)));
+        let deletes = random.happens(Permille(250));
+        let ttl = (!deletes && random.happens(self.expiring)).then(|| random.time(MILLI * 100, Duration::from_secs(6)));
+        let width = if ttl.is_some() { TRIM_BYTES_MIN as usize } else { 0 };
+        let value = Bytes::from(format!("{number:0width$}"));
         history.is_mortal |= deletes || ttl.is_some();
         let mut options = RequestOptions { ttl, ..RequestOptions::default() };
         if history.policy != ConflictPolicy::Register && random.happens(Permille(200)) {
@@ -167,8 +174,7 @@ impl Writes {
             operator.reigns.iter().rposition(|reign| reign.site == write.site && reign.from_epoch <= receipt.epoch);
         // Until its first link, the other site is a cluster with data of its own.
         let Some(reign) = reign else { return Ok(()) };
-        let is_own =
-            |sibling: &rondo_protocol::object::Sibling<'_>| sibling.kind.value() == Some(number.to_string().as_bytes());
+        let is_own = |sibling: &rondo_protocol::object::Sibling<'_>| number_of(*sibling) == Some(number as usize);
         if object.siblings().filter(is_own).any(|sibling| sibling.dot.hlc <= operator.reigns[reign].writes_from) {
             return Err(Violation::new(
                 "takeover",
