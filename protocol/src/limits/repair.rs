@@ -72,6 +72,11 @@ pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
 /// only what the other replica has written since the previous one. After a restart, repair therefore has to revisit at
 /// most one interval of earlier writes.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
+/// The fewest records that count as a burst of writes. Fewer are mostly in memory, where a get needs no cursor.
+pub const BURST_RECORDS_MIN: f64 = 50_000.0;
+/// A burst has ended when the recent rate of writes was this many times that of the last [`BURST_LOOK_INTERVAL`].
+pub const BURST_TIMES_RATE: f64 = 4.0;
+pub const BURST_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long a replica relies on the news that another one has written nothing. A write that was missed after a
 /// quiet time can take this much longer than [`CURSOR_INTERVAL`] to arrive.
 pub const LOG_END_FRESH_FOR: Duration = Duration::from_secs(5);

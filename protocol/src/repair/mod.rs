@@ -77,6 +77,8 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     if is_removal_due(&cx.state.repair, &cx.state.dropped_keyspaces) {
         dropped_keyspaces::remove_next(operations, cx);
     }
+    let appended = cx.appended();
+    cx.state.repair.scheduler.pull_after_burst(appended, cx.now.instant);
     // Unused Merkle leaves are dropped at the end of a pull, so the round rests only once there are none.
     if cx.state.repair.fingerprints.bytes() == 0 {
         cx.state.repair.scheduler.skip_quiet_pairs(cx.now.instant);

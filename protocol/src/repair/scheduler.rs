@@ -14,6 +14,7 @@ use crate::now::Instant;
 use crate::ring::{ReplicaGroup, VNode, VNodeBits};
 use crate::ticket::Lsn;
 
+use bursts::BurstMeter;
 pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
@@ -24,6 +25,7 @@ use unreachable::Checks;
 
 mod adopt;
 mod audits;
+mod bursts;
 mod cursors;
 mod holders;
 mod losses;
@@ -118,6 +120,7 @@ pub(crate) struct RepairScheduler {
     tally: Tally,
     cause: BehindCause,
     checks: Checks,
+    bursts: BurstMeter,
     round_at: Instant,
     round_place: usize,
     cursor_round_at: Instant,
@@ -216,7 +219,8 @@ impl RepairScheduler {
     pub(super) fn next_at(&self) -> Option<Instant> {
         let queued = Urgency::ALL.into_iter().filter_map(|urgency| self.first_of(urgency));
         let round = (!self.pairs.is_empty()).then_some(self.round_at);
-        queued.map(|(_, at, _)| at).chain(round).chain(self.next_cursor_round()).chain(self.checks.next_at()).min()
+        let others = [round, self.next_cursor_round(), self.checks.next_at(), self.bursts.next_at()];
+        queued.map(|(_, at, _)| at).chain(others.into_iter().flatten()).min()
     }
 
     /// Records the end of a repair pull; `is_pulled` is true if it succeeded. A failed pull is queued again if it is
