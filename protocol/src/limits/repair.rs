@@ -240,6 +240,8 @@ pub const REPAIR_DEVICE_PAUSE_MAX: Duration = Duration::from_millis(100);
 pub const FILL_PAGE_BYTES_LIMITED: usize = 128 * 1024;
 /// The size to which those pages grow if they are requested seldom. It keeps the lowest rate at a round trip of 40 ms.
 pub const FILL_PAGE_BYTES_LATE: usize = 512 * 1024;
+/// The page size of a fill while the source serves requests. Copying and encrypting it takes 0.6 ms of one turn.
+pub const FILL_PAGE_BYTES_SERVING: usize = 256 * 1024;
 /// The burst allowance of the repair rate limiter, as a duration. Repair pauses once it is this far ahead of its
 /// allowed rate. The burst is short, because client requests wait while repair works.
 pub const PACE_AHEAD: Duration = Duration::from_millis(10);

@@ -15,9 +15,9 @@ use core::time::Duration;
 
 use super::RepairLimits;
 use crate::limits::{
-    BUSY_PERCENT, FILL_BYTES_A_SECOND_MIN, FILL_PAGE_BYTES_LATE, FILL_PAGE_BYTES_LIMITED, MERGED_OBJECTS_IDLE,
-    MERGED_OBJECTS_MAX, OBJECTS_ANSWER_BYTES, PACE_AHEAD, PULL_ANSWER_MIN, REMOVAL_TIME, REPAIR_BUSY_STEP_TIME,
-    REPAIR_DEVICE_PAUSE_MAX,
+    BUSY_PERCENT, FILL_BYTES_A_SECOND_MIN, FILL_PAGE_BYTES_LATE, FILL_PAGE_BYTES_LIMITED, FILL_PAGE_BYTES_SERVING,
+    MERGED_OBJECTS_IDLE, MERGED_OBJECTS_MAX, OBJECTS_ANSWER_BYTES, PACE_AHEAD, PULL_ANSWER_MIN, REMOVAL_TIME,
+    REPAIR_BUSY_STEP_TIME, REPAIR_DEVICE_PAUSE_MAX,
 };
 use crate::now::Instant;
 
@@ -52,6 +52,7 @@ pub(crate) struct RepairRateLimiter {
     /// The end of the last pause that the device has demanded.
     device_until: Option<Instant>,
     is_core_busy: bool,
+    has_requests: bool,
     core_until: Instant,
     /// When the received pages would have taken their time at the lowest rate.
     floor_until: Instant,
@@ -68,6 +69,7 @@ impl RepairRateLimiter {
             device_bytes: 0,
             device_until: None,
             is_core_busy: false,
+            has_requests: false,
             core_until: Instant(0),
             floor_until: Instant(0),
             paged_at: Instant(0),
@@ -79,9 +81,10 @@ impl RepairRateLimiter {
         self.ceilings = rates.map(|bytes_a_second| Ceiling { bytes_a_second, paid_until: Instant(0) });
     }
 
-    /// Sets the share of the recent time in which the shard was running or waiting for the CPU.
+    /// Sets the share of the recent time in which the shard was running or waiting for the CPU; 0 without requests.
     pub(crate) fn set_load(&mut self, busy_percent: u8) {
         self.is_core_busy = BUSY_PERCENT < busy_percent;
+        self.has_requests = busy_percent != 0;
     }
 
     /// Charges one step of repair that has read or received `bytes` bytes.
@@ -156,7 +159,11 @@ impl RepairRateLimiter {
         let since = now - core::mem::replace(&mut self.paged_at, now);
         let due = (since.as_secs_f64() * (2 * FILL_BYTES_A_SECOND_MIN.get()) as f64) as usize;
         let limited = due.clamp(FILL_PAGE_BYTES_LIMITED, FILL_PAGE_BYTES_LATE);
-        let most = if self.is_limited(now) { limited } else { OBJECTS_ANSWER_BYTES };
+        let most = match (self.is_limited(now), self.has_requests) {
+            (true, _) => limited,
+            (false, true) => limited.max(FILL_PAGE_BYTES_SERVING),
+            (false, false) => OBJECTS_ANSWER_BYTES,
+        };
         (self.fill_rate() / 32).clamp(4096, most as u64) as usize
     }
 }
@@ -170,6 +177,14 @@ mod tests {
     fn rest_after_steps(rate_limiter: &mut RepairRateLimiter, steps: u32) -> Option<Duration> {
         (0..steps).for_each(|_| rate_limiter.spend(RepairTraffic::Objects, 1 << 20, NOW));
         rate_limiter.rests_until(RepairTraffic::Objects, NOW).map(|until| until - NOW)
+    }
+
+    #[test]
+    fn only_a_shard_without_requests_sends_the_largest_pages() {
+        let mut rate_limiter = RepairRateLimiter::new(&RepairLimits::default());
+        assert_eq!(rate_limiter.page_bytes(NOW), OBJECTS_ANSWER_BYTES);
+        rate_limiter.set_load(20);
+        assert_eq!(rate_limiter.page_bytes(NOW), FILL_PAGE_BYTES_SERVING);
     }
 
     #[test]
