@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::messages::RepairCursor;
-use crate::node::NodeId;
 use crate::ring::{Copies, ReplicaGroup};
-use crate::view::{ClusterView, Placement};
+use crate::view::ClusterView;
 
 #[derive(Debug)]
 pub(crate) struct ViewChange<'a> {
@@ -55,11 +54,14 @@ impl<'a> ViewChange<'a> {
 
     /// True if `group` exists in both views, with the same keys and the same replicas in both rings.
     pub(super) fn keeps_replicas(&self, group: ReplicaGroup) -> bool {
-        let sets = |view: &ClusterView| {
-            let Placement { nodes, ring, next } = view.placement(group);
-            [ring, next].map(|side| side.places().map(|place| nodes[place]).collect::<BTreeSet<NodeId>>())
-        };
-        self.has_same_groups && self.origins(group).next().is_some() && sets(self.before) == sets(self.view)
+        if !self.has_same_groups || self.origins(group).next().is_none() {
+            return false;
+        }
+        let (was, is) = (self.before.placement(group), self.view.placement(group));
+        [(was.ring, is.ring), (was.next, is.next)].into_iter().all(|(earlier, later)| {
+            let stays = |place: usize| is.place(was.nodes[place]).is_some_and(|place| later.has(place));
+            earlier.count() == later.count() && earlier.places().all(stays)
+        })
     }
 
     /// True if the pulls of `group` from the former view still count. A group that moves needs pulls of this epoch.

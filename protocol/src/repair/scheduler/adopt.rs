@@ -37,20 +37,20 @@ impl RepairScheduler {
     ) {
         let view = change.view;
         let positions: BTreeMap<_, _> = self.all_positions().collect();
-        let former: BTreeMap<_, _> = self.pairs.iter().map(|pair| ((pair.group, pair.source), *pair)).collect();
+        let former = |group, source| self.place(group, source).map(|place| &self.pairs[place]);
         let mute: Vec<_> = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?))).collect();
         let mut pairs = pairs_of(view, own, appended);
         let mut wanted = Vec::new();
         for (place, pair) in pairs.iter_mut().enumerate() {
             let Pair { group, source, .. } = *pair;
-            if let Some(kept) = former.get(&(group, source)).filter(|_| change.keeps(group)) {
+            if let Some(kept) = former(group, source).filter(|_| change.keeps(group)) {
                 *pair = Pair { queued: None, is_put_off: false, ..*kept };
                 wanted.extend(
                     kept.queued.or(kept.is_put_off.then_some((Urgency::Returned, now))).map(|due| (place, due)),
                 );
                 continue;
             }
-            let earlier = || change.origins(group).map(|was| former.get(&(was, source)));
+            let earlier = || change.origins(group).map(|was| former(was, source));
             pair.position = inherited(&positions, change, change.origins(group), source);
             if pair.position.is_none() || change.is_regrouped {
                 let older = change.origins(group).filter(|was| change.before.is_present_at(*was, source));
@@ -59,8 +59,7 @@ impl RepairScheduler {
             pair.since = earlier().flatten().map(|was| was.since).min().unwrap_or(appended);
             pair.is_asked = earlier().flatten().any(|was| was.is_asked);
             pair.is_running = fills.iter().any(|fill| (fill.group, fill.source) == (group, source));
-            pair.is_filled =
-                former.get(&(group, source)).is_some_and(|was| was.is_filled && change.keeps_replicas(group));
+            pair.is_filled = former(group, source).is_some_and(|was| was.is_filled && change.keeps_replicas(group));
             // A replica of the next ring alone has nothing to give until it is filled.
             pair.is_pulled = !view.is_present_at(group, source) && !pair.is_asked;
             let was_pulled = earlier().next().is_some() && earlier().all(|was| was.is_some_and(|was| was.is_pulled));
@@ -148,7 +147,10 @@ impl RepairScheduler {
 fn pairs_of(view: &ClusterView, own: impl Iterator<Item = VNode>, since: Lsn) -> Vec<Pair> {
     let (mut pairs, factors) = (Vec::new(), view.copies().collect::<Vec<_>>());
     let groups = own.flat_map(|vnode| factors.iter().map(move |copies| ReplicaGroup { vnode, copies: *copies }));
-    for (turn, group) in groups.filter(|group| view.is_replica(*group)).enumerate() {
+    let groups: Vec<ReplicaGroup> = groups.filter(|group| view.is_replica(*group)).collect();
+    // A pair is large, so growing the list would copy and touch megabytes.
+    pairs.reserve_exact(groups.iter().map(|group| view.replicas(*group).count() - 1).sum());
+    for (turn, group) in groups.into_iter().enumerate() {
         let first = pairs.len();
         pairs
             .extend(view.replicas(group).filter(|node| *node != view.me).map(|source| Pair::new(group, source, since)));
