@@ -121,7 +121,8 @@ impl KeyFilter {
 
     /// True if some run may have a key with this token; false if definitely none has.
     pub fn contains(&self, token: Token) -> bool {
-        self.runs_with(token).next().is_some()
+        // The oldest runs have most of the keys.
+        self.runs_with(token).next_back().is_some()
     }
 
     /// True if a key with this token may have a record after `since`; false if it certainly has none.
@@ -138,11 +139,18 @@ impl KeyFilter {
     }
 
     /// Returns the indexes of the runs whose Bloom filters match `token`, newest first.
-    pub(crate) fn runs_with(&self, token: Token) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn runs_with(&self, token: Token) -> impl DoubleEndedIterator<Item = usize> + '_ {
         let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
         // Testing a Bloom filter costs a CPU cache miss. Prefetch all filters first, so that the misses overlap.
         stack.clone().for_each(|index| self.0.runs[*index as usize].filter.prefetch(slice_of(token), &hash));
         stack.map(|index| *index as usize).filter(move |index| self.0.runs[*index].may_have(token, &hash))
+    }
+
+    /// Finds the newest of the `height` oldest runs of `token` whose Bloom filter matches. Returns it with its height.
+    pub(crate) fn match_below(&self, token: Token, height: usize) -> Option<(usize, &RunView)> {
+        let hash = Hash::of(hash_of(token));
+        let runs = self.stack(token)[..height].iter().map(|index| self.run(*index as usize));
+        runs.enumerate().rfind(|(_, run)| run.may_have(token, &hash))
     }
 
     /// True if the run at `index` may have a key with this token; false if it definitely has none.

@@ -116,13 +116,9 @@ impl ColdGet {
     /// Continues the search in the next older run that might contain the key.
     pub(crate) fn next_run(&mut self) -> ColdStep {
         let token = self.read.token;
-        while let Some(height) = self.height.checked_sub(1) {
+        while let Some((height, run)) = self.view.match_below(token, self.height) {
             self.height = height;
-            let index = self.view.stack(token)[height] as usize;
-            if !self.view.may_have(index, token) {
-                continue;
-            }
-            let Some((fences, file)) = &self.view.run(index).records else { return ColdStep::Slow };
+            let Some((fences, file)) = &run.records else { return ColdStep::Slow };
             let Some(window) = fences.window(token) else { continue };
             let pages = window.start / PAGE * PAGE..window.end.next_multiple_of(PAGE);
             if COLD_WINDOW_BYTES_MAX < pages.end - pages.start {
