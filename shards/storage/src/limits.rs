@@ -98,6 +98,11 @@ pub const HEADROOM_BYTES_MAX: u64 = 2 << 30;
 pub const GROWTH_CHECK_BYTES: u64 = 1 << 20;
 /// The lowest spare rate of a device, in bytes a second. At this rate a backup reads a terabyte in nine hours.
 pub const SPARE_RATE_MIN: u64 = 32_000_000;
+/// The lowest rate of checkpoints, and of merges, while requests keep a core busy, in bytes a second. It takes about a
+/// twentieth of a core.
+pub const BUSY_CORE_RATE_MIN: u64 = 16_000_000;
+/// How long a report of a busy core counts. It spans the shard's next two reports.
+pub const CORE_BUSY_FOR: Duration = Duration::from_millis(250);
 /// The spare rate with which an idle device starts to serve requests, in bytes a second. Six slow windows reduce it to
 /// the minimum.
 pub const SPARE_RATE_START: u64 = 256_000_000;

@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use rondo_storage::limits::{
-    DEVICE_IDLE_AFTER, DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES, PIECE_BYTES_BEHIND, QUICKEST_OPERATIONS,
-    SPARE_RATE_MIN, SPARE_RATE_START,
+    BUSY_CORE_RATE_MIN, DEVICE_IDLE_AFTER, DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES, PIECE_BYTES_BEHIND,
+    QUICKEST_OPERATIONS, SPARE_RATE_MIN, SPARE_RATE_START,
 };
 use rondo_storage::{DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation, DeviceWork};
 
@@ -143,4 +143,27 @@ fn an_operation_is_slow_beside_the_quickest_recent_one_of_its_kind() {
     assert_eq!([3, 4].map(|millis| slow(DeviceOperation::ColdRead, millis, 1)), [0, 1]);
     assert!(0 < slow(DeviceOperation::ColdRead, 9, 2 * QUICKEST_OPERATIONS));
     assert_eq!(slow(DeviceOperation::ColdRead, 9, 1), 0, "the device has become slower for good");
+}
+
+#[test]
+fn beside_a_busy_core_a_checkpoint_keeps_to_its_own_rate_and_still_ends() {
+    let bytes_a_second = |inflow: u64, is_core_busy: bool| {
+        let (mut limiter, mut now, mut moved) = (DeviceLimiter::default(), Duration::ZERO, 0);
+        for window in 1..=10 * SECONDS as u32 {
+            limiter.report(DeviceLoad { logged_bytes: inflow / 10, operations: 1000, slow: 0 }, now);
+            if is_core_busy {
+                limiter.report_busy_core(now);
+            }
+            while now < DEVICE_WINDOW * window {
+                now += PIECE_TIME + limiter.charge(DeviceWork::Checkpoint, PIECE, now);
+                moved += PIECE;
+            }
+        }
+        moved / SECONDS
+    };
+    assert!(SPARE_RATE_START <= bytes_a_second(0, false));
+    for (inflow, expected) in [(0, BUSY_CORE_RATE_MIN), (20_000_000, 80_000_000)] {
+        let found = bytes_a_second(inflow, true);
+        assert!(found.abs_diff(expected) < expected / 10, "{found} for {expected}");
+    }
 }

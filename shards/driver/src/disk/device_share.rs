@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use rondo_protocol::ShardCore;
+use rondo_protocol::limits::BUSY_PERCENT;
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_storage::limits::DEVICE_WINDOW;
@@ -19,6 +20,7 @@ pub(crate) struct DeviceShare {
     has_peer_requests: bool,
     /// True if the shard served a request in the interval of the last report.
     had_requests: bool,
+    is_core_busy: bool,
     spare_rate: Option<u64>,
 }
 
@@ -36,6 +38,10 @@ impl DeviceShare {
     #[inline]
     pub(crate) fn note_operation(&mut self, operation: DeviceOperation, took: Duration) {
         self.meter.note_operation(operation, took);
+    }
+
+    pub(crate) fn set_load(&mut self, busy_percent: u8) {
+        self.is_core_busy = BUSY_PERCENT < busy_percent;
     }
 
     pub(crate) fn note_logged(&mut self, bytes: u64) {
@@ -66,6 +72,9 @@ impl DeviceShare {
             self.reported_at = now;
             let stats = core.stats();
             limiter.report(self.take_load(stats.gets + stats.replies_done), device_now);
+            if self.is_core_busy {
+                limiter.report_busy_core(device_now);
+            }
             self.spare_rate = limiter.spare_rate(device_now);
         }
         let bytes = core::mem::take(&mut self.repair_bytes);

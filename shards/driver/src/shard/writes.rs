@@ -195,6 +195,8 @@ impl Shard {
     /// Reports the percentage of time that this shard was busy since the last call. Repair yields a busy core only to
     /// requests.
     pub fn set_load(&mut self, busy_percent: u8) {
-        self.core.set_load(if self.device.had_requests() { busy_percent } else { 0 });
+        let busy_percent = if self.device.had_requests() { busy_percent } else { 0 };
+        self.core.set_load(busy_percent);
+        self.device.set_load(busy_percent);
     }
 }

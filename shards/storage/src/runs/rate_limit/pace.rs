@@ -10,6 +10,9 @@
 //! the *spare rate*, which falls when requests become slow. A single feedback loop for both kinds fails: it starves
 //! merges until their backlog forces them to run in bursts.
 //!
+//! While requests keep a core busy, necessary work does not use the spare rate. Its threads share the cores with the
+//! shards, and at the speed of the device they would take half of one for as long as a checkpoint lasts.
+//!
 //! Each rate is a token bucket. A worker charges a piece of work, and then pauses for the time that it is given.
 //!
 //! Invariants:
@@ -20,8 +23,8 @@
 
 use super::device_load::DeviceLoad;
 use crate::limits::{
-    DEVICE_BURST, DEVICE_IDLE_AFTER, DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES, PIECE_BYTES_BEHIND, SPARE_RATE_MIN,
-    SPARE_RATE_START,
+    BUSY_CORE_RATE_MIN, CORE_BUSY_FOR, DEVICE_BURST, DEVICE_IDLE_AFTER, DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES,
+    PIECE_BYTES_BEHIND, SPARE_RATE_MIN, SPARE_RATE_START,
 };
 use crate::planted::{StorageBug, is_planted};
 use crate::runs::compaction::pressure::FULL_SPEED;
@@ -61,6 +64,7 @@ pub struct DeviceLimiter {
     spare_used: u64,
     /// When a request last used the device.
     requested_at: Option<Duration>,
+    core_busy_until: Duration,
     /// In bytes a second, like `spare_rate`.
     inflow: f64,
     spare_rate: f64,
@@ -72,8 +76,19 @@ pub struct DeviceLimiter {
 impl Default for DeviceLimiter {
     fn default() -> DeviceLimiter {
         let (window_began, load, spare_used, requested_at, checkpoints, merges, spare) = Default::default();
-        let (inflow, spare_rate) = (0.0, SPARE_RATE_START as f64);
-        DeviceLimiter { window_began, load, spare_used, requested_at, inflow, spare_rate, checkpoints, merges, spare }
+        let (inflow, spare_rate, core_busy_until) = (0.0, SPARE_RATE_START as f64, Duration::ZERO);
+        DeviceLimiter {
+            window_began,
+            load,
+            spare_used,
+            requested_at,
+            core_busy_until,
+            inflow,
+            spare_rate,
+            checkpoints,
+            merges,
+            spare,
+        }
     }
 }
 
@@ -91,6 +106,11 @@ impl DeviceLimiter {
         if self.window_began + DEVICE_WINDOW <= now {
             self.end_window(now);
         }
+    }
+
+    /// Notes that requests keep the core of a shard busy.
+    pub fn report_busy_core(&mut self, now: Duration) {
+        self.core_busy_until = now + CORE_BUSY_FOR;
     }
 
     fn end_window(&mut self, now: Duration) {
@@ -117,8 +137,10 @@ impl DeviceLimiter {
             DeviceWork::Spare => None,
         };
         if let Some(bucket) = bucket {
-            let own = bucket.after(bytes, own_rate, now);
-            if own.pause(now) <= spare.pause(now) {
+            let is_core_busy = now < self.core_busy_until;
+            let rate = if is_core_busy { own_rate.max(BUSY_CORE_RATE_MIN as f64) } else { own_rate };
+            let own = bucket.after(bytes, rate, now);
+            if is_core_busy || own.pause(now) <= spare.pause(now) {
                 *bucket = own;
                 return own.pause(now);
             }
