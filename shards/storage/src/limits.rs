@@ -30,20 +30,21 @@ pub const AHEAD_BYTES: u64 = 256 * 1024;
 /// advance, which makes later syncs cheaper. With larger batches, it would double the bytes written and speed up only a
 /// few syncs.
 pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
-/// The assumed size of one memtable entry in bytes, including overhead. It is used to estimate how many entries to
-/// preallocate for the first memtable.
+/// The usual size of an entry in the cache or in a batch of the log, in bytes.
 pub const TABLE_BYTES_EACH: usize = 1024;
-/// The target size of one segment of the object cache, in bytes. At this size, growing its hash table takes a few
-/// milliseconds.
-pub const CACHE_SEGMENT_BYTES: usize = 128 << 20;
+/// The memory that a memtable charges for a short key with a tiny value, in bytes.
+const TABLE_BYTES_EACH_MIN: usize = 360;
+/// The target size of one segment of the object cache, in bytes. Growing its hash table visits all its entries, which
+/// takes up to a millisecond. Half of this size must hold two values of the largest size.
+pub const CACHE_SEGMENT_BYTES: usize = 8 << 20;
 /// The maximum number of segments into which an object cache is split. In a very large cache, each segment is therefore
 /// larger than [`CACHE_SEGMENT_BYTES`].
-pub const CACHE_SEGMENTS_MAX: usize = 256;
+pub const CACHE_SEGMENTS_MAX: usize = 1024;
 /// Bytes that a shrinking object cache evicts in one step, which takes about a millisecond.
 pub const CACHE_TRIM_BYTES: usize = 2 << 20;
-/// The maximum number of entries preallocated for the first memtable, however large its size limit is. They take twelve
-/// megabytes, which are not touched until they are used.
-pub const TABLE_KEYS_AHEAD_MAX: usize = 1 << 17;
+/// The maximum number of entries preallocated for a memtable, however large its size limit is. Their memory is not
+/// touched until they are used.
+const TABLE_KEYS_AHEAD_MAX: usize = 3 << 17;
 /// The number of entries moved from the last checkpointed memtable into the object cache on each write. Moving a few at
 /// a time avoids one long pause of the shard's event loop.
 pub const SETTLE_ENTRIES: usize = 8;
@@ -324,6 +325,13 @@ pub struct StoreLimits {
     /// The backpressure limit of the write-ahead log, in bytes. The store counts as overloaded once this much data is
     /// waiting for a log batch.
     pub pending_bytes_max: usize,
+}
+
+impl StoreLimits {
+    /// The entries for which a memtable is allocated: all that fit, because growing it would take milliseconds.
+    pub(crate) fn memtable_keys(&self) -> usize {
+        (self.memtable_bytes_max / TABLE_BYTES_EACH_MIN).min(TABLE_KEYS_AHEAD_MAX)
+    }
 }
 
 impl Default for StoreLimits {

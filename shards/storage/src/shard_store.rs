@@ -19,9 +19,7 @@ mod reads;
 
 use crate::catalogue::RecentKeys;
 use crate::filter::KeyFilter;
-use crate::limits::{
-    BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
-};
+use crate::limits::{BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH};
 use crate::memory::cache::ObjectCache;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::Memtable;
@@ -87,7 +85,7 @@ impl ShardStore {
         let seeds = RandomState::new();
         ShardStore {
             limits,
-            active: Memtable::with_room_for((limits.memtable_bytes_max / TABLE_BYTES_EACH).min(TABLE_KEYS_AHEAD_MAX)),
+            active: Memtable::with_room_for(limits.memtable_keys()),
             frozen: Frozen::None,
             room: None,
             cache: ObjectCache::new(limits.cache_bytes_max, &seeds),

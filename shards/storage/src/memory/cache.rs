@@ -171,11 +171,11 @@ impl ObjectCache {
     }
 
     /// Caches a key's object, or the fact that the key is absent, replacing any previous entry. An object larger than
-    /// an eighth of a cache segment is not cached.
+    /// an eighth of the cache, or than half a segment, is not cached.
     pub(crate) fn insert(&mut self, key: &HashedKey<'_>, routed: Arc<[u8]>, object: Option<Bytes>) {
         debug_assert_eq!(key.hash, TokenHash::of(&self.hashing.0, key.token), "the key has the seeds of the cache");
         self.remove(key);
-        if charge(&routed, object.as_ref()) as u64 <= self.segment_bytes_max / 8 {
+        if charge(&routed, object.as_ref()) as u64 <= self.segment_bytes_max / 8 * self.segments.len().min(4) as u64 {
             self.admitted += 1;
             let generation = AtomicU32::new(self.invalidations.generation());
             self.segments[self.index_of(key.token)].insert(
@@ -314,6 +314,15 @@ mod tests {
         (0..1000).for_each(|token| insert(&mut cache, token, 16 << 10));
         assert!(cache.segments.iter().map(Segment::len).eq([250; 4]));
         cache
+    }
+
+    #[test]
+    fn a_cache_of_many_segments_holds_values_of_the_largest_size() {
+        for mib in [16, 33, 700] {
+            let mut cache = ObjectCache::new(mib << 20, &SEEDS);
+            insert(&mut cache, 1, (1 << 20) + 100);
+            assert!(cache.get(&key(&1)).is_some(), "{mib} MiB");
+        }
     }
 
     #[test]

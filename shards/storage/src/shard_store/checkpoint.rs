@@ -84,7 +84,8 @@ impl ShardStore {
         if self.last_lsn == self.frozen_upto {
             return;
         }
-        let room = self.room.take().unwrap_or_else(|| Memtable::with_room_for(self.active.len()));
+        let keys = self.active.len().max(self.limits.memtable_keys());
+        let room = self.room.take().unwrap_or_else(|| Memtable::with_room_for(keys));
         let table = core::mem::replace(&mut self.active, room);
         // Discard the previous frozen memtable, even if some of its entries have not moved into the cache yet. The
         // sorted store already has them.
