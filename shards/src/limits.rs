@@ -9,6 +9,10 @@ use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 /// A turn is counted as long if it takes more than this duration. A long turn delays the other tasks on the same CPU
 /// core.
 pub const LONG_TURN: Duration = Duration::from_millis(1);
+/// The CPU time from which a turn is logged at the default level. Such a turn alone exceeds the latency objective.
+pub const LOGGED_TURN: Duration = Duration::from_millis(10);
+/// The oldest reading of the CPU clock from which a turn is measured. The result is too high by at most this much.
+pub const CPU_READING_AGE_MAX: Duration = Duration::from_micros(500);
 /// When this many bytes are waiting to be sent to one peer, the event loop ends its current iteration early and sends
 /// them.
 pub const PEER_UNSENT_BYTES_MAX: usize = 64 * 1024;

@@ -12,6 +12,7 @@ use super::Socket;
 use super::reader::{Next, Source};
 use super::socket::Traffic;
 use crate::shard::reactor::Reactor;
+use crate::shard::turn_meter::TurnWork;
 
 /// The sockets of a shard's clients.
 #[derive(Debug, Default)]
@@ -67,7 +68,7 @@ impl Reactor {
             clients::Next::Room => return Poll::Pending,
             clients::Next::Nothing => return Poll::Ready(self.close(Source::Client(client))),
         };
-        self.begin_turn();
+        self.begin_turn(TurnWork::Clients);
         match read {
             Some(Ok(0)) => self.clients.end_of_stream(client, self.now.instant),
             Some(Ok(count)) => {

@@ -26,6 +26,7 @@ use super::{Channel, Socket};
 use crate::limits::LINK_DIAL_LIMIT;
 use crate::runtime::{Stream, sleep, spawn_detached};
 use crate::shard::reactor::{Reactor, SharedReactor};
+use crate::shard::turn_meter::TurnWork;
 
 /// Read size, in bytes, while waiting for a peer's reply to the link handshake. Most replies are shorter.
 const ANSWER_READ_BYTES: usize = 512;
@@ -84,10 +85,11 @@ async fn dial(reactor: SharedReactor, wanted: Dial) {
     let to = wanted.to;
     match future::or(greet(&reactor, &wanted), give_up).await {
         Ok((socket, answer, received)) => {
-            let link = reactor.turn(|reactor| reactor.dial_succeeded(to, socket, answer, &received));
+            let link =
+                reactor.turn(TurnWork::Connections, |reactor| reactor.dial_succeeded(to, socket, answer, &received));
             read_loop(reactor, link).await;
         }
-        Err(error) => reactor.turn(|reactor| reactor.dial_failed(wanted, &error)),
+        Err(error) => reactor.turn(TurnWork::Connections, |reactor| reactor.dial_failed(wanted, &error)),
     }
 }
 
@@ -145,7 +147,7 @@ async fn greet(
         }
         PeerFrame::Reject(reject) => Err(DialError::Rejected(reject)),
         PeerFrame::Admitted(told) => {
-            reactor.turn(|reactor| {
+            reactor.turn(TurnWork::Connections, |reactor| {
                 reactor.drive(|driver, now, out| driver.on_topology(now, to.node, told, out));
             });
             Err(DialError::Removed)

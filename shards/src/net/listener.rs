@@ -9,6 +9,7 @@ use super::{Port, read_loop};
 use crate::limits::ACCEPT_RETRY_AFTER;
 use crate::runtime::{Listener, sleep, spawn_detached};
 use crate::shard::reactor::SharedReactor;
+use crate::shard::turn_meter::TurnWork;
 use rondo_driver::ShardPhase;
 
 /// Accepts connections until the shard begins to shut down. The node then shuts the listener down, which wakes this
@@ -21,7 +22,7 @@ pub(crate) async fn accept_loop(reactor: SharedReactor, port: Port, listener: Li
         }
         match accepted {
             Ok(stream) => {
-                let arrival = reactor.turn(|reactor| match port {
+                let arrival = reactor.turn(TurnWork::Connections, |reactor| match port {
                     Port::Framed(kind) => reactor.arrive(kind, stream),
                     Port::Redis => reactor.arrive_redis(stream),
                 });

@@ -17,6 +17,7 @@ use super::Socket;
 use super::arrivals::Arrival;
 use crate::runtime::yield_if_needed;
 use crate::shard::reactor::{Reactor, SharedReactor};
+use crate::shard::turn_meter::TurnWork;
 
 /// The connection that a task reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +49,7 @@ pub(crate) async fn read_loop(reactor: SharedReactor, mut source: Source) {
             Next::Become(other) => source = other,
             Next::Finish(socket) => {
                 poll_fn(|cx| socket.poll_flush(cx)).await;
-                reactor.turn(|reactor| reactor.close(source));
+                reactor.turn(TurnWork::Connections, |reactor| reactor.close(source));
                 break;
             }
             Next::End => break,
@@ -59,7 +60,7 @@ pub(crate) async fn read_loop(reactor: SharedReactor, mut source: Source) {
 
 fn poll_guarded(reactor: &SharedReactor, source: Source, cx: &mut Context<'_>) -> Poll<Next> {
     reactor.guarded(|reactor| reactor.poll_source(source, cx)).unwrap_or_else(|| {
-        reactor.turn(|reactor| reactor.close(source));
+        reactor.turn(TurnWork::Connections, |reactor| reactor.close(source));
         Poll::Ready(Next::End)
     })
 }
@@ -82,7 +83,7 @@ impl Reactor {
             Source::Client(client) => self.clients.room(client),
         };
         let read = ready!(socket.poll_read(cx, room));
-        self.begin_turn();
+        self.begin_turn(if matches!(source, Source::Link(_)) { TurnWork::Peers } else { TurnWork::Connections });
         let next = match read {
             Ok(0) => self.end_of_stream(source),
             Err(_) => self.close(source),

@@ -115,6 +115,12 @@ pub(crate) async fn yield_if_needed() {
     }
 }
 
+/// Yields, and lets the event loop look for ready sockets before the current task continues.
+pub(crate) async fn yield_to_events() {
+    EventLoop::with_current(|event_loop| event_loop.turns.set(TURNS_WITHOUT_EVENTS));
+    yield_now().await;
+}
+
 impl EventLoop {
     fn new() -> io::Result<EventLoop> {
         let (poller, remote_wakes) = (Rc::new(Poller::new()?), Arc::new(RemoteWakes::new()?));

@@ -7,13 +7,14 @@ use rondo_storage::PageRead;
 
 use super::reactor::{Reactor, SharedReactor};
 use crate::runtime::{QueueFull, yield_if_needed};
+use crate::shard::turn_meter::TurnWork;
 
 /// The task that passes the results of finished disk reads to the shard. It runs for as long as the shard does.
 pub(crate) async fn read_pump(reactor: SharedReactor) {
     let completions = reactor.with(|reactor| reactor.device_reader.completions());
     loop {
         completions.wait().await;
-        reactor.turn(Reactor::take_reads);
+        reactor.turn(TurnWork::DeviceReads, Reactor::take_reads);
         yield_if_needed().await;
     }
 }

@@ -16,11 +16,12 @@ use rondo_storage::{FETCHED_TOGETHER_MAX, StoreAnswer, WalLimits};
 use crate::limits::INBOX_BATCHES_A_TURN;
 use crate::net::{Port, Source, accept_loop, dial_loop, read_loop};
 use crate::node::boot::OpenShard;
-use crate::runtime::{Listener, ThreadDisk, spawn_detached, yield_if_needed};
+use crate::runtime::{Listener, ThreadDisk, spawn_detached, yield_if_needed, yield_to_events};
 use crate::shard::log_loop::{housekeeping_loop, log_loop};
 use crate::shard::mesh::{Inbound, Inbox, MeshReply};
 use crate::shard::reactor::{Reactor, ReactorParts, SharedReactor, turn_loop};
 use crate::shard::tick::tick_loop;
+use crate::shard::turn_meter::TurnWork;
 
 /// Everything that an executor needs to start.
 #[derive(Debug)]
@@ -91,7 +92,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
         let listener = Listener::new(listener).unwrap_or_else(|error| panic!("cannot accept connections: {error}"));
         spawn_detached(accept_loop(reactor.clone(), port, listener));
     }
-    reactor.turn(Reactor::report);
+    reactor.turn(TurnWork::Report, Reactor::report);
     // Ignore a failed send: it means that startup has given up waiting for the shards, and is stopping the node.
     let _ = ready.send(index);
     // Drop the sender here, so that the channel can close. Otherwise startup would keep waiting for a shard that has
@@ -106,15 +107,17 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
 /// The task that passes the store thread's results to the shard. It runs until the store thread ends.
 async fn answer_pump(reactor: SharedReactor, answers: Receiver<StoreAnswer>) {
     while let Ok(answer) = answers.recv_async().await {
-        reactor.turn(|reactor| reactor.drive(|driver, now, out| driver.store_answered(now, answer, out)));
-        yield_if_needed().await;
+        let work = TurnWork::of_store(&answer);
+        reactor.turn(work, |reactor| reactor.drive(|driver, now, out| driver.store_answered(now, answer, out)));
+        // A page is as much work as a turn should have.
+        if matches!(work, TurnWork::Scan | TurnWork::Fill) { yield_to_events().await } else { yield_if_needed().await }
     }
 }
 
 async fn work_pump(reactor: SharedReactor, inbox: Inbox) {
     while let Ok(first) = inbox.work.recv_async().await {
         let more = inbox.work.try_iter().take(INBOX_BATCHES_A_TURN - 1);
-        let arrived = reactor.turn(|reactor| {
+        let arrived = reactor.turn(TurnWork::Mesh, |reactor| {
             core::iter::once(first).chain(more).filter_map(|inbound| reactor.take_inbound(inbound)).collect::<Vec<_>>()
         });
         arrived.into_iter().for_each(|source| spawn_detached(read_loop(reactor.clone(), source)));
@@ -128,7 +131,7 @@ async fn reply_pump(reactor: SharedReactor, inbox: Inbox) {
         for batch in core::iter::once(first).chain(more) {
             let mut replies = batch.into_iter();
             while replies.len() != 0 {
-                reactor.turn(|reactor| reactor.take_replies(&mut replies));
+                reactor.turn(TurnWork::Mesh, |reactor| reactor.take_replies(&mut replies));
                 yield_if_needed().await;
             }
         }
@@ -138,7 +141,7 @@ async fn reply_pump(reactor: SharedReactor, inbox: Inbox) {
 /// Publishes the shard's final status report and closes all its sockets. Called when a stopping shard has finished
 /// writing its log.
 fn close_sockets(reactor: &SharedReactor) {
-    reactor.turn(|reactor| {
+    reactor.turn(TurnWork::Connections, |reactor| {
         reactor.report();
         reactor.end_turn();
         reactor.arrivals.close_all();
@@ -171,7 +174,10 @@ impl Reactor {
                 self.admit_gathered();
             }
             Inbound::Connection(connection) => return self.accept_handed(*connection),
-            Inbound::Task(task) => task.run(self),
+            Inbound::Task(task) => {
+                self.turn_meter.note(TurnWork::Command);
+                task.run(self);
+            }
         }
         None
     }

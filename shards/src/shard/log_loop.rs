@@ -4,6 +4,7 @@ use rondo_driver::{LogDone, LogHousekeeper, LogWriter};
 
 use crate::runtime::ThreadDisk;
 use crate::shard::reactor::{Reactor, SharedReactor};
+use crate::shard::turn_meter::TurnWork;
 
 /// Performs the tasks of the log's writer, one at a time, until the shard stops. Returns true if all
 /// appended records are durable.
@@ -21,7 +22,7 @@ pub(crate) async fn log_loop(reactor: SharedReactor, mut log: LogWriter<ThreadDi
         };
         let began = reactor.with(|reactor| reactor.local.clock.instant());
         let done = log.perform(task).await;
-        reactor.turn(|reactor| {
+        reactor.turn(TurnWork::Log, |reactor| {
             if matches!(done, LogDone::Written { .. }) {
                 reactor.counters.commit_latency.record(reactor.now.instant - began);
             }
@@ -40,6 +41,6 @@ pub(crate) async fn housekeeping_loop(reactor: SharedReactor, mut housekeeper: L
             continue;
         };
         let done = housekeeper.perform(task).await;
-        reactor.turn(|reactor| reactor.drive(|driver, now, out| driver.log_done(now, done, out)));
+        reactor.turn(TurnWork::Log, |reactor| reactor.drive(|driver, now, out| driver.log_done(now, done, out)));
     }
 }

@@ -17,5 +17,6 @@ pub(crate) mod slow_requests;
 mod task_slot;
 pub(crate) mod tick;
 mod turn;
+pub(crate) mod turn_meter;
 pub(crate) mod waiting_threads;
 pub(crate) mod wake_timer;

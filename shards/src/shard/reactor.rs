@@ -47,6 +47,7 @@ use crate::shard::seconds::Seconds;
 use crate::shard::task_slot::TaskSlot;
 use crate::shard::tick::Ticks;
 use crate::shard::turn::Turn;
+use crate::shard::turn_meter::{TurnMeter, TurnWork};
 use crate::shard::waiting_threads::{WaitingThreads, is_of_thread};
 use crate::shard::wake_timer::WakeTimer;
 use crate::status::counters::IoCounters;
@@ -59,6 +60,7 @@ pub(crate) struct Reactor {
     pub(crate) index: ShardIndex,
     pub(crate) local: Arc<LocalNode>,
     pub(crate) turn: Turn,
+    pub(super) turn_meter: TurnMeter,
     /// The time at which the current turn started.
     pub(crate) now: Now,
 
@@ -125,9 +127,9 @@ impl SharedReactor {
     }
 
     /// Runs `call` to handle an input within the current turn, starting a new turn if none is in progress.
-    pub(crate) fn turn<R>(&self, call: impl FnOnce(&mut Reactor) -> R) -> R {
+    pub(crate) fn turn<R>(&self, work: TurnWork, call: impl FnOnce(&mut Reactor) -> R) -> R {
         self.with(|shard| {
-            shard.begin_turn();
+            shard.begin_turn(work);
             let outcome = call(shard);
             shard.end_turn_if_full();
             outcome
@@ -183,6 +185,7 @@ impl Reactor {
             index: parts.index,
             local: Arc::clone(&parts.local),
             turn: Turn::default(),
+            turn_meter: TurnMeter::default(),
             now: parts.local.clock.now(),
             driver,
             is_inside_core: false,
@@ -212,11 +215,13 @@ impl Reactor {
     }
 
     /// Starts a turn, unless one is in progress. Must be called before each input is handled.
-    pub(crate) fn begin_turn(&mut self) {
+    pub(crate) fn begin_turn(&mut self, work: TurnWork) {
         if !self.turn.is_open() {
             self.now = self.local.clock.now();
             self.turn.open();
+            self.turn_meter.begin(self.now.instant);
         }
+        self.turn_meter.note(work);
         // Woken last, so that a tick delays no reply of this turn.
         self.ticks.end_rest();
     }
@@ -377,7 +382,10 @@ impl Reactor {
 
     fn measure(&mut self) {
         let now = self.local.clock.instant();
-        self.counters.long_turns += u64::from(now - self.now.instant > LONG_TURN);
+        if LONG_TURN < now - self.now.instant {
+            self.counters.long_turns += 1;
+            self.turn_meter.end_long(self.index, now - self.now.instant);
+        }
         self.clients.measure(now);
     }
 }

@@ -18,6 +18,7 @@ use crate::shard::free_space::FreeSpace;
 use crate::shard::load::Load;
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::{Reactor, SharedReactor};
+use crate::shard::turn_meter::TurnWork;
 use crate::status::counters::IoCounters;
 use crate::status::reporter::IoStatus;
 use crate::status::watch::ShardWatch;
@@ -93,7 +94,7 @@ impl TickSchedule {
 pub(crate) async fn tick_loop(reactor: SharedReactor) {
     let rest = reactor.with(|reactor| Rc::clone(&reactor.ticks.rest));
     loop {
-        reactor.turn(Reactor::tick);
+        reactor.turn(TurnWork::Timers, Reactor::tick);
         let (ticked, idle_time) = reactor.with(|reactor| {
             let idle_time = reactor.idle_time();
             reactor.ticks.schedule.plan(reactor.now.instant, idle_time);
@@ -193,6 +194,7 @@ impl Reactor {
 
     /// Publishes a new status report of the shard, for other threads to read.
     pub(super) fn report(&mut self) {
+        self.turn_meter.note(TurnWork::Report);
         let io = IoStatus {
             counters: self.total_counters(),
             links: self.peers.link_statuses(&self.driver),
@@ -212,6 +214,7 @@ impl Reactor {
         counters.outbox_drops += self.driver.links().dropped();
         counters.link_reconnects = self.driver.links().states().map(|state| state.opened.saturating_sub(1)).sum();
         counters.peers_silent = self.driver.links().suspicions();
+        counters.longest_turn = self.turn_meter.longest();
         counters.peers_lost = self.driver.links().losses();
         counters
     }

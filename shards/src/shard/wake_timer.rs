@@ -10,6 +10,7 @@ use rondo_protocol::now::Instant;
 
 use crate::runtime::Rest;
 use crate::shard::reactor::SharedReactor;
+use crate::shard::turn_meter::TurnWork;
 
 /// The length of a sleep while no request has a wake time.
 const UNSET_SLEEP: Duration = Duration::from_secs(3600);
@@ -40,7 +41,7 @@ pub(crate) async fn wake_loop(reactor: SharedReactor) {
         let left = reactor.with(|reactor| reactor.wake_timer.at.map(|at| at - reactor.local.clock.instant()));
         let is_set_anew = rest.take(left.unwrap_or(UNSET_SLEEP).max(SLEEP_MIN)).await;
         if !is_set_anew {
-            reactor.turn(|reactor| {
+            reactor.turn(TurnWork::Timers, |reactor| {
                 reactor.wake_timer.at = None;
                 reactor.drive(|driver, now, out| driver.wake(now, out));
             });

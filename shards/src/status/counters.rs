@@ -1,5 +1,7 @@
 //! Counters of one shard's I/O code. They are plain numbers without atomics; other threads read the published copy.
 
+use core::time::Duration;
+
 use rondo_driver::Histogram;
 
 /// I/O counters of one shard, accumulated since it started.
@@ -45,6 +47,8 @@ pub struct IoCounters {
     /// Turns of the event loop that took longer than a millisecond, whether the shard was working or its thread was
     /// descheduled.
     pub long_turns: u64,
+    /// The most CPU time that one of those turns has taken.
+    pub longest_turn: Duration,
     /// Caught panics while handling a connection.
     pub panics: u64,
 }

@@ -38,6 +38,15 @@ pub(super) const SHARDS: &[Family] = &[
         "Event loop iterations that took over 1 ms, including preemption",
         Shard(|s| s.report.counters.long_turns),
     ),
+    gauge(
+        "rondo_shard_longest_turn_seconds",
+        "The most CPU time of an event loop iteration that took over 1 ms, since startup",
+        Each(&["shard"], |scrape, samples| {
+            for shard in &scrape.status.shards {
+                samples.add(&[&shard.shard.0], shard.report.counters.longest_turn.as_secs_f64());
+            }
+        }),
+    ),
     counter(
         "rondo_shard_panics_total",
         "Panics caught while serving a connection",
