@@ -57,6 +57,7 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     if let Some(parent) = flags.stop_with_parent {
         stop_with_parent(parent)?;
     }
+    let _purging = crate::allocator::start_purging().map_err(failed("cannot start the allocator's thread"))?;
     let live = Arc::new(LiveSettings::new(flags.clone(), settings.clone(), log_levels.clone()));
     let lifecycle = Arc::new(Lifecycle::starting());
     let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));

@@ -8,6 +8,7 @@
 extern crate rondo_time_limit;
 
 mod admin;
+mod allocator;
 mod api;
 mod backups;
 mod boot;

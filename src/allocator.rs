@@ -1,0 +1,29 @@
+//! Returns freed memory to the system on a thread of its own.
+//!
+//! mimalloc returns the free memory of the whole process a second after the first free, on the next thread that frees a
+//! page. That is nearly always a shard, and a memtable's worth takes it 10 ms. This thread comes before that second ends.
+
+#![expect(unsafe_code, reason = "declares one function of the allocator, which its crate does not wrap")]
+
+use std::io;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+// Links the library that has the function.
+use mimalloc as _;
+use rondo_shards::PeriodicThread;
+
+/// Leaves a quarter of mimalloc's `purge_delay` for the step itself, and for a late wake-up.
+const PURGE_INTERVAL: Duration = Duration::from_millis(750);
+
+// SAFETY: `void mi_collect(bool force)` takes no pointer, and any thread may call it at any time.
+unsafe extern "C" {
+    safe fn mi_collect(force: bool);
+}
+
+pub(crate) fn start_purging() -> io::Result<PeriodicThread> {
+    PeriodicThread::start("allocator", PURGE_INTERVAL, || {
+        mi_collect(true);
+        ControlFlow::Continue(())
+    })
+}
