@@ -1,6 +1,8 @@
-//! The clients: one thread sends requests at random times, and another one counts the replies.
+//! The clients: one thread sends requests at random times, and another one times the replies.
 
 use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -21,36 +23,48 @@ pub struct Load {
     pub connections: usize,
 }
 
+/// When each request was due, by its number, which wraps around.
+struct DueTimes {
+    start: Instant,
+    micros: Vec<AtomicU64>,
+}
+
 impl Load {
-    /// Returns the number of requests, once each has its reply.
-    pub fn send_to(&self, nodes: &[String]) -> io::Result<u64> {
+    /// Returns the number of requests and the P99 of gets and puts as JSON, once each has its reply.
+    pub fn send_to(&self, nodes: &[String]) -> io::Result<String> {
         let streams = nodes.iter().cycle().take(self.connections.max(1)).map(TcpStream::connect);
         let sending = streams.map(|stream| Connection::new(stream?)).collect::<io::Result<Vec<_>>>()?;
         let receiving = sending.iter().map(|connection| Connection::new(connection.stream().try_clone()?));
         let receiving = receiving.collect::<io::Result<Vec<_>>>()?;
         let requests = u64::from(self.rate) * self.duration.as_secs();
-        let receiver = thread::spawn(move || receive(receiving, requests));
-        self.send(sending, requests)?;
-        receiver.join().expect("the receiver does not panic").map(|()| requests)
+        let micros = (0..=u16::MAX).map(|_| AtomicU64::new(0)).collect();
+        let due_times = Arc::new(DueTimes { start: Instant::now(), micros });
+        let shared = Arc::clone(&due_times);
+        let receiver = thread::spawn(move || receive(receiving, requests, &shared));
+        self.send(sending, requests, &due_times)?;
+        let [get, put] = receiver.join().expect("the receiver does not panic")?.map(p99);
+        Ok(format!(r#"{{"done": {requests}, "get": {{"p99_micros": {get}}}, "put": {{"p99_micros": {put}}}}}"#))
     }
 
-    fn send(&self, mut connections: Vec<Connection>, requests: u64) -> io::Result<()> {
+    fn send(&self, mut connections: Vec<Connection>, requests: u64, due_times: &DueTimes) -> io::Result<()> {
         let (mut random, mut due) = (Random::new(), Instant::now());
-        for _ in 0..requests {
+        for number in (0..requests).map(|request| request as u16) {
             due += Duration::from_secs_f64(-(1.0 - random.share()).ln() / f64::from(self.rate));
             thread::sleep(due.saturating_duration_since(Instant::now()));
+            due_times.micros[usize::from(number)].store((due - due_times.start).as_micros() as u64, Ordering::Release);
             let index = random.below(connections.len());
-            connections[index].queue((if random.share() < self.gets { Kind::Get } else { Kind::Put }, 0));
+            connections[index].queue((if random.share() < self.gets { Kind::Get } else { Kind::Put }, number));
             connections[index].flush()?;
         }
         Ok(())
     }
 }
 
-fn receive(mut connections: Vec<Connection>, requests: u64) -> io::Result<()> {
+/// Returns the latencies of the gets and of the puts, in microseconds since they were due.
+fn receive(mut connections: Vec<Connection>, requests: u64, due_times: &DueTimes) -> io::Result<[Vec<u64>; 2]> {
     let (mut poller, mut ready, mut replies) = (Poller::new()?, Vec::new(), Vec::new());
     (0..).zip(&connections).try_for_each(|(index, connection)| poller.watch(connection.stream(), index))?;
-    let mut answered = 0;
+    let (mut answered, mut latencies) = (0, [Vec::new(), Vec::new()]);
     while answered < requests {
         poller.wait(Some(&REPLY_WITHIN), &mut ready)?;
         if ready.is_empty() {
@@ -61,7 +75,18 @@ fn receive(mut connections: Vec<Connection>, requests: u64) -> io::Result<()> {
                 return Err(io::Error::other("a node has ended"));
             }
         }
-        answered += replies.drain(..).count() as u64;
+        let now = due_times.start.elapsed().as_micros() as u64;
+        for (kind, number) in replies.drain(..) {
+            let due = due_times.micros[usize::from(number)].load(Ordering::Acquire);
+            latencies[usize::from(kind == Kind::Stored)].push(now.saturating_sub(due));
+            answered += 1;
+        }
     }
-    Ok(())
+    Ok(latencies)
+}
+
+/// A JSON number, or `null` without latencies.
+fn p99(mut latencies: Vec<u64>) -> String {
+    latencies.sort_unstable();
+    latencies.get(latencies.len() * 99 / 100).map_or("null".to_owned(), u64::to_string)
 }

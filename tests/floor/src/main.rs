@@ -1,7 +1,7 @@
 //! The floor of a quorum's cost on this machine: three processes that pass the messages of N = 3 and R = W = 2, read the
 //! disk once for a get, and sync a log for each copy of a put. They have no store, checksums, TLS, timers or merges.
 //!
-//! `cargo xtask bench --only big --rows quorum` runs them in turns with rondo, and measures the CPU of both alike.
+//! `cargo xtask bench` runs them in turns with rondo, and measures CPU and latency of both alike.
 
 mod connection;
 mod load;
@@ -38,7 +38,7 @@ fn run(arguments: &[String]) -> io::Result<()> {
                 gets: parse(gets)?,
                 connections: parse(connections)?,
             };
-            load.send_to(nodes).map(|answered| println!("{answered}"))
+            load.send_to(nodes).map(|result| println!("{result}"))
         }
         _ => Err(io::Error::other(USAGE)),
     }

@@ -20,7 +20,7 @@ const QUORUM: u8 = 2;
 #[derive(Clone, Copy)]
 struct Request {
     client: usize,
-    reply: Kind,
+    reply: Message,
     awaited: u8,
 }
 
@@ -44,7 +44,7 @@ pub fn serve(directory: &Path, core: usize, earlier: &[String]) -> io::Result<()
         connections: Vec::new(),
         peers: Vec::new(),
         unflushed: Vec::new(),
-        requests: vec![Request { client: 0, reply: Kind::Found, awaited: 0 }; 1 << u16::BITS],
+        requests: vec![Request { client: 0, reply: (Kind::Found, 0), awaited: 0 }; 1 << u16::BITS],
         last_request: 0,
         reads: Reads::open(&directory.join("data"))?,
         log: Log::open(&directory.join(format!("log-{}", earlier.len())))?,
@@ -97,12 +97,12 @@ impl Node {
         match (kind, &self.peers[..]) {
             (Kind::Greeting, _) => self.peers.push(from),
             (Kind::Get, &[one, other]) => {
-                let request = self.begin(from, Kind::Found);
+                let request = self.begin(from, (Kind::Found, request));
                 self.reads.queue(request)?;
                 self.send(if request.is_multiple_of(2) { one } else { other }, (Kind::Fetch, request));
             }
             (Kind::Put, &[one, other]) => {
-                let request = self.begin(from, Kind::Stored);
+                let request = self.begin(from, (Kind::Stored, request));
                 self.log.append((None, request));
                 self.send(one, (Kind::Copy, request));
                 self.send(other, (Kind::Copy, request));
@@ -125,7 +125,7 @@ impl Node {
         }
     }
 
-    fn begin(&mut self, client: usize, reply: Kind) -> u16 {
+    fn begin(&mut self, client: usize, reply: Message) -> u16 {
         self.last_request = self.last_request.wrapping_add(1);
         self.requests[usize::from(self.last_request)] = Request { client, reply, awaited: QUORUM };
         self.last_request
@@ -136,7 +136,7 @@ impl Node {
         let Request { client, reply, awaited } = *request;
         request.awaited = awaited.saturating_sub(1);
         if awaited == 1 {
-            self.send(client, (reply, number));
+            self.send(client, reply);
         }
     }
 

@@ -50,7 +50,22 @@ pub(super) struct Cost {
 }
 
 impl Loaded {
+    /// Loads the keys, and waits for the merges.
     pub(super) fn start(
+        setup: &Setup<'_>,
+        program: &Path,
+        (keys, is_json): (u64, bool),
+        is_compressed: bool,
+    ) -> Result<Loaded, String> {
+        let mut loaded = Loaded::unsettled(setup, program, (keys, is_json), is_compressed)?;
+        let before = Usage::of(&loaded.cluster.pids())?;
+        settle(&loaded.cluster.pids(), QUIET_FOR, setup.resources.wait_limit)?;
+        loaded.load_micros += (Usage::of(&loaded.cluster.pids())?.cpu_micros - before.cpu_micros) / keys as f64;
+        Ok(loaded)
+    }
+
+    /// Loads the keys, and returns once the nodes are in sync.
+    pub(super) fn unsettled(
         setup: &Setup<'_>,
         program: &Path,
         (keys, is_json): (u64, bool),
@@ -69,7 +84,6 @@ impl Loaded {
         loaded.generator.load().map_err(|error| loaded.cluster.with_logs(error))?;
         wait_within("the repair", setup.resources.wait_limit, || loaded.cluster.is_in_sync())?;
         loaded.load_time = began.elapsed();
-        settle(&loaded.cluster.pids(), QUIET_FOR, setup.resources.wait_limit)?;
         loaded.load_micros = (Usage::of(&loaded.cluster.pids())?.cpu_micros - before.cpu_micros) / keys as f64;
         Ok(loaded)
     }

@@ -3,11 +3,12 @@
 //!
 //! Servers run one after the other, each in a cgroup whose limit includes the page cache. That needs root.
 
+mod burst;
 mod cluster;
 mod cost;
-mod floor;
 mod loaded;
 mod mongodb;
+mod one_core;
 mod one_shard;
 mod quorum;
 mod scaling;
@@ -72,6 +73,10 @@ enum Rows {
     Mix,
     /// Load a node with default settings, kill it during the mix, restart it and verify every key.
     Job,
+    /// One shard whose threads share one core: the P99 of each second at 0.7 of its highest rate.
+    Core,
+    /// Three nodes: the device reads of a get in the seconds after a load.
+    Burst,
     /// CPU and memory at two numbers of keys.
     Scaling,
     /// Three nodes: a restart, anti-entropy, and the rebuild of an empty disk.
@@ -97,6 +102,9 @@ impl BigOptions {
     fn disk_bytes_needed(&self, [keys, pair_keys]: [u64; 2], memory_mib: u64) -> u64 {
         let parts = [
             (self.wants_one_shard(), keys, VALUE_BYTES),
+            // Five minutes of overwrites come on top.
+            (self.wants(Rows::Core), 2 * keys, VALUE_BYTES),
+            (self.wants(Rows::Burst), 4 * pair_keys, VALUE_BYTES),
             (self.wants(Rows::Scaling), self.scaling_keys.saturating_mul(10), SMALL_VALUE_BYTES),
             (self.wants(Rows::Cluster), self.cluster_keys.saturating_mul(3), VALUE_BYTES),
             (self.wants(Rows::Cost), cost::COPIES_ON_DISK * loaded::keys(memory_mib), VALUE_BYTES),
@@ -135,8 +143,10 @@ pub fn measure(
     let setup = Setup { options, harness, resources, keys, pair_keys, case_seconds, mix_seconds };
 
     type Part = fn(&Setup<'_>, &mut Report) -> Result<(), String>;
-    let parts: [(bool, Part); 6] = [
+    let parts: [(bool, Part); 8] = [
         (options.wants_one_shard(), one_shard::measure),
+        (options.wants(Rows::Core), one_core::measure),
+        (options.wants(Rows::Burst), burst::measure),
         (options.wants(Rows::Scaling), scaling::measure),
         (options.wants(Rows::Cluster), cluster::measure),
         (options.wants(Rows::Cost), cost::measure),

@@ -9,8 +9,8 @@ use rondo_protocol::limits::{CURSOR_INTERVAL, LEAVES_UNUSED_AFTER};
 use serde_json::Value;
 
 use super::Setup;
-use super::floor::Floor;
 use super::loaded::{CALM_RATE, CONNECTIONS, Loaded};
+use crate::bench::harness::floor::Floor;
 use crate::bench::harness::load_generator::{Background, LoadGenerator, number, result_of, without_failures};
 use crate::bench::harness::process::{Usage, wake_ups};
 use crate::bench::harness::say;
@@ -49,7 +49,8 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let rate = contest.once(|loaded| Ok(keys as f64 / loaded.load_time.as_secs_f64()))?;
     contest.add("loading, until the nodes are in sync", rate, "/s", Some(Goal::AtLeast(1.3)));
     contest.rest()?;
-    contest.fixed_rate(&floor)?;
+    contest.fixed_rate(&floor, CALM_RATE, 1.6)?;
+    contest.fixed_rate(&floor, 2 * CALM_RATE, 1.5)?;
     contest.cached_gets()?;
     contest.rate_within_objective()?;
     contest.highest_rate()?;
@@ -72,18 +73,20 @@ impl Contest<'_> {
         Ok(())
     }
 
-    fn fixed_rate(&mut self, floor: &Floor) -> Result<(), String> {
+    fn fixed_rate(&mut self, floor: &Floor, rate: u64, times_floor_max: f64) -> Result<(), String> {
         say("the mix at a fixed rate, in turns with the floor");
         let (mut floors, mut turns) = (Vec::new(), Vec::new());
         for _ in 0..TURNS {
-            floors.push(floor.cpu_micros(MIX_READS, self.setup.case_seconds, CALM_RATE)?);
-            turns.push(self.each(|loaded| self.mix_at(loaded, CALM_RATE as f64))?);
+            floors.push(floor.measure(MIX_READS, self.setup.case_seconds, rate)?.cpu_micros);
+            turns.push(self.each(|loaded| self.mix_at(loaded, rate as f64))?);
         }
         let [cpu, get, put] = medians(&turns);
         let floor = median(floors);
-        self.add(&format!("90 % gets at {CALM_RATE} a second: CPU of a request"), cpu, "us", None);
+        self.add(&format!("90 % gets at {rate} a second: CPU of a request"), cpu, "us", None);
         self.report.add_row(Row::new("that of the floor", floor, "us"));
-        self.report.add_row(Row::new("this version, of the floor", cpu[0] / floor, "x").with_goal(Goal::AtMost(1.6)));
+        self.report.add_row(
+            Row::new("this version, of the floor", cpu[0] / floor, "x").with_goal(Goal::AtMost(times_floor_max)),
+        );
         self.add("median of its gets", get, "ms", Some(Goal::AtMost(1.0)));
         self.add("median of its puts", put, "ms", Some(Goal::AtMost(1.0)));
         Ok(())

@@ -121,6 +121,13 @@ impl LoadGenerator {
         result_of(command.args(record.into_iter().flat_map(|record| [Path::new("--record"), record])))
     }
 
+    /// Fails unless every key holds an intact value.
+    pub fn expect_all_keys(&self) -> Result<(), String> {
+        let result = self.verify(None)?;
+        let wrong = self.keys as f64 - number(&result, "done") + number(&result, "wrong_keys");
+        if wrong == 0.0 { Ok(()) } else { Err(format!("{wrong} keys are wrong: {}", result["wrong_keys_by_kind"])) }
+    }
+
     fn timed(&self, reads: f64, connections: usize, seconds: u64) -> Command {
         let mut command = self.run(reads, Duration::ZERO, Duration::from_secs(seconds));
         command.arg(format!("--connections={connections}"));

@@ -3,9 +3,12 @@
 //! The modules below it know no benchmark. [`resources`] is only for those with much data.
 
 pub mod dialogue;
+pub mod floor;
 pub mod go;
+pub mod host_gaps;
 pub mod interrupt;
 pub mod load_generator;
+mod memory_disk;
 pub mod process;
 pub mod programs;
 pub mod resources;

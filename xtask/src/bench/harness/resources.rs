@@ -7,6 +7,7 @@ use clap::{Args, value_parser};
 use tempfile::TempDir;
 
 use super::interrupt::catch_interrupts;
+use super::memory_disk::MemoryDisk;
 use crate::proc::target;
 
 /// The storage overhead per object, in bytes: key, version, checksum and summary entry.
@@ -30,22 +31,29 @@ pub struct ResourceOptions {
     /// A directory on the disk to measure [default: cargo's target directory]
     #[arg(long, value_name = "DIR", requires = "only")]
     dir: Option<PathBuf>,
+    /// Put the data on an ext4 file system in memory. The latencies then leave out those of a device.
+    #[arg(long, requires = "only", conflicts_with = "dir")]
+    memory_disk: bool,
 }
 
 /// The limits of a run, and its directory, which is deleted on drop.
 pub struct Resources {
     pub memory_mib: u64,
     pub wait_limit: Duration,
+    /// Declared before the directory, on which it is mounted.
+    _memory_disk: Option<MemoryDisk>,
     _directory: TempDir,
 }
 
 impl Resources {
     /// Checks the disk, and catches signals so that the directory is deleted after Ctrl-C too.
     pub fn new(options: &ResourceOptions, disk_bytes_needed: u64) -> Result<Resources, String> {
-        let _directory = create_directory(options, disk_bytes_needed)?;
+        let directory = create_directory(options, if options.memory_disk { 0 } else { disk_bytes_needed })?;
         catch_interrupts().map_err(|error| format!("cannot catch signals: {error}"))?;
+        let mounted = options.memory_disk.then(|| MemoryDisk::mount(directory.path(), disk_bytes_needed));
+        let _memory_disk = mounted.transpose().map_err(|error| format!("--memory-disk: {error}"))?;
         let (memory_mib, wait_limit) = (options.memory_mib, Duration::from_secs(options.wait_seconds));
-        Ok(Resources { memory_mib, wait_limit, _directory })
+        Ok(Resources { memory_mib, wait_limit, _memory_disk, _directory: directory })
     }
 }
 

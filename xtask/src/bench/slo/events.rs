@@ -11,15 +11,17 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::picture::Band;
-use super::row::{PhaseRow, Tails};
+use super::row::{PhaseRow, Surroundings, Tails};
 use super::scenario::{NODES, READS};
 use super::{Phase, Run, VICTIM};
+use crate::bench::harness::host_gaps::HostGaps;
 use crate::bench::harness::interrupt::check_interrupt;
 use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::grouped;
 use crate::bench::harness::waiting::{pause, wait_for};
 use crate::bench::report::Report;
 use crate::proc::output;
+use crate::servers::series;
 
 /// The key prefixes of the main load and of the client that loads new keys.
 pub(super) const PREFIXES: [&str; 2] = ["key-", "new-"];
@@ -32,6 +34,8 @@ const LOAD_MARGIN: Duration = Duration::from_secs(120);
 /// A phase is repeated if the host has withheld more than this percentage of a core.
 const STEAL_PERCENT_MAX: f64 = 10.0;
 const ATTEMPTS_MAX: usize = 3;
+/// The time for which the floor runs before each phase.
+const FLOOR_SECONDS: u64 = 4;
 const HANG: Duration = Duration::from_secs(5);
 /// The node that restarts.
 const RESTARTED: usize = 1;
@@ -48,6 +52,7 @@ struct Attempt {
     result: Value,
     remark: Result<String, String>,
     band: Band,
+    surroundings: Surroundings,
 }
 
 impl Run<'_> {
@@ -73,13 +78,13 @@ impl Run<'_> {
             self.prepare(phase, report)?;
             attempt = self.attempt(phase, rate, &event)?;
         }
-        let Attempt { result, remark, band } = attempt;
+        let Attempt { result, remark, band, surroundings } = attempt;
         self.keep(&phase.name(), &result);
         if phase == Phase::Steady {
             self.steady = Some(Tails::of(&result));
         }
         let shown = remark.clone().unwrap_or_else(|_| "**the event failed**".to_owned());
-        report.add_phase(PhaseRow::new(phase, shown, &result, self.steady, rate));
+        report.add_phase(PhaseRow::new(phase, shown, &result, self.steady, rate).beside(surroundings));
         self.bands.push(band);
         remark.and(check_interrupt())
     }
@@ -91,6 +96,8 @@ impl Run<'_> {
         event: impl Fn(&mut Self) -> Result<String, String>,
     ) -> Result<Attempt, String> {
         let time = if phase == Phase::Steady { self.steady_time } else { self.phase_time };
+        let floor_p99_millis = self.floor.measure(READS, FLOOR_SECONDS, rate)?.p99_millis;
+        let gaps = HostGaps::watch();
         let load = Background::start(&mut self.fixed_load(rate, time + self.short_wait() + self.resources.wait_limit))?;
         pause(EVENT_AFTER)?;
         let (began, event_at) = (Instant::now(), UNIX_EPOCH.elapsed().unwrap_or_default());
@@ -99,13 +106,17 @@ impl Run<'_> {
         // After an interrupt, the seconds so far still make a row.
         _ = pause(time.saturating_sub(began.elapsed()));
         let result = load.interrupt()?;
+        let host_gaps = gaps.end();
+        let turns = self.cluster.admins().iter().flat_map(|admin| series(*admin, "rondo_shard_longest_turn_seconds"));
+        let longest_turn_millis = 1e3 * turns.fold(f64::NAN, f64::max);
+        let surroundings = Surroundings { floor_p99_millis, host_gaps, longest_turn_millis };
         let band = Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took)));
         for leftover in [BACKUP, LOST_DISK].map(|name| self.cluster.directory.path().join(name)) {
             if leftover.exists() {
                 fs::remove_dir_all(&leftover).map_err(|error| format!("{}: {error}", leftover.display()))?;
             }
         }
-        Ok(Attempt { result, remark, band })
+        Ok(Attempt { result, remark, band, surroundings })
     }
 
     fn fixed_load(&self, rate: u64, longest: Duration) -> Command {

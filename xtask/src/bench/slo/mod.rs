@@ -25,6 +25,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum, value_parser};
 use serde_json::Value;
 
+use super::harness::floor::Floor;
 use super::harness::interrupt::check_interrupt;
 use super::harness::load_generator::{LoadGenerator, VALUE_BYTES};
 use super::harness::process::settle;
@@ -77,6 +78,7 @@ pub struct SloOptions {
 /// The state of one run.
 struct Run<'a> {
     cluster: Cluster,
+    floor: Floor,
     harness: &'a Harness,
     resources: &'a Resources,
     generator: LoadGenerator,
@@ -109,7 +111,7 @@ pub fn measure(
     }
     let four_times = DATA_TO_MEMORY * (limits.memory_mib << 20) / VALUE_BYTES as u64;
     let keys = limits.keys.unwrap_or(four_times);
-    let disk_bytes = COPIES_ON_DISK * keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) + (1 << 30);
+    let disk_bytes = COPIES_ON_DISK * keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) + (3 << 30);
     let resources = Resources::new(limits, disk_bytes)?;
     let mut run = Run::start(harness, &resources, options, keys)?;
     report.note(&format!(
@@ -172,9 +174,11 @@ impl<'a> Run<'a> {
         let created = emptied.and_then(|()| fs::create_dir_all(&output));
         created.map_err(|error| format!("{}: {error}", output.display()))?;
         let time = |seconds: u64| Duration::from_secs(if harness.is_quick { seconds.div_ceil(10) } else { seconds });
+        let floor = Floor::start()?;
         let (cluster, generator) = start_cluster(harness, resources, &harness.programs.rondo, keys)?;
         Ok(Run {
             cluster,
+            floor,
             harness,
             resources,
             generator,

@@ -29,6 +29,16 @@ pub struct Tails {
     has_enough_low_steal: bool,
 }
 
+/// The figures that tell the machine's share of a latency from that of the nodes.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(super) struct Surroundings {
+    /// Of gets and of puts, just before the phase.
+    pub(super) floor_p99_millis: [f64; 2],
+    pub(super) host_gaps: f64,
+    /// Since the start of each running node.
+    pub(super) longest_turn_millis: f64,
+}
+
 #[derive(Debug, Serialize)]
 pub struct PhaseRow {
     phase: String,
@@ -43,6 +53,8 @@ pub struct PhaseRow {
     /// Whether the ratios and the goals refer to the seconds with little steal time.
     is_judged_by_low_steal: bool,
     slowest_get_millis: f64,
+    #[serde(flatten)]
+    surroundings: Surroundings,
     /// Gets and puts. A get that does not find its key has failed.
     failed: [f64; 2],
     /// The errors with their counts.
@@ -94,11 +106,16 @@ impl PhaseRow {
             failed: [number(&result["get"], "failed") + not_found, number(&result["put"], "failed")],
             errors: failures.iter().map(error).chain(absent).collect(),
             missed: None,
+            surroundings: Surroundings::default(),
         };
         let was_sent = |it: &&Value| it["kind"] == "put" && ERRORS_OF_SENT_PUTS.contains(&&*text(it, "failure"));
         let sent_puts = failures.iter().filter(was_sent).map(|failure| number(failure, "count")).sum();
         row.missed = steady.map(|_| row.missed_goals(phase, sent_puts, number(result, "unsent")));
         row
+    }
+
+    pub(super) fn beside(self, surroundings: Surroundings) -> PhaseRow {
+        PhaseRow { surroundings, ..self }
     }
 
     /// `sent_puts` are the failed puts that may have been sent to a node which died or hung. `unsent` requests were due
@@ -150,6 +167,9 @@ impl PhaseRow {
             puts,
             format!("{times_gets}; {times_puts}{basis}"),
             figure(self.slowest_get_millis),
+            self.surroundings.floor_p99_millis.map(figure).join("; "),
+            figure(self.surroundings.host_gaps / self.seconds),
+            figure(self.surroundings.longest_turn_millis),
             failed,
             goals,
         ])
@@ -168,6 +188,9 @@ pub fn markdown(rows: &[PhaseRow]) -> String {
         Column::Right("P99 of puts, ms (low steal)"),
         Column::Right("x steady: gets; puts"),
         Column::Right("slowest get, ms"),
+        Column::Right("P99 of the floor, ms: gets; puts"),
+        Column::Right("host's gaps a second"),
+        Column::Right("longest turn so far, ms"),
         Column::Right("failed"),
         Column::Left("goals"),
     ];
@@ -211,9 +234,11 @@ mod tests {
         assert_eq!(missed(Phase::Steady, &result(20.0, (4.0, 6))), "P99 of gets, P99 of puts");
         assert_eq!(missed(Phase::Scrub, &result(20.0, (10.0, 10))), "P99 of gets, P99 of puts");
         assert_eq!(missed(Phase::Flood, &result(20.0, (10.0, 10))), "");
+        let surroundings =
+            Surroundings { floor_p99_millis: [2.0, 3.0], host_gaps: 10.0, longest_turn_millis: f64::NAN };
         assert_eq!(
-            row(Phase::Scrub, &result(30.0, (10.0, 2))).line(),
-            "| a node scrubs | 20 (2) | 12 | 30 (10) | 30 (10) | 1.5; 1.5 † | 90 | 0 | met |"
+            row(Phase::Scrub, &result(30.0, (10.0, 2))).beside(surroundings).line(),
+            "| a node scrubs | 20 (2) | 12 | 30 (10) | 30 (10) | 1.5; 1.5 † | 90 | 2.0; 3.0 | 0.5 | - | 0 | met |"
         );
     }
 

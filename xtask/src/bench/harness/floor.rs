@@ -7,13 +7,22 @@ use std::thread;
 
 use tempfile::TempDir;
 
-use super::loaded::CONNECTIONS;
-use crate::bench::harness::process::Usage;
-use crate::bench::harness::programs::build_other;
+use super::load_generator::number;
+use super::process::Usage;
+use super::programs::build_other;
 use crate::proc::json;
 use crate::servers::Server;
 
-pub(super) struct Floor {
+const CONNECTIONS: usize = 48;
+
+pub struct FloorFigures {
+    /// The CPU of all nodes for one request.
+    pub cpu_micros: f64,
+    /// Of gets and of puts.
+    pub p99_millis: [f64; 2],
+}
+
+pub struct Floor {
     program: PathBuf,
     /// Declared before the directory, so that the nodes stop before their files are deleted.
     nodes: Vec<Server>,
@@ -22,7 +31,7 @@ pub(super) struct Floor {
 
 impl Floor {
     /// Starts the nodes on the cores that those of a cluster get.
-    pub(super) fn start() -> Result<Floor, String> {
+    pub fn start() -> Result<Floor, String> {
         let (program, directory) = (build_other("rondo-floor")?, TempDir::new().map_err(|error| error.to_string())?);
         let mut nodes: Vec<Server> = Vec::new();
         for index in 0..3 {
@@ -34,13 +43,15 @@ impl Floor {
         Ok(Floor { program, nodes, _directory: directory })
     }
 
-    /// The CPU of all nodes for one request, in microseconds.
-    pub(super) fn cpu_micros(&self, reads: f64, seconds: u64, rate: u64) -> Result<f64, String> {
+    pub fn measure(&self, reads: f64, seconds: u64, rate: u64) -> Result<FloorFigures, String> {
         let pids: Vec<u32> = self.nodes.iter().map(Server::pid).collect();
         let mut load = Command::new(&self.program);
         load.arg("load").args([rate.to_string(), seconds.to_string(), reads.to_string(), CONNECTIONS.to_string()]);
         let before = Usage::of(&pids)?;
-        let answered = json(load.args(self.nodes.iter().map(|node| node.address.to_string())))?;
-        Ok((Usage::of(&pids)?.cpu_micros - before.cpu_micros) / answered.as_f64().unwrap_or(f64::NAN))
+        let result = json(load.args(self.nodes.iter().map(|node| node.address.to_string())))?;
+        Ok(FloorFigures {
+            cpu_micros: (Usage::of(&pids)?.cpu_micros - before.cpu_micros) / number(&result, "done"),
+            p99_millis: ["get", "put"].map(|kind| number(&result[kind], "p99_micros") / 1e3),
+        })
     }
 }

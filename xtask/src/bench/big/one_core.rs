@@ -1,0 +1,75 @@
+//! One shard whose threads all share one core, as they do on a node with a shard on every core. The load generator has
+//! another core.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::Setup;
+use super::loaded::QUIET_FOR;
+use super::server::LimitedServer;
+use crate::bench::harness::host_gaps::HostGaps;
+use crate::bench::harness::load_generator::{number, result_of, without_failures};
+use crate::bench::harness::process::settle;
+use crate::bench::harness::say;
+use crate::bench::harness::table::{Goal, Row, grouped};
+use crate::bench::report::Report;
+use crate::proc::output;
+
+const READS: f64 = 0.9;
+/// The rate of the long run, as a share of the highest one.
+const SHARE: f64 = 0.7;
+const P99_MILLIS_MAX: f64 = 10.0;
+
+pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
+    let [own, other, ..] = core_affinity::get_core_ids().unwrap_or_default()[..] else {
+        return Err("`core` needs two cores".to_owned());
+    };
+    let server = LimitedServer::rondo(&setup.harness.programs.rondo, setup.resources.memory_mib, "shards = 1\n")?;
+    measure_server(setup, &server, [own.id, other.id], report).map_err(|error| server.explain(&error))
+}
+
+fn measure_server(
+    setup: &Setup<'_>,
+    server: &LimitedServer,
+    [own, other]: [usize; 2],
+    report: &mut Report,
+) -> Result<(), String> {
+    say(&format!("one core: loading {} keys", setup.keys));
+    let generator = server.load_generator(setup.harness, setup.keys);
+    generator.load()?;
+    settle(&server.pids(), QUIET_FOR, setup.resources.wait_limit)?;
+    let (own, pid) = (own.to_string(), server.pids()[0].to_string());
+    output(Command::new("taskset").args(["--all-tasks", "--cpu-list", "--pid", &own, &pid]))?;
+    let mix = |seconds: u64, pace: &str| {
+        let mut run = generator.run(READS, Duration::from_secs(1), Duration::from_secs(seconds));
+        run.args(["--connections=64", "--threads=1", &format!("--cpus={other}"), pace]);
+        without_failures(result_of(&mut run)?)
+    };
+
+    let full = mix(setup.case_seconds, "--depth=1")?;
+    let highest = number(&full, "done") / number(&full, "seconds");
+    report.add_row(Row::new("one core, 90 % gets on 64 connections: highest rate", highest, "/s"));
+    let rate = setup.options.mix_rate.unwrap_or((SHARE * highest) as u64);
+    say(&format!("one core: {rate} requests a second, for {} s", setup.mix_seconds));
+    let gaps = HostGaps::watch();
+    let result = mix(setup.mix_seconds, &format!("--rate={rate}"))?;
+    let (gaps, seconds) = (gaps.end(), p99_of_seconds(&result));
+    let slow = seconds.iter().filter(|millis| P99_MILLIS_MAX < **millis).count();
+    let turn = server.series("rondo_shard_longest_turn_seconds").into_iter().fold(f64::NAN, f64::max);
+    let what = format!("P99 of gets at {} a second, for {} s", grouped(rate as i64), setup.mix_seconds);
+    let worst = seconds.into_iter().fold(f64::NAN, f64::max);
+    report.add_row(Row::new(what, number(&result["get"], "p99_micros") / 1e3, "ms"));
+    report.add_row(Row::new("that of the worst second", worst, "ms").with_goal(Goal::AtMost(P99_MILLIS_MAX)));
+    report.add_row(Row::new("seconds above 10 ms", slow as f64, ""));
+    report.add_row(Row::new("gaps of the host", gaps, ""));
+    report.add_row(Row::new("longest turn, the load included", 1e3 * turn, "ms").with_goal(Goal::AtMost(2.0)));
+    generator.expect_all_keys()
+}
+
+/// The P99 of the gets of each second, in milliseconds.
+fn p99_of_seconds(result: &Value) -> Vec<f64> {
+    let seconds = result["timeline"].as_array().into_iter().flatten().filter(|second| second["is_warmup"] == false);
+    seconds.map(|second| number(&second["get"], "p99_micros") / 1e3).collect()
+}
