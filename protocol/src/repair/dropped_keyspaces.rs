@@ -12,6 +12,7 @@ pub(crate) mod state;
 
 use super::store_scan;
 use super::store_scan::operation::Task;
+use crate::causality::Hlc;
 use crate::limits::REMOVAL_PAUSE;
 use crate::operations::in_flight::InFlight;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
@@ -20,7 +21,11 @@ use crate::ticket::Ticket;
 
 /// Starts removing the keys of the next dropped keyspace.
 pub(super) fn remove_next(operations: &mut InFlight, cx: &mut Context<'_>) {
-    cx.state.dropped_keyspaces.begin_next();
+    // The catalogue omits tombstones behind the horizon. A cluster that becomes a standby sets its horizon back, so any
+    // that stayed would count again, and hide older values of the primary. No sweep passes before they are removed.
+    let view = cx.members.view();
+    let is_set_back = view.sweeps.horizon.epoch != 0 && view.sweeps.horizon.time == Hlc(0);
+    cx.state.dropped_keyspaces.begin_next(is_set_back);
     store_scan::begin_own(Task::RemoveDropped, operations, cx);
 }
 
@@ -32,8 +37,10 @@ pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InF
     if cx.state.is_overloaded && cx.state.durability.check_append(false).is_ok() {
         return operations.wake_at(ticket, cx.now.instant + REMOVAL_PAUSE);
     }
-    let keyspace = cx.state.dropped_keyspaces.current();
-    cx.scan_keyspace(ticket, ranges, keyspace);
+    match cx.state.dropped_keyspaces.current() {
+        Some(keyspace) => cx.scan_keyspace(ticket, ranges, keyspace),
+        None => cx.scan(ticket, ranges, false),
+    }
 }
 
 /// Handles a key found by the scan for dropped keyspaces. Removes the key, unless it belongs to an existing keyspace.

@@ -94,3 +94,10 @@ fn a_filled_replica_does_not_send_its_objects_back() {
 fn a_standby_does_not_take_a_corrected_clock_for_a_restore() {
     assert_eq!(sites::run(93_001_517, false).violation, None);
 }
+
+/// In this seed a cluster becomes a standby while it still stores a purgeable key that its catalogue has dropped.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_catalogue_lists_the_keys_that_a_lower_horizon_uncovers() {
+    assert_eq!(sites::run(94_000_323, false).violation, None);
+}

@@ -12,6 +12,8 @@ pub(crate) struct DroppedKeyspaces {
     owed: BTreeSet<Bytes>,
     /// The dropped keyspace whose keys are being removed.
     begun: Option<Bytes>,
+    /// True if that removal reads all key names, and so covers the other dropped keyspaces too.
+    reads_all: bool,
     /// The number of keyspaces whose removal has ended since the start.
     removed: u64,
 }
@@ -23,7 +25,10 @@ fn name_of(name: &str) -> Bytes {
 impl DroppedKeyspaces {
     /// Queues all dropped keyspaces for removal. Progress is not persisted, so removal starts over after a restart.
     pub(crate) fn new(view: &ClusterView) -> DroppedKeyspaces {
-        DroppedKeyspaces { owed: view.dropped.iter().map(|name| name_of(name)).collect(), begun: None, removed: 0 }
+        DroppedKeyspaces {
+            owed: view.dropped.iter().map(|name| name_of(name)).collect(),
+            ..DroppedKeyspaces::default()
+        }
     }
 
     /// Queues the data of newly dropped keyspaces for removal, by comparing the cluster views `before` and `view`. A
@@ -41,13 +46,17 @@ impl DroppedKeyspaces {
         !self.owed.is_empty() && self.begun.is_none()
     }
 
-    pub(super) fn begin_next(&mut self) {
+    pub(super) fn begin_next(&mut self, reads_all: bool) {
         self.begun = self.owed.pop_first();
+        self.reads_all = reads_all;
+        if reads_all {
+            self.owed.clear();
+        }
     }
 
-    /// The keyspace that is being removed.
-    pub(super) fn current(&self) -> Bytes {
-        self.begun.clone().unwrap_or_default()
+    /// The keyspace that is being removed; `None` for all dropped ones.
+    pub(super) fn current(&self) -> Option<Bytes> {
+        self.begun.clone().filter(|_| !self.reads_all)
     }
 
     /// Queues the keyspace that is being removed for another scan.

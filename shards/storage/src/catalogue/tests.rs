@@ -319,6 +319,17 @@ fn keys_leave_the_counts_when_they_expire_and_the_catalogue_when_they_are_purged
 }
 
 #[test]
+fn purgeable_keys_that_are_still_stored_return_with_a_lower_horizon() {
+    let mut store = open(&Watched::default(), MemoryHome::default());
+    write(&mut store, "a", 0..10, purged_at(5));
+    // Compaction has not dropped them yet.
+    store.catalogue.write(|writer| writer.set_horizon(5));
+    assert_eq!(settle(&store).names, 0);
+    store.set_horizon(0);
+    assert_eq!(settle(&store).names, 10);
+}
+
+#[test]
 fn no_step_runs_while_a_fill_is_being_written() {
     let runs = Watched::default();
     let mut store = open(&runs, MemoryHome::default());

@@ -223,8 +223,15 @@ impl CatalogueWriter {
     }
 
     pub(super) fn set_horizon(&mut self, horizon: u64) {
-        if core::mem::replace(&mut self.horizon, horizon) < horizon {
+        let before = core::mem::replace(&mut self.horizon, horizon);
+        if before < horizon {
             self.open.iter_mut().for_each(OpenCatalogue::begin_purge);
+        }
+        // The store may still hold purgeable keys whose names were removed here. They count again.
+        if horizon < before
+            && let Err(error) = self.make_stale(&[TokenRange::ALL])
+        {
+            self.lose(&error);
         }
     }
 
