@@ -108,7 +108,7 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         link,
         operator,
         writes,
-        programs: Programs::new(Random::from_seed(seed ^ 0x7072_6f67)),
+        programs: Programs::new(seed),
         losses: SiteLosses::default(),
         random,
         clocks_ahead: Duration::ZERO,
@@ -281,7 +281,7 @@ impl Sites {
             }
         }
         self.link.step(&mut self.worlds);
-        self.writes.step(&mut self.worlds, &self.operator);
+        self.writes.step(&mut self.worlds, &self.operator, &self.programs);
         Ok(())
     }
 }

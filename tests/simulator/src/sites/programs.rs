@@ -1,4 +1,5 @@
-//! Programs that list both sites, and choose between them by the code of the Rust client.
+//! Programs that list both sites, and choose between them by the code of the Rust client. In half of the seeds
+//! they send the writes, so the other checkers also cover a program that has not heard of a switch yet.
 //!
 //! The checker `following`: a program that has heard the current primary in its role uses that site, whatever it hears
 //! afterwards. The answers come from any node, also from one that is cut off with an old topology, and they come late.
@@ -18,6 +19,8 @@ const PROGRAMS: usize = 3;
 const RESTARTS: Permille = Permille(10);
 /// The chance that a probe fails although the node serves.
 const LOSSES: Permille = Permille(200);
+/// The share of the seeds in which the programs send the writes.
+const WRITING: Permille = Permille(500);
 
 #[derive(Debug, Default)]
 struct Program {
@@ -38,12 +41,18 @@ struct ProbeAnswer {
 pub(super) struct Programs {
     all: [Program; PROGRAMS],
     answers: Schedule<ProbeAnswer>,
+    are_writing: bool,
     random: Random,
 }
 
 impl Programs {
-    pub(super) fn new(random: Random) -> Programs {
-        Programs { all: Default::default(), answers: Schedule::default(), random }
+    pub(super) fn new(seed: u64) -> Programs {
+        Programs {
+            all: Default::default(),
+            answers: Schedule::default(),
+            are_writing: Random::from_seed(seed ^ 0x7708).happens(WRITING),
+            random: Random::from_seed(seed ^ 0x7072_6f67),
+        }
     }
 
     /// Probes both sites for each program, delivers the answers that are due, and checks the choices.
@@ -63,6 +72,11 @@ impl Programs {
             self.deliver(answer, reigns)?;
         }
         Ok(())
+    }
+
+    /// The site to which a program sends the write with this number. `None` if no program sends it.
+    pub(super) fn site_of_write(&self, number: usize) -> Option<usize> {
+        self.all[number % PROGRAMS].choice.as_ref().filter(|_| self.are_writing).map(SiteChoice::current)
     }
 
     /// The site that all programs use, if they agree.

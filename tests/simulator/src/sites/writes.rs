@@ -15,6 +15,7 @@ use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Leve
 use super::MILLI;
 use super::claims::number_of;
 use super::operator::{Operator, RENEWED};
+use super::programs::Programs;
 use crate::checkers::Violation;
 use crate::random::{Permille, Random};
 use crate::registers;
@@ -102,9 +103,10 @@ impl Writes {
     }
 
     /// Sends a write now and then. Some go to the other site, which must refuse them unless it is a former primary.
-    pub(super) fn step(&mut self, worlds: &mut [World; 2], operator: &Operator) {
+    pub(super) fn step(&mut self, worlds: &mut [World; 2], operator: &Operator, programs: &Programs) {
         if self.random.happens(self.rate) {
-            let site = if self.random.happens(Permille(200)) { operator.standby() } else { operator.primary() };
+            let chosen = programs.site_of_write(self.all.len()).unwrap_or(operator.primary());
+            let site = if self.random.happens(Permille(200)) { operator.standby() } else { chosen };
             let key = self.keys.keys().nth(self.random.index(self.keys.len())).expect("it was counted").clone();
             self.send(key, site, &mut worlds[site]);
         }
