@@ -144,7 +144,7 @@ fn add_standby(report: &mut SiteReport, standby: &Enrolment, hold: Duration, kno
              again with `rondo standby follow --discard` there, or run `rondo standby forget {address}` here."
         ),
         (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),
-        (None, Some(_)) => format!("The standby at {address} is making its first copy.{remedy}"),
+        (None, Some(_)) => format!("The standby at {address} has not reported the end of its first copy.{remedy}"),
         (None, None) => format!("The standby at {address} has not been heard by this node.{remedy}"),
     });
     report.is_well &= is_close;
