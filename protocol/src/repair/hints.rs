@@ -164,29 +164,19 @@ pub(super) fn forget(group: ReplicaGroup, removal: u64, key: &ObjectKey, cx: &mu
     true
 }
 
-/// Handles the end of a store scan for this shard's own housekeeping.
-pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
+/// Ends the scan that deletes the hints of `group`. The group stays if a new hint has cancelled that `removal`.
+pub(super) fn on_forgotten(group: ReplicaGroup, removal: u64, cx: &mut Context<'_>) {
     let hints = &mut cx.state.repair.hints;
-    match task {
-        Task::Forget { removal, .. } => {
-            if let Some(held) = hints.held.get(&group).filter(|held| held.removal == Some(*removal)) {
-                hints.bytes -= held.bytes;
-                hints.held.remove(&group);
-            }
-        }
-        Task::Count { .. } => (hints.count, hints.offer_at) = (Count::Done, Instant(0)),
-        Task::RemoveDropped => cx.state.dropped_keyspaces.on_scan_ended(),
-        Task::Trim => cx.state.trims.on_scan_ended(),
-        Task::Compare(_)
-        | Task::Changes(_)
-        | Task::RefuseCursor
-        | Task::Start
-        | Task::Survey(_)
-        | Task::Export(_)
-        | Task::List { .. }
-        | Task::Give { .. }
-        | Task::Doubt { .. } => {}
+    if let Some(held) = hints.held.get(&group).filter(|held| held.removal == Some(removal)) {
+        hints.bytes -= held.bytes;
+        hints.held.remove(&group);
     }
+}
+
+/// Ends the scan that counts the hints, and offers them at once.
+pub(super) fn on_count_ended(cx: &mut Context<'_>) {
+    cx.state.repair.hints.count = Count::Done;
+    cx.state.repair.hints.offer_at = Instant(0);
 }
 
 /// Starts the scan that counts the hints in the store. It runs only once after each start of the shard.

@@ -23,7 +23,7 @@ use super::tree_node::{mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull, trims};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
-use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, TRIM_PAUSE};
+use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES};
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
@@ -128,13 +128,8 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         if !trims::is_needed(cx) {
             return answer(ticket, operations, cx);
         }
-        if let Some(bytes) = trims::step(operations, cx) {
-            let (rate_limiter, now) = (&mut cx.state.repair.rate_limiter, cx.now.instant);
-            if bytes != 0 {
-                rate_limiter.spend(RepairTraffic::Objects, bytes, now);
-            }
-            let rested = rate_limiter.rests_until(RepairTraffic::Objects, now).unwrap_or(now);
-            return operations.wake_at(ticket, rested.max(now + TRIM_PAUSE));
+        if let Some(next_step) = trims::step(operations, cx) {
+            return operations.wake_at(ticket, next_step);
         }
     }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
@@ -218,11 +213,30 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
     let Some(Operation::StoreScan(store_scan)) = operations.remove(ticket) else { return };
     match store_scan.requester {
         ScanRequester::Pull(step) => pull::on_scan_ended(step, store_scan.task, operations, cx),
-        ScanRequester::Own => hints::on_scan_ended(store_scan.group, &store_scan.task, cx),
+        ScanRequester::Own => end_own(store_scan.group, &store_scan.task, cx),
         ScanRequester::Peer(question) => {
             cx.state.repair.peer_scans.retain(|known| known.ticket != ticket);
             peers::answer(question, *store_scan, cx);
         }
+    }
+}
+
+/// Reports the end of a housekeeping scan to the job that has begun it.
+fn end_own(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
+    match task {
+        Task::Forget { removal, .. } => hints::on_forgotten(group, *removal, cx),
+        Task::Count { .. } => hints::on_count_ended(cx),
+        Task::RemoveDropped => cx.state.dropped_keyspaces.on_scan_ended(),
+        Task::Trim => cx.state.trims.on_scan_ended(),
+        Task::Compare(_)
+        | Task::Changes(_)
+        | Task::RefuseCursor
+        | Task::Start
+        | Task::Survey(_)
+        | Task::Export(_)
+        | Task::List { .. }
+        | Task::Give { .. }
+        | Task::Doubt { .. } => {}
     }
 }
 
