@@ -3,8 +3,6 @@
 //! A pair whose group keeps its replicas stays as it is, so a step of a move costs only the groups that it moves. Every
 //! other pair is pulled again, by its cursor if it has one.
 
-use std::collections::BTreeMap;
-
 use super::pair::Pair;
 use super::places::VNodeEnds;
 use super::{BehindCause, Duty, PullPosition, PullTask, RepairScheduler, Tally, Urgency};
@@ -36,7 +34,6 @@ impl RepairScheduler {
         now: Instant,
     ) {
         let view = change.view;
-        let positions: BTreeMap<_, _> = self.all_positions().collect();
         let former = |group, source| self.place(group, source).map(|place| &self.pairs[place]);
         let mute: Vec<_> = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?))).collect();
         let mut pairs = pairs_of(view, own, appended);
@@ -51,10 +48,10 @@ impl RepairScheduler {
                 continue;
             }
             let earlier = || change.origins(group).map(|was| former(was, source));
-            pair.position = inherited(&positions, change, change.origins(group), source);
+            pair.position = inherited(self, change, change.origins(group), source);
             if pair.position.is_none() || change.is_regrouped {
                 let older = change.origins(group).filter(|was| change.before.is_present_at(*was, source));
-                pair.older = inherited(&positions, change, older, source).map(|position| position.cursor);
+                pair.older = inherited(self, change, older, source).map(|position| position.cursor);
             }
             pair.since = earlier().flatten().map(|was| was.since).min().unwrap_or(appended);
             pair.is_asked = earlier().flatten().any(|was| was.is_asked);
@@ -71,15 +68,13 @@ impl RepairScheduler {
         if !wanted.is_empty() && !self.pairs.is_empty() {
             self.note_cause(BehindCause::ReplicasChanged);
         }
-        self.adopt_holders(change, &positions);
+        self.adopt_holders(change);
         self.adopt_progress(change);
         self.outside_coordinators.retain(|peer| view.ring.node(peer.node).is_some());
         self.checks.unreachable.retain(|peer, _| view.ring.node(peer.node).is_some());
         self.log_ends.retain(|peer, _| view.ring.node(peer.node).is_some());
         self.set_pairs(view, pairs, now);
-        for (place, (urgency, at)) in wanted {
-            self.want(place, urgency, at);
-        }
+        self.queue_all(wanted);
         for (vnode, until) in mute {
             vnode.parts(change.split).for_each(|vnode| self.mute(vnode, until));
         }
@@ -101,20 +96,23 @@ impl RepairScheduler {
     }
 
     /// Keeps the cursors and duties for nodes that hold objects of this shard's groups without being their replicas.
-    fn adopt_holders(&mut self, change: &ViewChange<'_>, positions: &BTreeMap<(ReplicaGroup, NodeId), PullPosition>) {
+    fn adopt_holders(&mut self, change: &ViewChange<'_>) {
         let view = change.view;
         let is_holder = |group: ReplicaGroup, node: NodeId| {
-            view.is_replica(group)
+            view.replicas(group).all(|replica| replica != node)
+                && view.is_replica(group)
                 && view.ring.node(node).is_some()
-                && view.replicas(group).all(|replica| replica != node)
         };
         let successors = |(group, node): &(ReplicaGroup, NodeId)| {
             let node = *node;
             change.successors(*group).filter(move |group| is_holder(*group, node)).map(move |group| (group, node))
         };
+        let holders = self.positioned().flat_map(|known| successors(&known));
+        let position = |(group, node)| (group, node, inherited(self, change, change.origins(group), node));
+        let positions: Vec<_> = holders.map(position).collect();
         self.holder_positions.clear();
-        for (group, node) in positions.keys().flat_map(successors) {
-            self.set_holder_position(group, node, inherited(positions, change, change.origins(group), node));
+        for (group, node, position) in positions {
+            self.set_holder_position(group, node, position);
         }
         self.hint_holders = self.hint_holders.iter().flat_map(successors).collect();
         self.hints_owed = self.hints_owed.iter().flat_map(successors).collect();
@@ -125,6 +123,18 @@ impl RepairScheduler {
         let offers: Vec<_> = core::mem::take(&mut self.queue).into_iter().filter_map(offer).collect();
         let offers = offers.iter().flat_map(successors).chain(self.hints_owed.iter().copied());
         self.queue = offers.map(|(group, holder)| (Urgency::Hints, Instant(0), Duty::Hints(group, holder))).collect();
+    }
+
+    /// Queues pairs of which none is queued or put off. It builds the queue at once, without a search for each.
+    fn queue_all(&mut self, wanted: Vec<(usize, (Urgency, Instant))>) {
+        let entry = |(place, (urgency, at)): (usize, (Urgency, Instant))| {
+            let pair = &mut self.pairs[place];
+            debug_assert!(pair.queued.is_none() && !pair.is_put_off, "{pair:?}");
+            let urgency = if pair.is_owed { Urgency::Wounded } else { urgency };
+            pair.queued = Some((urgency, at));
+            (urgency, at, Duty::Pair(place as u32))
+        };
+        self.queue = wanted.into_iter().map(entry).chain(core::mem::take(&mut self.queue)).collect();
     }
 
     /// Replaces the pairs, of which none may be queued.
@@ -161,14 +171,14 @@ fn pairs_of(view: &ClusterView, own: impl Iterator<Item = VNode>, since: Lsn) ->
     pairs
 }
 
-/// The position at `source` that covers all keys of the groups `origins` of the former view, given their `positions`.
+/// The position at `source` that covers all keys of the groups `origins` of the former view, as `former` has them.
 fn inherited(
-    positions: &BTreeMap<(ReplicaGroup, NodeId), PullPosition>,
+    former: &RepairScheduler,
     change: &ViewChange<'_>,
     origins: impl Iterator<Item = ReplicaGroup>,
     source: NodeId,
 ) -> Option<PullPosition> {
-    let mut known = origins.map(|was| positions.get(&(was, source)).copied());
+    let mut known = origins.map(|was| former.position(was, source));
     let first = known.next()??;
     let earliest = known.try_fold(first, |earliest, other| {
         let other = other?;

@@ -51,9 +51,9 @@ impl RepairScheduler {
         }
     }
 
-    pub(super) fn all_positions(&self) -> impl Iterator<Item = ((ReplicaGroup, NodeId), PullPosition)> {
-        let pairs = self.positions().map(|(group, source, position)| ((group, source), position));
-        pairs.chain(self.holder_positions.iter().map(|(holder, position)| (*holder, *position)))
+    /// The groups and sources that have a position, holders included.
+    pub(super) fn positioned(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId)> {
+        self.positions().map(|(group, source, _)| (group, source)).chain(self.holder_positions.keys().copied())
     }
 
     /// This replica's cursors for the other replicas of `group`, as `requester` receives them. It cannot inherit the one
