@@ -13,6 +13,7 @@
 
 mod block;
 mod run_filter;
+mod run_table;
 
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
@@ -25,6 +26,7 @@ pub(crate) use run_filter::{FilterBuilder, RunFilter};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use run_filter::{HEAD_BYTES as FILTER_HEAD_BYTES, seal};
 use run_filter::{SLICES, hash_of, slice_of};
+use run_table::{RunTable, SliceFilter};
 use std::sync::{Arc, LazyLock};
 
 /// The in-memory metadata of one run.
@@ -41,9 +43,18 @@ pub(crate) struct RunView {
     pub(crate) directory_bytes: usize,
 }
 
-impl RunView {
-    fn may_have(&self, token: Token, hash: &Hash) -> bool {
-        self.filter.may_have(slice_of(token), hash) && self.share.is_none_or(|share| share.has_token(token))
+/// One token, prepared for the filters of many runs.
+struct FilterQuery<'a> {
+    token: Token,
+    hash: Hash,
+    runs: &'a [RunView],
+    filters: &'a [SliceFilter<'a>],
+}
+
+impl FilterQuery<'_> {
+    #[inline]
+    fn matches(&self, run: usize) -> bool {
+        self.filters[run].may_have(&self.hash) && self.runs[run].share.is_none_or(|share| share.has_token(self.token))
     }
 }
 
@@ -54,7 +65,7 @@ pub struct KeyFilter(Arc<Snapshot>);
 
 struct Snapshot {
     layout: Arc<Layout>,
-    runs: Box<[RunView]>,
+    table: RunTable,
     /// Increases whenever the keys or objects of the store change. Compaction does not change it.
     generation: u64,
     /// True once the store has published a newer snapshot.
@@ -70,8 +81,8 @@ const _: () = assert!(SLICES == u16::BITS as usize);
 
 impl fmt::Debug for KeyFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Snapshot { runs, open, bytes, keys, .. } = &*self.0;
-        write!(f, "KeyFilter {{ runs: {}, open: {open:016b}, bytes: {bytes}, keys: {keys} }}", runs.len())
+        let Snapshot { table, open, bytes, keys, .. } = &*self.0;
+        write!(f, "KeyFilter {{ runs: {}, open: {open:016b}, bytes: {bytes}, keys: {keys} }}", table.runs().len())
     }
 }
 
@@ -116,7 +127,7 @@ impl KeyFilter {
             runs.iter().map(|run| run.filter.memory_bytes() + fence_bytes(run) + run.directory_bytes).sum::<usize>()
                 + dictionary_bytes;
         let (keys, is_outdated) = (runs.iter().map(|run| run.filter.keys()).sum(), AtomicBool::new(false));
-        KeyFilter(Arc::new(Snapshot { layout, runs, generation, is_outdated, open, bytes, keys }))
+        KeyFilter(Arc::new(Snapshot { layout, table: RunTable::of(runs), generation, is_outdated, open, bytes, keys }))
     }
 
     /// True if some run may have a key with this token; false if definitely none has.
@@ -127,9 +138,9 @@ impl KeyFilter {
 
     /// True if a key with this token may have a record after `since`; false if it certainly has none.
     pub(crate) fn may_have_after(&self, token: Token, since: Lsn) -> bool {
-        let (hash, runs) = (Hash::of(hash_of(token)), self.stack(token).iter().map(|index| self.run(*index as usize)));
-        let is_young = |run: &&RunView| since < run.upto && !is_planted(StorageBug::YoungRunsSkipped);
-        runs.filter(is_young).any(|run| run.may_have(token, &hash))
+        let query = self.query(token);
+        let is_young = |run: &usize| since < query.filters[*run].upto && !is_planted(StorageBug::YoungRunsSkipped);
+        self.stack(token).iter().map(|run| *run as usize).filter(is_young).any(|run| query.matches(run))
     }
 
     /// True if Bloom filters cannot rule out `token`, because some run has no filter in memory for that part of the
@@ -140,22 +151,35 @@ impl KeyFilter {
 
     /// Returns the indexes of the runs whose Bloom filters match `token`, newest first.
     pub(crate) fn runs_with(&self, token: Token) -> impl DoubleEndedIterator<Item = usize> + '_ {
-        let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
+        let query = self.query(token);
+        let stack = self.stack(token).iter().rev().map(|run| *run as usize);
         // Testing a Bloom filter costs a CPU cache miss. Prefetch all filters first, so that the misses overlap.
-        stack.clone().for_each(|index| self.0.runs[*index as usize].filter.prefetch(slice_of(token), &hash));
-        stack.map(|index| *index as usize).filter(move |index| self.0.runs[*index].may_have(token, &hash))
+        stack.clone().for_each(|run| query.filters[run].prefetch(&query.hash));
+        stack.filter(move |run| query.matches(*run))
     }
 
     /// Finds the newest of the `height` oldest runs of `token` whose Bloom filter matches. Returns it with its height.
     pub(crate) fn match_below(&self, token: Token, height: usize) -> Option<(usize, &RunView)> {
-        let hash = Hash::of(hash_of(token));
-        let runs = self.stack(token)[..height].iter().map(|index| self.run(*index as usize));
-        runs.enumerate().rfind(|(_, run)| run.may_have(token, &hash))
+        let query = self.query(token);
+        let stack = &self.stack(token)[..height];
+        let found = stack.iter().rposition(|run| query.matches(*run as usize))?;
+        Some((found, self.run(stack[found] as usize)))
     }
 
     /// True if the run at `index` may have a key with this token; false if it definitely has none.
     pub(crate) fn may_have(&self, index: usize, token: Token) -> bool {
-        self.0.runs[index].may_have(token, &Hash::of(hash_of(token)))
+        self.query(token).matches(index)
+    }
+
+    #[inline]
+    fn query(&self, token: Token) -> FilterQuery<'_> {
+        let table = &self.0.table;
+        FilterQuery {
+            token,
+            hash: Hash::of(hash_of(token)),
+            runs: table.runs(),
+            filters: table.filters(slice_of(token)),
+        }
     }
 
     /// Returns the indexes of the runs that currently cover `token`, oldest first.
@@ -164,7 +188,7 @@ impl KeyFilter {
     }
 
     pub(crate) fn run(&self, index: usize) -> &RunView {
-        &self.0.runs[index]
+        &self.0.table.runs()[index]
     }
 
     pub(crate) fn generation(&self) -> u64 {

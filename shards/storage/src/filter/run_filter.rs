@@ -8,7 +8,7 @@
 //! checksum and structure are verified, and nothing is recomputed. The file is read into an aligned buffer rather than
 //! memory-mapped, because a lookup on an executor must not wait for the disk, and an encrypted file cannot be mapped.
 
-use super::block::{ArchivedBlock, Block, Hash, blocks_of};
+use super::block::{ArchivedBlock, Block, blocks_of};
 use crate::bytes_at::{u16_at, u64_at};
 use core::fmt;
 use rkyv::rancor::Error;
@@ -142,7 +142,7 @@ impl RunFilter {
     }
 
     /// The Bloom filter blocks of a slice of the ring; `None` if the slice has no filter and matches every key.
-    fn blocks(&self, slice: usize) -> Option<&[ArchivedBlock]> {
+    pub(super) fn blocks(&self, slice: usize) -> Option<&[ArchivedBlock]> {
         self.content()?.slices[slice].as_ref().map(|blocks| &blocks[..])
     }
 
@@ -158,15 +158,6 @@ impl RunFilter {
     /// True if the Bloom filter has no data for this slice of the token ring, so that every key in the slice matches.
     pub(super) fn is_open(&self, slice: usize) -> bool {
         self.blocks(slice).is_none()
-    }
-
-    /// True if the run may have the key; false if it definitely does not. `slice` is the ring slice of the key's token.
-    pub(super) fn may_have(&self, slice: usize, hash: &Hash) -> bool {
-        self.blocks(slice).is_none_or(|blocks| hash.may_be_in(blocks))
-    }
-
-    pub(super) fn prefetch(&self, slice: usize, hash: &Hash) {
-        self.blocks(slice).into_iter().for_each(|blocks| hash.prefetch(blocks));
     }
 
     pub(super) fn keys(&self) -> u64 {
