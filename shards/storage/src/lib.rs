@@ -16,6 +16,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod background_thread;
 pub mod backup;
 pub mod bulk;
 mod bytes_at;

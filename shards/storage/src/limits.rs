@@ -158,8 +158,8 @@ pub const SCAN_OLD_ENTRIES_A_KEY: usize = 4;
 /// The size limit of the keys and objects in one page of scan results, in bytes. The last object may take the page over
 /// the limit. The limit exists because each object needs a separate disk read.
 pub const SCAN_BYTES_MAX: usize = 128 * 1024;
-/// The nice value of the store thread and of compaction. When such a thread competes with an executor for a core, it
-/// gets a quarter of the CPU time.
+/// The nice value of the store thread, of checkpoints and of compaction. When such a thread competes with an executor for
+/// a core, it gets a quarter of the CPU time. That also bounds the steps without a rate limit, such as sorting a memtable.
 pub const BACKGROUND_NICE: i32 = 5;
 /// Capacity of the store thread's request queue, and of its answer queue.
 pub const STORE_QUEUE_MAX: usize = 256;

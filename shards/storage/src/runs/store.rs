@@ -13,11 +13,12 @@ use super::rate_limit::device::{SharedDevice, Unpaid};
 use super::rate_limit::pace::DeviceWork;
 use super::run_set::Part;
 use super::state::StoreState;
+use crate::background_thread;
 use crate::bulk::{ExportedPage, Import, RangeExport};
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
 use crate::keys::stored_key;
-use crate::limits::{BACKGROUND_NICE, DEVICE_BURST, INDEX_ENTRY_BYTES, PIECE_BYTES_BEHIND, RunLimits};
+use crate::limits::{DEVICE_BURST, INDEX_ENTRY_BYTES, PIECE_BYTES_BEHIND, RunLimits};
 use crate::memory::frozen::FrozenMemtable;
 use crate::panics::{lock, panic_text};
 use crate::record::Lsn;
@@ -70,15 +71,12 @@ impl RunStore {
         let state = Arc::new(state.map_err(failed)?);
         state.signal.wake();
         let shared = state.clone();
-        let background = thread::Builder::new().name("rondo-runs".to_owned()).spawn(move || compaction_loop(&shared));
+        let background = background_thread::spawn("rondo-runs".to_owned(), move || compaction_loop(&shared));
         Ok(RunStore::new(name.clone(), state, Some(background.map_err(failed)?)))
     }
 }
 
 fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
-    if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
-        tracing::debug!(%error, "cannot lower the CPU priority of compaction; it runs at the node's priority");
-    }
     let mut timeout = None;
     while state.signal.wait(timeout) {
         timeout = loop {

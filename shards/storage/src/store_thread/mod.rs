@@ -9,7 +9,8 @@
 pub(crate) mod job;
 pub(crate) mod worker;
 
-use crate::limits::{BACKGROUND_NICE, STORE_QUEUE_MAX};
+use crate::background_thread;
+use crate::limits::STORE_QUEUE_MAX;
 use crate::panics::panic_text;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use crate::store_thread::worker::{StoreAnswer, StoreRequest, StoreWorker};
@@ -32,16 +33,9 @@ impl StoreThread {
     pub fn spawn(name: String, store: Box<dyn SortedStore>) -> io::Result<StoreThread> {
         let (request_sender, requests) = flume::bounded(STORE_QUEUE_MAX);
         let (answer_sender, answers) = flume::bounded(STORE_QUEUE_MAX);
-        // The flush thread keeps the normal priority, because writers wait for a late checkpoint.
         let (tasks, done) = start_flush_thread(format!("{name}-flush"))?;
         let mut turns = Turns { requests, answers: answer_sender, tasks, done, is_alone: false };
-        let body = move || {
-            if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
-                tracing::debug!(%error, "cannot lower the CPU priority of the storage thread");
-            }
-            turns.run_guarded(StoreWorker::new(store));
-        };
-        std::thread::Builder::new().name(name).spawn(body)?;
+        background_thread::spawn(name, move || turns.run_guarded(StoreWorker::new(store)))?;
         Ok(StoreThread { requests: request_sender, answers })
     }
 
@@ -75,7 +69,7 @@ fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<F
             }
         }
     };
-    std::thread::Builder::new().name(name).spawn(work)?;
+    background_thread::spawn(name, work)?;
     Ok((tasks, done))
 }
 
