@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::thread;
 
 use flume::Sender;
-use rondo_storage::limits::PAGE_BYTES;
+use rondo_storage::limits::{BATCH_BYTES_WANTED, PAGE_BYTES};
 use rondo_storage::{DataFile, Disk, DiskFile, Keyring, use_direct_io};
 
 use super::device_times::DeviceTimes;
@@ -58,6 +58,11 @@ impl ThreadDisk {
         };
         thread::Builder::new().name(name.to_owned()).spawn(work)?;
         Ok(ThreadDisk { root: Arc::from(root), keyring, jobs, spare: Spare::default(), times })
+    }
+
+    /// Allocates the buffer for large batches of the log. Its first use zeroes a huge page, which can take milliseconds.
+    pub(crate) fn prepare_buffer(&self) {
+        self.buffer(BATCH_BYTES_WANTED).fill(0);
     }
 
     pub(crate) fn times(&self) -> Arc<DeviceTimes> {

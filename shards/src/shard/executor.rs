@@ -48,6 +48,7 @@ pub(crate) struct ExecutorParts {
 pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     let ExecutorParts { reactor: reactor_parts, open, inbox, listeners, ready, .. } = parts;
     let (index, local) = (reactor_parts.index, &reactor_parts.local);
+    parts.disk.prepare_buffer();
     let log = ShardLog::resume(parts.disk, &open.recovered, WalLimits::default());
     let (log, housekeeper) = log.split(parts.housekeeping_disk);
     let mut driver = rondo_driver::Shard::new(rondo_driver::ShardParts {
