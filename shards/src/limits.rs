@@ -11,15 +11,16 @@ use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 pub const LONG_TURN: Duration = Duration::from_millis(1);
 /// The CPU time from which a turn is logged at the default level. Such a turn alone exceeds the latency objective.
 pub const LOGGED_TURN: Duration = Duration::from_millis(10);
-/// The oldest reading of the CPU clock from which a turn is measured. The result is too high by at most this much.
-pub const CPU_READING_AGE_MAX: Duration = Duration::from_micros(500);
+/// The CPU clock is read again after turns of this total time. A turn that was preempted may therefore be measured too
+/// high, by this much and by the polling between those turns.
+pub const TURN_TIME_PER_CPU_READING: Duration = Duration::from_micros(500);
 /// When this many bytes are waiting to be sent to one peer, the event loop ends its current iteration early and sends
 /// them.
 pub const PEER_UNSENT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum bytes received from all sockets in one turn. `TURN_REQUESTS_MAX` likewise limits the requests started. Each
 /// limit corresponds to about a millisecond of work.
 pub const TURN_BYTES_MAX: usize = 64 * 1024;
-pub const TURN_REQUESTS_MAX: usize = 1024;
+pub const TURN_REQUESTS_MAX: usize = 256;
 /// Maximum encrypted bytes per read from a TLS connection.
 pub const SEALED_READ_BYTES_MAX: usize = 47 * 1024;
 /// Minimum bytes requested per read from a TLS connection, even if the buffer for decrypted bytes is nearly full.

@@ -32,7 +32,6 @@ use rondo_protocol::standby::{StandbyOutcome, StandbyReply, StandbyRequest};
 use rondo_protocol::ticket::Origin;
 use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
 
-use crate::limits::LONG_TURN;
 use crate::net::{Arrivals, ClientSockets, Peers};
 use crate::node::call_queue::IncomingCall;
 use crate::node::local_node::LocalNode;
@@ -219,7 +218,7 @@ impl Reactor {
         if !self.turn.is_open() {
             self.now = self.local.clock.now();
             self.turn.open();
-            self.turn_meter.begin(self.now.instant);
+            self.turn_meter.begin();
         }
         self.turn_meter.note(work);
         // Woken last, so that a tick delays no reply of this turn.
@@ -382,10 +381,7 @@ impl Reactor {
 
     fn measure(&mut self) {
         let now = self.local.clock.instant();
-        if LONG_TURN < now - self.now.instant {
-            self.counters.long_turns += 1;
-            self.turn_meter.end_long(self.index, now - self.now.instant);
-        }
+        self.counters.long_turns += u64::from(self.turn_meter.end(self.index, now - self.now.instant));
         self.clients.measure(now);
     }
 }

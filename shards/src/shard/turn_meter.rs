@@ -6,11 +6,10 @@
 use core::time::Duration;
 
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::now::Instant;
 use rondo_storage::StoreAnswer;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::limits::{CPU_READING_AGE_MAX, LOGGED_TURN, LONG_TURN};
+use crate::limits::{LOGGED_TURN, LONG_TURN, TURN_TIME_PER_CPU_READING};
 
 /// A kind of input that a turn handles.
 #[derive(Clone, Copy, Debug)]
@@ -29,23 +28,27 @@ pub(crate) enum TurnWork {
     Report,
 }
 
-/// The words for the log, in the order of the variants.
-const WORDS: [&str; TurnWork::Report as usize + 1] = [
-    "client requests",
-    "peer messages",
-    "connections",
-    "messages of other threads",
-    "a command or a new topology",
-    "disk reads",
-    "the log",
-    "a scan",
-    "a fill or hand-over",
-    "answers of the store",
-    "timers",
-    "the status report",
+/// The words for the log.
+const WORDS: [(TurnWork, &str); 12] = [
+    (TurnWork::Clients, "client requests"),
+    (TurnWork::Peers, "peer messages"),
+    (TurnWork::Connections, "connections"),
+    (TurnWork::Mesh, "messages of other threads"),
+    (TurnWork::Command, "a command or a new topology"),
+    (TurnWork::DeviceReads, "disk reads"),
+    (TurnWork::Log, "the log"),
+    (TurnWork::Scan, "a scan"),
+    (TurnWork::Fill, "a fill or hand-over"),
+    (TurnWork::Store, "answers of the store"),
+    (TurnWork::Timers, "timers"),
+    (TurnWork::Report, "the status report"),
 ];
 
 impl TurnWork {
+    fn bit(self) -> u16 {
+        1 << self as u16
+    }
+
     pub(super) fn of_store(answer: &StoreAnswer) -> TurnWork {
         match answer {
             StoreAnswer::Got(_) => TurnWork::DeviceReads,
@@ -64,9 +67,9 @@ impl TurnWork {
 
 #[derive(Debug, Default)]
 pub(super) struct TurnMeter {
-    /// A reading of the CPU clock, and the time until which a turn may start from it.
+    /// A reading of the CPU clock, and the time of further turns that may start from it.
     cpu: Duration,
-    valid_until: Instant,
+    valid_for: Duration,
     /// A bit for each kind of work in the current turn.
     work: u16,
     longest: Duration,
@@ -76,22 +79,32 @@ pub(super) struct TurnMeter {
 
 impl TurnMeter {
     #[inline]
-    pub(super) fn begin(&mut self, now: Instant) {
+    pub(super) fn begin(&mut self) {
         self.work = 0;
-        if self.valid_until <= now {
+        if self.valid_for.is_zero() {
             self.cpu = thread_cpu();
-            self.valid_until = now + CPU_READING_AGE_MAX;
+            self.valid_for = TURN_TIME_PER_CPU_READING;
         }
     }
 
     #[inline]
     pub(super) fn note(&mut self, work: TurnWork) {
-        self.work |= 1 << work as u16;
+        self.work |= work.bit();
     }
 
-    /// Ends a turn that has taken more than [`LONG_TURN`] by the wall clock.
+    /// Ends a turn that has taken `wall` by the wall clock. Returns true if it was long.
+    #[inline]
+    pub(super) fn end(&mut self, shard: ShardIndex, wall: Duration) -> bool {
+        self.valid_for = self.valid_for.saturating_sub(wall);
+        let is_long = LONG_TURN < wall;
+        if is_long {
+            self.end_long(shard, wall);
+        }
+        is_long
+    }
+
     #[cold]
-    pub(super) fn end_long(&mut self, shard: ShardIndex, wall: Duration) {
+    fn end_long(&mut self, shard: ShardIndex, wall: Duration) {
         let cpu = thread_cpu().saturating_sub(self.cpu).min(wall);
         self.longest = self.longest.max(cpu);
         let (shard, cpu_us) = (shard.0, cpu.as_micros() as u64);
@@ -109,7 +122,7 @@ impl TurnMeter {
     }
 
     fn words(&self) -> String {
-        let noted = (0..).zip(WORDS).filter(|(bit, _)| self.work & 1 << bit != 0);
+        let noted = WORDS.into_iter().filter(|(work, _)| self.work & work.bit() != 0);
         noted.map(|(_, word)| word).collect::<Vec<_>>().join(", ")
     }
 }
@@ -126,13 +139,25 @@ mod tests {
     #[test]
     fn a_turn_counts_the_time_that_it_has_run_and_names_its_own_work() {
         let (mut meter, waited) = (TurnMeter::default(), Duration::from_secs(3600));
-        meter.begin(Instant(0));
+        meter.begin();
         meter.note(TurnWork::Log);
-        meter.begin(Instant(1));
+        meter.begin();
         [TurnWork::Report, TurnWork::Clients].into_iter().for_each(|work| meter.note(work));
         while thread_cpu() < meter.cpu + LONG_TURN {}
-        meter.end_long(ShardIndex(0), waited);
+        assert!(meter.end(ShardIndex(0), waited));
         assert!((LONG_TURN..=thread_cpu()).contains(&meter.longest()), "{meter:?}");
         assert_eq!(meter.words(), "client requests, the status report");
+    }
+
+    #[test]
+    fn short_turns_share_a_reading_of_the_cpu_clock() {
+        let mut meter = TurnMeter::default();
+        let [first, second, third] = [(); 3].map(|()| {
+            meter.begin();
+            while thread_cpu() == meter.cpu {}
+            assert!(!meter.end(ShardIndex(0), TURN_TIME_PER_CPU_READING / 2));
+            meter.cpu
+        });
+        assert!(first == second && second < third);
     }
 }
