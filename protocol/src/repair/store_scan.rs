@@ -23,7 +23,7 @@ use super::tree_node::{mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull, trims};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
-use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES};
+use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, TRIM_PAUSE};
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
@@ -128,8 +128,13 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         if !trims::is_needed(cx) {
             return answer(ticket, operations, cx);
         }
-        if let Some(next_step) = trims::step(operations, cx) {
-            return operations.wake_at(ticket, next_step);
+        if let Some(bytes) = trims::step(operations, cx) {
+            let (rate_limiter, now) = (&mut cx.state.repair.rate_limiter, cx.now.instant);
+            if bytes != 0 {
+                rate_limiter.spend(RepairTraffic::Objects, bytes, now);
+            }
+            let rested = rate_limiter.rests_until(RepairTraffic::Objects, now).unwrap_or(now);
+            return operations.wake_at(ticket, rested.max(now + TRIM_PAUSE));
         }
     }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };

@@ -23,12 +23,10 @@
 pub(crate) mod operation;
 pub(crate) mod state;
 
-use super::rate_limiter::RepairTraffic;
 use crate::causality::Hlc;
 use crate::event::ScannedObject;
 use crate::key_queue;
-use crate::limits::{PEER_WAIT_MAX, TRIM_BYTES_AT_ONCE, TRIM_BYTES_MIN, TRIM_PAUSE, TRIMS_AT_ONCE};
-use crate::now::Instant;
+use crate::limits::{PEER_WAIT_MAX, TRIM_BYTES_AT_ONCE, TRIM_BYTES_MIN, TRIMS_AT_ONCE};
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::shard_state::context::Context;
@@ -73,9 +71,9 @@ pub(super) fn on_found(found: ScannedObject, cx: &mut Context<'_>) {
     }
 }
 
-/// Starts the next queued trims, once the last ones have ended. Returns the time of the next step, or `None` if the
+/// Starts the next queued trims, once the last ones have ended. Returns the bytes that they load, or `None` if the
 /// scan may read its next page.
-pub(super) fn step(operations: &mut InFlight, cx: &mut Context<'_>) -> Option<Instant> {
+pub(super) fn step(operations: &mut InFlight, cx: &mut Context<'_>) -> Option<u64> {
     let now = cx.now.instant;
     let mut pass = cx.state.trims.pass.take_if(|pass| !pass.queued.is_empty())?;
     // The trim of a register goes on as a Paxos round. A key that clients keep busy must not stop the pass.
@@ -94,9 +92,5 @@ pub(super) fn step(operations: &mut InFlight, cx: &mut Context<'_>) -> Option<In
         pass.begun_at = now;
     }
     cx.state.trims.pass = Some(pass);
-    let rate_limiter = &mut cx.state.repair.rate_limiter;
-    if bytes != 0 {
-        rate_limiter.spend(RepairTraffic::Objects, bytes, now);
-    }
-    Some(rate_limiter.rests_until(RepairTraffic::Objects, now).unwrap_or(now).max(now + TRIM_PAUSE))
+    Some(bytes)
 }
