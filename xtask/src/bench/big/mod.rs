@@ -6,10 +6,12 @@
 mod burst;
 mod cluster;
 mod cost;
+mod large_shard;
 mod loaded;
 mod mongodb;
 mod one_core;
 mod one_shard;
+mod overwrites;
 mod quorum;
 mod scaling;
 mod server;
@@ -23,6 +25,7 @@ use super::harness::interrupt::check_interrupt;
 use super::harness::load_generator::VALUE_BYTES;
 use super::harness::resources::{OBJECT_OVERHEAD_BYTES, ResourceOptions, Resources};
 use super::report::Report;
+use large_shard::{LargeShard, StoredForm};
 
 /// The number of keys without `--keys`.
 const KEYS: u64 = 8_000_000;
@@ -79,6 +82,10 @@ enum Rows {
     Burst,
     /// CPU and memory at two numbers of keys.
     Scaling,
+    /// Overwrites at the larger number of keys, until merges are steady: write amplification, space and CPU.
+    Overwrites,
+    /// The same with compression and encrypted files.
+    OverwritesCompressed,
     /// Three nodes: a restart, anti-entropy, and the rebuild of an empty disk.
     Cluster,
     /// Three nodes: device reads, CPU and space, with and without compression, in turns with the program of --beside.
@@ -106,6 +113,9 @@ impl BigOptions {
             (self.wants(Rows::Core), 2 * keys, VALUE_BYTES),
             (self.wants(Rows::Burst), 4 * pair_keys, VALUE_BYTES),
             (self.wants(Rows::Scaling), self.scaling_keys.saturating_mul(10), SMALL_VALUE_BYTES),
+            // Garbage comes on top.
+            (self.wants(Rows::Overwrites), self.scaling_keys.saturating_mul(12), SMALL_VALUE_BYTES),
+            (self.wants(Rows::OverwritesCompressed), self.scaling_keys.saturating_mul(10), SMALL_VALUE_BYTES),
             (self.wants(Rows::Cluster), self.cluster_keys.saturating_mul(3), VALUE_BYTES),
             (self.wants(Rows::Cost), cost::COPIES_ON_DISK * loaded::keys(memory_mib), VALUE_BYTES),
             (self.wants(Rows::Quorum) || self.wants(Rows::Mongodb), TWO_CLUSTERS_COPIES * pair_keys, VALUE_BYTES),
@@ -143,11 +153,12 @@ pub fn measure(
     let setup = Setup { options, harness, resources, keys, pair_keys, case_seconds, mix_seconds };
 
     type Part = fn(&Setup<'_>, &mut Report) -> Result<(), String>;
-    let parts: [(bool, Part); 8] = [
+    let parts: [(bool, Part); 9] = [
         (options.wants_one_shard(), one_shard::measure),
         (options.wants(Rows::Core), one_core::measure),
         (options.wants(Rows::Burst), burst::measure),
-        (options.wants(Rows::Scaling), scaling::measure),
+        (options.wants(Rows::Scaling) || options.wants(Rows::Overwrites), measure_plain_shard),
+        (options.wants(Rows::OverwritesCompressed), measure_compressed_shard),
         (options.wants(Rows::Cluster), cluster::measure),
         (options.wants(Rows::Cost), cost::measure),
         (options.wants(Rows::Quorum), quorum::measure),
@@ -156,4 +167,23 @@ pub fn measure(
     let wanted = parts.into_iter().filter(|(is_wanted, _)| *is_wanted && check_interrupt().is_ok());
     let errors: Vec<String> = wanted.filter_map(|(_, part)| part(&setup, report).err()).collect();
     if errors.is_empty() { check_interrupt() } else { Err(errors.join("\n")) }
+}
+
+/// These rows share one shard, because its load takes minutes.
+fn measure_plain_shard(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
+    let mut shard = LargeShard::load(setup, 10 * setup.options.scaling_keys, StoredForm::Plain)?;
+    if setup.options.wants(Rows::Scaling) {
+        scaling::measure(setup, &mut shard, report).map_err(|error| shard.server.explain(&error))?;
+    }
+    if setup.options.wants(Rows::Overwrites) {
+        overwrites::measure(setup, &mut shard, "plain", report).map_err(|error| shard.server.explain(&error))?;
+    }
+    shard.verify(setup, report)
+}
+
+fn measure_compressed_shard(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
+    let mut shard = LargeShard::load(setup, 10 * setup.options.scaling_keys, StoredForm::CompressedAndEncrypted)?;
+    let measured = overwrites::measure(setup, &mut shard, "compressed and encrypted", report);
+    measured.map_err(|error| shard.server.explain(&error))?;
+    shard.verify(setup, report)
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::Setup;
-use super::loaded::QUIET_FOR;
+use super::loaded::{CALM_RATE, QUIET_FOR};
 use super::server::LimitedServer;
+use crate::bench::harness::floor::Floor;
 use crate::bench::harness::host_gaps::HostGaps;
 use crate::bench::harness::load_generator::{number, result_of, without_failures};
 use crate::bench::harness::process::settle;
@@ -51,6 +52,13 @@ fn measure_server(
     let full = mix(setup.case_seconds, "--depth=1")?;
     let highest = number(&full, "done") / number(&full, "seconds");
     report.add_row(Row::new("one core, 90 % gets on 64 connections: highest rate", highest, "/s"));
+    let arguments = format!("--connections=64 --threads=1 --cpus={other} --rate={:.0}", SHARE * highest);
+    let timely = generator.rate_within_objective(READS, setup.case_seconds, &arguments)?;
+    let what = "its highest rate with a P99 below 10 ms, of that";
+    report.add_row(Row::new(what, timely / highest, "x").with_goal(Goal::AtLeast(0.85)));
+    let [floor_p99, _] = Floor::start()?.measure(READS, setup.case_seconds, CALM_RATE)?.p99_millis;
+    report.add_row(Row::new(format!("P99 of the floor's gets, at {CALM_RATE} a second"), floor_p99, "ms"));
+
     let rate = setup.options.mix_rate.unwrap_or((SHARE * highest) as u64);
     say(&format!("one core: {rate} requests a second, for {} s", setup.mix_seconds));
     let gaps = HostGaps::watch();

@@ -77,11 +77,12 @@ impl Contest<'_> {
         say("the mix at a fixed rate, in turns with the floor");
         let (mut floors, mut turns) = (Vec::new(), Vec::new());
         for _ in 0..TURNS {
-            floors.push(floor.measure(MIX_READS, self.setup.case_seconds, rate)?.cpu_micros);
+            floors.push(floor.measure(MIX_READS, self.setup.case_seconds, rate)?);
             turns.push(self.each(|loaded| self.mix_at(loaded, rate as f64))?);
         }
-        let [cpu, get, put] = medians(&turns);
-        let floor = median(floors);
+        let [cpu, get, put, p99] = medians(&turns);
+        let floor = median(floors.iter().map(|floor| floor.cpu_micros).collect());
+        let floor_p99 = median(floors.iter().map(|floor| floor.p99_millis[0]).collect());
         self.add(&format!("90 % gets at {rate} a second: CPU of a request"), cpu, "us", None);
         self.report.add_row(Row::new("that of the floor", floor, "us"));
         self.report.add_row(
@@ -89,14 +90,17 @@ impl Contest<'_> {
         );
         self.add("median of its gets", get, "ms", Some(Goal::AtMost(1.0)));
         self.add("median of its puts", put, "ms", Some(Goal::AtMost(1.0)));
+        self.add("P99 of its gets", p99, "ms", None);
+        self.report.add_row(Row::new("that of the floor", floor_p99, "ms"));
         Ok(())
     }
 
-    /// The CPU of a request, and the medians of gets and puts, at `rate` with random arrivals.
-    fn mix_at(&self, loaded: &Loaded, rate: f64) -> Result<[f64; 3], String> {
+    /// The CPU of a request, the medians of gets and puts, and the P99 of gets, at `rate` with random arrivals.
+    fn mix_at(&self, loaded: &Loaded, rate: f64) -> Result<[f64; 4], String> {
         let arguments = format!("--connections={CONNECTIONS} --rate={rate} --arrivals=poisson");
         let (result, cpu_micros) = self.run(loaded, &loaded.generator, MIX_READS, &arguments)?;
-        Ok([cpu_micros, median_millis(&result["get"]), median_millis(&result["put"])])
+        let p99_millis = number(&result["get"], "p99_micros") / 1e3;
+        Ok([cpu_micros, median_millis(&result["get"]), median_millis(&result["put"]), p99_millis])
     }
 
     fn cached_gets(&mut self) -> Result<(), String> {
@@ -113,11 +117,8 @@ impl Contest<'_> {
     fn rate_within_objective(&mut self) -> Result<(), String> {
         say("the highest rate with a P99 below 10 ms");
         let loaded = &self.clusters[0];
-        let mut search = loaded.generator.writing("find-peak");
-        search.args(["--slo=get.p99=10ms", "--slo=put.p99=10ms", "--slo=errors=0%", "--arrivals=poisson"]);
-        search.args([format!("--reads={MIX_READS}"), format!("--connections={CONNECTIONS}"), "--warmup=0s".to_owned()]);
-        search.args([format!("--rate={}", 4 * CALM_RATE), format!("--duration={}s", self.setup.case_seconds)]);
-        let rate = number(&result_of(&mut search)?, "peak_per_second");
+        let arguments = format!("--connections={CONNECTIONS} --rate={}", 4 * CALM_RATE);
+        let rate = loaded.generator.rate_within_objective(MIX_READS, self.setup.case_seconds, &arguments)?;
         let cpu_micros = if rate.is_nan() { rate } else { self.mix_at(loaded, rate)?[0] };
         self.report.add_row(Row::new("highest rate of the mix with a P99 below 10 ms", rate, "/s"));
         self.report.add_row(Row::new("CPU of a request at that rate", cpu_micros, "us"));

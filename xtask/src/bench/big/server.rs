@@ -18,6 +18,7 @@ use crate::ports::free_address;
 use crate::servers::{MemoryGroup, QUOTED_LOG_LINES, Server, http_get, series, spawn, wait_within};
 
 const READY_WITHIN: Duration = Duration::from_secs(600);
+const SETTINGS_FILE: &str = "settings";
 
 /// A server in a memory cgroup. The field order is the drop order: the process, its cgroup, its files.
 pub(super) struct LimitedServer {
@@ -61,7 +62,7 @@ impl LimitedServer {
     ) -> Result<LimitedServer, String> {
         let failed = |error| format!("cannot create the files of a server: {error}");
         let (directory, group) = (TempDir::new().map_err(failed)?, MemoryGroup::create(memory_mib)?);
-        let [settings, data, log] = ["settings", "data", "log"].map(|name| directory.path().join(name));
+        let [settings, data, log] = [SETTINGS_FILE, "data", "log"].map(|name| directory.path().join(name));
         fs::write(&settings, configure(&data)).map_err(failed)?;
         let (log, mut command) = (Log(log), group.command(program));
         log.capture(command.args(arguments).arg(settings))?;
@@ -94,6 +95,26 @@ impl LimitedServer {
             Ok([b'+', ..]) => Ok(()),
             other => Err(format!("COMPACT was answered {other:?}")),
         }
+    }
+
+    /// Changes a setting of rondo for the next start.
+    pub(super) fn set(&self, name: &str, value: impl Into<toml::Value>) -> Result<(), String> {
+        let path = self.directory.path().join(SETTINGS_FILE);
+        let failed = |error: &dyn ToString| format!("{}: {}", path.display(), error.to_string());
+        let text = fs::read_to_string(&path).map_err(|error| failed(&error))?;
+        let mut settings: toml::Table = text.parse().map_err(|error| failed(&error))?;
+        settings.insert(name.to_owned(), value.into());
+        fs::write(&path, settings.to_string()).map_err(|error| failed(&error))
+    }
+
+    /// A command of the rondo `program` for this node.
+    pub(super) fn command(&self, program: &Path, words: &str) -> Command {
+        let mut command = Command::new(program);
+        command
+            .args(words.split_whitespace())
+            .arg(format!("--addr={}", self.process.address))
+            .env_remove("RONDO_ADMIN");
+        command
     }
 
     /// Sends SIGKILL and starts it again. Returns the time until it is ready.

@@ -107,6 +107,14 @@ impl LoadGenerator {
         result_of(self.timed(reads, connections, seconds).arg(format!("--rate={rate}")))
     }
 
+    /// Searches the highest rate at which no request fails, and gets and puts have a P99 below 10 ms. NaN if there is none.
+    pub fn rate_within_objective(&self, reads: f64, trial_seconds: u64, arguments: &str) -> Result<f64, String> {
+        let mut search = self.writing("find-peak");
+        search.args(["--slo=get.p99=10ms", "--slo=put.p99=10ms", "--slo=errors=0%", "--arrivals=poisson"]);
+        search.arg(format!("--reads={reads}")).args(time_flags(Duration::ZERO, Duration::from_secs(trial_seconds)));
+        Ok(number(&result_of(search.args(arguments.split_whitespace()))?, "peak_per_second"))
+    }
+
     /// Runs a closed loop that survives a restart of the server, and records its writes in `record`.
     pub fn recorded(&self, reads: f64, connections: usize, seconds: u64, record: &Path) -> Result<Value, String> {
         result_of(
