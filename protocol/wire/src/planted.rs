@@ -333,6 +333,8 @@ pub enum Planted {
     RejoinTrustsAbsence,
     /// Planted bug: a cluster reports the term 0 to clients, so that they stay with a former primary.
     TermUnreported,
+    /// Planted bug: a primary pauses for a switch that a time in the future prevents.
+    PauseIgnoresFutureTime,
     /// Planted bug: a standby is backed up during its first copy.
     IncompleteCopyBackedUp,
     /// Planted bug: a primary keeps expired values for an absent standby.

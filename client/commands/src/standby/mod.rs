@@ -284,7 +284,8 @@ fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget)
         Exit::Refused,
         format!(
             "no switch has happened, and the primary goes on: it needs all members of the primary, and a standby that is \
-             less than {SWITCH_LAG_MAX:?} behind\n  {}",
+             less than {SWITCH_LAG_MAX:?} behind. A clock that has left timestamps in the future prevents it too: \
+             `rondo status` at the primary names that node\n  {}",
             site.value.sentences.join("\n  ")
         ),
     ))

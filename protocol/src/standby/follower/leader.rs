@@ -154,7 +154,14 @@ pub(super) fn next_link_request(cx: &LeaderContext<'_>) -> Option<LinkRequest> {
     }
     // A handover needs all members of the primary (invariant 7), so a pause with a failing one would be in vain.
     let is_close = cx.may_pass && cx.now.wall <= cx.coverage.as_of().plus(SWITCH_LAG_MAX) && !primary.has_failing();
-    is_close.then_some(LinkRequest::Pause((own.cluster_id, request.id)))
+    let is_in_vain = has_future_time(cx) && !is_planted(Planted::PauseIgnoresFutureTime);
+    (is_close && !is_in_vain).then_some(LinkRequest::Pause((own.cluster_id, request.id)))
+}
+
+/// True if the primary has used a time in the future. A new primary could not write until then, so there is no handover.
+fn has_future_time(cx: &LeaderContext<'_>) -> bool {
+    let latest = cx.coverage.least(TokenRange::ALL).latest.max(cx.primary.topology.sweeps.latest.time);
+    cx.now.wall.plus(SWITCH_LAG_MAX) < latest
 }
 
 /// The enrolment to send, if the primary does not know this standby, or does not know that it has copied the last
@@ -191,9 +198,7 @@ fn own_name(cx: &LeaderContext<'_>) -> String {
 fn handover(pause: SitePause, request: &SwitchRequest, cx: &LeaderContext<'_>) -> Option<HandOver> {
     let copied = cx.coverage.least(TokenRange::ALL);
     let is_drained = pause.since <= copied.drained || is_planted(Planted::SwitchBeforeDrained);
-    // Behind a time in the future, the new primary could not write.
-    let latest = copied.latest.max(cx.primary.topology.sweeps.latest.time);
-    if !is_drained || !cx.may_pass || cx.now.wall.plus(SWITCH_LAG_MAX) < latest {
+    if !is_drained || !cx.may_pass || has_future_time(cx) {
         return None;
     }
     let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { copied.latest.max(copied.as_of) };

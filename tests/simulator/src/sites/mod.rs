@@ -18,6 +18,7 @@ use core::time::Duration;
 
 use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::now::Instant;
+use rondo_protocol::topology::site::SiteRole;
 
 use crate::checkers::Violation;
 use crate::fault::{Fault, FaultKind, Seat};
@@ -186,6 +187,7 @@ impl Sites {
 
     /// A switch between healthy clusters succeeds.
     fn switch_in_peace(&mut self) -> Result<(), Violation> {
+        self.rewind_future_clocks()?;
         let reigns = self.operator.reigns.len();
         self.reach("takeover", "a switch does not succeed", |sites| {
             if reigns < sites.operator.reigns.len() {
@@ -194,6 +196,32 @@ impl Sites {
             sites.operator.give(OperatorCommand::Switch, &mut sites.worlds);
             Err(sites.describe())
         })
+    }
+
+    /// A member of the primary that has logged a time in the far future prevents a switch, which then must not pause the
+    /// writes. The operator restarts that member with `rewind-clock`, as the status advises.
+    fn rewind_future_clocks(&mut self) -> Result<(), Violation> {
+        let primary = self.operator.primary();
+        let is_ahead = |seat: &Seat| {
+            let node = &self.worlds[primary].nodes[seat.0];
+            let limit = node.now(self.now()).wall.plus(HEAL_TIME_MAX);
+            node.shards().iter().any(|shard| limit < shard.driver.core().latest_time())
+        };
+        let nodes: Vec<Seat> = self.worlds[primary].cluster.members().into_iter().filter(is_ahead).collect();
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let is_paused = |sites: &mut Sites| sites.worlds[primary].cluster.latest().site.role != SiteRole::Primary;
+        self.operator.give(OperatorCommand::Switch, &mut self.worlds);
+        self.run(FAULT_TIME, is_paused)?;
+        if is_paused(self) {
+            return Err(Violation::new(
+                "takeover",
+                format!("writes pause for a switch that the clocks of {nodes:?} prevent"),
+            ));
+        }
+        nodes.into_iter().for_each(|seat| self.worlds[primary].restart_with_rewind(seat));
+        Ok(())
     }
 
     fn await_caught_up(&mut self) -> Result<(), Violation> {
@@ -291,6 +319,15 @@ mod tests {
     use rondo_protocol::planted::{Planted, plant};
 
     use super::*;
+
+    /// In this seed a node starts while its clock is a day ahead and no peer is up, and then restarts.
+    #[test]
+    fn a_time_in_the_future_pauses_no_primary_and_a_rewind_allows_the_switch() {
+        assert_eq!(run(98_001_110, false).violation, None);
+        plant(Some(Planted::PauseIgnoresFutureTime));
+        let violation = run(98_001_110, false).violation;
+        assert!(violation.as_ref().is_some_and(|found| found.what.contains("writes pause")), "{violation:?}");
+    }
 
     #[test]
     fn a_link_of_a_primary_with_an_old_member_is_caught() {

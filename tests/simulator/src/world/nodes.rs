@@ -84,6 +84,13 @@ impl World {
         self.trace.note(now, "heal", &[], || "everything is whole again".into());
     }
 
+    /// Restarts a node with `rewind-clock`, as an operator does. Later starts keep that setting.
+    pub(crate) fn restart_with_rewind(&mut self, seat: Seat) {
+        self.profile.rewinds_clocks = true;
+        self.crash_one(seat);
+        self.start(seat);
+    }
+
     /// Applies one fault step.
     pub(super) fn suffer(&mut self, fault: &Fault) {
         if !self.faults_on {
