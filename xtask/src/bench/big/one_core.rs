@@ -51,11 +51,15 @@ fn measure_server(
 
     let full = mix(setup.case_seconds, "--depth=1")?;
     let highest = number(&full, "done") / number(&full, "seconds");
-    report.add_row(Row::new("one core, 90 % gets on 64 connections: highest rate", highest, "/s"));
+    report.add_row(Row::new("one core, 90 % gets on 64 connections: highest rate at depth 1", highest, "/s"));
     let arguments = format!("--connections=64 --threads=1 --cpus={other} --rate={:.0}", SHARE * highest);
     let timely = generator.rate_within_objective(READS, setup.case_seconds, &arguments)?;
-    let what = "its highest rate with a P99 below 10 ms, of that";
-    report.add_row(Row::new(what, timely / highest, "x").with_goal(Goal::AtLeast(0.85)));
+    // An open loop pipelines its requests, and so can exceed the rate of one request a connection.
+    let pipelined = mix(setup.case_seconds, "--depth=32")?;
+    let pipelined = number(&pipelined, "done") / number(&pipelined, "seconds");
+    report.add_row(Row::new("the same at depth 32", pipelined, "/s"));
+    let what = "the highest rate with a P99 below 10 ms, of that";
+    report.add_row(Row::new(what, timely / pipelined, "x").with_goal(Goal::AtLeast(0.85)));
     let [floor_p99, _] = Floor::start()?.measure(READS, setup.case_seconds, CALM_RATE)?.p99_millis;
     report.add_row(Row::new(format!("P99 of the floor's gets, at {CALM_RATE} a second"), floor_p99, "ms"));
 
