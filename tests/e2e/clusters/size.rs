@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::process::Output;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rondo_client::blocking::Client;
 use rondo_client::{Level, Options};
@@ -25,6 +26,9 @@ const KEY_BYTES: usize = 500;
 const RECORD_OVERHEAD_BYTES: usize = 100;
 const SETTINGS: &str = "vnode-bits = 2\nmemtable-mib = 4\nsweep-interval-seconds = 1\n";
 const LOW_CEILINGS: &str = "repair-mib-per-second = 1\nfill-mib-per-second = 4\n";
+/// A node reads each written name four times: for its two pulls, and for those of its peers. At 50 puts a second that takes
+/// a ninth of the ceiling. Above 400 it takes all, and no pull catches up.
+const PUT_INTERVAL: Duration = Duration::from_millis(20);
 const SCANNED_KEYS: &str = "rondo_repair_scanned_keys_total";
 
 /// Keys of `keyspace` in the first of the four virtual nodes.
@@ -79,7 +83,7 @@ fn a_repair_reads_each_name_about_once_beside_writes_and_a_scrub_holds_up_no_swe
     large.write_all(&cluster.connect(), &patient());
     rest(&mut cluster);
     let (nodes, client) = (cluster.nodes(), cluster.connect());
-    let load = Load::start(&large, || cluster.connect(), &patient());
+    let load = Load::paced(&large, || cluster.connect(), &patient(), PUT_INTERVAL);
     load.wait_for_more(100);
 
     let before: Vec<f64> = nodes.iter().map(|node| metric(node.admin, SCANNED_KEYS)).collect();
@@ -92,10 +96,10 @@ fn a_repair_reads_each_name_about_once_beside_writes_and_a_scrub_holds_up_no_swe
     }
 
     order(&nodes[1], &["scrub", "--share", "100"]);
-    client.put("deleted", "value", &patient()).expect("stored");
-    client.delete("deleted", &patient()).expect("deleted");
     let swept = || metric(nodes[0].admin, "rondo_swept_total");
     let before = swept();
+    client.put("deleted", "value", &patient()).expect("stored");
+    client.delete("deleted", &patient()).expect("deleted");
     assert!(eventually(|| before + 3.0 <= swept()), "{:?}", http_json(nodes[0].admin, "/status"));
     load.finish_well();
     assert!(client.get("deleted", &patient()).expect("answered").value().is_none());

@@ -205,6 +205,11 @@ pub struct Load {
 impl Load {
     /// Starts a writer and a reader thread, which cycle through the keys. The reader panics on a wrong result.
     pub fn start(account: &Arc<Account>, connect: impl Fn() -> Client, options: &Options) -> Load {
+        Load::paced(account, connect, options, Duration::ZERO)
+    }
+
+    /// Like [`Load::start`], but the writer pauses after each put, so a fast machine writes no more than the test allows.
+    pub fn paced(account: &Arc<Account>, connect: impl Fn() -> Client, options: &Options, pause: Duration) -> Load {
         let (written, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let threads = [true, false].map(|writes| {
             let (account, client, options) = (Arc::clone(account), connect(), options.clone());
@@ -216,6 +221,7 @@ impl Load {
                         let errors = account.write(&client, index..index + 1, &options);
                         written.fetch_add(u64::from(errors.is_empty()), Ordering::Relaxed);
                         failed.extend(errors);
+                        std::thread::sleep(pause);
                     } else {
                         let (wrongs, errors) = account.read(&client, index..index + 1, &options);
                         assert!(wrongs.is_empty(), "an answer is wrong: {wrongs:?}");
