@@ -1,6 +1,7 @@
 //! One shard whose threads all share one core, as they do on a node with a shard on every core. The load generator has
 //! another core.
 
+use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
 
@@ -68,20 +69,29 @@ fn measure_server(
     let gaps = HostGaps::watch();
     let result = mix(setup.mix_seconds, &format!("--rate={rate}"))?;
     let (gaps, seconds) = (gaps.end(), p99_of_seconds(&result));
-    let slow = seconds.iter().filter(|millis| P99_MILLIS_MAX < **millis).count();
+    let slow = seconds.iter().filter(|(_, millis)| P99_MILLIS_MAX < *millis).count();
     let turn = server.series("rondo_shard_longest_turn_seconds").into_iter().fold(f64::NAN, f64::max);
     let what = format!("P99 of gets at {} a second, for {} s", grouped(rate as i64), setup.mix_seconds);
-    let worst = seconds.into_iter().fold(f64::NAN, f64::max);
+    let worst = seconds.iter().map(|(_, millis)| *millis).fold(f64::NAN, f64::max);
+    let (disturbed, calm): (Vec<_>, Vec<_>) = seconds.iter().partition(|(time, _)| gaps.disturb(time.clone(), SHARE));
+    let worst_calm = calm.iter().map(|(_, millis)| *millis).fold(f64::NAN, f64::max);
     report.add_row(Row::new(what, number(&result["get"], "p99_micros") / 1e3, "ms"));
     report.add_row(Row::new("that of the worst second", worst, "ms").with_goal(Goal::AtMost(P99_MILLIS_MAX)));
     report.add_row(Row::new("seconds above 10 ms", slow as f64, ""));
-    report.add_row(Row::new("gaps of the host", gaps, ""));
+    report.add_row(Row::new("gaps of the host", gaps.count(), ""));
+    report.add_row(Row::new("the longest gap", gaps.longest_millis(), "ms"));
+    report.add_row(Row::new("seconds with a gap or its backlog", disturbed.len() as f64, ""));
+    report.add_row(Row::new("P99 of the worst other second", worst_calm, "ms"));
     report.add_row(Row::new("longest turn, the load included", 1e3 * turn, "ms").with_goal(Goal::AtMost(2.0)));
     generator.expect_all_keys()
 }
 
-/// The P99 of the gets of each second, in milliseconds.
-fn p99_of_seconds(result: &Value) -> Vec<f64> {
+/// The Unix times of each second, and the P99 of its gets in milliseconds.
+fn p99_of_seconds(result: &Value) -> Vec<(Range<f64>, f64)> {
     let seconds = result["timeline"].as_array().into_iter().flatten().filter(|second| second["is_warmup"] == false);
-    seconds.map(|second| number(&second["get"], "p99_micros") / 1e3).collect()
+    let read = |second: &Value| {
+        let start = number(second, "began_at_unix_seconds");
+        (start..start + number(second, "length_seconds"), number(&second["get"], "p99_micros") / 1e3)
+    };
+    seconds.map(read).collect()
 }

@@ -106,7 +106,7 @@ impl Run<'_> {
         // After an interrupt, the seconds so far still make a row.
         _ = pause(time.saturating_sub(began.elapsed()));
         let result = load.interrupt()?;
-        let host_gaps = gaps.end();
+        let host_gaps = gaps.end().count();
         let turns = self.cluster.admins().iter().flat_map(|admin| series(*admin, "rondo_shard_longest_turn_seconds"));
         let longest_turn_millis = 1e3 * turns.fold(f64::NAN, f64::max);
         let surroundings = Surroundings { floor_p99_millis, host_gaps, longest_turn_millis };
