@@ -25,7 +25,7 @@ function describeUse(use) {
     memory: bytes(use.memory_bytes),
     bound: `of ${bytes(use.memory_bound_bytes)}`,
     disk: bytes(use.disk_bytes),
-    free: `${bytes(use.disk_free_bytes)} free`,
+    free: `(${bytes(use.disk_free_bytes)} free)`,
     full: use.disk_full_in_seconds == null ? "" : `full in ${span(use.disk_full_in_seconds)}`,
     keeps: percent(use.kept_share),
   };

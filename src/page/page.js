@@ -4,6 +4,8 @@ const ASK_AGAIN_AFTER = 1000;
 
 let overview = null;
 let silentSince = null;
+/** The reason that the node gives for having no overview, for example while it starts. */
+let refusal = null;
 /** The last reports that are drawn together with other answers. `load` and `cause` are null after a failed request. */
 let load = null;
 let cause = null;
@@ -12,9 +14,19 @@ let quotas = { users: [], keyspaces: [] };
 let commands = [];
 
 function drawStatus() {
-  if (silentSince == null) return overview && drawSummary(withRole(overview), overview.name, load?.imbalance, cause);
-  const text = `${overview?.name ?? "The node"} has not responded since ${clock(silentSince)}.`;
-  drawSummary({ is_well: false, text, remedy: "The page shows the last known state and keeps retrying." }, overview?.name);
+  if (silentSince != null) return drawSummary(describeSilence(), overview?.name);
+  if (!overview) return;
+  const [isSiteBehind, isIncomplete] = [!overview.site.is_well, part("incomplete").hasChildNodes()];
+  drawSummary(withRole(overview), overview.name, { imbalance: load?.imbalance, cause, isSiteBehind, isIncomplete });
+}
+
+function describeSilence() {
+  const name = overview?.name ?? "The node";
+  const retry = overview ? "The page shows the last known state and keeps retrying." : "The page keeps retrying.";
+  if (!refusal) return { text: `${name} has not responded since ${clock(silentSince)}.`, remedy: retry };
+  const reason = refusal.replace(/^not ready: /, "");
+  const text = reason === refusal ? `${name} refuses to show its state.` : `${name} is not ready.`;
+  return { text, remedy: `${reason[0].toUpperCase()}${reason.slice(1)}. ${retry}` };
 }
 
 function drawCharts() {
@@ -48,7 +60,8 @@ async function pollOverview() {
     // The node came back as another version, which has a page of its own.
     if (overview && (overview.version !== seen.version || overview.commit !== seen.commit)) return location.reload();
     [overview, silentSince] = [seen, null];
-  } catch {
+  } catch (error) {
+    refusal = error.httpStatus ? legible(error.message.trim()) : null;
     silentSince ??= Date.now();
   }
   setTimeout(pollOverview, ASK_AGAIN_AFTER);

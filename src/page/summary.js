@@ -7,10 +7,24 @@ function withRole({ summary, site: { role, term, links } }) {
   return { ...summary, text: `${name}. ${summary.text}` };
 }
 
-function drawSummary({ is_well, text, remedy, moving, is_only_moving, others = [] }, nodeName, imbalance, cause) {
+/** The node's "All is well" is only about the members, so the page withdraws it above each of its own `warnings`. */
+function withWarnings(text, warnings) {
+  if (!warnings.length) return text;
+  const list = new Intl.ListFormat("en-GB").format(warnings);
+  return text.replace(/All is well: (.)([^.]*)/, (_, first, rest) => `${first.toUpperCase()}${rest}, but ${list}`);
+}
+
+function drawSummary(summary, nodeName, { imbalance, cause, isSiteBehind, isIncomplete } = {}) {
+  const { is_well, remedy, moving, is_only_moving, others = [] } = summary;
   const blamed = cause?.kind === "none" ? null : cause;
   const isFine = is_well || is_only_moving;
-  const isCalm = isFine && !imbalance && !blamed;
+  const warnings = [
+    isSiteBehind && "a standby is not up to date",
+    blamed && "some requests were slow",
+    imbalance && "the load is uneven",
+    isIncomplete && "some reports are incomplete",
+  ].filter(Boolean);
+  const [text, isCalm] = [withWarnings(summary.text, warnings), isFine && !warnings.length];
   mark(part("summary"), "class", is_only_moving ? "moving" : isCalm ? "well" : isFine ? "strained" : "unwell");
   mark(part("moved"), "hidden", moving ? null : "");
   if (moving) fillBar(part("moved"), moving.done_percent / 100);

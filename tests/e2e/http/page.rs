@@ -17,6 +17,8 @@ use crate::support::{TestCluster, http, rondo};
 
 /// The time within which the page must show a failed node.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
+/// The first line while all members are well. On a busy machine it also mentions slow requests.
+const HEALTHY: &str = r"^All is well|^(\d nodes answer and are in sync|The node is up and no data is missing), but";
 const MARKUP: &str = "<img src=x onerror=\"window.ran=1\">";
 /// The number of pixels by which the page is wider than the window.
 const OVERFLOW: &str = "const page = document.documentElement; return page.scrollWidth - page.clientWidth";
@@ -32,10 +34,10 @@ fn matching(selector: &str, pattern: &str, count: usize) -> String {
     format!("{all}.filter((one) => /{pattern}/s.test(one.innerText)).length === {count}")
 }
 
-/// Opens the page of the first node and waits until it says that all is well.
+/// Opens the page of the first node and waits until it says that the members are well.
 fn open(browser: &Browser, cluster: &mut TestCluster) {
     browser.open(&format!("http://{}/", cluster.node(0).admin));
-    browser.wait_for(&reads("sentence", "^All is well"));
+    browser.wait_for(&reads("sentence", HEALTHY));
     // An empty notice must not show its warning sign.
     browser.wait_for("[...document.querySelectorAll('#summary p:empty')].every((one) => one.offsetHeight === 0)");
 }
@@ -76,7 +78,7 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
         assert_eq!(browser.run(r"return document.body.innerText.match(/.*(`|\(kind \d).*/g)"), serde_json::json!(null));
         cluster.node(2).launch();
         browser.wait_for("!document.querySelector('#racks .away')");
-        browser.wait_for(&reads("sentence", "^All is well"));
+        browser.wait_for(&reads("sentence", HEALTHY));
         if shown <= SHOWN_WITHIN { Ok(()) } else { Err(format!("a killed node was shown after {shown:.1?}")) }
     });
     assert_eq!(browser.console(), Vec::<String>::new());
@@ -91,7 +93,7 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
     cluster.node(0).kill();
     browser.wait_for(&reads("sentence", "has not responded since"));
     cluster.node(0).restart();
-    browser.wait_for(&reads("sentence", "^All is well"));
+    browser.wait_for(&reads("sentence", HEALTHY));
     browser.wait_for("document.querySelector('#history svg')");
     // The first answers after the restart may still add rows. A page that leaks grows in every round.
     repeat_on_failure(5, || {
@@ -103,6 +105,26 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
         let after = elements();
         if after == before { Ok(()) } else { Err(format!("the page went from {before} to {after} elements")) }
     });
+}
+
+#[test]
+#[ignore = "second tier: needs Chromium"]
+fn a_node_without_a_cluster_names_the_next_command_and_commands_become_sentences() {
+    let Some(browser) = Browser::start() else { return };
+    let mut cluster = TestCluster::lay_out(3, 1);
+    (0..3).for_each(|index| cluster.node(index).launch());
+    let admin = cluster.node(0).admin;
+    assert!(support::eventually(|| http(admin, "GET /", "host: localhost\r\n", "").is_some()));
+    browser.open(&format!("http://{admin}/"));
+    browser.wait_for(&reads("summary", "^The node is not ready.*rondo cluster init"));
+
+    cluster.init();
+    let shell = Shell::beside(&cluster);
+    shell.run("rondo quota set --keyspace default --size 1GiB && rondo quota set --keyspace default --size none");
+    shell.run("rondo cluster set-weight n1 2 --yes");
+    browser.wait_for(&reads("event-rows", "The cluster was created by "));
+    browser.wait_for(&reads("event-rows", r"The quota of the keyspace default was changed \(bytes max: unlimited\)"));
+    browser.wait_for(&reads("event-rows", r"A rebalance was started \(weights: n1 2\)"));
 }
 
 #[test]
@@ -201,7 +223,7 @@ fn a_hot_key_shows_as_an_imbalance_and_stays_text_in_every_list() {
         browser.wait_for(&reads(list, r"<img src=x onerror=.window.ran=1.>\\u\{202e\}W"));
     }
     browser.wait_for(&reads("sibling-keys", r"<img src=x.*\s+baskets\s+3 "));
-    browser.wait_for(&reads("event-rows", r"baskets.* by \S+ from "));
+    browser.wait_for(&reads("event-rows", r"The keyspace baskets was created.* by \S+ from "));
     // Batches reach the least rate that counts as an imbalance even on a slow machine.
     let client = cluster.connect();
     let is_shown = support::eventually(|| {
@@ -209,6 +231,7 @@ fn a_hot_key_shows_as_an_imbalance_and_stays_text_in_every_list() {
         browser.run(&format!("return {} && document.title.startsWith('▲')", reads("imbalance", "n[0-2] takes"))) == true
     });
     assert!(is_shown, "{}", browser.run("return document.body.innerText"));
+    assert_eq!(browser.run(&format!("return {}", reads("summary", "All is well.*takes"))), false);
     assert_eq!(
         browser.run("return [document.querySelectorAll('img').length, window.ran ?? 0]"),
         serde_json::json!([0, 0])
@@ -295,6 +318,9 @@ fn the_page_fits_a_phone_with_long_node_names() {
     browser.set_width(375);
     open(&browser, &mut cluster);
     browser.wait_for(&matching("#member-rows tr", "free", 3));
+    let command = "rondo standby rejoin primary.database.example:7600 --save DIR";
+    let advise = format!("document.getElementById('remedy').innerHTML = '<code>{command}</code>'");
+    assert_eq!(browser.run(&format!("{advise}; {OVERFLOW}")), 0);
     cluster.node(2).kill();
     browser.wait_for(&reads("sentence", "unreachable"));
     assert_eq!(browser.run(OVERFLOW), 0);
