@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use rondo_common::quorums::emptied;
+use rondo_common::text::counted;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
 use rondo_shards::{NodeStatus, PeerStatus};
@@ -77,7 +78,7 @@ impl<'a> MissingReplicas<'a> {
     pub(super) fn said(&self) -> Option<String> {
         let nodes = (!self.nodes.is_empty()).then(|| format!("unreachable: {}", self.nodes.join(", ")));
         let vnodes = self.vnodes_below_quorum;
-        let vnodes = (0 < vnodes).then(|| format!("no quorum for {vnodes} virtual nodes"));
+        let vnodes = (0 < vnodes).then(|| format!("no quorum for {}", counted(vnodes, "virtual node")));
         let said: Vec<String> = nodes.into_iter().chain(vnodes).collect();
         (!said.is_empty()).then(|| said.join("; "))
     }

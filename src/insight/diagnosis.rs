@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
 use rondo_common::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, share};
+use rondo_common::text::counted;
 
 use super::evidence::{CoreEvidence, Evidence};
 use super::questions::UNREACHABLE;
@@ -329,14 +330,16 @@ fn background_job(findings: &Findings<'_>) -> Option<LikeliestCause> {
 
 fn full_keyspace(findings: &Findings<'_>) -> Option<LikeliestCause> {
     let (keyspace, count) = findings.largest(|node| &node.full_keyspaces)?;
-    let text = format!("keyspace {keyspace} has reached its quota, and has refused {} writes", HumanCount(count));
+    let text =
+        format!("keyspace {keyspace} has reached its quota, and has refused {}", counted(HumanCount(count), "write"));
     let remedy = format!("Delete keys, or raise the limit: `rondo quota set --keyspace {keyspace} --size SIZE`.");
     Some(blame("quota", [], text, Some(remedy)))
 }
 
 fn throttled_user(findings: &Findings<'_>) -> Option<LikeliestCause> {
     let (user, count) = findings.largest(|node| &node.throttled_users)?;
-    let text = format!("the quota or suspension of user {user} has delayed or refused {} requests", HumanCount(count));
+    let requests = counted(HumanCount(count), "request");
+    let text = format!("the quota or suspension of user {user} has delayed or refused {requests}");
     let remedy = "`rondo quota list` shows the limit, and `rondo clients` the user's connections.".to_owned();
     Some(LikeliestCause { user: Some(user.clone()), ..blame("quota", [], text, Some(remedy)) })
 }

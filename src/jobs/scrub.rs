@@ -5,6 +5,7 @@ use std::{fs, io};
 
 use rondo_common::admin_api::damage::DamagedKey;
 use rondo_common::admin_api::jobs::{DamagedPlace, JobResult, ScrubParams, ScrubResult};
+use rondo_common::text::counted;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
@@ -150,7 +151,8 @@ fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
             (JobState::Failed, "the scrub is incomplete: a shard stopped while it was being checked".to_owned())
         }
         (false, None, Some(first)) => {
-            (JobState::Damaged, format!("the scrub found {} damaged places; the first is {first}", found.damaged))
+            let places = counted(found.damaged, "damaged place");
+            (JobState::Damaged, format!("the scrub found {places}; the first is {first}"))
         }
         (false, None, None) => (JobState::Done, String::new()),
     };

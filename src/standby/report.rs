@@ -174,12 +174,12 @@ fn claim(as_of_ms: u64, now_ms: u64) -> String {
     if as_of_ms == UNDATED_COPY_MILLIS {
         return "cannot say up to when it has every write, because no node of the primary trusts its clock".to_owned();
     }
-    let lag = match lag_of(as_of_ms, now_ms) {
-        lag if lag < BEHIND_AFTER => format!("{:.1} s ago", lag.as_secs_f64()),
-        lag => format!("{} ago, which is too long", HumanDuration(lag)),
+    let (lag, verdict) = match lag_of(as_of_ms, now_ms) {
+        lag if lag < BEHIND_AFTER => (format!("{:.1} s", lag.as_secs_f64()), ""),
+        lag => (HumanDuration(lag).to_string(), ". That lag is too long"),
     };
     format!(
-        "has every write that was acknowledged before {}, {lag}, if a majority of its replicas held it",
+        "has every write that was acknowledged before {}, {lag} ago, if a majority of its replicas held it{verdict}",
         time_text(as_of_ms)
     )
 }

@@ -9,7 +9,11 @@ use crate::admin_api::status::SyncReport;
 /// Describes the repair work that is left; `None` if the node is in sync.
 pub fn behind(sync: SyncState) -> Option<String> {
     let SyncState { wounded_vnodes, comparisons_left, comparisons, time_left } = sync;
-    let lacks = (0 < wounded_vnodes).then(|| format!("{wounded_vnodes} virtual nodes are missing data"));
+    let lacks = match wounded_vnodes {
+        0 => None,
+        1 => Some("1 virtual node is missing data".to_owned()),
+        _ => Some(format!("{wounded_vnodes} virtual nodes are missing data")),
+    };
     let left = (0 < comparisons_left).then(|| format!("{comparisons_left} of {comparisons} comparisons are left"));
     let time = (Duration::ZERO < time_left).then(|| format!("about {} s", time_left.as_secs() + 1));
     let said: Vec<String> = [lacks, left, time].into_iter().flatten().collect();
