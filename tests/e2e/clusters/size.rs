@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::process::Output;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rondo_client::blocking::Client;
 use rondo_client::{Level, Options};
@@ -125,6 +125,7 @@ fn a_start_hints_and_a_damaged_record_cost_little_of_a_large_keyspace() {
     let away = owner_of_first_vnode(&cluster);
     let holders: Vec<usize> = (0..3).filter(|index| *index != away).collect();
     let start = |cluster: &mut TestCluster| {
+        wait_until_cursors_are_saved(cluster, holders[0]);
         cluster.node(holders[0]).kill();
         let log = log_bytes(cluster, holders[0]);
         cluster.node(holders[0]).restart();
@@ -175,6 +176,17 @@ fn a_start_hints_and_a_damaged_record_cost_little_of_a_large_keyspace() {
     busy.check_all(&client, &patient());
     (1..3).for_each(|index| cluster.node(index).kill());
     assert!(client.get(&damaged, &own_copy).expect("answered").value().is_some_and(|value| value == MARK));
+}
+
+/// A shard saves its cursors soon after a start or a new epoch, and a kill before that costs a comparison. This waits for a
+/// later write to its catalogue, which comes every few seconds beside puts.
+fn wait_until_cursors_are_saved(cluster: &TestCluster, node: usize) {
+    let catalogue = cluster.directory.path().join(format!("n{node}/layout-0001/shard-000/catalogue"));
+    let due = SystemTime::now() + Duration::from_secs(2);
+    let is_written = |engine: fs::DirEntry| {
+        fs::metadata(engine.path().join("db")).and_then(|file| file.modified()).is_ok_and(|time| due < time)
+    };
+    assert!(eventually(|| fs::read_dir(&catalogue).expect("a catalogue").flatten().any(is_written)), "none was saved");
 }
 
 /// The size of the segments of a node's log, which a start after a kill reads whole.
