@@ -1,8 +1,10 @@
 //! A restore does not fill the disk that it writes to.
 
+use std::process::Command;
+
 use super::volume::Volume;
 use super::{made, patient_on};
-use crate::support::{eventually, http_json, rondo};
+use crate::support::{eventually, http_json};
 
 #[test]
 #[ignore = "second tier: needs root and loop devices"]
@@ -14,7 +16,10 @@ fn a_restore_that_does_not_fit_is_refused_and_a_forced_one_leaves_space_for_puts
     assert!(patient.node().order(&["backup", "create", "--cluster", "--to", &place]).status.success());
     let (admin, address) = (patient.node().admin, patient.cluster.addresses().remove(0));
     let restore = |words: &[&str]| {
-        let output = rondo(&[&["backup", "restore", &place, "latest"], words].concat());
+        let mut command = Command::new(env!("CARGO_BIN_EXE_rondo"));
+        // A restore that stops leaves its progress in the working directory.
+        command.current_dir(patient.cluster.directory.path());
+        let output = command.args(["backup", "restore", &place, "latest"]).args(words).output().expect("it starts");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     volume.fill(125);
