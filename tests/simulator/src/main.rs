@@ -69,6 +69,9 @@ enum Command {
         /// Plant only the bug of this name, and print its whole violation.
         #[arg(long)]
         only: Option<String>,
+        /// Trace a false alarm: play this seed of the bug's mix, without the bug.
+        #[arg(long, requires = "only", value_name = "SEED")]
+        replay: Option<u64>,
         /// Seeds to try before a bug counts as escaped.
         #[arg(long, default_value_t = SEEDS_MAX)]
         seeds: u64,
@@ -163,7 +166,7 @@ fn main() -> ExitCode {
             eprintln!("this build has no planted bugs: cargo simulate planted");
             ExitCode::from(2)
         }
-        Command::Planted { only, seeds, jobs } => planted(only.as_deref(), seeds, jobs.max(1)),
+        Command::Planted { only, replay, seeds, jobs } => planted(only.as_deref(), replay, seeds, jobs.max(1)),
         Command::Objective { events, quick, seed } => {
             let events = if events.is_empty() { Event::value_variants() } else { &events };
             objective(events, if quick { Scale::QUICK } else { Scale::FULL }, seed)
@@ -273,13 +276,16 @@ fn print_failure(report: &Report, tail: Option<usize>) {
     }
 }
 
-fn planted(only: Option<&str>, seeds: u64, jobs: usize) -> ExitCode {
+fn planted(only: Option<&str>, replay: Option<u64>, seeds: u64, jobs: usize) -> ExitCode {
     let wanted: Vec<Bug> =
         Bug::ALL.into_iter().filter(|bug| only.is_none_or(|name| bug.name().eq_ignore_ascii_case(name))).collect();
     if wanted.is_empty() {
         let names: Vec<String> = Bug::ALL.iter().map(|bug| bug.name()).collect();
         println!("no bug of that name; there are {}", names.join(", "));
         return ExitCode::from(2);
+    }
+    if let Some(seed) = replay {
+        return each_seed(|seed, trace| wanted[0].run(seed, trace), seed..seed + 1, true);
     }
     let (next, all_caught) = (AtomicUsize::new(0), AtomicBool::new(true));
     // A bug is planted for one thread, so the hunts do not disturb each other.
@@ -310,7 +316,7 @@ fn describe(hunt: &Hunt, in_full: bool) -> String {
 }
 
 /// Plays all seeds, also after a violation.
-fn each_seed(play: fn(u64, bool) -> Report, seeds: core::ops::Range<u64>, trace: bool) -> ExitCode {
+fn each_seed(play: impl Fn(u64, bool) -> Report, seeds: core::ops::Range<u64>, trace: bool) -> ExitCode {
     let (mut failed, mut total) = (0, SizeCoverage::default());
     for seed in seeds.clone() {
         let report = play(seed, trace);

@@ -212,23 +212,24 @@ impl Bug {
         }
     }
 
-    fn run(self, seed: u64) -> Report {
+    /// Plays one seed of the bug's mix. It does not plant the bug.
+    pub fn run(self, seed: u64, trace: bool) -> Report {
         if let Some(event) = self.event() {
             return objective::run(event, Scale::QUICK, seed).1;
         }
         if let Some(fault) = self.node_fault() {
-            return availability::run(Some(fault), seed, false);
+            return availability::run(Some(fault), seed, trace);
         }
         if let Some(story) = self.site_story() {
             return sites::run_calm(seed, story);
         }
         if self.needs_two_sites() {
-            return sites::run(seed, false);
+            return sites::run(seed, trace);
         }
         match self.story().map(Scenario::parse) {
-            Some(Ok(story)) => story.play(seed, false),
+            Some(Ok(story)) => story.play(seed, trace),
             Some(Err(what)) => panic!("{}: {what}", self.name()),
-            None => simulation::run(self.profile(seed), seed, false),
+            None => simulation::run(self.profile(seed), seed, trace),
         }
     }
 
@@ -269,7 +270,7 @@ impl Bug {
     /// Looks for the bug in one seed after another.
     pub fn hunt(self, seeds_max: u64) -> Hunt {
         for seed in 0..seeds_max {
-            let sound = self.run(seed);
+            let sound = self.run(seed, false);
             if let Some(violation) = sound.violation {
                 return Hunt::FalseAlarm { seed, violation };
             }
@@ -352,7 +353,7 @@ impl Bug {
     /// Runs a seed with the bug planted.
     fn run_planted(self, seed: u64) -> Option<Violation> {
         self.plant();
-        let report = self.run(seed);
+        let report = self.run(seed, false);
         protocol::plant(None);
         storage::plant(None);
         report.violation
