@@ -287,6 +287,12 @@ impl Ingest {
             probe::reach(Probe::RingChangesDuringBulkWrite);
             write.is_outdated = true;
             write.changed = write.changed.iter().flat_map(|vnode| vnode.parts(split)).collect();
+            // A split has ended the fills of the step, and their numbers now belong to other virtual nodes.
+            if let Some(step) = write.import.as_mut().filter(|_| split != 0) {
+                debug_assert!(self.fills.is_empty(), "a fill outlives a split");
+                step.sent.clear();
+                step.placed.clear();
+            }
         }
     }
 
@@ -349,5 +355,60 @@ impl Ingest {
     /// replica of them again. Repair would then skip objects that are still present but about to be dropped.
     pub(crate) fn delays_pulls(&self) -> bool {
         self.under_way.as_ref().is_some_and(|write| write.import.is_none() && write.is_outdated)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repair::scheduler::Urgency;
+    use crate::ring::Copies;
+
+    /// Receives the only page of the second virtual node, and queues its piece to be placed.
+    fn receive(ingest: &mut Ingest, bits: VNodeBits) {
+        let group = ReplicaGroup { vnode: VNode(1), copies: Copies::default() };
+        let task = PullTask {
+            group,
+            source: NodeId(1),
+            urgency: Urgency::Returned,
+            begun: Instant(0),
+            patience: 0,
+            may_fill: true,
+            position: None,
+            is_asked: false,
+            asks: 0,
+            since: Lsn(0),
+            must_compare: false,
+        };
+        let records = StoredRecords::plain(Bytes::from_static(b"records"));
+        ingest.begin_fill(task, Some(Lsn(0)));
+        ingest.add_page(0, RecordChunk { group, tokens: bits.tokens(group.vnode), records, latest: None }, Instant(0));
+        ingest.end_pages(group);
+        ingest.end_piece(0);
+    }
+
+    fn begin_write(ingest: &mut Ingest) {
+        ingest.under_way = ingest.take_step().map(|step| step.begin(Hlc(0)).1);
+    }
+
+    fn end_write(ingest: &mut Ingest, bits: VNodeBits) -> Option<Fill> {
+        let step = ingest.under_way.take().and_then(|write| write.import).expect("a step is under way");
+        ingest.end_step(&step, true, &Imported::default(), bits);
+        ingest.take_ended_fill()
+    }
+
+    #[test]
+    fn a_piece_from_before_a_split_does_not_end_the_fill_that_now_has_its_number() {
+        let [before, after] = [2, 3].map(|bits| VNodeBits::new(bits).expect("few"));
+        let mut ingest = Ingest::default();
+        receive(&mut ingest, before);
+        begin_write(&mut ingest);
+        ingest.forget();
+        ingest.note_ring_change(1);
+
+        receive(&mut ingest, after);
+        assert!(end_write(&mut ingest, after).is_none());
+        begin_write(&mut ingest);
+        assert!(end_write(&mut ingest, after).is_some());
     }
 }
