@@ -125,7 +125,10 @@ impl SortedStore for CataloguedStore {
     }
 
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
-        self.before_change(&[TokenRange::ALL])?;
+        // A damaged record is not among these losses: its name stays in the store, so the catalogue stays right.
+        if !self.store.losses().is_empty() {
+            self.before_change(&[TokenRange::ALL])?;
+        }
         self.store.forget_losses()
     }
 

@@ -356,6 +356,18 @@ fn the_keys_of_a_failed_fill_are_listed_if_its_file_appears_at_the_next_start() 
 }
 
 #[test]
+fn recording_a_damaged_record_reads_no_name_again() {
+    let runs = Watched::default();
+    let mut store = open(&runs, MemoryHome::default());
+    write(&mut store, "a", 0..20, "value");
+    settle(&store);
+    runs.take_scanned();
+    store.forget_losses().expect("there are none");
+    assert!(settle(&store).is_complete);
+    assert_eq!(runs.take_scanned(), 0);
+}
+
+#[test]
 fn a_full_disk_is_not_written_to() {
     let (runs, home) = (Watched::default(), MemoryHome::default());
     let mut store = open(&runs, home.clone());
