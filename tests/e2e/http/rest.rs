@@ -278,7 +278,18 @@ fn nodes_that_are_away_are_told_apart_from_writes_that_nobody_knows_of() {
     assert_eq!(unknown.problem(), (504, "unknown".to_owned(), "perhaps".to_owned()));
     let refused = (503, "not_enough_replicas".to_owned(), "no".to_owned());
     let write = "PUT /v1/kv/default/other?w=2&quorum=strict&timeout_ms=300";
-    assert!(eventually(|| http.ask(write, "", b"w").problem() == refused), "it never notices that it is alone");
+    let is_refused = eventually(|| {
+        let (answer, other) = (http.ask(write, "", b"w"), &cluster.nodes()[2]);
+        assert_ne!(
+            answer.status,
+            201,
+            "{answer:?}; the other replica is paused: {}\n{}",
+            other.is_paused(),
+            other.log()
+        );
+        answer.problem() == refused
+    });
+    assert!(is_refused, "it never notices that it is alone");
     cluster.node(2).signal(Signal::CONT);
 }
 

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 
 use super::command::rondo;
 use super::scrape::http_json;
-use super::signals::{end_of, send};
+use super::signals::{end_of, is_stopped, send};
 
 /// The flag with which test nodes stop without waiting for load balancers. Released programs do not know it.
 pub(super) const UNREADY_SECONDS: &str = "--unready-seconds";
@@ -143,6 +143,10 @@ impl TestNode {
 
     pub fn signal(&self, signal: Signal) {
         send(self.pid(), signal);
+    }
+
+    pub fn is_paused(&self) -> bool {
+        is_stopped(self.pid())
     }
 
     /// Kills the node with SIGKILL, and waits for it to exit.

@@ -12,7 +12,7 @@ pub fn send(pid: u32, signal: Signal) {
     assert!(signal != Signal::STOP || eventually(|| is_stopped(pid)), "process {pid} does not stop");
 }
 
-fn is_stopped(pid: u32) -> bool {
+pub(super) fn is_stopped(pid: u32) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process exists");
     let mut statuses = threads.flatten().flat_map(|thread| std::fs::read_to_string(thread.path().join("status")));
     statuses.all(|status| status.contains("State:\tT"))
