@@ -64,7 +64,7 @@ fn a_report_needs_each_part_of_the_same_command_once() {
     }
     lab.server.behave(Behaviour::Refusing(Refusal::BadQuorum));
     lab.expect("load -k 2 --part 1/3 --json 1.json", 1, "");
-    lab.expect(REPORT, 1, "1 keys were not written");
+    lab.expect(REPORT, 1, "1 key was not written");
     lab.expect("find-peak --slo p99=1s --part 1/3", 2, "use `run`");
 }
 
@@ -79,7 +79,7 @@ fn a_load_resumes_after_a_kill_and_after_a_failure_without_a_gap() {
     killed.kill();
     let failing = lab.start_until(&format!("{load} -t 3"), 100);
     lab.server.behave(Behaviour::Refusing(Refusal::BadQuorum));
-    ends(failing, 1, "keys were not written");
+    ends(failing, 1, " not written");
     lab.server.behave(Behaviour::Proper);
     let left = 3000 - count(&lab.read("progress")["written"]);
     assert_eq!(lab.met(load)["done"], left);

@@ -9,6 +9,7 @@ use rondo_common::behind::behind;
 use rondo_common::clock::unix_millis;
 use rondo_common::quorums::{gaining, keyless};
 use rondo_common::summary::{Member, RingFacts, Summary};
+use rondo_common::text::counted;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::trouble::{Trouble, Troubles};
@@ -31,7 +32,7 @@ pub(super) fn readiness(stage: &LifecycleStage) -> (StatusCode, String) {
         }
         LifecycleStage::Starting(StartStep::Recovering) => "starting: the shards are recovering".to_owned(),
         LifecycleStage::Starting(StartStep::Moving { shards, permille }) => {
-            format!("moving vnodes to {shards} shards: {} %", permille / 10)
+            format!("moving vnodes to {}: {} %", counted(shards, "shard"), permille / 10)
         }
         LifecycleStage::Stopped => "stopped".to_owned(),
         LifecycleStage::Serving(node) => {

@@ -12,6 +12,7 @@ use rondo_common::backups::coverage::{cover_of, judge};
 use rondo_common::backups::{Location, RetryPolicy};
 use rondo_common::clock::unix_millis;
 use rondo_common::config::keyspaces::policy_word;
+use rondo_common::text::counted;
 use rondo_protocol::access::Access;
 use rondo_protocol::topology::{ClusterSettings, Site, Topology};
 use rondo_protocol::view::Keyspace;
@@ -243,7 +244,7 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path, reads: Reads) -
         None => (JobState::Done, String::new()),
         Some(first) => (
             JobState::Damaged,
-            format!("some data could not be read ({} errors); the first error: {first}", losses.len()),
+            format!("some data could not be read ({}); the first error: {first}", counted(losses.len(), "error")),
         ),
     };
     Ended { state, message, result: Some(JobResult::Backup(result)) }

@@ -138,12 +138,13 @@ impl Summary {
         let (failed, wrong, damaged) = (tally.failed_total(), tally.wrong_total(), tally.damaged());
         // One part of a small load may have nothing to do.
         let had_work = self.part == Part::WHOLE || failed != 0;
+        let counted = |count, one, several| format!("{count} {}", if count == 1 { one } else { several });
         let problems = [
             (self.is_interrupted, "it was interrupted".to_owned()),
             (had_work && tally.done_total() + self.skipped == 0, "no operation succeeded".to_owned()),
-            (damaged != 0, format!("{damaged} values were damaged")),
-            (verb == Verb::Load && failed != 0, format!("{failed} keys were not written")),
-            (wrong != 0, format!("{wrong} keys are wrong or were not read")),
+            (damaged != 0, counted(damaged, "value was damaged", "values were damaged")),
+            (verb == Verb::Load && failed != 0, counted(failed, "key was not written", "keys were not written")),
+            (wrong != 0, counted(wrong, "key is wrong or was not read", "keys are wrong or were not read")),
         ];
         let verdicts = self.verdicts().into_iter().zip(self.setup.objectives.iter().cycle());
         let objectives = verdicts.map(|(verdict, slo)| (!verdict.is_met && counts(slo), verdict.slo));

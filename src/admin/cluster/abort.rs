@@ -1,5 +1,6 @@
 //! Describes the state in which an abort leaves the cluster.
 
+use rondo_common::text::counted;
 use rondo_protocol::topology::Topology;
 
 use super::moves::shares;
@@ -13,7 +14,7 @@ pub(super) fn left_behind(before: &Topology, after: &Topology) -> Result<Vec<Str
         let Some(index) = before.members.iter().position(|known| known.name == member.name) else { continue };
         let (name, held, wanted) = (&member.name, share.held, wanted[index].held);
         if held != wanted {
-            lines.push(format!("{name} keeps {held} virtual nodes instead of {wanted}."));
+            lines.push(format!("{name} keeps {} instead of {wanted}.", counted(held, "virtual node")));
         }
         if member.weight != goal.weights[index] {
             lines.push(format!("{name} has the weight {} instead of {}.", member.weight, goal.weights[index]));

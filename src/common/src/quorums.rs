@@ -13,6 +13,9 @@ pub fn can_lose(availability: &Availability) -> String {
     let Availability { vnodes_below_quorum, spare_nodes, has_spare_rack, weakest, .. } = availability;
     let keyspace = weakest.as_deref().unwrap_or_default();
     let nodes = match spare_nodes {
+        _ if *vnodes_below_quorum == 1 => {
+            return "1 virtual node has no quorum: requests for its keys are refused.".to_owned();
+        }
         _ if 0 < *vnodes_below_quorum => {
             return format!("{vnodes_below_quorum} virtual nodes have no quorum: requests for their keys are refused.");
         }

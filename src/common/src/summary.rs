@@ -122,10 +122,10 @@ impl Summary {
         if 0 < ring.vnodes_below_quorum || refusing.is_some() {
             let what = match ring.vnodes_below_quorum {
                 0 => format!("Some keys have no quorum at {}", names(&refusing.unwrap_or_default()).list()),
+                1 => "1 virtual node has no quorum".to_owned(),
                 vnodes => format!("{vnodes} virtual nodes have no quorum"),
             };
-            let is_counted = 0 < ring.vnodes_below_quorum;
-            said.push(no_quorum(&what, is_counted, &absent, partition.take()));
+            said.push(no_quorum(&what, ring.vnodes_below_quorum, &absent, partition.take()));
             // Do not report the unreachable nodes separately: the message about the lost quorum already names them.
             troubles.remove(&Trouble::OutOfReach);
         }
@@ -342,6 +342,8 @@ mod tests {
             &format!("{what}: n2 and n3 are unreachable."),
             "Start n2 and n3 again.",
         );
+        let one = "1 virtual node has no quorum, and requests for its keys are refused: n2 and n3 are unreachable.";
+        check([(WELL, IN_SYNC), away, away], 1, one, "Start n2 and n3 again.");
         let filled = SyncState { wounded_vnodes: 1024, ..IN_SYNC };
         let text = format!("{what}: too many replicas are missing data. There is 1 other problem.");
         check([(WELL, filled); 3], 1024, &text, "Wait until they are repaired");

@@ -228,10 +228,11 @@ fn print_users(out: &mut dyn Write, sentence: &str, users: &[String]) -> io::Res
 fn print_replicas(out: &mut dyn Write, answer: &MovePlan, replicas: u8) -> io::Result<()> {
     let owners = answer.members.iter().filter(|member| member.owned_vnodes_then != 0).count();
     if owners < replicas.into() {
-        writeln!(
-            out,
-            "There are {owners} nodes with keys: each gets a copy, and more copies are made when there are more nodes."
-        )?;
+        let who = match owners {
+            1 => "There is 1 node with keys: it".to_owned(),
+            _ => format!("There are {owners} nodes with keys: each"),
+        };
+        writeln!(out, "{who} gets a copy, and more copies are made when there are more nodes.")?;
     }
     match answer.bytes {
         0 => writeln!(out, "`rondo cluster status` shows the progress."),

@@ -20,6 +20,7 @@ use rondo_common::logging;
 use rondo_common::logging::LogFormat;
 use rondo_common::signals;
 use rondo_common::signals::Hangup;
+use rondo_common::text::counted;
 
 use crate::Table;
 use crate::connection::admin_client::send;
@@ -93,7 +94,7 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     let (stop, mut children) = (signals::listen(Hangup::Ends)?, Vec::new());
     for plan in &plans {
         plan.write(&plan.nodes)?;
-        eprint_line(format!("starting {} nodes in {}", plan.nodes.len(), plan.directory.display()));
+        eprint_line(format!("starting {} in {}", counted(plan.nodes.len(), "node"), plan.directory.display()));
         let first = children.len();
         for node in &plan.nodes {
             children.push(Child::start(node)?);

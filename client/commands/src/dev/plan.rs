@@ -2,6 +2,7 @@
 
 use rondo_common::config::keys::Keys;
 use rondo_common::exit::{Exit, Failure};
+use rondo_common::text::counted;
 use rondo_storage::Keyring;
 use std::fs::{self, DirBuilder, Permissions, TryLockError};
 use std::io;
@@ -67,8 +68,9 @@ impl Plan {
                  directory, or choose another --data"
             ))),
             Some(nodes) if !is_meant(nodes) => Err(bad(format!(
-                "{directory} holds a cluster of {found} nodes; pass --nodes {found}, choose another --data, or remove \
-                 that directory"
+                "{directory} holds a cluster of {}; pass --nodes {found}, choose another --data, or remove \
+                 that directory",
+                counted(found, "node")
             ))),
             Some(_) | None => Ok(plan),
         }
@@ -80,8 +82,8 @@ impl Plan {
         let shards = arguments.shards;
         if usize::from(shards) > usable.len() {
             return Err(bad(format!(
-                "--shards {shards}: this process may use {} cores; use at most that many shards",
-                usable.len()
+                "--shards {shards}: this process may use {}; use at most that many shards",
+                counted(usable.len(), "core")
             )));
         }
         let last = numbers.last().copied().unwrap_or(1);

@@ -290,7 +290,11 @@ impl Import {
         }
         let can_resume = self.progress.is_some() && failure.exit != Exit::BadInput;
         let remedy = if can_resume { "repeat the command with --resume" } else { "the command can be repeated" };
-        let message = format!("{}\n  {} records were stored; {remedy}", failure.message, HumanCount(self.tally.stored));
+        let stored = match self.tally.stored {
+            1 => "1 record was".to_owned(),
+            count => format!("{} records were", HumanCount(count)),
+        };
+        let message = format!("{}\n  {stored} stored; {remedy}", failure.message);
         Failure { message, ..failure }
     }
 

@@ -127,8 +127,9 @@ impl Misfits {
             ));
         }
         if 0 < *versions {
+            let (keys, have) = (counted(versions, "key"), if *versions == 1 { "has" } else { "have" });
             lines.push(format!(
-                "keyspace {name} keeps one version of a key in this cluster, but {versions} keys in the backup have \
+                "keyspace {name} keeps one version of a key in this cluster, but {keys} in the backup {have} \
                  several; restore into a cluster where its policy is {policy}"
             ));
         }

@@ -1,5 +1,6 @@
 //! Reports the records that a restore cannot read from a damaged backup.
 
+use rondo_common::text::counted;
 use rondo_storage::Wound;
 use rondo_storage::backup::Losses;
 use serde_json::{Value, json};
@@ -21,7 +22,7 @@ pub(super) fn print_losses(losses: &Losses) {
         return;
     }
     for Wound { from, to, keys, what, .. } in wounds.iter().take(RESTORE_TROUBLES_NAMED) {
-        let records = keys.map_or_else(|| "records".to_owned(), |keys| format!("{keys} records"));
+        let records = keys.map_or_else(|| "records".to_owned(), |keys| counted(keys, "record"));
         eprint_line(format!("rondo: not restored: {records} with tokens from {from:032x} to {to:032x}: {what}"));
     }
     let left_out = wounds.len().saturating_sub(RESTORE_TROUBLES_NAMED);
@@ -30,11 +31,14 @@ pub(super) fn print_losses(losses: &Losses) {
             "rondo: not restored: records in {left_out} more token ranges; `rondo backup verify` lists them all"
         ));
     }
-    eprint_line(format!("rondo: the backup is damaged: {records} records of it are not restored"));
+    let verb = |count| if count == 1 { "is" } else { "are" };
+    let (records, are) = (counted(records, "record"), verb(*records));
+    eprint_line(format!("rondo: the backup is damaged: {records} of it {are} not restored"));
     if *withheld > 0 {
+        let (keys, are) = (counted(withheld, "key"), verb(*withheld));
         eprint_line(format!(
-            "rondo: {withheld} keys from the earlier backups that the damaged backup is based on are not restored \
-             either, because a newer version of them may have been lost. To get the old versions, restore the parent \
+            "rondo: {keys} from the earlier backups that the damaged backup is based on {are} not restored \
+             either, because a newer version may have been lost. To get the old versions, restore the parent \
              backup afterwards: existing keys are kept"
         ));
     }

@@ -145,6 +145,10 @@ fn left_alone_text(count: u64, keys: &SelectedKeys) -> String {
              overwrite to replace that, or --as NAME to restore it into another keyspace",
             key_text(key.key())
         ),
+        SelectedKeys::All | SelectedKeys::Prefix(_) if count == 1 => String::from(
+            "1 key was not restored, because it has another value or expiry time in the cluster; add --existing \
+             overwrite to replace that, or --existing skip to keep it",
+        ),
         SelectedKeys::All | SelectedKeys::Prefix(_) => format!(
             "{count} keys were not restored, because they have other values or expiry times in the cluster; add \
              --existing overwrite to replace those, or --existing skip to keep them"

@@ -30,6 +30,7 @@ use super::problem::Problems;
 use super::{ScrubSchedule, Settings};
 use crate::limits::{JOIN_MAX, REDIS_PORT, SHARDS_ON_SHARED_CORES_MAX};
 use crate::logging;
+use crate::text::counted;
 
 /// The resources of the machine that the process may use.
 #[derive(Clone, Debug)]
@@ -284,7 +285,7 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     let most = if keys.share_cores { cores.len().max(SHARDS_ON_SHARED_CORES_MAX) } else { cores.len() };
     let wanted = keys.shards.unwrap_or(default as i64);
     if !(1..=most as i64).contains(&wanted) {
-        let what = format!("cannot run {wanted} shards: this process may use {} cores", cores.len());
+        let what = format!("cannot run {wanted} shards: this process may use {}", counted(cores.len(), "core"));
         problems.add("shards", what, format!("choose 1 to {most}, or give the process more cores"));
     }
     let count = wanted.clamp(1, most.min(usize::from(u16::MAX)) as i64) as u16;
@@ -369,8 +370,8 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
         let what = format!(
-            "memory-mib is {allowed}, but with these settings the node may use {bound} (for {} shards)",
-            node.shards
+            "memory-mib is {allowed}, but with these settings the node may use {bound} (for {})",
+            counted(node.shards, "shard")
         );
         problems.add(
             "memory-mib",
@@ -379,9 +380,8 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
         );
     }
     let Some(memory) = memory.filter(|memory| *memory < MemoryBound::required(node)) else { return };
-    let (has, shards) = (memory >> 20, node.shards);
-    let what =
-        format!("the node may use {bound} (for {shards} shards), but this machine or control group has {has} MiB");
+    let (has, shards) = (memory >> 20, counted(node.shards, "shard"));
+    let what = format!("the node may use {bound} (for {shards}), but this machine or control group has {has} MiB");
     // Report the error against the largest memory setting.
     let shares = [
         (keys.memtable_mib, "memtable-mib"),

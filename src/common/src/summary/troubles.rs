@@ -9,15 +9,15 @@ use super::{Facts, Names, clocks, site};
 const PARTITION_REMEDY: &str =
     "Check the network and the firewall between their peer ports, and do not restart any node meanwhile.";
 
-/// Returns a message about a lost quorum, and the remedy. `is_counted` is true if specific virtual nodes of the current
-/// ring are known to lack a quorum.
-pub(super) fn no_quorum(
-    what: &str,
-    is_counted: bool,
-    absent: &Names<'_>,
-    partition: Option<String>,
-) -> (String, String) {
-    let what = format!("{what}, and requests for {} are refused", if is_counted { "their keys" } else { "them" });
+/// Returns a message about a lost quorum, and the remedy. `vnodes` counts the virtual nodes of the current ring that
+/// are known to lack a quorum.
+pub(super) fn no_quorum(what: &str, vnodes: usize, absent: &Names<'_>, partition: Option<String>) -> (String, String) {
+    let keys = match vnodes {
+        0 => "them",
+        1 => "its keys",
+        _ => "their keys",
+    };
+    let what = format!("{what}, and requests for {keys} are refused");
     let start = format!("Start {} again.", absent.list());
     match partition {
         Some(partition) if absent.0.is_empty() => (format!("{what}: {partition}."), PARTITION_REMEDY.to_owned()),
@@ -26,7 +26,7 @@ pub(super) fn no_quorum(
             format!("{what}: too many replicas are missing data."),
             "Wait until they are repaired from the other replicas.".into(),
         ),
-        None if is_counted => (format!("{what}: {} unreachable.", absent.are()), start),
+        None if 0 < vnodes => (format!("{what}: {} unreachable.", absent.are()), start),
         None => (
             format!("{what}: {} unreachable, and other replicas are leaving or lack data.", absent.are()),
             format!("{start} If keys are moving between nodes, `rondo cluster abort` cancels the move."),
@@ -151,7 +151,7 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
              `repair-mib-per-second`. Do not restart that node with an empty data directory."
                 .into(),
         ),
-        Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),
+        Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), 0, absent, None),
         Trouble::DiskSlow => (
             format!("The disk of {list} is slow: its writes take {DISK_SLOW_LAG:?} or longer."),
             "Requests that need that replica are slow too. Check the disk and what else uses it, and do not restart \

@@ -43,7 +43,8 @@ pub(super) fn read(head: &[u8], mut text: Text, flags: &FileFlags, sink: &mut Si
         padded_keys += u64::from(record.as_ref().is_ok_and(|record| record.key.trim_ascii() != record.key));
         sink.push(Origin::Line(row.line), record.map_err(|reason| Reject::new(reason, &row.text)))?;
     }
-    let padded = (0 < padded_keys).then(|| format!("{padded_keys} keys begin or end with white space, which was kept"));
+    let keys_do = if padded_keys == 1 { "key begins or ends" } else { "keys begin or end" };
+    let padded = (0 < padded_keys).then(|| format!("{padded_keys} {keys_do} with white space, which was kept"));
     Ok([layout.describe(flags)].into_iter().chain(padded).collect())
 }
 
