@@ -28,6 +28,8 @@ pub(crate) struct DigestSums {
     covered: u64,
     /// The Merkle tree leaves whose hashes are being recomputed from the store in the current step, in token order.
     readings: VecDeque<Reading>,
+    /// The epoch and the generation of the tree in which the current step was planned.
+    planned_in: (u64, u32),
     has_read_page: bool,
     /// The number of names that were read, and the width of their token ranges in units of 2^64 tokens.
     read: (u64, u128),
@@ -45,6 +47,7 @@ impl DigestSums {
             parts,
             covered: 0,
             readings: VecDeque::new(),
+            planned_in: (0, 0),
             has_read_page: false,
             read: (0, 0),
             estimate: 0,
@@ -92,6 +95,7 @@ impl DigestSums {
     /// adjacent ranges joined.
     pub(super) fn step(&mut self, tree: &Tree, view: &ClusterView) -> Vec<TokenRange> {
         let (vnode, bits) = (self.group.vnode, view.ring.bits());
+        self.planned_in = (view.epoch, tree.generation);
         let leaf_span = TreeNode::at(tree.level, 0).span().1;
         if self.parts == [TreeNode::WHOLE] && self.covered == 0 && !self.has_read_page {
             self.estimate = tree.objects_min();
@@ -140,12 +144,18 @@ impl DigestSums {
     /// restarts, but can reuse `page`.
     pub(super) fn fit_leaves(
         &mut self,
-        (page, bits): (&ScannedPage, VNodeBits),
+        (page, view): (&ScannedPage, &ClusterView),
         unread: Option<&TokenRange>,
         fingerprints: &mut Fingerprints,
         now: Instant,
     ) -> bool {
         let is_first = !core::mem::replace(&mut self.has_read_page, true);
+        // A page of an earlier epoch may lack keyspaces that the group has now, and one of an earlier tree may lack the
+        // keys of a fill. New leaves would cache that gap, and hide those keys from every later comparison.
+        if self.planned_in != (view.epoch, fingerprints.generation(self.group)) {
+            return false;
+        }
+        let bits = view.ring.bits();
         let tokens = |part: Option<&TreeNode>| Some(part?.tokens(self.group.vnode, bits));
         let asked = tokens(self.parts.first()).zip(tokens(self.parts.last()));
         let asked = asked.map(|(first, last)| TokenRange { first: first.first, last: last.last });
@@ -215,12 +225,42 @@ mod tests {
     use crate::node::{NodeId, ShardIndex};
     use crate::ring::{Copies, Ring, RingNode, VNode};
 
+    const GROUP: ReplicaGroup = ReplicaGroup { vnode: VNode(0), copies: Copies::steady(1) };
+
+    fn view_of(epoch: u64) -> ClusterView {
+        let ring = Ring::lay_out(VNodeBits::DEFAULT, vec![RingNode::new("n1", "r")]).expect("one node makes a ring");
+        ClusterView::new(epoch, 1, NodeId::of_name("n1"), ring, Vec::new())
+    }
+
+    /// Requests a page in epoch 1, and takes it in `epoch`. It is empty, which calls for a smaller tree. Returns true if the
+    /// next comparison relies on that page alone.
+    fn is_page_cached(epoch: u64, meanwhile: impl FnOnce(&mut Fingerprints)) -> bool {
+        let (view, now) = (view_of(epoch), Instant(0));
+        let mut fingerprints = Fingerprints::new(view.ring.bits(), ShardIndex(0), NonZeroU16::MIN);
+        assert!(fingerprints.fit(GROUP, 64 * crate::limits::LEAF_OBJECTS, now));
+        let [mut sums, mut next] = [(); 2].map(|()| DigestSums::new(GROUP, vec![TreeNode::WHOLE], None));
+        let unread = fingerprints.sum(&mut sums, &view_of(1), now);
+        meanwhile(&mut fingerprints);
+        if sums.fit_leaves((&ScannedPage::default(), &view), unread.first(), &mut fingerprints, now) {
+            fingerprints.sum(&mut sums, &view, now);
+        }
+        sums.finish_leaves(None, &mut fingerprints);
+        fingerprints.sum(&mut next, &view, now).is_empty()
+    }
+
+    #[test]
+    fn an_outdated_page_does_not_become_the_leaves_of_a_resized_tree() {
+        let bits = VNodeBits::DEFAULT;
+        assert!(is_page_cached(1, |_| {}));
+        let change_of_n = is_page_cached(2, |leaves| leaves.forget_all(bits));
+        let fill = is_page_cached(1, |leaves| leaves.forget(GROUP.vnode, bits.tokens(GROUP.vnode)));
+        let write_to_new_keyspace = is_page_cached(2, |leaves| leaves.write(GROUP, Token(1)));
+        assert_eq!([change_of_n, fill, write_to_new_keyspace], [false; 3]);
+    }
+
     #[test]
     fn steps_are_bounded_and_their_sum_does_not_depend_on_the_leaves() {
-        let bits = VNodeBits::DEFAULT;
-        let ring = Ring::lay_out(bits, vec![RingNode::new("n1", "r")]).expect("one node makes a ring");
-        let view = ClusterView::new(1, 1, NodeId::of_name("n1"), ring, Vec::new());
-        let group = ReplicaGroup { vnode: VNode(0), copies: Copies::steady(1) };
+        let (bits, view, group) = (VNodeBits::DEFAULT, view_of(1), GROUP);
         let token = |number: u64| Token(Token::of_routed(&number.to_le_bytes()).0 >> bits.get());
         let mut objects: Vec<(Token, u64)> = (1..=2000).map(|number| (token(number), number * 0x9e37_79b9)).collect();
         objects.sort_unstable();

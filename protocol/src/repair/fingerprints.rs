@@ -168,6 +168,11 @@ impl Fingerprints {
         level != before
     }
 
+    /// See [`Tree::generation`].
+    pub(super) fn generation(&mut self, group: ReplicaGroup) -> u32 {
+        self.tree_or_new(group).generation
+    }
+
     /// True if the tree of `group` has more leaves than a new one.
     pub(super) fn is_fitted(&mut self, group: ReplicaGroup) -> bool {
         self.tree(group).is_some_and(|tree| LEVEL_MIN < tree.level)

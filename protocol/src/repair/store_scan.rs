@@ -285,7 +285,8 @@ impl StoreScan {
                 let read = read.map(|range| TokenRange { last: range.last.min(upto), ..*range });
                 sums.count_page((page.objects.len() + page.skipped, names_min), read, bits);
             }
-            if sums.fit_leaves((&page, bits), self.rest.front(), &mut cx.state.repair.fingerprints, cx.now.instant) {
+            let view = cx.members.view();
+            if sums.fit_leaves((&page, view), self.rest.front(), &mut cx.state.repair.fingerprints, cx.now.instant) {
                 self.plan(cx);
             }
         }
