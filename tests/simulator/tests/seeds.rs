@@ -101,3 +101,11 @@ fn a_standby_does_not_take_a_corrected_clock_for_a_restore() {
 fn a_catalogue_lists_the_keys_that_a_lower_horizon_uncovers() {
     assert_eq!(sites::run(94_000_323, false).violation, None);
 }
+
+/// In this seed a fill is not exact, and its source was filled from a node that has since left the group. The receiver
+/// has a cursor for that node, from a pull that has left out the old objects.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_cursor_for_a_former_replica_does_not_replace_the_comparison_after_a_fill() {
+    check(121_000_739);
+}

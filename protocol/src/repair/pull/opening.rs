@@ -59,6 +59,7 @@ pub(crate) fn on_start(
     let start = offer
         .base
         .filter(may_use)
+        .filter(|base| base.imported.is_none_or(|(origin, _)| may_rely_on(task.group, origin, cx)))
         .zip(source_state.cursor)
         .and_then(|(base, cursor)| Some((base, cursor.at(repair.scheduler.start_from(task, base, cursor)?))));
     let is_coming = repair.incomplete.has(task.group)
@@ -87,6 +88,15 @@ pub(crate) fn on_start(
         pull.begin_comparison(cx);
     }
     go_on(ticket, operations, cx);
+}
+
+/// True if a cursor for `origin` proves that this replica has the objects before it.
+///
+/// A former replica may have dropped its objects, and a pull from it leaves out the old ones. The current replicas have
+/// those objects anyway, but one that is still being filled does not.
+fn may_rely_on(group: ReplicaGroup, origin: NodeId, cx: &Context<'_>) -> bool {
+    let view = cx.members.view();
+    view.is_present(group) || view.is_present_at(group, origin)
 }
 
 /// True if this replica has all that `origin` had in `group` up to the cursor `upto`.

@@ -17,7 +17,7 @@ use crate::ticket::Lsn;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PullPosition {
     /// A position in the source replica's log. All its objects up to that position are durably merged into this
-    /// replica.
+    /// replica. If the source only holds hints or a former copy, that excludes the objects from before a sweep.
     pub(crate) cursor: RepairCursor,
     /// A position in the local log. The next repair sends the hashes of the local objects written after this position.
     /// The source replica probably has the same writes, and can omit them from its answer.
