@@ -331,8 +331,8 @@ impl ShardCore {
         self.state.counted_covers.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Like [`ShardCore::take_counted_covers`], for the groups whose fills have ended without a comparison.
-    pub fn take_ended_fills(&mut self) -> Vec<crate::ring::ReplicaGroup> {
+    /// Like [`ShardCore::take_counted_covers`], for group and source of each fill that has ended without a comparison.
+    pub fn take_ended_fills(&mut self) -> Vec<(crate::ring::ReplicaGroup, crate::node::NodeId)> {
         self.state.repair.take_ended_fills()
     }
 

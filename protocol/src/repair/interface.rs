@@ -146,7 +146,7 @@ impl RepairState {
         self.stalls(now).map(|stall| stall.trouble).chain(are_overdue.then_some(Trouble::HintsOverdue)).collect()
     }
 
-    pub(crate) fn take_ended_fills(&mut self) -> Vec<crate::ring::ReplicaGroup> {
+    pub(crate) fn take_ended_fills(&mut self) -> Vec<(ReplicaGroup, NodeId)> {
         self.ingest.ended_fills.replace(Vec::new()).unwrap_or_default()
     }
 

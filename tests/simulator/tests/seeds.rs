@@ -109,3 +109,10 @@ fn a_catalogue_lists_the_keys_that_a_lower_horizon_uncovers() {
 fn a_cursor_for_a_former_replica_does_not_replace_the_comparison_after_a_fill() {
     check(121_000_739);
 }
+
+/// In this seed the pulls that close two fills of one group overlap, and that of the earlier fill ends first.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_fill_is_checked_against_its_own_source() {
+    check(122_003_714);
+}

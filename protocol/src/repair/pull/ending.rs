@@ -98,7 +98,7 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         return cx.send_back(pull.source, PeerMessage::HintsTaken { group: task.group, mark: hints });
     }
     if repair.scheduler.commit(task, pull.reached()) {
-        repair.ingest.ended_fills.iter_mut().for_each(|ended| ended.push(task.group));
+        repair.ingest.ended_fills.iter_mut().for_each(|ended| ended.push((task.group, task.source)));
     }
     let was_non_voting = repair.scheduler.is_mute();
     repair.scheduler.ended(task, true, cx.now.instant);

@@ -300,7 +300,8 @@ impl Shard {
     pub fn take_shortcuts(&mut self) -> Vec<Shortcut> {
         let mut shortcuts = self.shortcuts.take();
         shortcuts.extend(self.core.take_counted_covers().into_iter().map(Shortcut::Counted));
-        shortcuts.extend(self.core.take_ended_fills().into_iter().map(Shortcut::Filled));
+        shortcuts
+            .extend(self.core.take_ended_fills().into_iter().map(|(group, source)| Shortcut::Filled { group, source }));
         shortcuts
     }
 

@@ -2,9 +2,9 @@
 //! against the stored object.
 
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::node::PeerShard;
+use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, ReplicaGroup};
 use rondo_protocol::shard_core::CountedCover;
 use rondo_protocol::ticket::Ticket;
 
@@ -15,7 +15,7 @@ pub enum Shortcut {
     /// A get of this shard has counted such an answer.
     Counted(CountedCover),
     /// A fill of the group has ended without a comparison.
-    Filled(rondo_protocol::ring::ReplicaGroup),
+    Filled { group: ReplicaGroup, source: NodeId },
     /// This shard has taken `object` as later than its stored object of `key`, because it is later than `floor`.
     Overwritten { key: ObjectKey, object: EncodedObject, floor: Hlc },
 }

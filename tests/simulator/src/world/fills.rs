@@ -12,6 +12,7 @@ use rondo_storage::SortedStore;
 
 use super::{ShardLife, World};
 use crate::checkers::shortcuts::includes;
+use crate::fault::Seat;
 use crate::history::Key;
 
 /// The fills that may still end, by their receiver.
@@ -22,7 +23,7 @@ pub(crate) struct BegunFills(BTreeMap<PeerShard, ReceivedFills>);
 struct ReceivedFills {
     /// The epoch whose groups are the keys of `by_group`.
     epoch: u64,
-    /// Oldest first. A fill from another source can begin while the pull that closes the previous one runs.
+    /// The latest fill from each source. One can begin while the pull that closes another runs, and either can end first.
     by_group: BTreeMap<ReplicaGroup, Vec<BegunFill>>,
 }
 
@@ -34,8 +35,6 @@ struct BegunFill {
     keyspaces: Vec<String>,
     /// The source's objects at the first request.
     objects: Vec<(Key, EncodedObject)>,
-    /// True once the receiver has asked for the changes since the fill.
-    is_closing: bool,
 }
 
 impl BegunFills {
@@ -82,17 +81,10 @@ fn has_key(group: ReplicaGroup, key: Key, view: &ClusterView) -> bool {
 impl World {
     /// Notes the objects of `source` if `message` begins a fill of `receiver`.
     pub(super) fn note_fill(&mut self, receiver: ShardLife, source: ShardLife, message: &PeerMessage) {
-        let (group, asked) = match message {
-            PeerMessage::WantChanges { group, .. } => (*group, None),
-            PeerMessage::WantPage { group, ask, .. } => (*group, Some(ask.tokens)),
-            _ => return,
-        };
+        let PeerMessage::WantPage { group, ask, .. } = message else { return };
+        let (group, tokens) = (*group, ask.tokens);
         let place = self.place(receiver);
         let Some(shard) = self.nodes[receiver.seat.0].shards().get(usize::from(receiver.shard.0)) else { return };
-        let Some(tokens) = asked else {
-            let fills = self.begun_fills.of(place, shard.driver.view()).get_mut(&group);
-            return fills.into_iter().flatten().for_each(|fill| fill.is_closing |= fill.source == source);
-        };
         let view = shard.driver.view().clone();
         if tokens != view.ring.bits().tokens(group.vnode) {
             return;
@@ -102,22 +94,17 @@ impl World {
         let names = view.keyspaces.iter().map(|keyspace| &keyspace.name);
         let keyspaces = names.filter(|name| has_keyspace(group, name.as_bytes(), &view)).cloned().collect();
         let fills = self.begun_fills.of(place, &view).entry(group).or_default();
-        fills.retain(|fill| fill.is_closing && fill.receiver == receiver && fill.source != source);
-        fills.push(BegunFill { receiver, source, tokens, keyspaces, objects, is_closing: false });
+        fills.retain(|fill| fill.receiver == receiver && fill.source.seat != source.seat);
+        fills.push(BegunFill { receiver, source, tokens, keyspaces, objects });
     }
 
-    /// Checks the latest fill that can have ended.
-    pub(super) fn check_fill(&mut self, receiver: ShardLife, group: ReplicaGroup) {
+    /// Checks the fill from `source`, which has just ended.
+    pub(super) fn check_fill(&mut self, receiver: ShardLife, group: ReplicaGroup, source: Seat) {
         let place = self.place(receiver);
         let Some(shard) = self.nodes[receiver.seat.0].shards().get(usize::from(receiver.shard.0)) else { return };
-        let by_group = self.begun_fills.of(place, shard.driver.view());
-        let Some(mut fills) = by_group.remove(&group) else { return };
-        let ended = fills.iter().rposition(|fill| fill.is_closing).unwrap_or(fills.len() - 1);
-        let later = fills.split_off(ended + 1);
-        if !later.is_empty() {
-            by_group.insert(group, later);
-        }
-        let BegunFill { source, objects, .. } = fills.swap_remove(ended);
+        let Some(fills) = self.begun_fills.of(place, shard.driver.view()).get_mut(&group) else { return };
+        let ended = fills.extract_if(.., |fill| fill.source.seat == source).last();
+        let Some(BegunFill { source, objects, .. }) = ended else { return };
         self.coverage.checked_fills += 1;
         let swept = self.cluster.latest().sweeps.horizon.time;
         for (key, object) in objects {

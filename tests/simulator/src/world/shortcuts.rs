@@ -20,7 +20,7 @@ impl World {
                 self.coverage.covered_reads += 1;
                 self.covers.check(place, &counted, self.cluster.latest().sweeps.horizon.time)
             }
-            Shortcut::Filled(group) => return self.check_fill(of, group),
+            Shortcut::Filled { group, source } => return self.check_fill(of, group, self.cluster.seat(source)),
             Shortcut::Overwritten { key, object, floor } => {
                 self.coverage.blind_overwrites += 1;
                 check_overwrite(&key, &object, floor, &sorted.content())
