@@ -111,6 +111,9 @@ pub const HINTS_FETCHED_MAX: usize = 65_536;
 pub const WOUNDED_FETCHED_MAX: u32 = 128;
 /// The bytes of such objects after which the requester compares the rest. Few objects may be a large virtual node.
 pub const WOUNDED_FETCHED_BYTES_MAX: u64 = 128 << 10;
+/// The number of such objects in one answer. A large answer would overshoot that limit, and on a slow link it would hold
+/// up the requests of the wounded replica's own fill.
+pub const WOUNDED_ANSWER_OBJECTS_MAX: u16 = 4;
 /// The number of fills that a shard runs at once, each from its own source into its own file.
 pub const FILL_SLOTS: usize = 4;
 /// The bytes of received pages that wait for the store, from which on fills request no more.

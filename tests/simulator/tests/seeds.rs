@@ -116,3 +116,10 @@ fn a_cursor_for_a_former_replica_does_not_replace_the_comparison_after_a_fill() 
 fn a_fill_is_checked_against_its_own_source() {
     check(122_003_714);
 }
+
+/// In this seed an intact replica fetches large objects from one that is being filled, over a slow link.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_pull_from_a_wounded_replica_does_not_interrupt_its_fill() {
+    assert_eq!(size::run(122_004_068, false).violation, None);
+}

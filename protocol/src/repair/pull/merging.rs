@@ -9,7 +9,9 @@
 use super::operation::{Phase, Pull, PullStage, WantedNode};
 use super::{fail, go_on, postpone, waiting};
 use crate::effect::Effect;
-use crate::limits::{MERGED_OBJECTS_MAX, PEER_WAIT_MAX, PULL_TIME_MAX, PULL_UNSYNCED_BYTES, REFUSED_KEYS_MAX};
+use crate::limits::{
+    MERGED_OBJECTS_MAX, PEER_WAIT_MAX, PULL_TIME_MAX, PULL_UNSYNCED_BYTES, REFUSED_KEYS_MAX, WOUNDED_ANSWER_OBJECTS_MAX,
+};
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -166,7 +168,8 @@ impl Pull {
         let wanted = wanted_nodes.iter().map(|node| self.want(node.part, known(node))).collect();
         self.stage = PullStage::Fetching { wanted_nodes };
         let (ticket, group) = (self.step, self.task.group);
-        self.send_request(PeerMessage::Want { ticket, group, wanted, objects_max: MERGED_OBJECTS_MAX }, cx);
+        let objects_max = if self.fetches_all_of_wounded() { WOUNDED_ANSWER_OBJECTS_MAX } else { MERGED_OBJECTS_MAX };
+        self.send_request(PeerMessage::Want { ticket, group, wanted, objects_max }, cx);
     }
 
     /// Leaves the object of `token` to later pulls.

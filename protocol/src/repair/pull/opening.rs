@@ -150,9 +150,14 @@ impl Pull {
         had_lost && source_state.is_whole && self.task.urgency != Urgency::Hints
     }
 
+    /// True if the pull fetches the objects of a wounded source without comparing them with its own.
+    pub(super) fn fetches_all_of_wounded(&self) -> bool {
+        self.blind_max.is_some() && self.task.urgency != Urgency::Hints
+    }
+
     /// Repeats the current slice with the local digests, once a wounded source has sent many bytes without them.
     pub(super) fn compare_if_costly(&mut self) {
-        if self.blind_max.is_none() || self.task.urgency == Urgency::Hints || self.bytes <= WOUNDED_FETCHED_BYTES_MAX {
+        if !self.fetches_all_of_wounded() || self.bytes <= WOUNDED_FETCHED_BYTES_MAX {
             return;
         }
         let Some(walk) = self.walk() else { return };
