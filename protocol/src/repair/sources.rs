@@ -53,11 +53,13 @@ impl Sources {
         self.heartbeats.get(&source).is_some_and(|last| *last + LINK_ALIVE_INTERVAL + LINK_LOOK_INTERVAL_MAX < now)
     }
 
-    /// Records an answer with `bytes` bytes that has arrived the time `took` after its request.
-    pub(super) fn on_answer(&mut self, source: PeerShard, bytes: usize, took: Duration) {
+    /// Records an answer with `bytes` bytes that has arrived the time `took` after its request, and has ended a `silence`.
+    pub(super) fn on_answer(&mut self, source: PeerShard, bytes: usize, took: Duration, silence: Duration) {
         let requested = self.answer_bytes(source);
-        // A small answer is late for another reason than its size.
-        if bytes < requested as usize / 2 || requested == ANSWER_BYTES_MAX && took <= ANSWER_TIME_WANTED {
+        // A slow store ends its answers early, but reports on them meanwhile. If not even that has arrived, the link is slow.
+        let has_blocked_link = PULL_ANSWER_MIN < silence && (ANSWER_BYTES_MIN as usize) < bytes;
+        let is_large = requested as usize / 2 <= bytes || has_blocked_link;
+        if !is_large || requested == ANSWER_BYTES_MAX && took <= ANSWER_TIME_WANTED {
             return;
         }
         let fitting = bytes as u128 * ANSWER_TIME_WANTED.as_micros() / took.as_micros().max(1);
@@ -98,5 +100,24 @@ impl Sources {
     fn of(&mut self, source: PeerShard) -> &mut SlowSource {
         let new = SlowSource { answer_bytes: ANSWER_BYTES_MAX, silence: Default::default(), given_up: None };
         self.slow.entry(source).or_insert(new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::ShardIndex;
+
+    #[test]
+    fn a_late_partial_answer_shrinks_the_next_only_if_the_link_was_silent() {
+        let (source, took) = (PeerShard { node: NodeId(1), shard: ShardIndex(0) }, Duration::from_secs(4));
+        let next_after = |bytes, silence| {
+            let mut sources = Sources::default();
+            sources.on_answer(source, bytes, took, silence);
+            sources.answer_bytes(source)
+        };
+        assert_eq!(next_after(64_000, took), ANSWER_BYTES_MIN);
+        assert_eq!(next_after(64_000, Duration::from_millis(400)), ANSWER_BYTES_MAX);
+        assert_eq!(next_after(100, took), ANSWER_BYTES_MAX);
     }
 }

@@ -89,7 +89,7 @@ pub(super) fn take_answer<'a>(
     };
     let request = pull.request.take()?;
     sources.on_silence_ended(from, now - request.heard_at, now);
-    sources.on_answer(from, bytes, now - request.sent_at);
+    sources.on_answer(from, bytes, now - request.sent_at, now - request.heard_at);
     Some((ticket, pull))
 }
 
