@@ -188,6 +188,8 @@ pub const CHECKPOINT_AGAIN_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of wounds recorded per shard. Beyond that, neighbouring wounds are merged to keep their file
 /// small.
 pub const WOUNDS_MAX: usize = 1024;
+/// The most names of dropped keyspaces in the inventory of a store, which is written again with each run.
+pub const DROP_MARKS_MAX: usize = 1024;
 /// The maximum length of the description of a wound, in bytes. Longer descriptions are truncated.
 pub const WOUND_TEXT_BYTES_MAX: usize = 512;
 /// The size of the first read of a mirrored metadata file, in bytes. It is enough for all of a shard's wounds with their

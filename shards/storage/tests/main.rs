@@ -8,6 +8,7 @@ mod backup;
 mod compression;
 mod crash_states;
 mod disk_health;
+mod dropped;
 mod each_file;
 mod encrypted;
 mod engines;

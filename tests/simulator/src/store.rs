@@ -273,6 +273,9 @@ impl SortedStore for SharedStore {
     fn compressed_bytes(&self) -> BTreeMap<Vec<u8>, CompressedBytes> {
         self.state().runs.compressed_bytes()
     }
+    fn mark_dropped(&mut self, keyspaces: &[String]) -> Result<(), SortedStoreError> {
+        self.state().runs.mark_dropped(keyspaces)
+    }
     fn check_dictionaries(&mut self) {
         let mut state = self.state();
         state.is_compaction_due = true;

@@ -78,6 +78,7 @@ impl ShardSnapshot {
             self.missing.extend(self.inventory.check_identity(&run).is_err().then_some(run.name));
             sources.push(changes.narrow(&self.disk, Source { run, tokens }));
         }
+        self.inventory.apply_drop_marks(sources.iter().map(|source| &*source.run));
         Ok(Selection { mark, changes, sources, losses: losses(gaps, &self.missing, upto) })
     }
 

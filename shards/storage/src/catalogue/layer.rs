@@ -116,6 +116,10 @@ impl SortedStore for CataloguedStore {
         self.store.compressed_bytes()
     }
 
+    fn mark_dropped(&mut self, keyspaces: &[String]) -> Result<(), SortedStoreError> {
+        self.store.mark_dropped(keyspaces)
+    }
+
     fn check_dictionaries(&mut self) {
         self.store.check_dictionaries();
     }

@@ -150,6 +150,7 @@ impl ColdGet {
                 Err(_) => return ColdStep::Slow,
                 Ok(_) if order.is_lt() => {}
                 Ok(_) if order.is_gt() => break,
+                Ok(_) if file.hides(key_of(bytes)) => return ColdStep::Done(None),
                 Ok((Kind::Object, lsn, payload)) => {
                     // The store thread takes an object that would be too large for a window without compression.
                     let object = file.dictionaries().expand(codec_of(bytes), payload, COLD_WINDOW_BYTES_MAX as usize);

@@ -14,6 +14,7 @@
 
 use super::RunDisk;
 use super::compaction::replaced::Replaced;
+use super::dropped::{DropMarks, SharedDropMarks};
 use super::file::run::Run;
 use super::layout::Layout;
 use super::name::RunName;
@@ -38,6 +39,8 @@ pub(crate) struct RunInventory {
     label: Option<Label>,
     /// The file name of each run, with its [`Run::identity`] if that is known.
     runs: BTreeMap<String, Option<u64>>,
+    #[serde(default, skip_serializing_if = "DropMarks::is_empty")]
+    dropped: DropMarks,
 }
 
 /// The file names of missing runs, each with the reason.
@@ -72,18 +75,26 @@ impl RunInventory {
         }
     }
 
-    /// An inventory with a value in every field.
+    /// An inventory with a value in every field that all versions write.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sample() -> RunInventory {
         let label = Label { cluster_id: 7, node_name: "n1".to_owned(), path: "layout-0001/shard-000/runs".to_owned() };
         let runs = [(RunName::at(1).to_string(), Some(9)), (RunName::at(2).to_string(), None)];
-        RunInventory { label: Some(label), runs: runs.into() }
+        RunInventory { label: Some(label), runs: runs.into(), dropped: DropMarks::new() }
     }
 
     /// Returns the listed runs that are not among `present`, whether or not other runs have replaced them.
     pub(super) fn absent_from(&self, present: &[RunName]) -> Vec<RunName> {
         let present: BTreeSet<String> = present.iter().map(RunName::to_string).collect();
         self.runs.keys().filter(|name| !present.contains(*name)).filter_map(|name| RunName::parse(name)).collect()
+    }
+
+    /// Makes those of `runs` that are listed hide the records of dropped keyspaces. Returns the marks that they share.
+    pub(crate) fn apply_drop_marks<'a, D: RunDisk>(&self, runs: impl Iterator<Item = &'a Run<D>>) -> SharedDropMarks {
+        let marks = SharedDropMarks::new(self.dropped.clone().into());
+        let is_listed = |run: &&Run<D>| self.runs.get(&run.name.to_string()) == Some(&Some(run.identity));
+        runs.filter(is_listed).for_each(|run| run.obey(&marks));
+        marks
     }
 
     /// Opens a run like [`Run::open`]. Also fails with `InvalidData` if the file is not the listed one.
@@ -174,8 +185,8 @@ impl<D: RunDisk> InventoryFile<D> {
         };
         let is_piece = |name: &&String| RunName::parse(name).is_some_and(|name| name.area.tokens != TokenRange::ALL);
         let pieces = || replaced.keys().filter(is_piece).map(|name| (name.clone(), None)).collect();
-        let runs = found.map_or_else(pieces, |found| found.runs);
-        Ok(InventoryFile { home, content: RunInventory { label, runs }, is_saved })
+        let (runs, dropped) = found.map_or_else(|| (pieces(), DropMarks::new()), |found| (found.runs, found.dropped));
+        Ok(InventoryFile { home, content: RunInventory { label, runs, dropped }, is_saved })
     }
 
     pub(super) fn content(&self) -> &RunInventory {
@@ -206,8 +217,9 @@ impl<D: RunDisk> StoreState<D> {
         let lost = run_set.lost.iter().map(|name| (name.to_string(), identity_of(name)));
         let runs: BTreeMap<String, Option<u64>> = present.chain(lost).collect();
         drop(run_set);
-        if !file.is_saved || file.content.runs != runs {
-            (file.content.runs, file.is_saved) = (runs, false);
+        let dropped = lock(&self.drop_marks).clone();
+        if !file.is_saved || file.content.runs != runs || file.content.dropped != dropped {
+            (file.content.runs, file.content.dropped, file.is_saved) = (runs, dropped, false);
             write_side_file(&file.home, FORMAT.name, &FORMAT.encode(&file.content))?;
             file.is_saved = true;
         }

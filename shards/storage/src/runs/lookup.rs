@@ -74,7 +74,7 @@ impl<'a, D: RunDisk> Lookup<'a, D> {
                 self.cursors.len() - 1
             });
             if let Some(entry) = self.cursors[at].find(run, key)? {
-                return Ok(Some((run, entry)));
+                return Ok(Some((run, run.unless_dropped(key, entry))));
             }
         }
         Ok(None)

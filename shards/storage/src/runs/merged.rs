@@ -224,6 +224,7 @@ impl<D: RunDisk> Merged<D> {
             self.replaced_bytes += u64::from(replaced.spot.bytes);
             self.advance(older)?;
         }
+        let entry = self.readers[source].run.unless_dropped(&key, entry);
         Ok(Some(Newest { token, key, entry, source }))
     }
 

@@ -14,6 +14,7 @@
 //! |---|---|
 //! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`], [`damage`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`share`] |
+//! | which records count | [`dropped`] |
 //! | compaction | [`compaction`] |
 //! | what has changed since a backup | [`journal`] |
 //! | rate limits | [`rate_limit`] |
@@ -26,6 +27,7 @@ mod compaction;
 mod compression;
 mod damage;
 mod directory;
+mod dropped;
 mod file;
 mod fill_page;
 mod import;

@@ -17,6 +17,7 @@ use super::compaction::room::MERGE_FREE_BYTES;
 use super::compaction::signal::CompactionSignal;
 use super::compression::{Compressor, Library};
 use super::directory::open_runs;
+use super::dropped::SharedDropMarks;
 use super::file::read_ahead::ReadAhead;
 use super::file::record::Record;
 use super::file::run::Run;
@@ -68,6 +69,9 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) is_expansion_paused: AtomicBool,
     /// True if the last merge was discarded, because a fill or a drop had changed the runs meanwhile.
     pub(super) was_merge_overtaken: AtomicBool,
+    pub(super) drop_marks: SharedDropMarks,
+    /// True if a keyspace was marked as dropped after the last merge had begun.
+    pub(super) has_mark_since_merge: AtomicBool,
     /// The token ranges that compaction found completely unreadable. The flag becomes true once the shard has recorded
     /// the range as lost data. Until then, compaction of that range fails.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
@@ -122,6 +126,8 @@ impl<D: RunDisk> StoreState<D> {
         let replaced = read_replaced(&disk);
         let inventory = InventoryFile::open(home, &disk, &replaced)?;
         let (run_set, newest) = open_runs(&disk, inventory.content())?;
+        let drop_marks = inventory.content().apply_drop_marks(run_set.parts.iter().map(|part| &*part.run));
+        let newest = lock(&drop_marks).values().copied().fold(newest, u32::max);
         for Part { run, live, .. } in &run_set.parts {
             // Measure the file's live token ranges before restoring its saved garbage count, which refers only to those
             // ranges. If measuring fails, compaction does it later.
@@ -148,6 +154,8 @@ impl<D: RunDisk> StoreState<D> {
             free_min_bytes: AtomicU64::new(MERGE_FREE_BYTES),
             is_expansion_paused: AtomicBool::new(false),
             was_merge_overtaken: AtomicBool::new(false),
+            drop_marks,
+            has_mark_since_merge: AtomicBool::new(false),
             unreadable: Mutex::default(),
             replaced: Mutex::new(replaced),
             inventory: Mutex::new(inventory),
@@ -195,7 +203,7 @@ impl<D: RunDisk> StoreState<D> {
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Record>> {
         for (_, run) in self.run_set().with(token_at(key)) {
             if let Some(entry) = run.find(key)? {
-                return run.object(key, entry.spot, &mut ReadAhead::default());
+                return run.object(key, run.unless_dropped(key, entry).spot, &mut ReadAhead::default());
             }
         }
         Ok(None)
@@ -252,6 +260,10 @@ impl<D: RunDisk> StoreState<D> {
             Placement::Newest => Area::at(run_set.last_position() + 1),
             Placement::Merged(area, _) | Placement::Rewritten(area) => area,
         };
+        let is_merged = matches!(placement, Placement::Merged(..));
+        if is_merged && self.has_mark_since_merge.load(Ordering::SeqCst) {
+            return Ok(None);
+        }
         // A merge purges a key only if no older run has it. A fill may have placed such a run since.
         let has_purged = matches!(&placement, Placement::Merged(_, purges) if purges.has_keys());
         let read = if has_purged { Area { first: 1, ..area } } else { area };
@@ -272,7 +284,6 @@ impl<D: RunDisk> StoreState<D> {
         run.usage().is_counted = !matches!(placement, Placement::Newest);
         self.write_index_file(|disk| write_filter(disk, &run, &filter));
         self.write_index_file(|disk| write_outline(disk, &run, &outline));
-        let is_merged = matches!(placement, Placement::Merged(..));
         let is_logged = run_set.upto() < lowest_lsn && lsns.after(run.footer().upto).next().is_none();
         let effect = match placement {
             Placement::Newest if is_logged => RunEffect::Logged,

@@ -334,6 +334,10 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.state.compressed_bytes()
     }
 
+    fn mark_dropped(&mut self, keyspaces: &[String]) -> Result<(), SortedStoreError> {
+        self.state.mark_dropped(keyspaces).map_err(|error| self.failed(&error))
+    }
+
     fn check_dictionaries(&mut self) {
         self.state.recheck_tables();
     }

@@ -16,8 +16,16 @@ impl ShardStore {
     /// True if a flush to the sorted store could free disk space. Either the memtables hold deletes newer than the LSN
     /// `since`, or a checkpoint would make whole log segments obsolete.
     pub fn would_free_room(&self, since: Lsn) -> bool {
-        since < self.tables().map(|table| table.last_delete).max().unwrap_or_default()
-            || SEGMENT_BYTES <= self.log_bytes
+        since < self.last_delete() || SEGMENT_BYTES <= self.log_bytes
+    }
+
+    /// The LSN of the last delete that waits for a checkpoint; `Lsn(0)` if there is none.
+    pub fn last_delete(&self) -> Lsn {
+        self.tables().map(|table| table.last_delete).max().unwrap_or_default()
+    }
+
+    pub fn is_checkpointed(&self, lsn: Lsn) -> bool {
+        lsn <= self.checkpointed
     }
 
     /// Makes a checkpoint due if the memtable holds deletes. Returns false and does nothing while a checkpoint is in

@@ -76,6 +76,11 @@ pub trait SortedStore: Send {
     }
     /// Verifies the dictionaries in the store's files in the background, and rewrites the files with damaged ones.
     fn check_dictionaries(&mut self) {}
+    /// Durably marks all present records of these keyspaces as removed, so that they stay so if their removals are lost.
+    /// The store must already have those removals. This call must not run concurrently with a flush.
+    fn mark_dropped(&mut self, _keyspaces: &[String]) -> Result<(), SortedStoreError> {
+        Ok(())
+    }
     /// The data losses that the store has detected and the shard has not recorded yet.
     fn losses(&self) -> Vec<Wound> {
         Vec::new()

@@ -58,6 +58,7 @@ impl<D: RunDisk> StoreState<D> {
         expansion: Expansion,
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
+        self.has_mark_since_merge.store(false, Ordering::SeqCst);
         // Records overwritten in newer runs can only be found by an expensive lookup of each key. Drop them only if
         // enough of the data is garbage, the disk is full, or each record would be compressed or expanded.
         let drops_replaced =

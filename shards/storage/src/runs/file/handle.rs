@@ -10,5 +10,7 @@ pub(crate) trait RunHandle: Send + Sync {
     fn head_bytes(&self) -> u64;
     fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
     fn decrypt(&self, offset: u64, pages: &mut [u8]);
+    /// True if the record of this stored key counts as a removal, because its keyspace was dropped.
+    fn hides(&self, key: &[u8]) -> bool;
     fn dictionaries(&self) -> &DictionaryTable;
 }

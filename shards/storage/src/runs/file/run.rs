@@ -14,6 +14,7 @@ use crate::keys::token_at;
 use crate::limits::PAGE_BYTES;
 use crate::runs::compaction::usage::Usage;
 use crate::runs::compression::{DictionaryTable, RunSurvey};
+use crate::runs::dropped::SharedDropMarks;
 use crate::runs::indexes::expiry::Expiry;
 use crate::runs::indexes::fences::FENCE_BYTES;
 use crate::runs::indexes::outline::Outline;
@@ -58,6 +59,8 @@ pub(crate) struct Run<D: RunDisk> {
     usage: Mutex<Usage>,
     table: DictionaryTable,
     pub(in crate::runs) survey: RunSurvey,
+    /// Set if the run may have records of dropped keyspaces.
+    pub(in crate::runs) drop_marks: OnceLock<SharedDropMarks>,
 }
 
 /// An open run of which only the footer has been read. Unlike the directory, the footer does not grow with the keys.
@@ -121,6 +124,7 @@ impl<D: RunDisk> Run<D> {
             usage: Mutex::new(Usage::whole(name.area.tokens, PAGE_BYTES as u64..footer.summary_at)),
             table,
             survey: RunSurvey::default(),
+            drop_marks: OnceLock::new(),
         }
     }
 
@@ -359,6 +363,10 @@ impl<D: RunDisk> RunHandle for Run<D> {
 
     fn decrypt(&self, offset: u64, pages: &mut [u8]) {
         self.file.decrypt(offset, pages);
+    }
+
+    fn hides(&self, key: &[u8]) -> bool {
+        self.is_dropped(key)
     }
 
     fn dictionaries(&self) -> &DictionaryTable {
