@@ -70,6 +70,21 @@ pub struct ProgressStep {
     interruption: Option<(Duration, Fault)>,
 }
 
+/// Keeps a slow writer out of step with a recurring fault, which may rightly fail each write that it meets.
+#[derive(Default)]
+struct WriteMix {
+    /// The writes between faults, less those during one.
+    surplus: usize,
+}
+
+impl WriteMix {
+    /// Counts a write, or returns false if it must wait, because more than half of all would meet a fault.
+    fn admit(&mut self, meets_fault: bool) -> bool {
+        let surplus = if meets_fault { self.surplus.checked_sub(1) } else { Some(self.surplus + 1) };
+        surplus.inspect(|surplus| self.surplus = *surplus).is_some()
+    }
+}
+
 impl WorkKind {
     pub const ALL: [WorkKind; 8] = {
         use WorkKind::{Comparison, Copies, Fill, Hints, Move, Pull, Start, Sweep};
@@ -109,11 +124,13 @@ impl ProgressStep {
         world.run(START_TIME_MAX, |world| world.cluster.members().iter().all(|seat| serves(world, seat)))?;
         let (mut budget, keys, suspected) = (Budget::new(self.kind, world), written_keys(world), suspicions(world));
         let had_failed_fill = is_reached(Probe::FillResumed);
-        let (mut interrupted, mut worked) = (world.now(), Usage::of(world).time);
+        let (started, mut worked) = (world.now(), Usage::of(world).time);
         let used = |world: &World, worked| Usage { time: worked, ..Usage::of(world) }.since(before);
-        let mut next_write = world.now();
+        let (mut interrupted, mut next_write, mut mix) = (started, started, WriteMix::default());
         while Usage::of(world).time - worked < REST_TIME {
-            if next_write <= world.now() {
+            let meets_fault = self.due_fault(interrupted, world.now()).is_some()
+                || started < interrupted && world.now() < interrupted + PARTITION_TIME;
+            if next_write <= world.now() && mix.admit(meets_fault) {
                 next_write = world.now() + world.store_cost.time(NAMES_A_WRITE, 0);
                 write(world, &keys);
             }
@@ -150,10 +167,12 @@ impl ProgressStep {
         Ok(())
     }
 
+    fn due_fault(&self, last: Instant, now: Instant) -> Option<&Fault> {
+        self.interruption.as_ref().filter(|(gap, _)| last + *gap <= now).map(|(_, fault)| fault)
+    }
+
     fn interrupt_if_due(&self, world: &mut World, last: &mut Instant) {
-        let Some((_, fault)) = self.interruption.as_ref().filter(|(gap, _)| *last + *gap <= world.now()) else {
-            return;
-        };
+        let Some(fault) = self.due_fault(*last, world.now()) else { return };
         *last = world.now();
         world.coverage.size.interruptions += 1;
         world.plan_fault(*last, fault.clone());
