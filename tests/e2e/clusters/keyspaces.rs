@@ -1,5 +1,9 @@
 //! A small keyspace beside a large one: listed, counted and dropped through the catalogue.
 
+use std::collections::BTreeSet;
+use std::fs;
+
+use rondo_client::{Level, Options};
 use serde_json::{Value, json};
 
 use crate::support::http::Http;
@@ -73,4 +77,33 @@ fn an_idle_node_frees_the_space_of_a_dropped_keyspace() {
     assert!(4_000_000 < stored());
     order(&["keyspace", "drop", "pictures", "--yes"]);
     assert!(eventually(|| stored() < 1_000_000), "{} bytes", stored());
+}
+
+#[test]
+fn a_lost_run_brings_back_no_key_of_a_dropped_keyspace() {
+    let mut cluster = TestCluster::start(3, 1);
+    let directory = cluster.directory.path().join("n0/layout-0001/shard-000/runs");
+    let runs = || -> BTreeSet<_> {
+        let names = fs::read_dir(&directory).expect("it exists").map(|file| file.expect("an entry").file_name());
+        names.filter(|name| name.to_string_lossy().starts_with("run-")).collect()
+    };
+    let all = Options::new().keyspace("carts").level(Level::All);
+    let order = |words: &[&str]| cluster.nodes()[0].order(words).status.success();
+    assert!(order(&["keyspace", "create", "carts"]));
+    assert!(eventually(|| cluster.connect().put("old", "v", &all).is_ok()));
+    // Beside this value the dropped key is too little garbage for a merge.
+    cluster.connect().put("other", "v".repeat(100_000), &Options::new().level(Level::All)).expect("it is stored");
+    assert!(order(&["scrub"]));
+    let before = runs();
+    assert!(order(&["keyspace", "drop", "carts", "--yes"]));
+    assert!(eventually(|| order(&["keyspace", "create", "carts"])), "the name is free again");
+
+    cluster.node(0).kill();
+    let after = runs();
+    assert!(!before.is_empty() && before.is_subset(&after) && before != after, "{before:?}, then {after:?}");
+    after.difference(&before).for_each(|name| fs::remove_file(directory.join(name)).expect("it is removed"));
+    cluster.node(0).restart();
+    cluster.wait_until_in_sync();
+    let client = cluster.connect();
+    assert!(eventually(|| client.get("old", &all).is_ok_and(|found| found.value().is_none())), "the key is back");
 }

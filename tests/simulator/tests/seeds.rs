@@ -123,3 +123,16 @@ fn a_fill_is_checked_against_its_own_source() {
 fn a_pull_from_a_wounded_replica_does_not_interrupt_its_fill() {
     assert_eq!(size::run(122_004_068, false).violation, None);
 }
+
+/// In this seed a node pauses as often as the client writes, and most writes need that node.
+#[test]
+fn the_steady_writes_do_not_all_meet_a_recurring_fault() {
+    assert_eq!(size::run(124_006_318, false).violation, None);
+}
+
+/// In this seed a new standby discards its keys, and then loses the run with their removals.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_lost_run_brings_back_no_key_that_a_standby_has_discarded() {
+    assert_eq!(sites::run(124_009_421, false).violation, None);
+}

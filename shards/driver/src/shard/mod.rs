@@ -83,6 +83,7 @@ use crate::store::cold_reads::ColdReads;
 use crate::store::compression::CompressionSender;
 use crate::store::cursors::CursorSaver;
 use crate::store::delete_flush::DeleteFlush;
+use crate::store::drop_marks::DropMarking;
 use crate::store::maintenance::Maintenance;
 use crate::store::overwrites::Floor;
 use crate::store::shortcuts::{Shortcut, ShortcutRecorder};
@@ -124,6 +125,7 @@ pub struct Shard {
     compression: CompressionSender,
     cursor_saver: CursorSaver,
     delete_flush: DeleteFlush,
+    drop_marking: DropMarking,
     sibling_keys: SiblingKeys,
 
     peers: PeerLinks,
@@ -205,6 +207,7 @@ impl Shard {
             maintenance: Maintenance::default(),
             cursor_saver,
             delete_flush: DeleteFlush::default(),
+            drop_marking: DropMarking::default(),
             catalogue: CatalogueJobs::default(),
             calls: Calls::new(introduction.life),
             quotas: QuotaExchange::default(),

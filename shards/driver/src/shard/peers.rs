@@ -20,6 +20,7 @@ use rondo_storage::Wound;
 use super::Shard;
 use crate::cluster::introduction::{ExpectedKey, Introduction};
 use crate::output::Outputs;
+use crate::store::drop_marks::DropMarking;
 
 /// Methods through which the caller reports events on connections to peers. The resulting actions are deferred to the
 /// end of the event-loop iteration. The caller thus learns a new connection's ID before any action refers to it.
@@ -59,6 +60,9 @@ impl Shard {
         self.peers.update(|links, actions| links.adopt(Arc::clone(view), now.instant, actions));
         self.control.iter_mut().for_each(|control| control.adopt(view, now.instant));
         let (before, has_new_compression) = (self.view().sweeps, self.view().compressed != view.compressed);
+        if self.view().dropped != view.dropped {
+            self.drop_marking = DropMarking::Removing;
+        }
         self.handle(now, Event::ViewChanged { view: Arc::clone(view) }, out);
         self.look_for_old_copy(now, before, out);
         self.sibling_keys.forget_dropped(self.core.view());

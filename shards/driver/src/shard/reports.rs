@@ -68,7 +68,7 @@ impl Shard {
             pairs_behind: count(stats.pairs_behind),
             hint_bytes: stats.hint_bytes,
             complete: if self.core.incomplete() == 0 { self.core.epoch() } else { 0 },
-            settled: if self.core.is_settled() { self.core.epoch() } else { 0 },
+            settled: if self.is_settled() { self.core.epoch() } else { 0 },
             // While a change feed exists, report at least one deleted object, so that the cluster keeps running
             // tombstone sweeps. Sweeps limit how many changes a feed repeats after a bulk import from another replica.
             dead_objects: self.dead_objects().max(stats.feeds.min(1)),

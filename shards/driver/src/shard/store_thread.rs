@@ -33,6 +33,12 @@ impl Shard {
         self.store_thread.run(StoreJob::new(|store| store.check_dictionaries()));
     }
 
+    /// True if a sweep may pass, and the names of dropped keyspaces may become free. A full disk needs sweeps, and may
+    /// have no space for the marks, so it does not wait for them.
+    pub(super) fn is_settled(&self) -> bool {
+        self.core.is_settled() && (self.view().dropped.is_empty() || self.drop_marking.is_done() || self.disk.is_full())
+    }
+
     /// Passes the purge horizon to the sorted store. The store may purge tombstones up to that timestamp.
     pub(super) fn notify_horizon(&mut self) {
         let horizon = self.view().sweeps.horizon.time.0;

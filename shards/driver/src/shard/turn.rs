@@ -55,6 +55,9 @@ impl Shard {
         self.sibling_keys.save(now.instant, false, core.view(), store_thread);
         self.catalogue.tick(now, *phase, store, store_thread);
         self.delete_flush.flush_if_due(now.instant, core.keyspaces_removed(), self.checkpoint.finished_at(), store);
+        if !core.view().dropped.is_empty() && core.is_settled() {
+            self.drop_marking.proceed(&core.view().dropped, store, store_thread);
+        }
     }
 
     /// Runs the timeouts that are due, without the periodic work of a tick. Call it at [`Shard::next_wake`].

@@ -1,0 +1,62 @@
+//! Makes the store mark dropped keyspaces before their names become free, so that no loss brings their keys back.
+//!
+//! ```text
+//! removing ──the core is settled──► flushing ──the removals are in the runs──► marking ──durable──► done
+//! ```
+//! A mark hides all that the runs have under its name. It must therefore never be set once the name is free.
+
+use std::sync::{Arc, OnceLock};
+
+use rondo_storage::{Lsn, ShardStore, StoreJob};
+
+use super::thread::StoreThread;
+
+/// The progress for one list of dropped keyspaces. Dropping this value cancels its job.
+#[derive(Debug, Default)]
+pub(crate) enum DropMarking {
+    #[default]
+    Removing,
+    /// Waits for a checkpoint of this record.
+    Flushing(Lsn),
+    /// The job reports here whether it has succeeded.
+    Marking(Arc<OnceLock<bool>>),
+}
+
+impl DropMarking {
+    /// Takes the next steps. The keys of all `dropped` keyspaces must have been removed.
+    pub(crate) fn proceed(&mut self, dropped: &[String], store: &mut ShardStore, thread: &mut StoreThread) {
+        if matches!(self, DropMarking::Removing) || self.outcome() == Some(false) {
+            *self = DropMarking::Flushing(store.last_delete());
+        }
+        let DropMarking::Flushing(upto) = *self else { return };
+        if store.is_checkpointed(upto) {
+            thread.run(self.begin_job(dropped.to_vec()));
+        } else {
+            store.flush_deletes();
+        }
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.outcome() == Some(true)
+    }
+
+    fn outcome(&self) -> Option<bool> {
+        match self {
+            DropMarking::Marking(outcome) => outcome.get().copied(),
+            DropMarking::Removing | DropMarking::Flushing(_) => None,
+        }
+    }
+
+    fn begin_job(&mut self, dropped: Vec<String>) -> StoreJob {
+        let outcome = Arc::new(OnceLock::new());
+        let wanted = Arc::downgrade(&outcome);
+        *self = DropMarking::Marking(outcome);
+        // No checkpoint or fill runs beside a job, so one check at its beginning is enough.
+        StoreJob::new(move |store| {
+            let Some(outcome) = wanted.upgrade() else { return };
+            let marked = store.mark_dropped(&dropped);
+            let marked = marked.inspect_err(|error| tracing::debug!(%error, "cannot mark dropped keyspaces; retrying"));
+            outcome.get_or_init(|| marked.is_ok());
+        })
+    }
+}
