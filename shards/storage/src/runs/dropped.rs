@@ -14,13 +14,10 @@
 use super::RunDisk;
 use super::file::record::{Entry, Kind, Spot};
 use super::file::run::Run;
-use super::state::StoreState;
 use crate::keys::keyspace_of_stored;
 use crate::limits::DROP_MARKS_MAX;
 use crate::panics::lock;
-use core::sync::atomic::Ordering;
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, Mutex};
 
 /// The name of each dropped keyspace, with the highest number of a run that may have its records.
@@ -54,25 +51,8 @@ impl<D: RunDisk> Run<D> {
     }
 }
 
-impl<D: RunDisk> StoreState<D> {
-    /// See [`crate::SortedStore::mark_dropped`].
-    pub(super) fn mark_dropped(&self, keyspaces: &[String]) -> io::Result<()> {
-        let last = self.change();
-        let run_set = self.run_set();
-        let Some(first) = run_set.parts.iter().map(|part| part.run.name.number).min() else { return Ok(()) };
-        let mut marks = lock(&self.drop_marks);
-        marks.extend(keyspaces.iter().map(|name| (name.clone(), *last)));
-        forget_oldest(&mut marks, first);
-        drop(marks);
-        run_set.parts.iter().for_each(|part| part.run.obey(&self.drop_marks));
-        self.has_mark_since_merge.store(true, Ordering::SeqCst);
-        drop(last);
-        self.sync_inventory()
-    }
-}
-
 /// Removes the marks that concern no run from the number `first` on, and the oldest ones beyond the limit.
-fn forget_oldest(marks: &mut DropMarks, first: u32) {
+pub(super) fn forget_oldest(marks: &mut DropMarks, first: u32) {
     let mut kept: Vec<_> = core::mem::take(marks).into_iter().filter(|(_, last)| first <= *last).collect();
     kept.sort_by_key(|(_, last)| *last);
     marks.extend(kept.into_iter().rev().take(DROP_MARKS_MAX));

@@ -14,7 +14,7 @@
 
 use super::RunDisk;
 use super::compaction::replaced::Replaced;
-use super::dropped::{DropMarks, SharedDropMarks};
+use super::dropped::{DropMarks, SharedDropMarks, forget_oldest};
 use super::file::run::Run;
 use super::layout::Layout;
 use super::name::RunName;
@@ -26,6 +26,7 @@ use crate::error::is_unreadable;
 use crate::label::Label;
 use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
+use core::sync::atomic::Ordering;
 use rondo_protocol::ring::TokenRange;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -207,6 +208,21 @@ impl<D: RunDisk> StoreState<D> {
         self.write_inventory()?;
         let home = lock(&self.inventory).home.clone();
         run_ready(home.sync_dir(""))
+    }
+
+    /// See [`crate::SortedStore::mark_dropped`].
+    pub(super) fn mark_dropped(&self, keyspaces: &[String]) -> io::Result<()> {
+        let last = self.change();
+        let run_set = self.run_set();
+        let Some(first) = run_set.parts.iter().map(|part| part.run.name.number).min() else { return Ok(()) };
+        let mut marks = lock(&self.drop_marks);
+        marks.extend(keyspaces.iter().map(|name| (name.clone(), *last)));
+        forget_oldest(&mut marks, first);
+        drop(marks);
+        run_set.parts.iter().for_each(|part| part.run.obey(&self.drop_marks));
+        self.has_mark_since_merge.store(true, Ordering::SeqCst);
+        drop(last);
+        self.sync_inventory()
     }
 
     fn write_inventory(&self) -> io::Result<()> {
