@@ -87,16 +87,16 @@ fn a_lost_run_brings_back_no_key_of_a_dropped_keyspace() {
         let names = fs::read_dir(&directory).expect("it exists").map(|file| file.expect("an entry").file_name());
         names.filter(|name| name.to_string_lossy().starts_with("run-")).collect()
     };
-    let all = Options::new().keyspace("carts").level(Level::All);
+    let all = Options::new().keyspace("baskets").level(Level::All);
     let order = |words: &[&str]| cluster.nodes()[0].order(words).status.success();
-    assert!(order(&["keyspace", "create", "carts"]));
+    assert!(order(&["keyspace", "create", "baskets"]));
     assert!(eventually(|| cluster.connect().put("old", "v", &all).is_ok()));
     // Beside this value the dropped key is too little garbage for a merge.
     cluster.connect().put("other", "v".repeat(100_000), &Options::new().level(Level::All)).expect("it is stored");
     assert!(order(&["scrub"]));
     let before = runs();
-    assert!(order(&["keyspace", "drop", "carts", "--yes"]));
-    assert!(eventually(|| order(&["keyspace", "create", "carts"])), "the name is free again");
+    assert!(order(&["keyspace", "drop", "baskets", "--yes"]));
+    assert!(eventually(|| order(&["keyspace", "create", "baskets"])), "the name is free again");
 
     cluster.node(0).kill();
     let after = runs();
