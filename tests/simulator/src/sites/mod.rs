@@ -320,13 +320,15 @@ mod tests {
 
     use super::*;
 
-    /// In this seed a node starts while its clock is a day ahead and no peer is up, and then restarts.
     #[test]
     fn a_time_in_the_future_pauses_no_primary_and_a_rewind_allows_the_switch() {
-        assert_eq!(run(98_001_110, false).violation, None);
+        let violation = |seed| run_calm(seed, SiteStory::LoneStartInFuture).violation;
         plant(Some(Planted::PauseIgnoresFutureTime));
-        let violation = run(98_001_110, false).violation;
-        assert!(violation.as_ref().is_some_and(|found| found.what.contains("writes pause")), "{violation:?}");
+        // Half of the seeds end with a switch.
+        let (seed, found) = (0..10).find_map(|seed| Some((seed, violation(seed)?))).expect("the bug is caught");
+        assert!(found.what.contains("writes pause"), "{found:?}");
+        plant(None);
+        assert_eq!(violation(seed), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use rondo_protocol::now::Instant;
 use super::link::Outage;
 use super::operator::OperatorCommand;
 use super::{FAULT_TIME, Sites};
-use crate::fault::{Fault, Mood};
+use crate::fault::{Fault, Mood, Seat};
 use crate::random::Permille;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,6 +32,8 @@ pub enum SiteStory {
     ExpiringValues,
     /// The same, and all clocks of the primary are ahead for less than a sweep interval.
     JumpBesideExpiry,
+    /// A node of the primary starts while its clock is a day ahead and no peer is up. It restarts with the right time.
+    LoneStartInFuture,
 }
 
 /// A step of the wall clocks of the first `nodes` nodes of a site.
@@ -95,6 +97,16 @@ impl SiteStory {
                 if sites.worlds[0].profile.sweep_interval <= until - from {
                     sites.lasting_jump = Duration::from_millis(millis.unsigned_abs());
                 }
+                (3600, None, Vec::new())
+            }
+            SiteStory::LoneStartInFuture => {
+                sites.clock_steps = ClockStep::there_and_back((at(5), at(12)), (0, 1), 86_400_000);
+                let primary = &mut sites.worlds[0];
+                let members = primary.cluster.members();
+                primary.plan_fault(at(4), Fault::Crash { nodes: members.clone() });
+                primary.plan_fault(at(6), Fault::Start { nodes: vec![Seat(0)] });
+                primary.plan_fault(at(11), Fault::Crash { nodes: vec![Seat(0)] });
+                primary.plan_fault(at(13), Fault::Start { nodes: members });
                 (3600, None, Vec::new())
             }
             SiteStory::ExpiringValues | SiteStory::JumpBesideExpiry => {
