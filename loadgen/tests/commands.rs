@@ -270,7 +270,8 @@ modify = 0.3
 
 #[test]
 fn a_workload_file_says_what_is_asked_and_a_change_replaces_what_it_has_read() {
-    let servers = FakeServer::start_cluster(2, 2);
+    // Each shard gets a connection, and changes that overlap on two connections rightly leave siblings.
+    let servers = FakeServer::start_cluster(1, 1);
     let folder = tempfile::tempdir().expect("a folder");
     let [workload, record] = ["news.toml", "record"].map(|name| folder.path().join(name).display().to_string());
     std::fs::write(&workload, NEWS).expect("written");
@@ -285,6 +286,11 @@ fn a_workload_file_says_what_is_asked_and_a_change_replaces_what_it_has_read() {
     let client = blocking::Client::connect(&[servers[0].address()]).expect("a server answers");
     let changed = client.get("key-000000000049", &Options::new().keyspace("siblings")).expect("an answer");
     assert_eq!(changed.values.len(), 1, "a write with the context of its read leaves no sibling");
+
+    let servers = FakeServer::start_cluster(2, 2);
+    let record = folder.path().join("concurrent").display().to_string();
+    check(&servers[0], &format!("load --keyspace siblings --workload {workload} --record {record}"), 0);
+    let run = format!("run --keyspace siblings --workload {workload} --record {record}");
     check(&servers[0], &format!("{run} --threads 2 --depth 8 --duration 300ms --warmup 0s --slo errors=0%"), 0);
     check(&servers[0], &format!("verify --record {record}"), 0);
 }
