@@ -7,7 +7,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use rondo_storage::{Lsn, ShardStore, StoreJob};
+use rondo_storage::{Lsn, ShardStore, SortedStore, StoreJob};
 
 use super::thread::StoreThread;
 
@@ -30,7 +30,7 @@ impl DropMarking {
         }
         let DropMarking::Flushing(upto) = *self else { return };
         if store.is_checkpointed(upto) {
-            thread.run(self.begin_job(dropped.to_vec()));
+            thread.run(StoreJob::new(self.begin_job(dropped.to_vec())));
         } else {
             store.flush_deletes();
         }
@@ -47,16 +47,45 @@ impl DropMarking {
         }
     }
 
-    fn begin_job(&mut self, dropped: Vec<String>) -> StoreJob {
+    fn begin_job(&mut self, dropped: Vec<String>) -> impl FnOnce(&mut dyn SortedStore) + use<> {
         let outcome = Arc::new(OnceLock::new());
         let wanted = Arc::downgrade(&outcome);
         *self = DropMarking::Marking(outcome);
         // No checkpoint or fill runs beside a job, so one check at its beginning is enough.
-        StoreJob::new(move |store| {
+        move |store| {
             let Some(outcome) = wanted.upgrade() else { return };
             let marked = store.mark_dropped(&dropped);
             let marked = marked.inspect_err(|error| tracing::debug!(%error, "cannot mark dropped keyspaces; retrying"));
             outcome.get_or_init(|| marked.is_ok());
-        })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rondo_protocol::ring::Token;
+    use rondo_storage::testing::table_of;
+    use rondo_storage::{Keyring, RunStore, SortedEntry, StdDisk, write_checkpoint};
+
+    use super::*;
+
+    #[test]
+    fn a_cancelled_job_hides_no_key_of_the_later_keyspace() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let disk = StdDisk::open(folder.path().join("runs"), &Keyring::PLAIN).expect("a disk");
+        let mut store = RunStore::on(disk).expect("opened");
+        let mut marking = DropMarking::default();
+        let late_job = marking.begin_job(vec!["carts".to_owned()]);
+        marking = DropMarking::Removing;
+
+        let (routed, object) = (b"\x05\0cartsnew", "object".into());
+        let token = Token::of_routed(routed);
+        let entry = SortedEntry { token, routed, object: Some(&object), lsn: Lsn(1) };
+        write_checkpoint(&mut store, &table_of([entry], Lsn(1))).expect("written");
+        late_job(&mut store);
+        assert!(store.get(token, routed).expect("readable").is_some() && !marking.is_done());
+
+        marking.begin_job(vec!["carts".to_owned()])(&mut store);
+        assert!(store.get(token, routed).expect("readable").is_none() && marking.is_done());
     }
 }
