@@ -332,6 +332,18 @@ fn what_a_lost_increment_may_have_replaced_is_not_taken_from_its_parent() {
 }
 
 #[test]
+fn a_backup_leaves_out_dropped_keys_even_without_their_removals() {
+    let mut node = Node::new();
+    node.write([(0, b"dropped".to_vec()), (1, b"in a shard without a mark".to_vec())]);
+    let config = StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
+    let store = RunStore::open(&node.shard(0).join(STORE_DIR), &config);
+    store.and_then(|mut store| store.mark_dropped(&["k".to_owned()])).expect("marked");
+    node.write([(2, b"of the later keyspace".to_vec())]);
+    let made = node.back_up(&[]);
+    assert_eq!(node.read(&made.id).0.into_keys().collect::<Vec<_>>(), [key(1), key(2)]);
+}
+
+#[test]
 fn foreign_files_and_a_missing_parent_are_named_and_half_a_chain_is_not_read() {
     let (node, [full, increment]) = two_backups();
     fs::write(node.repository.backup_path(&full.id).join("notes.txt"), "mine").expect("writable");

@@ -5,7 +5,8 @@ use crate::support::traced::TracedDisk;
 use bytes::Bytes;
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::testing::{export_of, import_at, table_of};
-use rondo_storage::{MemorySortedStore, PageLimits, RunStore, SortedEntry, SortedStore, write_checkpoint};
+use rondo_storage::{Compacted, MemorySortedStore, PageLimits, RunStore, SortedEntry, SortedStore, write_checkpoint};
+use std::io;
 
 const OLD: &[u8] = b"\x05\0cartsold";
 const NEW: &[u8] = b"\x05\0cartsnew";
@@ -77,4 +78,41 @@ fn a_mark_hides_no_write_and_no_fill_of_the_later_keyspace() {
     assert_eq!(fill(&mut store, OLD), [Token::of_routed(OLD)], "the caller must write an equal object too");
     write(&mut store, &[OLD], true);
     assert_eq!(keys_of(&store), [OLD, NEW, OTHER]);
+}
+
+/// A store that has removed `OLD`, and whose runs wait for a merge.
+fn before_a_merge() -> (RunStore<TracedDisk>, TracedDisk) {
+    let disk = TracedDisk::default();
+    let mut store = RunStore::on(disk.clone()).expect("opened");
+    (0..20).for_each(|_| write(&mut store, &[OLD, OTHER], true));
+    write(&mut store, &[OLD], false);
+    (store, disk)
+}
+
+/// Tries to mark a drop while a merge is running. Returns whether the mark and the merge have succeeded.
+fn mark_during_merge(store: &mut RunStore<TracedDisk>, disk: &TracedDisk, is_full: bool) -> (bool, bool) {
+    let (runs, rest_of_merge) = (store.sizes().runs, store.begin_compact_step());
+    let merge = || assert_eq!(rest_of_merge().expect("merged"), Compacted::Piece);
+    let is_marked = disk.interrupt(merge, || {
+        if is_full {
+            disk.fail(0, io::ErrorKind::StorageFull);
+        }
+        store.mark_dropped(&["carts".to_owned()]).is_ok()
+    });
+    assert_eq!(keys_of(store), [OTHER]);
+    (is_marked, store.sizes().runs < runs)
+}
+
+#[test]
+fn marks_discard_a_running_merge_but_never_two_in_a_row() {
+    let (mut store, disk) = before_a_merge();
+    assert_eq!(mark_during_merge(&mut store, &disk, false), (true, false));
+    assert_eq!(mark_during_merge(&mut store, &disk, false), (false, true));
+    store.mark_dropped(&["carts".to_owned()]).expect("the merge has ended");
+}
+
+#[test]
+fn a_mark_that_fails_on_a_full_disk_discards_no_merge() {
+    let (mut store, disk) = before_a_merge();
+    assert_eq!(mark_during_merge(&mut store, &disk, true), (false, true));
 }

@@ -26,6 +26,8 @@ pub struct ShardSnapshot {
     /// The live runs, each with the ranges in which it is live.
     runs: Vec<(UnloadedRun<StdDisk>, Vec<TokenRange>)>,
     inventory: RunInventory,
+    /// The inventory from before the runs were opened. The mark of a later drop would hide keys of this snapshot.
+    marked: RunInventory,
     /// The runs that the inventory lists, and that are missing.
     missing: Vec<RunName>,
     /// The device that holds the files, whose rate limiter paces the backup.
@@ -50,6 +52,7 @@ impl ShardSnapshot {
         let read_bytes = Arc::default();
         let [home, disk] = [shard_path.to_owned(), shard_path.join(STORE_DIR)]
             .map(|path| StdDisk::of_existing(path, keyring).counting(&read_bytes));
+        let marked = RunInventory::read_for_drop_marks(&home).map_err(failed)?;
         let runs = look_at_footers(&disk).map_err(failed)?;
         let (missing, inventory) = match absent_runs(&home, &disk) {
             // The shard rebuilds a damaged inventory from the files, so it would not reveal more than their names.
@@ -60,7 +63,7 @@ impl ShardSnapshot {
             absent => absent.map_err(failed)?,
         };
         let missing = missing.iter().filter_map(|(file, _)| RunName::parse(file)).collect();
-        Ok(ShardSnapshot { disk, runs, inventory, missing, device: SharedDevice::of(shard_path), read_bytes })
+        Ok(ShardSnapshot { disk, runs, inventory, marked, missing, device: SharedDevice::of(shard_path), read_bytes })
     }
 
     /// Loads the runs that may have changes since `base`, and closes the others. `upto` is the record up to which the
@@ -78,7 +81,7 @@ impl ShardSnapshot {
             self.missing.extend(self.inventory.check_identity(&run).is_err().then_some(run.name));
             sources.push(changes.narrow(&self.disk, Source { run, tokens }));
         }
-        self.inventory.apply_drop_marks(sources.iter().map(|source| &*source.run));
+        self.marked.apply_drop_marks(sources.iter().map(|source| &*source.run));
         Ok(Selection { mark, changes, sources, losses: losses(gaps, &self.missing, upto) })
     }
 

@@ -8,7 +8,8 @@
 //!
 //! 1. A name is marked only when the runs have removals for all its keys. Without a loss, a mark thus changes no answer.
 //! 2. Each later run has a higher number than all marks, so no mark hides a record of the later keyspace.
-//! 3. No later run takes over a hidden object: a merge that has begun before the mark is discarded.
+//! 3. No later run takes over a hidden object: a merge that has begun before the mark is discarded. Further
+//!    marks wait for the next merge to end, so that frequent drops do not stop compaction.
 //! 4. A hidden record is not skipped. A merge therefore keeps the removal above it, for readers that know no marks.
 
 use super::RunDisk;
@@ -16,20 +17,35 @@ use super::file::record::{Entry, Kind, Spot};
 use super::file::run::Run;
 use crate::keys::keyspace_of_stored;
 use crate::limits::DROP_MARKS_MAX;
-use crate::panics::lock;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 /// The name of each dropped keyspace, with the highest number of a run that may have its records.
 pub(super) type DropMarks = BTreeMap<String, u32>;
 
-/// The marks of a store, which its runs share.
-pub(super) type SharedDropMarks = Arc<Mutex<DropMarks>>;
+/// The marks of a store, which its runs share. Readers do not wait for each other, since one of them is the executor.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedDropMarks(Arc<RwLock<DropMarks>>);
+
+impl SharedDropMarks {
+    pub(super) fn new(marks: DropMarks) -> SharedDropMarks {
+        SharedDropMarks(Arc::new(RwLock::new(marks)))
+    }
+
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, DropMarks> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn replace(&self, mut marks: DropMarks) {
+        // The old marks are freed outside the lock.
+        core::mem::swap(&mut *self.0.write().unwrap_or_else(PoisonError::into_inner), &mut marks);
+    }
+}
 
 impl<D: RunDisk> Run<D> {
     /// Makes the run obey `marks`. A run that is newer than all of them is read without a look at them.
     pub(super) fn obey(&self, marks: &SharedDropMarks) {
-        if lock(marks).values().any(|last| self.name.number <= *last) {
+        if marks.read().values().any(|last| self.name.number <= *last) {
             self.drop_marks.get_or_init(|| marks.clone());
         }
     }
@@ -38,7 +54,7 @@ impl<D: RunDisk> Run<D> {
     pub(super) fn is_dropped(&self, key: &[u8]) -> bool {
         let Some(marks) = self.drop_marks.get() else { return false };
         let name = keyspace_of_stored(key).and_then(|name| str::from_utf8(name).ok());
-        name.is_some_and(|name| lock(marks).get(name).is_some_and(|last| self.name.number <= *last))
+        name.is_some_and(|name| marks.read().get(name).is_some_and(|last| self.name.number <= *last))
     }
 
     /// Returns `entry`, or a removal in its place if its keyspace was dropped.

@@ -76,6 +76,14 @@ impl RunInventory {
         }
     }
 
+    /// Reads the inventory in `home` for its marks of drops. A damaged one has none, as for the store itself.
+    pub(crate) fn read_for_drop_marks<D: RunDisk>(home: &D) -> io::Result<RunInventory> {
+        match RunInventory::read(home, None) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(RunInventory::default()),
+            found => Ok(found?.unwrap_or_default()),
+        }
+    }
+
     /// An inventory with a value in every field that all versions write.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sample() -> RunInventory {
@@ -92,7 +100,7 @@ impl RunInventory {
 
     /// Makes those of `runs` that are listed hide the records of dropped keyspaces. Returns the marks that they share.
     pub(crate) fn apply_drop_marks<'a, D: RunDisk>(&self, runs: impl Iterator<Item = &'a Run<D>>) -> SharedDropMarks {
-        let marks = SharedDropMarks::new(self.dropped.clone().into());
+        let marks = SharedDropMarks::new(self.dropped.clone());
         let is_listed = |run: &&Run<D>| self.runs.get(&run.name.to_string()) == Some(&Some(run.identity));
         runs.filter(is_listed).for_each(|run| run.obey(&marks));
         marks
@@ -213,27 +221,37 @@ impl<D: RunDisk> StoreState<D> {
     /// See [`crate::SortedStore::mark_dropped`].
     pub(super) fn mark_dropped(&self, keyspaces: &[String]) -> io::Result<()> {
         let last = self.change();
+        if self.is_repeating_merge.load(Ordering::SeqCst) {
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, "compaction must first finish a piece"));
+        }
         let run_set = self.run_set();
         let Some(first) = run_set.parts.iter().map(|part| part.run.name.number).min() else { return Ok(()) };
-        let mut marks = lock(&self.drop_marks);
+        let mut marks = self.drop_marks.read().clone();
         marks.extend(keyspaces.iter().map(|name| (name.clone(), *last)));
         forget_oldest(&mut marks, first);
-        drop(marks);
+        // The file comes first: on a full disk, the failed attempts must not discard the merges that free space.
+        let file = &mut *lock(&self.inventory);
+        self.write_inventory_with(file, marks.clone())?;
+        run_ready(file.home.sync_dir(""))?;
+        self.drop_marks.replace(marks);
         run_set.parts.iter().for_each(|part| part.run.obey(&self.drop_marks));
         self.has_mark_since_merge.store(true, Ordering::SeqCst);
-        drop(last);
-        self.sync_inventory()
+        Ok(())
     }
 
     fn write_inventory(&self) -> io::Result<()> {
         let file = &mut *lock(&self.inventory);
+        let dropped = self.drop_marks.read().clone();
+        self.write_inventory_with(file, dropped)
+    }
+
+    fn write_inventory_with(&self, file: &mut InventoryFile<D>, dropped: DropMarks) -> io::Result<()> {
         let run_set = self.run_set();
         let present = run_set.parts.iter().map(|part| (part.run.name.to_string(), Some(part.run.identity)));
         let identity_of = |name: &RunName| file.content.runs.get(&name.to_string()).copied().flatten();
         let lost = run_set.lost.iter().map(|name| (name.to_string(), identity_of(name)));
         let runs: BTreeMap<String, Option<u64>> = present.chain(lost).collect();
         drop(run_set);
-        let dropped = lock(&self.drop_marks).clone();
         if !file.is_saved || file.content.runs != runs || file.content.dropped != dropped {
             (file.content.runs, file.content.dropped, file.is_saved) = (runs, dropped, false);
             write_side_file(&file.home, FORMAT.name, &FORMAT.encode(&file.content))?;

@@ -69,6 +69,8 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) is_expansion_paused: AtomicBool,
     /// True if the last merge was discarded, because a fill or a drop had changed the runs meanwhile.
     pub(super) was_merge_overtaken: AtomicBool,
+    /// True while the merge that follows a discarded one is running.
+    pub(super) is_repeating_merge: AtomicBool,
     pub(super) drop_marks: SharedDropMarks,
     /// True if a keyspace was marked as dropped after the last merge had begun.
     pub(super) has_mark_since_merge: AtomicBool,
@@ -127,7 +129,7 @@ impl<D: RunDisk> StoreState<D> {
         let inventory = InventoryFile::open(home, &disk, &replaced)?;
         let (run_set, newest) = open_runs(&disk, inventory.content())?;
         let drop_marks = inventory.content().apply_drop_marks(run_set.parts.iter().map(|part| &*part.run));
-        let newest = lock(&drop_marks).values().copied().fold(newest, u32::max);
+        let newest = drop_marks.read().values().copied().fold(newest, u32::max);
         for Part { run, live, .. } in &run_set.parts {
             // Measure the file's live token ranges before restoring its saved garbage count, which refers only to those
             // ranges. If measuring fails, compaction does it later.
@@ -154,6 +156,7 @@ impl<D: RunDisk> StoreState<D> {
             free_min_bytes: AtomicU64::new(MERGE_FREE_BYTES),
             is_expansion_paused: AtomicBool::new(false),
             was_merge_overtaken: AtomicBool::new(false),
+            is_repeating_merge: AtomicBool::new(false),
             drop_marks,
             has_mark_since_merge: AtomicBool::new(false),
             unreadable: Mutex::default(),

@@ -78,6 +78,9 @@ pub trait SortedStore: Send {
     fn check_dictionaries(&mut self) {}
     /// Durably marks all present records of these keyspaces as removed, so that they stay so if their removals are lost.
     /// The store must already have those removals. This call must not run concurrently with a flush.
+    ///
+    /// # Errors
+    /// The disk has failed, or compaction must first finish a piece. The caller tries again later.
     fn mark_dropped(&mut self, _keyspaces: &[String]) -> Result<(), SortedStoreError> {
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Barrier, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
 pub type Files = BTreeMap<String, Vec<u8>>;
@@ -35,6 +35,8 @@ struct State {
     /// The limit on the total size of all files, in bytes; `None`: unlimited.
     capacity: Option<usize>,
     is_yielding: bool,
+    /// The next change waits here twice: to report that it has begun, and to go on.
+    pause: Option<Arc<Barrier>>,
 }
 
 impl State {
@@ -102,7 +104,27 @@ impl TracedDisk {
         self.state().is_yielding = is_yielding;
     }
 
+    /// Runs `work`, and holds up its first change while `meanwhile` runs on another thread.
+    pub fn interrupt<T: Send>(&self, work: impl FnOnce(), meanwhile: impl FnOnce() -> T + Send) -> T {
+        let pause = self.state().pause.insert(Arc::new(Barrier::new(2))).clone();
+        std::thread::scope(|scope| {
+            let other = scope.spawn(|| {
+                pause.wait();
+                let result = meanwhile();
+                pause.wait();
+                result
+            });
+            work();
+            other.join().expect("no panic")
+        })
+    }
+
     async fn before_change(&self) {
+        let pause = self.state().pause.take();
+        if let Some(pause) = pause {
+            pause.wait();
+            pause.wait();
+        }
         let mut yields = self.state().is_yielding;
         std::future::poll_fn(|_| if std::mem::take(&mut yields) { Poll::Pending } else { Poll::Ready(()) }).await;
     }

@@ -48,6 +48,15 @@ impl Cut {
 }
 
 impl<D: RunDisk> StoreState<D> {
+    /// Returns true if the merge before this one was discarded.
+    fn note_merge_begins(&self) -> bool {
+        let _changing = self.change();
+        let is_repeated = self.was_merge_overtaken.swap(false, Ordering::Relaxed);
+        self.is_repeating_merge.store(is_repeated, Ordering::SeqCst);
+        self.has_mark_since_merge.store(false, Ordering::SeqCst);
+        is_repeated
+    }
+
     /// Writes the next piece of `merge`, limited to roughly `bytes_max` bytes.
     pub(in crate::runs) fn merge_piece(
         &self,
@@ -58,7 +67,7 @@ impl<D: RunDisk> StoreState<D> {
         expansion: Expansion,
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
-        self.has_mark_since_merge.store(false, Ordering::SeqCst);
+        let is_repeated = self.note_merge_begins();
         // Records overwritten in newer runs can only be found by an expensive lookup of each key. Drop them only if
         // enough of the data is garbage, the disk is full, or each record would be compressed or expanded.
         let drops_replaced =
@@ -70,7 +79,7 @@ impl<D: RunDisk> StoreState<D> {
         let (mut check_at, mut is_short) = (GROWTH_CHECK_BYTES, false);
         let mut purges = Box::new(PurgeList::new(&self.disk, records_of(run_set, area).1, self.is_full()));
         // A merge that purges nothing does not depend on older runs, so a long fill cannot discard one after the other.
-        let keeps_removals = self.was_merge_overtaken.swap(false, Ordering::Relaxed) && 1 < area.first;
+        let keeps_removals = is_repeated && 1 < area.first;
         self.write_run_with(NEW_MERGE, expansion, |mut writer| {
             if area.first == 1 {
                 writer.set_oldest();

@@ -62,6 +62,7 @@ impl<D: RunDisk> StoreState<D> {
 
     pub(super) fn finish_step(&self, run_set: Arc<RunSet<D>>) -> io::Result<Compacted> {
         let outcome = self.merge_next(&run_set);
+        self.is_repeating_merge.store(false, Ordering::SeqCst);
         drop(run_set);
         self.update_inventory();
         self.write_replaced();
