@@ -242,8 +242,8 @@ fn check_in_sync(world: &mut World) -> Result<(), Violation> {
 }
 
 /// Runs until the keys are on their new replicas, leaving nodes have handed over their data, and copied directories
-/// have their votes.
-fn end_ring_change(world: &mut World) -> Result<(), Violation> {
+/// have their votes. Returns false if that takes too long.
+fn await_ring(world: &mut World) -> Result<bool, Violation> {
     let is_over = |world: &World| {
         let latest = world.cluster.latest();
         let is_told = |shard: &SimShard| shard.core().epoch() == latest.epoch;
@@ -258,8 +258,20 @@ fn end_ring_change(world: &mut World) -> Result<(), Violation> {
         }
     }
     world.run(HEAL_TIME_MAX, is_over)?;
-    if is_over(world) {
+    Ok(is_over(world))
+}
+
+/// Checks that the ring comes to rest. Only an aborted replacement may need the operator for that.
+fn end_ring_change(world: &mut World) -> Result<(), Violation> {
+    if await_ring(world)? {
         return Ok(());
+    }
+    if world.has_abort_left_keys_without_weight() {
+        world.rebalance(None);
+        world.run(HEAL_TIME_MAX, |world| world.cluster.latest().next.is_some())?;
+        if await_ring(world)? {
+            return Ok(());
+        }
     }
     let shards = world.shards();
     let epochs: Vec<_> = shards.map(|shard| (shard.place, shard.core().epoch(), shard.core().incomplete())).collect();

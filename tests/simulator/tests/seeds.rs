@@ -136,3 +136,9 @@ fn the_steady_writes_do_not_all_meet_a_recurring_fault() {
 fn a_lost_run_brings_back_no_key_that_a_standby_has_discarded() {
     assert_eq!(sites::run(124_009_421, false).violation, None);
 }
+
+/// In this seed a member that has left replaces another, and that move is aborted after its first step.
+#[test]
+fn a_rebalance_drains_a_member_that_an_abort_has_left_without_weight() {
+    check(127_001_738);
+}

@@ -307,7 +307,7 @@ impl World {
     }
 
     /// Redistributes the keys over all members except `leaving`.
-    pub(super) fn rebalance(&mut self, leaving: Option<Seat>) {
+    pub(crate) fn rebalance(&mut self, leaving: Option<Seat>) {
         let leaving = leaving.map(|seat| self.cluster.id(seat));
         let latest = self.cluster.latest();
         let weight = |member: &Member| {
@@ -339,6 +339,24 @@ impl World {
             self.replacements.push((old, new));
             self.begin_move(goal);
         }
+    }
+
+    pub(super) fn abort(&mut self) {
+        self.has_aborted = true;
+        self.request(TopologyChange::Abort);
+    }
+
+    /// True if a member that had left has taken over only a part of another's keys, because that move was aborted. An
+    /// abort keeps the finished steps and the old weights, so these keys stay there until the operator rebalances.
+    pub(crate) fn has_abort_left_keys_without_weight(&self) -> bool {
+        let latest = self.cluster.latest();
+        let weight_of_owner = |seat: Seat| {
+            let mut owners = latest.owners.iter().map(|owner| &latest.members[usize::from(*owner)]);
+            owners.find(|member| member.id() == self.cluster.id(seat)).map(|member| member.weight)
+        };
+        let is_half_done =
+            |(old, new): &(Seat, Seat)| matches!((weight_of_owner(*old), weight_of_owner(*new)), (Some(1..), Some(0)));
+        self.has_aborted && latest.next.is_none() && self.replacements.iter().any(is_half_done)
     }
 
     /// Proposes a detour around `absent`, as a keeper does after a minute. The node may be up, like one that is wrongly

@@ -119,6 +119,8 @@ pub struct World {
     version_random: Random,
     /// True once a split was requested. No node runs an old version from then on.
     has_split: bool,
+    /// True once an operator has requested an abort.
+    has_aborted: bool,
     /// The old and the new node of each replacement that an operator has requested.
     replacements: Vec<(Seat, Seat)>,
     begun_fills: fills::BegunFills,
@@ -238,6 +240,7 @@ impl World {
             watchers: Watchers::new(Random::from_seed(seed ^ 0x3a7c_57e2)),
             register_random: Random::from_seed(seed ^ 0x7e91_57e2),
             has_split: false,
+            has_aborted: false,
             replacements: Vec::new(),
             begun_fills: fills::BegunFills::default(),
             version_random: Random::from_seed(seed ^ 0x9ee4_57e2),

@@ -170,7 +170,7 @@ impl World {
             Fault::Bandwidth { kbits } => self.network.set_bandwidth(*kbits),
             Fault::RenewKeyspace => self.renew_keyspace(),
             Fault::ChangeUsers => self.change_users(),
-            Fault::Abort => self.request(TopologyChange::Abort),
+            Fault::Abort => self.abort(),
             Fault::Detour { node } => self.take_detour(*node),
             Fault::Disconnect { node } => {
                 let broken = self.break_connections(*node);
