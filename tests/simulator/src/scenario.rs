@@ -78,6 +78,8 @@ struct LoadKeys {
     via: Seat,
     level: Level,
     is_sloppy: bool,
+    /// True if the keys whose replicas are all up are left out.
+    is_only_hints: bool,
 }
 
 /// A scenario step that reads a register or adds to it.
@@ -261,17 +263,23 @@ impl LoadKeys {
         };
         let (level, is_sloppy) = match rest {
             [] => (Level::Default, false),
-            ["sloppy"] => (Level::Default, true),
+            ["sloppy" | "hints"] => (Level::Default, true),
             ["w=one"] => (Level::One, false),
             _ => return Err(format!("not understood: {}", rest.join(" "))),
         };
         let (keys, value_bytes) = (fault::number(keys)?, fault::number(bytes)?);
-        Ok(LoadKeys { line, lww: *keyspace == "lww", keys, value_bytes, via: fault::seat(via)?, level, is_sloppy })
+        let (lww, via, is_only_hints) = (*keyspace == "lww", fault::seat(via)?, rest == ["hints"]);
+        Ok(LoadKeys { line, lww, keys, value_bytes, via, level, is_sloppy, is_only_hints })
     }
 
     fn perform(&self, world: &mut World) -> Result<(), Violation> {
         let LoadKeys { lww, value_bytes, level, is_sloppy, .. } = *self;
-        let puts: Vec<_> = (0..self.keys).map(|number| (Key { lww, number }, Kind::Put { value_bytes })).collect();
+        let is_hint = |key: &Key| world.cluster.replicas(*key).iter().any(|seat| world.nodes[seat.0].is_down());
+        let keys = (0..self.keys).map(|number| Key { lww, number }).filter(|key| !self.is_only_hints || is_hint(key));
+        let puts: Vec<_> = keys.map(|key| (key, Kind::Put { value_bytes })).collect();
+        if puts.is_empty() {
+            return Err(broken(self.line, "there is no key to put"));
+        }
         let (timeout, target) = (Duration::from_secs(5), (self.via, 0));
         let before = world.history.iter().count();
         for items in puts.chunks(LOAD_BATCH).map(<[_]>::to_vec) {
@@ -279,7 +287,7 @@ impl LoadKeys {
             world.run(timeout * 2, |world| world.clients[WRITER].is_idle())?;
         }
         let done = world.history.iter().skip(before).filter(|(_, put)| put.client == WRITER && put.is_done()).count();
-        if done == self.keys { Ok(()) } else { Err(broken(self.line, &format!("only {done} puts have succeeded"))) }
+        if done == puts.len() { Ok(()) } else { Err(broken(self.line, &format!("only {done} puts have succeeded"))) }
     }
 }
 

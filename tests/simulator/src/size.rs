@@ -60,9 +60,9 @@ fn story(kind: WorkKind, random: &mut Random) -> String {
         WorkKind::Comparison => format!("{loaded}\nat 21s stop n1 n2 n3\nat 22s start n1 n2 n3\nat 31s compare n2"),
         WorkKind::Pull => missed.into(),
         WorkKind::Hints => {
-            let checkpoint = if random.happens(Permille(500)) { "\nat 28s checkpoint n1 n3" } else { "" };
-            let hints = "at 21s crash n2\nat 25s load siblings 20 32 via n1 sloppy";
-            format!("{beside_small}\n{hints}{checkpoint}\nat 31s start n2")
+            // The limits cover the hints alone. Routine pulls would read other new keys too, once they are in runs.
+            let how = if random.happens(Permille(500)) { "hints\nat 28s checkpoint n1 n3" } else { "sloppy" };
+            format!("{beside_small}\nat 21s crash n2\nat 25s load siblings 20 32 via n1 {how}\nat 31s start n2")
         }
         WorkKind::Fill => format!("{loaded}\nat 29s lose-disk n3\nat 31s start n3"),
         WorkKind::Move => {

@@ -142,3 +142,9 @@ fn a_lost_run_brings_back_no_key_that_a_standby_has_discarded() {
 fn a_rebalance_drains_a_member_that_an_abort_has_left_without_weight() {
     check(127_001_738);
 }
+
+/// In this seed the holder of hints names its new keys twice, because their replica is behind.
+#[test]
+fn hints_in_runs_are_delivered_within_their_limits() {
+    assert_eq!(size::run(127_002_188, false).violation, None);
+}
