@@ -46,6 +46,10 @@ pub enum Event {
         ticket: Ticket,
         peer: PeerShard,
     },
+    /// The peer has lost its link to this shard, perhaps with messages, and has opened a new one.
+    LinkReplaced {
+        peer: PeerShard,
+    },
     /// A write that this shard has forwarded was not sent, because no link to the peer could be opened.
     NotForwarded {
         ticket: Ticket,

@@ -74,6 +74,8 @@ pub enum LinkAction {
     Break { link: Ticket },
     /// The forwarded write of `ticket` has waited for a link that was never opened, so it has had no effect.
     NotForwarded { ticket: Ticket, peer: PeerShard },
+    /// A new link has replaced one that the peer had lost, perhaps with messages. The peer has stayed reachable.
+    Replaced { peer: PeerShard },
     Changed {
         peer: PeerShard,
         /// The last known number of shards of the peer's node.

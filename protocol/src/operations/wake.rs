@@ -95,6 +95,18 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
     }
 }
 
+/// Sends `peer` the copies of writes that may have been lost with its former link. Clients repeat other requests by
+/// themselves, but not a write whose outcome is unknown.
+pub(crate) fn link_replaced(peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
+    for index in 0..operations.places() {
+        if let Some(ticket) = operations.ticket_at(index)
+            && let Some(Operation::Put(put)) = operations.get_mut(ticket)
+        {
+            put.resend_to(peer, ticket, cx);
+        }
+    }
+}
+
 /// Selects replicas and quorums again for the operations in progress, after a topology change. Writes that were
 /// forwarded to another node are left alone.
 pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {

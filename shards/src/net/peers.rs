@@ -179,7 +179,8 @@ impl Reactor {
                     socket.shutdown();
                 }
             }
-            LinkAction::NotForwarded { .. } | LinkAction::Changed { .. } => {} // The driver has told the core.
+            // The driver has told the core.
+            LinkAction::NotForwarded { .. } | LinkAction::Replaced { .. } | LinkAction::Changed { .. } => {}
         }
     }
 

@@ -316,7 +316,7 @@ impl SimShard {
             LinkAction::Drain { link } => LinkCommand::Drain(link),
             LinkAction::Break { link } => LinkCommand::Break(link),
             // The driver has notified the core.
-            LinkAction::NotForwarded { .. } | LinkAction::Changed { .. } => return,
+            LinkAction::NotForwarded { .. } | LinkAction::Replaced { .. } | LinkAction::Changed { .. } => return,
         };
         self.outbox.push(command);
     }

@@ -148,3 +148,9 @@ fn a_rebalance_drains_a_member_that_an_abort_has_left_without_weight() {
 fn hints_in_runs_are_delivered_within_their_limits() {
     assert_eq!(size::run(127_002_188, false).violation, None);
 }
+
+/// In this seed a node wakes from a long pause, and sends a write on links that both other replicas have given up.
+#[test]
+fn a_write_is_sent_again_on_a_link_that_replaces_a_lost_one() {
+    assert_eq!(availability::run(None, 127_005_065, false).violation, None);
+}

@@ -137,6 +137,7 @@ impl Links {
     ) {
         let Some(route) = self.routes.get_mut(&peer) else { return };
         let was_away = has_missed || !route.is_reachable();
+        let is_replaced = has_missed && route.is_reachable();
         route.link = Some(link);
         route.forgive();
         route.opened += 1;
@@ -145,6 +146,7 @@ impl Links {
         let Some(route) = self.routes.get_mut(&peer) else { return };
         route.notify(peer, Some(shards), actions);
         actions.extend(was_away.then(|| missed(link, self.view.epoch)));
+        actions.extend(is_replaced.then_some(LinkAction::Replaced { peer }));
     }
 
     /// Updates the stored details of a node from its handshake. If the node has restarted, its old links are closed.

@@ -10,6 +10,7 @@
 
 use super::operation::{Put, PutStage, push};
 use crate::limits::{BROKEN_LINK_AWAITED_FOR, EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, WINDOW_BUSY_PAUSE};
+use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
@@ -113,6 +114,16 @@ impl Put {
             places = places.or(overloaded);
         }
         self.send_again(places, ticket, cx);
+    }
+
+    /// Sends the write again to `peer`, if it still waits for that shard's answer.
+    pub(crate) fn resend_to(&self, peer: PeerShard, ticket: Ticket, cx: &mut Context<'_>) {
+        let PutStage::Storing { object, .. } = &self.stage else { return };
+        let Some(place) = self.plan.place_asked(peer.node, cx) else { return };
+        let is_silent = !self.plan.quorum.has_answered(place) && !self.plan.quorum.failed().has(place);
+        if is_silent && cx.peer_at(&self.plan, place) == Some(peer) {
+            push(&self.plan, place, (ticket, &self.key, object), cx);
+        }
     }
 
     /// Sends the withheld copies, because another replica has failed or is slow.

@@ -129,6 +129,7 @@ impl Shard {
                 LinkAction::NotForwarded { ticket, peer } => {
                     self.send_to_core(now, Event::NotForwarded { ticket, peer })
                 }
+                LinkAction::Replaced { peer } => self.send_to_core(now, Event::LinkReplaced { peer }),
                 LinkAction::Changed { peer, shards, is_up } => {
                     self.send_to_core(now, Event::LinkChanged { peer, shards, is_up });
                 }

@@ -172,6 +172,7 @@ impl World {
             LinkAction::Drain { link } => self.finish(end_of(link)),
             LinkAction::Break { link } => self.break_off(end_of(link)),
             LinkAction::NotForwarded { .. } => panic!("no write was forwarded"),
+            LinkAction::Replaced { .. } => {}
             LinkAction::Changed { is_up, .. } => self.losses += u32::from(!is_up),
         }
     }
