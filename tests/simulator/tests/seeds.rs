@@ -154,3 +154,10 @@ fn hints_in_runs_are_delivered_within_their_limits() {
 fn a_write_is_sent_again_on_a_link_that_replaces_a_lost_one() {
     assert_eq!(availability::run(None, 127_005_065, false).violation, None);
 }
+
+/// In this seed the source of a fill pauses after its last page.
+#[test]
+#[ignore = "second tier: slow"]
+fn the_pull_that_completes_a_fill_waits_for_a_paused_source() {
+    assert_eq!(size::run(127_005_988, false).violation, None);
+}

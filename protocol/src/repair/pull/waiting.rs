@@ -72,6 +72,11 @@ impl Pull {
     pub(super) fn has_filled(&self, cx: &Context<'_>) -> bool {
         self.slot.and(cx.state.repair.ingest.source_of(self.task.group)) == Some(self.task.source)
     }
+
+    /// True for a fill and for the pull that completes it. With another source they would have to compare the group.
+    fn outlasts_pauses(&self, cx: &Context<'_>) -> bool {
+        self.has_filled(cx) || cx.state.repair.scheduler.progress(self.task).is_some_and(|progress| progress.ends_fill)
+    }
 }
 
 /// Returns the pull that waits for this answer, which has `bytes` bytes of objects. A second copy finds none.
@@ -100,7 +105,7 @@ pub(super) fn on_timer(ticket: Ticket, operations: &mut InFlight, cx: &mut Conte
     if pull.end < now {
         return fail(ticket, operations, cx);
     }
-    let least = match pull.has_filled(cx) {
+    let least = match pull.outlasts_pauses(cx) {
         _ if pull.is_link_up(cx) && cx.state.repair.sources.is_link_busy(pull.source, now) => SLOW_LINK_SILENCE_MAX,
         true => FILL_SOURCE_AWAITED_FOR,
         false => pull.patience(),
@@ -178,7 +183,7 @@ pub(crate) fn on_heartbeat(source: PeerShard, cx: &mut Context<'_>) {
 
 /// Fails a pull whose source has become unreachable. A fill waits, because the source may only pause.
 pub(crate) fn link_down(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if !matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.has_filled(cx))
+    if !matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.outlasts_pauses(cx))
         || is_planted(Planted::LatePageEndsFill)
     {
         fail(ticket, operations, cx);
