@@ -417,7 +417,8 @@ fn a_peer_that_has_lost_a_link_which_works_here_is_told_that_it_has_missed_somet
     // Messages from here to the peer are lost meanwhile.
     desk.pass(Duration::from_secs(1), &[old]);
     let new = desk.accept(desk.greeting(0, 1, 5));
-    assert_eq!(desk.wanted(), [LinkAction::Drain { link: old }, missed(new, 1)]);
+    let replaced = LinkAction::Replaced { peer: desk.peer(0) };
+    assert_eq!(desk.wanted(), [LinkAction::Drain { link: old }, missed(new, 1), replaced]);
 }
 
 #[test]
