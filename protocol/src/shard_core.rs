@@ -41,6 +41,7 @@ use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use crate::shard_state::clock_skew::ClockSkew;
 use crate::shard_state::context::{Context, CoreState};
 use crate::shard_state::durability::Durability;
+use crate::shard_state::first_contact::FirstContact;
 use crate::shard_state::shard_clock::ShardClock;
 use crate::shard_state::stop_notice::StopNotice;
 use crate::standby::state::StandbyState;
@@ -101,6 +102,7 @@ impl ShardCore {
             write_counters: WriteCounters::default(),
             replica_counters: ReplicaCounters::default(),
             is_overloaded: false,
+            first_contact: FirstContact::default(),
             is_stopping: false,
             stop_notice: StopNotice::default(),
         };
@@ -112,6 +114,12 @@ impl ShardCore {
     /// false if there is no need.
     pub fn rewind_clock(&mut self, now: Now) -> bool {
         self.state.clock.rewind(now)
+    }
+
+    /// Makes reads with R = 1 wait for a peer, because keys may have moved while the shard was down. Must precede the
+    /// first event.
+    pub fn await_first_contact(&mut self) {
+        self.state.first_contact = FirstContact::awaited();
     }
 
     /// Handles one event and appends the resulting effects to `effects`. Never blocks, and never panics on input from
@@ -199,6 +207,9 @@ impl ShardCore {
         cx.state.repair.await_before_sweep(operations.tickets());
         watch::restart_all(operations, cx);
         feed::view_changed(&change, operations, cx);
+        if before.epoch < view.epoch {
+            coordinator::trust_topology(operations, cx);
+        }
         repair::proceed(operations, cx);
         finish_event(operations, cx);
     }
@@ -271,7 +282,8 @@ impl ShardCore {
     /// [`ShardCore::next_deadline`], this one must be met within a fraction of a millisecond.
     #[inline]
     pub fn next_wake(&self) -> Option<Instant> {
-        self.operations.earliest_wake().into_iter().chain(self.state.flow.next_deadline()).min()
+        let held = self.state.flow.next_deadline().into_iter().chain(self.state.first_contact.gives_up_at());
+        held.chain(self.operations.earliest_wake()).min()
     }
 
     pub fn handle_deadline(&mut self, now: Now, effects: &mut Effects) {
@@ -283,6 +295,9 @@ impl ShardCore {
             }
         }
         self.operations.refresh_earliest();
+        if cx.state.first_contact.gives_up_at().is_some_and(|end| end <= now.instant) {
+            coordinator::trust_topology(&mut self.operations, cx);
+        }
         flow::on_deadline(cx);
         watch::end_waits(cx);
         feed::end_waits(&mut self.operations, cx);
@@ -456,7 +471,7 @@ impl ShardCore {
 
     /// The number of operations in progress for clients and peers, excluding repair. All of them end soon.
     pub fn under_way(&self) -> usize {
-        self.operations.requests()
+        self.operations.requests() + self.state.first_contact.reads_held()
     }
 
     /// Starts refusing new client requests with `Stopping`. Requests in progress continue, but watches stop waiting for
@@ -550,6 +565,9 @@ fn on_message(
     }
     if stamp.epoch != cx.members.epoch() && refuse_by_epoch((from, stamp.epoch), &message, cx) {
         return;
+    }
+    if cx.state.first_contact.is_awaited() && stamp.epoch == cx.members.epoch() {
+        coordinator::trust_topology(operations, cx);
     }
     if is_valid(from, &message, cx) {
         cx.state.late.on_received(from, &message, cx.now.instant);

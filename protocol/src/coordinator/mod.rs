@@ -59,6 +59,12 @@ pub(crate) fn request(request: ClientRequest, own: Option<OwnCopy>, operations: 
     if !matches!(request, DataRequest::ListKeys { .. }) {
         cx.state.hot_keys.count(request.key().borrowed(), cx.now.instant);
     }
+    if cx.state.first_contact.is_awaited()
+        && let Some(deadline) = deadline_of_single_read(arrived, &request, operations, cx)
+    {
+        let read = ClientRequest { origin, principal, arrived, request: detached(request) };
+        return cx.state.first_contact.hold(read, deadline, cx.now.instant);
+    }
     match request {
         DataRequest::Get { key, options } => match admit(arrived, (&key, &options), Access::Read, operations, cx) {
             Ok(plan) => start_get(Requester::Client(origin), (key, own), plan, operations, cx),
@@ -66,6 +72,45 @@ pub(crate) fn request(request: ClientRequest, own: Option<OwnCopy>, operations: 
         },
         DataRequest::WatchGet { key, options } => begin_watch_get(origin, arrived, (key, options), operations, cx),
         request => arrive(Requester::Client(origin), arrived, request, operations, cx),
+    }
+}
+
+/// The deadline of a read that one of several replicas can answer. `None` for any other request, and for a refused one.
+#[cold]
+fn deadline_of_single_read(
+    arrived: Instant,
+    request: &DataRequest,
+    operations: &InFlight,
+    cx: &Context<'_>,
+) -> Option<Instant> {
+    if !matches!(request, DataRequest::Get { .. } | DataRequest::ListKeys { .. }) {
+        return None;
+    }
+    let plan = admit_request(arrived, request, operations, cx).ok()?;
+    (plan.quorum.required() == 1 && 1 < plan.quorum.copies()).then_some(plan.deadline)
+}
+
+/// Copies the bytes of a read, so that it does not pin its receive buffer while it waits.
+#[cold]
+fn detached(mut read: DataRequest) -> DataRequest {
+    match &mut read {
+        DataRequest::Get { key, .. } => *key = key.copied(),
+        DataRequest::ListKeys { from, prefix, .. } => (*from, *prefix) = (from.copied(), prefix.to_vec().into()),
+        _ => {}
+    }
+    read
+}
+
+/// Ends the wait for the [first contact](crate::shard_state::first_contact), and starts the reads that it has delayed.
+#[cold]
+pub(crate) fn trust_topology(operations: &mut InFlight, cx: &mut Context<'_>) {
+    for ClientRequest { origin, principal, arrived, request } in cx.state.first_contact.end() {
+        // A later topology may have withdrawn the permission.
+        if cx.members.view().access.allows(principal, action_of(&request)) {
+            begin(Requester::Client(origin), arrived, request, operations, cx);
+        } else {
+            cx.refuse(Requester::Client(origin), Refusal::UnknownKeyspace);
+        }
     }
 }
 

@@ -77,6 +77,7 @@ impl ShardCore {
             return if is_linearizable { OwnRead::Unused } else { OwnRead::Counts };
         }
         if state.is_stopping
+            || state.first_contact.is_awaited() && 1 < replicas
             || view.is_copying
             || !view.access.allows(principal, GuardedAction::Read(key.keyspace()))
             || !self.members().owns(key)

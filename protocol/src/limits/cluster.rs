@@ -35,6 +35,8 @@ pub const LINK_NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// The first pause before an unreachable shard is dialled again. It doubles up to [`LINK_PAUSE_MAX`].
 pub const LINK_PAUSE_MIN: Duration = Duration::from_millis(50);
 pub const LINK_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The longest delay of a read with R = 1 on a restarted shard. Its peers dial it at least this often.
+pub const FIRST_CONTACT_AWAITED_FOR: Duration = LINK_PAUSE_MAX;
 /// The number of consecutive failed connection attempts after which a shard's outage counts as long. These attempts
 /// take about seven seconds, or less while several addresses are being tried for the node.
 pub const LINK_FAILURES_LONG: u32 = 10;

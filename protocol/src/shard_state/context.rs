@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::clock_skew::ClockSkew;
 use super::durability::{Durability, Waiter};
+use super::first_contact::FirstContact;
 use super::shard_clock::ShardClock;
 use super::stop_notice::StopNotice;
 use crate::causality::{ClockError, Hlc};
@@ -90,6 +91,7 @@ pub(crate) struct CoreState {
     pub(crate) replica_counters: ReplicaCounters,
     /// True while the store cannot keep up with writes. New writes are then refused.
     pub(crate) is_overloaded: bool,
+    pub(crate) first_contact: FirstContact,
     pub(crate) is_stopping: bool,
     pub(crate) stop_notice: StopNotice,
 }

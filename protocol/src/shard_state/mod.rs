@@ -5,6 +5,7 @@
 pub(crate) mod clock_skew;
 pub(crate) mod context;
 pub(crate) mod durability;
+pub(crate) mod first_contact;
 pub(crate) mod reach;
 pub(crate) mod shard_clock;
 pub(crate) mod stop_notice;

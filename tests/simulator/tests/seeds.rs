@@ -161,3 +161,9 @@ fn a_write_is_sent_again_on_a_link_that_replaces_a_lost_one() {
 fn the_pull_that_completes_a_fill_waits_for_a_paused_source() {
     assert_eq!(size::run(127_005_988, false).violation, None);
 }
+
+/// In this seed a replaced node starts again, and gets a read with R = 1 before its first link opens.
+#[test]
+fn a_restarted_node_hears_of_a_move_before_it_reads_its_own_copy() {
+    check(600_105_382);
+}

@@ -187,6 +187,9 @@ impl Shard {
             view,
         });
         core.set_recorded_losses(losses_of(store.wounds()));
+        if !recovered.report.is_fresh {
+            core.await_first_contact();
+        }
         let mut shard = Shard {
             index,
             core,
