@@ -108,15 +108,15 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
     shell.define("10.0.0.1", a.nodes()[0].client.ip());
     shell.define("10.1.0.1", b.nodes()[0].client.ip());
     let password = first_word(&shell.run("rondo user create shop --write default,carts,registers"));
-    [create, ca, follow, status, both_cas].into_iter().for_each(|command| drop(shell.run(command)));
+    let mut printed = [create, ca, follow, status, both_cas].map(|command| shell.run(command)).concat();
     let login = Login::new("shop", password).trust_pem(shell.run("cat ca.pem")).expect("a CA file");
     let connect = |cluster: &TestCluster| Client::connect_as(login.clone(), &cluster.addresses()).expect("it logs in");
 
     let shop = Shop::open([connect(&a), connect(&b)]);
     shop.wait_for_more();
-    shell.expect(verify, 0, "The clusters agree");
-    shell.run(allow);
-    shell.expect(switch, 0, "has every write");
+    printed += &shell.expect(verify, 0, "The clusters agree");
+    printed += &shell.run(allow);
+    printed += &shell.expect(switch, 0, "has every write");
     shop.wait_for_more();
     shell.run("rondo put stale x --addr 10.1.0.1");
     shell.wait_for("rondo get stale", 0, "x");
@@ -131,7 +131,7 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
     let killed_ms = now_ms();
     a.nodes().iter().for_each(|node| node.signal(Signal::CONT));
     a.node(2).kill();
-    shell.wait_for(promote, 0, "may be missing");
+    printed += &shell.wait_for(promote, 0, "may be missing");
     let site = http_json(a.nodes()[0].admin, "/admin/standby").expect("it answers");
     let missing_from = site["missing_from_unix_ms"].as_u64().expect("a time");
     a.node(2).launch();
@@ -140,9 +140,10 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
 
     (0..3).for_each(|index| b.node(index).launch());
     b.nodes().iter().for_each(|node| node.wait_until_ready());
-    shell.wait_for("rondo standby status --addr 10.1.0.1", 6, "has taken over");
+    printed += &shell.wait_for("rondo standby status --addr 10.1.0.1", 6, "has taken over");
     shell.expect("rondo put unaware 2 --addr 10.1.0.1", 3, "takes no writes");
-    shell.expect(rejoin, 0, "unsent/missing/default.jsonl");
+    printed += &shell.expect(rejoin, 0, "unsent/missing/default.jsonl");
+    check_shown_output(&printed);
     let is_lost = |made: &Purchase| (missing_from..=killed_ms).contains(&made.ended_ms);
     check_purchases(&shell, &connect(&a), &purchases, is_lost);
     assert_eq!(saved(&shell, "missing/late"), BTreeSet::from([1]));
@@ -163,6 +164,16 @@ fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
     );
     (0..3).for_each(|index| a.node(index).kill());
     shell.expect(forget, 0, "has no standby");
+}
+
+/// The commands have printed each line of output that the page shows, apart from times, addresses and counts.
+fn check_shown_output(printed: &str) {
+    let letters = |text: &str| text.replace(|character: char| !character.is_alphabetic(), "");
+    let shown: Vec<_> = PAGE.split("```").filter_map(|part| part.strip_prefix("text\n")).flat_map(str::lines).collect();
+    assert!(!shown.is_empty(), "the page shows no output");
+    for line in shown {
+        assert!(letters(printed).contains(&letters(line)), "no command has printed {line:?}:\n{printed}");
+    }
 }
 
 /// Each purchase is at the new primary. One that may be lost is there or in the saved files.
