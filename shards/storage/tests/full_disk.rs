@@ -2,9 +2,9 @@
 //! data.
 
 use bytes::Bytes;
-use rondo_protocol::ring::Token;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::testing::table_of;
-use rondo_storage::{Lsn, RunStore, SortedEntry, SortedStore, SortedStoreError, write_checkpoint};
+use rondo_storage::{Lsn, PageLimits, RunStore, SortedEntry, SortedStore, SortedStoreError, write_checkpoint};
 use std::collections::BTreeMap;
 
 use crate::engines::{GONE_LAST, large};
@@ -172,4 +172,28 @@ fn a_part_of_what_was_deleted_gives_its_room_back_too() {
     small.store.compact().expect("merged as far as there is room");
     let refilled = small.fill(keys);
     assert!(keys / 3 <= refilled + KEYS, "{refilled} of {keys} keys have room again");
+}
+
+/// A fill relies on this: other replicas get an object that it finds with an LSN by a pull from the record before.
+#[test]
+fn a_delete_whose_checkpoint_is_lost_claims_no_lsn() {
+    const LIMITS: PageLimits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
+    let lsns = |store: &dyn SortedStore| -> Vec<Lsn> {
+        store.scan(TokenRange::ALL, LIMITS, false).expect("readable").entries.iter().map(|entry| entry.lsn).collect()
+    };
+    let (disk, tombstone) = (TracedDisk::default(), Bytes::from(GONE_LAST));
+    let delete = || [SortedEntry { token: token(1), routed: b"key", object: Some(&tombstone), lsn: Lsn(2) }];
+    let mut store = RunStore::on(disk.clone()).expect("opened");
+    store.write_deletes(&table_of(delete(), Lsn(0))).expect("written");
+    assert_eq!(lsns(&store), [Lsn(2)]);
+    write_checkpoint(&mut store, &table_of(delete(), Lsn(3))).expect("written");
+    write_checkpoint(&mut store, &table_of([], Lsn(4))).expect("written");
+    assert_eq!(lsns(&store), [Lsn(2)]);
+    drop(store);
+
+    disk.lose("run-00000002-00000002-00000002");
+    let mut store = RunStore::on(disk).expect("opened");
+    store.forget_losses().expect("recorded");
+    assert_eq!(store.scan_since(TokenRange::ALL, LIMITS, false, Lsn(1)).expect("readable").entries, []);
+    assert_eq!(lsns(&store), [Lsn(0)]);
 }

@@ -167,3 +167,9 @@ fn the_pull_that_completes_a_fill_waits_for_a_paused_source() {
 fn a_restarted_node_hears_of_a_move_before_it_reads_its_own_copy() {
     check(600_105_382);
 }
+
+/// In this seed a full disk stores a tombstone ahead of its checkpoint, and the run of that checkpoint is lost.
+#[test]
+fn a_fill_hides_no_delete_that_has_survived_its_checkpoint() {
+    check(731_002_572);
+}

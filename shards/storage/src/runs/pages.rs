@@ -80,6 +80,10 @@ impl<D: RunDisk> StoreState<D> {
 
     /// Reads one page of the entries written after LSN `since`, or of all entries if `since` is `None`. See
     /// [`crate::SortedStore::scan_since`].
+    ///
+    /// Deletes that are written ahead of their checkpoint are later than the footer of their run, so a scan with `since`
+    /// may skip them. It finds them in the memtable instead, and later in the run of that checkpoint. If that run is lost,
+    /// it finds them nowhere. A scan of all entries then lists them with LSN 0, like imported records.
     pub(super) fn scan(
         &self,
         buffers: &PageBuffers,
@@ -89,6 +93,7 @@ impl<D: RunDisk> StoreState<D> {
         since: Option<Lsn>,
     ) -> io::Result<ScanPage> {
         let mut page = ScanPage::default();
+        let checkpointed = self.run_set().upto();
         page.next = self.read_page(buffers, tokens, since, SCAN_FIRST_RECORD_BYTES, |merged| {
             let (mut bytes, mut passed, mut reached, mut next) = (0, 0, None, None);
             while let Some(newest) = merged.next()? {
@@ -104,6 +109,8 @@ impl<D: RunDisk> StoreState<D> {
                     passed += 1;
                     continue;
                 }
+                let has_lost_checkpoint = merged.run_of(&newest).footer().upto < entry.lsn && entry.lsn <= checkpointed;
+                let lsn = if has_lost_checkpoint && since.is_none() { Lsn(0) } else { entry.lsn };
                 let record = if whole { merged.object(&newest) } else { Ok(None) };
                 match record.and_then(|record| Ok((record, entry.digest()?))) {
                     Ok((record, digest)) => {
@@ -111,15 +118,8 @@ impl<D: RunDisk> StoreState<D> {
                         let routed = Bytes::copy_from_slice(&newest.key[size_of::<Token>()..]);
                         let object = record.map(|record| Bytes::copy_from_slice(&record.object()));
                         let object_bytes = entry.object_bytes(&newest.key);
-                        let entry = ScanEntry {
-                            token,
-                            routed,
-                            digest,
-                            object,
-                            object_bytes,
-                            lsn: entry.lsn,
-                            purge_at: entry.purge_at,
-                        };
+                        let entry =
+                            ScanEntry { token, routed, digest, object, object_bytes, lsn, purge_at: entry.purge_at };
                         bytes += entry.bytes();
                         page.entries.push(entry);
                     }

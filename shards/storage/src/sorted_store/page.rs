@@ -37,7 +37,7 @@ pub struct ScanEntry {
     pub object: Option<Bytes>,
     /// The length of the object, even if it was not requested.
     pub object_bytes: u32,
-    /// The LSN of the log record that wrote the entry.
+    /// The LSN of the log record that wrote the entry. It is 0 if a scan for recent writes may miss the entry.
     pub lsn: Lsn,
     /// The time at which the object can be purged. 0 means never.
     pub purge_at: u64,
