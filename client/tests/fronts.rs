@@ -23,6 +23,25 @@ async fn connect(servers: &[FakeServer]) -> Client {
     Client::connect(&addresses).await.expect("a server answers")
 }
 
+/// Opens the connections to all shards. Until then, a write goes to another node if its connection takes long to open.
+async fn open_connections(client: &Client, servers: &[FakeServer]) {
+    const ATTEMPTS_MAX: usize = 100;
+    let routing = client.routing();
+    'keys: for key in (0..100).map(|number| format!("opening{number}")) {
+        let token = ObjectKey::new(b"default", key.as_bytes()).expect("a short key").token();
+        let target = routing.targets(routing.ring().vnode(token)).next().expect("a replica");
+        let owner = servers.iter().find(|server| server.address() == *target.address).expect("a member");
+        let before = owner.requests();
+        for _ in 0..ATTEMPTS_MAX {
+            client.put(key.clone(), "v", &options()).await.expect("stored");
+            if before < owner.requests() {
+                continue 'keys;
+            }
+        }
+        panic!("no put of {key} has reached its owner");
+    }
+}
+
 async fn never_retrying(server: &FakeServer) -> Client {
     Client::connect_with(RetryPolicy::never(), &[server.address()]).await.expect("a server answers")
 }
@@ -333,6 +352,8 @@ async fn a_newer_epoch_in_a_receipt_makes_the_client_ask_for_the_topology() {
 async fn a_batch_is_split_by_owner_and_answered_in_order_each_item_for_itself() {
     let servers = FakeServer::start_cluster(3, 2);
     let client = connect(&servers).await;
+    open_connections(&client, &servers).await;
+    let before: Vec<u64> = servers.iter().map(FakeServer::requests).collect();
     let puts = (0..3000).map(|number| Operation::put(format!("k{number}"), format!("v{number}"))).collect();
     assert!(client.batch(puts, &options()).await.iter().all(Result::is_ok));
     let mut mixed: Vec<Operation> = (0..100).map(|number| Operation::get(format!("k{number}"))).collect();
@@ -345,7 +366,8 @@ async fn a_batch_is_split_by_owner_and_answered_in_order_each_item_for_itself() 
             other => panic!("{other:?}"),
         }
     }
-    assert!(servers.iter().all(|server| server.requests() > 500));
+    let received: Vec<u64> = servers.iter().zip(before).map(|(server, before)| server.requests() - before).collect();
+    assert!(received.iter().all(|requests| *requests > 500), "{received:?}");
 }
 
 #[test]
