@@ -86,8 +86,7 @@ class RealCluster:
                 answer = str(error).encode()
             finally:
                 connection.close()
-            logs = "".join(f"\n{log.name}:\n{log.read_text()[-1500:]}" for log in sorted(self.path.glob("*.log")))
-            require(answer == expected, f"{path} of n{node}: {answer!r}{logs}")
+            require(answer == expected, f"{path} of n{node}: {answer!r}")
 
         eventually(lambda: check("/health/ready", b"ready\n"), pause=0.1)
         eventually(lambda: check("/health/in-sync", b"in sync\n"), pause=0.1)
@@ -106,6 +105,11 @@ class RealCluster:
             raise Failure(str(error)) from None
         require(ended.returncode == 0, f"rondo {' '.join(words)[:200]}: {(ended.stdout + ended.stderr).decode()}")
         return ended.stdout
+
+    def logs(self) -> str:
+        """The end of each node's log."""
+        ends = [(log, log.read_text(errors="replace")[-1500:]) for log in sorted(self.path.glob("*.log"))]
+        return "".join(f"\n{log}:\n{end}" for log, end in ends)
 
     def close(self) -> None:
         for node in self._processes:

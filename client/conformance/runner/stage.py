@@ -45,7 +45,9 @@ class Stage:
                     violations = [violation for nodes in self._scripted_sites for violation in nodes.violations]
                     require(not violations, "; ".join(violations))
                 except Failure as failure:
-                    raise Failure(f"{number}: {line}\n       {str(failure)[:8000]}") from None
+                    clusters = [] if self._scripted else self._real_sites or [self._real]
+                    logs = "".join(cluster.logs() for cluster in clusters)
+                    raise Failure(f"{number}: {line}\n       {str(failure)[:8000]}{logs}") from None
         finally:
             if self._shop:
                 self._shop.stop()
