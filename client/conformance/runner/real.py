@@ -5,6 +5,7 @@ import http.client
 import signal
 import subprocess
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from adapter import PATIENCE, Failure, eventually, require
@@ -19,8 +20,12 @@ policy = "siblings"
 [[keyspace]]
 name = "registers"
 policy = "register"
+[[keyspace]]
+name = "warmup"
 """
 FOUNDERS = 3
+# These keys belong to both shards.
+WARMUP_KEYS = "abcdef"
 PR_SET_PDEATHSIG = 1
 _prctl = ctypes.CDLL(None).prctl
 
@@ -32,6 +37,7 @@ class RealCluster:
         self._directory = tempfile.TemporaryDirectory(prefix="rondo-conformance-")
         self.path = Path(self._directory.name)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        self._unwritten_keys = list(WARMUP_KEYS)
 
     def new_site(self, site: int) -> "RealCluster":
         """A further cluster with ports of its own, which the caller must start and close."""
@@ -50,6 +56,16 @@ class RealCluster:
             eventually(lambda: self.command(["cluster", "init"]), pause=0.2)
         for node in range(FOUNDERS):
             self.await_health(node)
+
+    def warm_up(self) -> None:
+        """Makes the first write of each shard, unless that is done.
+
+        That write creates a log segment, which can take a second on a busy machine. The shard refuses writes meanwhile,
+        so a scenario's put that needs all replicas would end as unknown.
+        """
+        while self._unwritten_keys:
+            put = ["put", self._unwritten_keys.pop(), "1", "--keyspace=warmup", "--w=all"]
+            eventually(partial(self.command, put), pause=0.2)
 
     def start(self, node: int) -> None:
         """Starts a node, or continues one that hangs."""

@@ -111,6 +111,7 @@ class Stage:
                 self._step(["site", "0"])
             case ["real"]:
                 self._real.ensure_healthy()
+                self._real.warm_up()
                 self._name_nodes([self._real.address(node) for node in range(FOUNDERS)])
                 self._variables["directory"] = quote(str(self._real.path))
             case ["connect", *settings]:
