@@ -2,6 +2,7 @@
 
 import ctypes
 import http.client
+import re
 import signal
 import subprocess
 import tempfile
@@ -24,7 +25,7 @@ policy = "register"
 name = "warmup"
 """
 FOUNDERS = 3
-# These keys belong to both shards.
+SHARDS = 2
 WARMUP_KEYS = "abcdef"
 PR_SET_PDEATHSIG = 1
 _prctl = ctypes.CDLL(None).prctl
@@ -37,7 +38,7 @@ class RealCluster:
         self._directory = tempfile.TemporaryDirectory(prefix="rondo-conformance-")
         self.path = Path(self._directory.name)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
-        self._unwritten_keys = list(WARMUP_KEYS)
+        self._is_warm = False
 
     def new_site(self, site: int) -> "RealCluster":
         """A further cluster with ports of its own, which the caller must start and close."""
@@ -63,15 +64,19 @@ class RealCluster:
         That write creates a log segment, which can take a second on a busy machine. The shard refuses writes meanwhile,
         so a scenario's put that needs all replicas would end as unknown.
         """
-        while self._unwritten_keys:
-            put = ["put", self._unwritten_keys.pop(), "1", "--keyspace=warmup", "--w=all"]
-            eventually(partial(self.command, put), pause=0.2)
+        if self._is_warm:
+            return
+        for key in WARMUP_KEYS:
+            eventually(partial(self.command, ["put", key, "1", "--keyspace=warmup", "--w=all"]), pause=0.2)
+        for node in range(FOUNDERS):
+            eventually(partial(self._require_written_shards, node), pause=0.1)
+        self._is_warm = True
 
     def start(self, node: int) -> None:
         """Starts a node, or continues one that hangs."""
         if node in self._processes and self._processes[node].poll() is None:
             return self.signal(node, signal.SIGCONT)
-        arguments = [str(self._program), "serve", "--config=rondo.toml", "--shards=2", "--redis-listen="]
+        arguments = [str(self._program), "serve", "--config=rondo.toml", f"--shards={SHARDS}", "--redis-listen="]
         arguments += [f"--name=n{node}", f"--rack=r{node}", f"--data=n{node}"]
         arguments += ["--join=" + ",".join(self.address(founder, 1) for founder in range(FOUNDERS))]
         for offset, flag in enumerate(["listen", "peer-listen", "admin-listen", "http-listen"]):
@@ -94,14 +99,7 @@ class RealCluster:
 
     def await_health(self, node: int) -> None:
         def check(path: str, expected: bytes) -> None:
-            connection = http.client.HTTPConnection(self.address(node, 2), timeout=PATIENCE)
-            try:
-                connection.request("GET", path)
-                answer = connection.getresponse().read()
-            except (OSError, http.client.HTTPException) as error:
-                answer = str(error).encode()
-            finally:
-                connection.close()
+            answer = self._ask_admin(node, path)
             require(answer == expected, f"{path} of n{node}: {answer!r}")
 
         eventually(lambda: check("/health/ready", b"ready\n"), pause=0.1)
@@ -131,3 +129,21 @@ class RealCluster:
         for node in self._processes:
             self.signal(node, signal.SIGKILL)
         self._directory.cleanup()
+
+    def _require_written_shards(self, node: int) -> None:
+        pattern = rb'^rondo_wal_syncs_total\{shard="\d+"\} (\d+)$'
+        syncs = [int(count) for count in re.findall(pattern, self._ask_admin(node, "/metrics"), re.MULTILINE)]
+        require(
+            len(syncs) == SHARDS and all(syncs),
+            f"the shards of n{node} have synced their logs {syncs} times: WARMUP_KEYS needs a key of each shard",
+        )
+
+    def _ask_admin(self, node: int, path: str) -> bytes:
+        connection = http.client.HTTPConnection(self.address(node, 2), timeout=PATIENCE)
+        try:
+            connection.request("GET", path)
+            return connection.getresponse().read()
+        except (OSError, http.client.HTTPException) as error:
+            raise Failure(f"{path} of n{node}: {error}") from None
+        finally:
+            connection.close()
