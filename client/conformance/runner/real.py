@@ -59,7 +59,7 @@ class RealCluster:
             self.await_health(node)
 
     def warm_up(self) -> None:
-        """Makes the first write of each shard, unless that is done.
+        """Makes each shard's first write since the start of its node, unless that is done.
 
         That write creates a log segment, which can take a second on a busy machine. The shard refuses writes meanwhile,
         so a scenario's put that needs all replicas would end as unknown.
@@ -76,6 +76,7 @@ class RealCluster:
         """Starts a node, or continues one that hangs."""
         if node in self._processes and self._processes[node].poll() is None:
             return self.signal(node, signal.SIGCONT)
+        self._is_warm = False
         arguments = [str(self._program), "serve", "--config=rondo.toml", f"--shards={SHARDS}", "--redis-listen="]
         arguments += [f"--name=n{node}", f"--rack=r{node}", f"--data=n{node}"]
         arguments += ["--join=" + ",".join(self.address(founder, 1) for founder in range(FOUNDERS))]
