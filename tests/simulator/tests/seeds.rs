@@ -173,3 +173,9 @@ fn a_restarted_node_hears_of_a_move_before_it_reads_its_own_copy() {
 fn a_fill_hides_no_delete_that_has_survived_its_checkpoint() {
     check(731_002_572);
 }
+
+/// In this seed the client writes as often as a partition recurs, and would do so each time at the moment of its end.
+#[test]
+fn a_write_before_the_links_are_back_counts_as_meeting_the_partition() {
+    assert_eq!(size::run(907_396_688, false).violation, None);
+}

@@ -13,6 +13,7 @@ mod budget;
 
 use core::time::Duration;
 
+use rondo_protocol::limits::LINK_PAUSE_MAX;
 use rondo_protocol::now::Instant;
 use rondo_protocol::probe::{Probe, is_reached};
 use rondo_protocol::trouble::Trouble;
@@ -43,6 +44,9 @@ const START_TIME_MAX: Duration = Duration::from_secs(10);
 const REST_TIME: Duration = Duration::from_secs(4);
 /// The duration of a recurring partition. It is long enough to break the links.
 const PARTITION_TIME: Duration = Duration::from_secs(4);
+/// The time after a partition until the links are back: a dial that began during it times out after 2 s, and the next
+/// one follows a pause.
+const RELINK_TIME: Duration = Duration::from_secs(2).saturating_add(LINK_PAUSE_MAX);
 
 /// The kinds of background work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -129,7 +133,7 @@ impl ProgressStep {
         let (mut interrupted, mut next_write, mut mix) = (started, started, WriteMix::default());
         while Usage::of(world).time - worked < REST_TIME {
             let meets_fault = self.due_fault(interrupted, world.now()).is_some()
-                || started < interrupted && world.now() < interrupted + PARTITION_TIME;
+                || started < interrupted && world.now() < interrupted + self.outage();
             if next_write <= world.now() && mix.admit(meets_fault) {
                 next_write = world.now() + world.store_cost.time(NAMES_A_WRITE, 0);
                 write(world, &keys);
@@ -165,6 +169,12 @@ impl ProgressStep {
         let shares = WorkShares { count: 1, longest: used.time, ..budget.shares(used, world) };
         world.coverage.size.count_work(self.kind.name(), shares);
         Ok(())
+    }
+
+    /// The time from the start of an interruption during which it may fail writes.
+    fn outage(&self) -> Duration {
+        let breaks_links = matches!(self.interruption, Some((_, Fault::Partition { .. })));
+        if breaks_links { PARTITION_TIME + RELINK_TIME } else { PARTITION_TIME }
     }
 
     fn due_fault(&self, last: Instant, now: Instant) -> Option<&Fault> {
