@@ -28,7 +28,10 @@ use rondo_common::admin_api::keyspaces::{
 use rondo_common::admin_api::move_report::MoveReport;
 use rondo_common::admin_api::space::SPACE;
 use rondo_common::config::keyspaces::policy_word;
-use rondo_protocol::topology::{Availability, Goal, Member, QuotaChange, Topology, TopologyChange, Undecided};
+use rondo_protocol::topology::site::SiteError;
+use rondo_protocol::topology::{
+    Availability, ChangeError, Goal, Member, QuotaChange, Topology, TopologyChange, Undecided,
+};
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::PeerVersion;
 use rondo_shards::{Node, NodeStatus, PeerStatus};
@@ -377,7 +380,20 @@ pub(super) fn check_versions(
 /// Gets the members to agree on `change`, and returns the new epoch. Waits, with a time limit, until all reachable
 /// members know that epoch, so that a new keyspace is usable through any of them.
 pub(super) fn decide(node: &Node, change: TopologyChange) -> Result<u64, Refusal> {
-    let epoch = node.change(change).ok_or_else(silent)?.map_err(|why| match why {
+    await_known(node, node.change(change).ok_or_else(silent)?)
+}
+
+/// Like [`decide`], for a change that a standby's link may make at the same time. It succeeds if the link was first.
+pub(super) fn decide_unless_obsolete(node: &Node, change: TopologyChange) -> Result<(), Refusal> {
+    match node.change(change).ok_or_else(silent)? {
+        Err(Undecided::Invalid(ChangeError::Site(SiteError::Obsolete))) => Ok(()),
+        outcome => await_known(node, outcome).map(drop),
+    }
+}
+
+/// Waits until the reachable members know the epoch of a decided change, or turns a failure into a refusal.
+fn await_known(node: &Node, outcome: Result<u64, Undecided>) -> Result<u64, Refusal> {
+    let epoch = outcome.map_err(|why| match why {
         Undecided::Invalid(why) => conflict(why),
         Undecided::NoMajority { .. } => refusal(StatusCode::GATEWAY_TIMEOUT, why),
     })?;

@@ -24,7 +24,7 @@ use tokio::runtime::Handle;
 
 use super::link_rights::trust_primary;
 use super::{change_site, notes, primary_size};
-use crate::admin::cluster::decide;
+use crate::admin::cluster::{decide, decide_unless_obsolete};
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
 use crate::calls::binary::ask_all_once_linked;
@@ -205,7 +205,7 @@ fn readdress(
     // The link cannot fetch a certificate authority that it does not trust yet.
     for change in [TopologyChange::Site(readdress), TopologyChange::Mirror(Box::new(topology))] {
         if node.topology().ok_or_else(silent)?.amended(&change).is_ok() {
-            decide(node, change)?;
+            decide_unless_obsolete(node, change)?;
         }
     }
     Ok(())

@@ -118,6 +118,25 @@ fn a_standby_without_a_link_suspends_a_user_until_it_resumes_that_itself() {
     shell.wait_for(&get, 0, "2");
 }
 
+/// The link applies the primary's settings as soon as it has its new login, and so races with the command. Commands
+/// that run at the same time cause that race far more often.
+#[test]
+fn follow_with_a_new_login_succeeds_if_its_changes_are_made_meanwhile() {
+    let (a, b) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let shell = shell_of(&a, &b);
+    create_link(&shell, "--standby");
+    shell.run(FOLLOW);
+    await_copy(&shell);
+    for round in ["1", "2", "3"] {
+        shell.run("rondo user remove link");
+        create_link(&shell, "--standby");
+        let start = format!("for _ in 1 2 3 4; do {FOLLOW} & started=\"$started $!\"; done");
+        shell.run(&format!("{start}; for command in $started; do wait $command || exit; done"));
+        shell.run(&format!("rondo put key {round}"));
+        shell.wait_for("rondo get key --addr @B", 0, round);
+    }
+}
+
 #[test]
 fn rejoin_names_each_change_of_users_that_it_undoes() {
     let (a, b) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
