@@ -39,6 +39,8 @@ pub(crate) struct CacheLimit {
     shards: i64,
     headroom: Arc<AtomicI64>,
     bytes: usize,
+    /// The cache's count of evictions at the last update.
+    evictions: u64,
 }
 
 impl CacheLimit {
@@ -48,7 +50,7 @@ impl CacheLimit {
             CacheSizing::Borrowing | CacheSizing::Yielding => config.filter_bytes,
         };
         let (own_bytes, shards) = (config.cache_bytes, config.shards.get().into());
-        CacheLimit { own_bytes, borrowable_bytes, shards, headroom, bytes: own_bytes }
+        CacheLimit { own_bytes, borrowable_bytes, shards, headroom, bytes: own_bytes, evictions: 0 }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -61,8 +63,20 @@ impl CacheLimit {
         let budget = self.own_bytes + self.borrowable_bytes.saturating_sub(store.filter_bytes as usize);
         let cached = store.cache_bytes as i64;
         let excess = self.headroom.load(Ordering::Relaxed) / self.shards - cached / HEADROOM_MULTIPLE;
-        let allowed = cached + excess / if excess < 0 { SHRINK_PARTS } else { GROWTH_PARTS };
+        let is_full = self.evictions != store.cache_evictions_total;
+        let allowed = if excess < 0 { cached + excess / SHRINK_PARTS } else { self.grown(cached, excess, is_full) };
         self.bytes = usize::try_from(allowed).unwrap_or(0).max(MEMORY_PART_BYTES_SMALL).min(budget);
+        self.evictions = store.cache_evictions_total;
+    }
+
+    /// Returns the next limit of a cache that holds `cached` bytes while `surplus` bytes are available to it.
+    ///
+    /// A full cache stays below its limit by up to one object for each of its segments. That gap can exceed a step of
+    /// growth, so a full cache grows from its limit, not from its content.
+    fn grown(&self, cached: i64, surplus: i64, is_full: bool) -> i64 {
+        let step = surplus / GROWTH_PARTS;
+        let from_limit = self.bytes as i64 + if is_full { step } else { 0 };
+        from_limit.clamp(cached + step, cached.saturating_add(surplus))
     }
 }
 
@@ -74,7 +88,7 @@ mod tests {
 
     fn limit(own_mib: usize, borrowable_mib: usize, headroom: &Arc<AtomicI64>) -> CacheLimit {
         let (own_bytes, borrowable_bytes) = (own_mib << 20, borrowable_mib << 20);
-        CacheLimit { own_bytes, borrowable_bytes, shards: 1, headroom: Arc::clone(headroom), bytes: 0 }
+        CacheLimit { own_bytes, borrowable_bytes, shards: 1, headroom: Arc::clone(headroom), bytes: 0, evictions: 0 }
     }
 
     #[test]
@@ -85,6 +99,42 @@ mod tests {
             limit.update(&StoreStats { filter_bytes: filters * MIB, ..StoreStats::default() });
             assert_eq!(limit.bytes() as u64, expected * MIB);
         }
+    }
+
+    /// Returns the size that an empty cache reaches in a minute of reads. Each of its 64 segments holds whole objects.
+    fn size_after_reads(object_bytes: u64, headroom_bytes: u64) -> u64 {
+        let mut limit = limit(100, 400, &Arc::new(AtomicI64::new(headroom_bytes as i64)));
+        let mut store = StoreStats::default();
+        for _ in 0..600 {
+            limit.update(&store);
+            let row_bytes = 64 * object_bytes;
+            store.cache_bytes = limit.bytes() as u64 / row_bytes * row_bytes;
+            store.cache_evictions_total += 1;
+        }
+        store.cache_bytes
+    }
+
+    #[test]
+    fn a_cache_grows_although_its_objects_are_larger_than_a_step_of_growth() {
+        for (object_bytes, headroom) in [(1_000, 48 * MIB), (66_000, 48 * MIB), (MIB, 200 * MIB)] {
+            let size = size_after_reads(object_bytes, headroom);
+            assert!((300 * MIB..=8 * headroom).contains(&size), "{} MiB of objects of {object_bytes}", size / MIB);
+        }
+    }
+
+    #[test]
+    fn the_limit_of_an_idle_cache_stays_and_never_promises_more_than_the_headroom() {
+        let headroom = Arc::new(AtomicI64::new(3200 << 20));
+        let mut limit = limit(1000, 7000, &headroom);
+        let mut limit_at = |cache_bytes| {
+            (0..100).for_each(|_| limit.update(&StoreStats { cache_bytes, ..StoreStats::default() }));
+            limit.bytes() as u64
+        };
+        assert_eq!(limit_at(0), 100 * MIB);
+        let grown = limit_at(2000 * MIB);
+        assert_eq!(limit_at(1900 * MIB), grown, "unevenly filled segments need the room");
+        headroom.store(200 << 20, Ordering::Relaxed);
+        assert_eq!(limit_at(0), 200 * MIB);
     }
 
     /// A machine of 16 GiB whose nodes fill their caches at 200 MiB a second.
@@ -112,7 +162,9 @@ mod tests {
                     self.headroom.store((Machine::BYTES / 4 * 3) as i64 - used as i64, Ordering::Relaxed);
                 }
                 for (limit, cached) in &mut self.nodes {
-                    limit.update(&StoreStats { cache_bytes: *cached, ..StoreStats::default() });
+                    // Every cache is read all the time, and evicts as soon as it has reached its limit.
+                    let cache_evictions_total = limit.evictions + u64::from(limit.bytes() as u64 <= *cached);
+                    limit.update(&StoreStats { cache_bytes: *cached, cache_evictions_total, ..StoreStats::default() });
                     *cached = (limit.bytes() as u64).clamp(cached.saturating_sub(40 * MIB), *cached + 20 * MIB);
                 }
             }
