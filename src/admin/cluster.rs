@@ -380,19 +380,19 @@ pub(super) fn check_versions(
 /// Gets the members to agree on `change`, and returns the new epoch. Waits, with a time limit, until all reachable
 /// members know that epoch, so that a new keyspace is usable through any of them.
 pub(super) fn decide(node: &Node, change: TopologyChange) -> Result<u64, Refusal> {
-    await_known(node, node.change(change).ok_or_else(silent)?)
+    known_epoch_or_refusal(node, node.change(change).ok_or_else(silent)?)
 }
 
 /// Like [`decide`], for a change that a standby's link may make at the same time. It succeeds if the link was first.
 pub(super) fn decide_unless_obsolete(node: &Node, change: TopologyChange) -> Result<(), Refusal> {
     match node.change(change).ok_or_else(silent)? {
         Err(Undecided::Invalid(ChangeError::Site(SiteError::Obsolete))) => Ok(()),
-        outcome => await_known(node, outcome).map(drop),
+        outcome => known_epoch_or_refusal(node, outcome).map(drop),
     }
 }
 
 /// Waits until the reachable members know the epoch of a decided change, or turns a failure into a refusal.
-fn await_known(node: &Node, outcome: Result<u64, Undecided>) -> Result<u64, Refusal> {
+fn known_epoch_or_refusal(node: &Node, outcome: Result<u64, Undecided>) -> Result<u64, Refusal> {
     let epoch = outcome.map_err(|why| match why {
         Undecided::Invalid(why) => conflict(why),
         Undecided::NoMajority { .. } => refusal(StatusCode::GATEWAY_TIMEOUT, why),
