@@ -128,8 +128,13 @@ impl Merge {
                     return self.refuse(Refusal::TooManySiblings, cx);
                 }
                 // The cache may hold an object whose record is damaged. Repair removes its key unless it is written again.
-                let is_stored = merged == *object && !cx.state.local_replica().is_damaged(&self.key);
-                (merged, is_stored.then_some(*lsn))
+                let is_unchanged = merged == *object;
+                let is_rewritten = is_unchanged && cx.state.local_replica().is_damaged(&self.key);
+                // A full disk admits a tombstone, but not the value that has won against it.
+                if is_rewritten && let Err(refusal) = cx.check_append(&merged) {
+                    return self.refuse(refusal, cx);
+                }
+                (merged, (is_unchanged && !is_rewritten).then_some(*lsn))
             }
         };
         cx.state.replica_counters.replicated_in += 1;

@@ -13,7 +13,7 @@ use rondo_protocol::ring::{NextRing, Ring, TokenRange};
 use rondo_protocol::topology::Sweeps;
 use rondo_protocol::view::ClusterView;
 
-use super::world::{START_MILLIS, Shape, World, key, version};
+use super::world::{START_MILLIS, Shape, World, key, tombstone, version};
 use crate::support;
 
 /// Both nodes hold the same objects and have compared them.
@@ -64,6 +64,24 @@ fn a_damaged_object_that_can_still_be_loaded_is_kept() {
         assert_eq!(world.stats(1).vnodes_healed, 1);
         assert_eq!(world.nodes[1].holds(&damaged), Some(&own));
     }
+}
+
+/// A full disk admits the other replica's tombstone, but the record to be written again is the newer value.
+#[test]
+fn a_damaged_value_is_not_written_again_until_its_disk_has_room() {
+    let (mut world, damaged, own) = (repaired_world(), key("lww", 0), version(2, -500, 100));
+    world.nodes[0].keep(&damaged, &tombstone(1, -800));
+    world.nodes[1].keep(&damaged, &own);
+    world.make_room(1, 0);
+    let ranges = vec![TokenRange::single(damaged.token())];
+    world.deliver(1, Event::Damaged { ranges, keys: vec![damaged.clone()] });
+    world.pass(Duration::from_millis(500));
+    assert_eq!((world.stats(1).vnodes_healed, world.stats(1).vnodes_wounded), (0, 1));
+
+    world.make_room(1, usize::MAX);
+    world.repair();
+    assert_eq!((world.stats(1).vnodes_healed, world.stats(1).vnodes_wounded), (1, 0));
+    assert_eq!(world.nodes[1].holds(&damaged), Some(&own));
 }
 
 /// Returns for n1, n2 and n3 whether the node ends with an object that is older than two sweeps. At first only n1 has

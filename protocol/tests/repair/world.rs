@@ -648,10 +648,18 @@ pub(crate) fn key_where(is_there: impl Fn(&ObjectKey) -> bool) -> ObjectKey {
 
 /// A version with a value of `bytes`, written `millis` after the start (or before it) by the node `by`.
 pub(crate) fn version(by: u32, millis: i64, bytes: usize) -> EncodedObject {
+    written(by, millis, SiblingKind::Value(&vec![by as u8; bytes]))
+}
+
+/// Like [`version`], for a delete.
+pub(crate) fn tombstone(by: u32, millis: i64) -> EncodedObject {
+    written(by, millis, SiblingKind::Tombstone)
+}
+
+fn written(by: u32, millis: i64, kind: SiblingKind<'_>) -> EncodedObject {
     let hlc = Hlc::from_millis(START_MILLIS.saturating_add_signed(millis));
     let dot = Dot { hlc, actor: ActorId { node: NodeId(by), incarnation: Incarnation(1) } };
-    let value = vec![by as u8; bytes];
-    let (seen, kind) = (VersionVector::default(), SiblingKind::Value(&value));
+    let seen = VersionVector::default();
     let outcome = EncodedObject::put(None, ConflictPolicy::Lww, dot, &seen, kind, &mut BytesMut::new());
     outcome.expect("within limits").object
 }
