@@ -25,7 +25,7 @@ use crate::coverage::WorkShares;
 use crate::fault::{Fault, Seat};
 use crate::history::{Key, Kind};
 use crate::shard::SimShard;
-use crate::world::World;
+use crate::world::{CONNECT_TIME_MAX, World};
 use budget::{Budget, Usage};
 
 /// The client that loads keys and writes steadily. Scenarios name the others.
@@ -44,9 +44,9 @@ const START_TIME_MAX: Duration = Duration::from_secs(10);
 const REST_TIME: Duration = Duration::from_secs(4);
 /// The duration of a recurring partition. It is long enough to break the links.
 const PARTITION_TIME: Duration = Duration::from_secs(4);
-/// The time after a partition until the links are back: a dial that began during it times out after 2 s, and the next
-/// one follows a pause.
-const RELINK_TIME: Duration = Duration::from_secs(2).saturating_add(LINK_PAUSE_MAX);
+/// The time after a partition until the links are back: a dial that began during it times out, and the next one
+/// follows a pause.
+const RELINK_TIME: Duration = CONNECT_TIME_MAX.saturating_add(LINK_PAUSE_MAX);
 
 /// The kinds of background work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -18,7 +18,7 @@ use crate::shard::{LinkCommand, SimShard};
 use crate::shard_event::{Heard, ShardEvent};
 
 /// The timeout of a dial.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The maximum number of characters of a message in the trace.
 const BRIEF_CHARS: usize = 300;

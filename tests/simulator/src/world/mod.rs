@@ -62,6 +62,7 @@ use crate::workload::Workload;
 
 pub use crate::node::Connection;
 pub use crate::shard_life::ShardLife;
+pub(crate) use calls::CONNECT_TIME_MAX;
 use lists::Lists;
 use load::{FIRST_PROGRAM, LoadStep, Program};
 use passing::Passing;
