@@ -54,10 +54,7 @@ impl Shell {
     }
 
     fn command(&self, line: &str) -> Command {
-        let line = self
-            .placeholders
-            .iter()
-            .fold(line.to_owned(), |line, (placeholder, value)| line.replace(placeholder, value));
+        let line = expand(line, &self.placeholders);
         let mut command = Command::new("bash");
         command.arg("-c").arg(format!("{PRELUDE}\n{line}")).current_dir(&self.directory).stdin(Stdio::null());
         command.envs(self.environment.iter().filter_map(|pair| pair.split_once('=')));
@@ -94,7 +91,21 @@ impl Shell {
     }
 }
 
+/// Replaces the placeholders, in their order. Values are not searched, because a random name can contain a placeholder.
+fn expand(text: &str, placeholders: &[(String, String)]) -> String {
+    let Some(((placeholder, value), rest)) = placeholders.split_first() else { return text.to_owned() };
+    text.split(placeholder).map(|piece| expand(piece, rest)).collect::<Vec<_>>().join(value)
+}
+
 /// The first word of a command's output, without a colon: a password, or the name of a backup.
 pub fn first_word(said: &str) -> String {
     said.split([':', ' ', '\n']).next().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn a_placeholder_in_the_value_of_another_stays_text() {
+    let mut shell = Shell { directory: std::env::temp_dir(), environment: Vec::new(), placeholders: Vec::new() };
+    shell.define("OLD", ".tmpOLD8jR/rondo");
+    shell.define("FEED", ".tmpOLD8jR/rondo watch");
+    assert_eq!(shell.run("echo FEED, OLD get"), ".tmpOLD8jR/rondo watch, .tmpOLD8jR/rondo get\n");
 }
