@@ -1,7 +1,7 @@
 //! The in-memory state of one shard's store, and the records that still have to reach the disk. No I/O happens here.
 //!
 //! ```text
-//! append ──► active ──freeze──► waiting ──committed──► writing ──checkpointed──► settling ──► cache
+//! append ──► active ──freeze──► waiting ──committed──► writing ──► written ──checkpointed──► settling ──► cache
 //!              └──► pending ──take_batch──► the log
 //! ```
 //! An appended record enters the active memtable, and is queued for the log. A frozen memtable waits until all of it is

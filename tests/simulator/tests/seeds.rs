@@ -179,3 +179,9 @@ fn a_fill_hides_no_delete_that_has_survived_its_checkpoint() {
 fn a_write_before_the_links_are_back_counts_as_meeting_the_partition() {
     assert_eq!(size::run(907_396_688, false).violation, None);
 }
+
+/// In this seed a node drops a virtual node whose key it has just flushed, and cannot write the manifest until later.
+#[test]
+fn a_dropped_virtual_node_leaves_no_key_in_memory() {
+    check(952_004_312);
+}

@@ -88,7 +88,10 @@ impl Shard {
             StoreAnswer::Scanned(scanned) => self.take_scanned(now, scanned, out),
             StoreAnswer::Exported(page) => self.handle(now, bulk::exported(page), out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
-            StoreAnswer::Applied(table) => self.checkpoint.set_applied(table),
+            StoreAnswer::Applied(table) => {
+                self.store.checkpoint_written();
+                self.checkpoint.set_applied(table);
+            }
             // Ignore this data loss while an earlier one is still being saved. Afterwards the store thread is told what
             // was saved, and reports any other loss again.
             StoreAnswer::Lost(_) if self.wounds.has_unrecorded_loss() => {}

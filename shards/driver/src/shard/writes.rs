@@ -62,6 +62,9 @@ impl Shard {
                 self.checkpoint.finish(now.instant, &table, &mut self.store);
                 self.jobs.checkpointed(&table);
                 self.maintenance.mark_stale();
+                if let Some(dropped) = self.bulk.checkpointed(&mut self.store) {
+                    self.handle(now, dropped, out);
+                }
             }
             LogDone::CheckpointRefused { table, error } => {
                 tracing::warn!(shard = self.index.0, %error, "cannot finish flushing recent writes to the data files; \

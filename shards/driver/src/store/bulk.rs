@@ -5,6 +5,7 @@
 //! a step that places a piece ──► `held` ──the log is durable──► `unsent` ──flush──► store thread ──► end_change
 //! any other request ──────────────────────────────────────────────╯
 //! ```
+//! A drop ends only after the checkpoint that precedes it; see [`ShardStore::dropped`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -41,8 +42,19 @@ pub(crate) struct BulkRequests {
 
 #[derive(Debug)]
 enum PendingChange {
-    Import { verdicts: Arc<Verdicts>, outcome: ImportReport, placed_at: Option<TokenRange> },
-    Drop { ranges: Vec<TokenRange> },
+    Import {
+        verdicts: Arc<Verdicts>,
+        outcome: ImportReport,
+        placed_at: Option<TokenRange>,
+    },
+    Drop {
+        ranges: Vec<TokenRange>,
+    },
+    /// The store thread has ended this drop, but the checkpoint before it awaits the manifest.
+    Dropped {
+        ranges: Vec<TokenRange>,
+        is_whole: bool,
+    },
 }
 
 /// The sum of the verdicts on the records of a step. The flush thread updates it, and the shard reads it when the store
@@ -147,7 +159,7 @@ impl BulkRequests {
     }
 
     /// Ends the pending bulk change, if there is one, and returns the event for the protocol core. `is_whole` is false if
-    /// the change was not fully applied.
+    /// the change was not fully applied. A drop may end later, in [`BulkRequests::checkpointed`].
     pub(crate) fn end_change(&mut self, is_whole: bool, store: &mut ShardStore) -> Option<Event> {
         self.held = None;
         let imported = match self.pending.take()? {
@@ -169,11 +181,61 @@ impl BulkRequests {
                     hides_more,
                 }
             }
-            PendingChange::Drop { ranges } => {
+            PendingChange::Drop { ranges } | PendingChange::Dropped { ranges, .. } => {
+                if store.awaits_manifest() {
+                    self.pending = Some(PendingChange::Dropped { ranges, is_whole });
+                    return None;
+                }
                 store.dropped(&ranges);
                 Imported::default()
             }
         };
         Some(Event::Ingested { is_whole, imported: Box::new(imported) })
+    }
+
+    /// Ends a drop that has waited for the checkpoint that has just ended.
+    pub(crate) fn checkpointed(&mut self, store: &mut ShardStore) -> Option<Event> {
+        let Some(PendingChange::Dropped { is_whole, .. }) = self.pending else { return None };
+        self.end_change(is_whole, store)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use rondo_protocol::ring::Token;
+    use rondo_storage::{LogRecord, StoreLimits};
+
+    use super::*;
+
+    /// A store with one key, whose checkpoint has begun.
+    fn store_in_checkpoint() -> ShardStore {
+        let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, false);
+        store
+            .append(Lsn(1), LogRecord::Object { token: Token(1), routed: b"k", object: Bytes::from_static(b"object") });
+        let batch = store.take_batch().expect("a record is queued");
+        store.committed(batch.last_lsn());
+        store.freeze().expect("it is durable");
+        store
+    }
+
+    #[test]
+    fn a_drop_ends_after_the_checkpoint_before_it_and_leaves_none_of_its_keys_in_memory() {
+        let (mut bulk, mut store) = (BulkRequests::default(), store_in_checkpoint());
+        store.checkpoint_written();
+        bulk.drop_ranges(vec![TokenRange::ALL], Lsn(1));
+        assert!(bulk.end_change(true, &mut store).is_none(), "a start would still replay the key");
+        store.checkpointed(Lsn(1));
+        assert!(matches!(bulk.checkpointed(&mut store), Some(Event::Ingested { is_whole: true, .. })));
+        assert_eq!(store.lookup(Token(1), b"k"), None);
+    }
+
+    #[test]
+    fn a_drop_does_not_wait_for_the_checkpoint_after_it() {
+        let (mut bulk, mut store) = (BulkRequests::default(), store_in_checkpoint());
+        bulk.drop_ranges(vec![TokenRange::ALL], Lsn(1));
+        assert!(bulk.checkpointed(&mut store).is_none(), "the store thread has not answered");
+        assert!(matches!(bulk.end_change(true, &mut store), Some(Event::Ingested { is_whole: true, .. })));
+        assert!(store.lookup(Token(1), b"k").is_some(), "that checkpoint writes the key");
     }
 }

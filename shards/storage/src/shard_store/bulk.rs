@@ -70,7 +70,11 @@ impl ShardStore {
     }
 
     /// Invalidates in memory the token ranges that the sorted store has dropped. `ranges` must be sorted and disjoint.
+    ///
+    /// Call it only once no checkpoint [awaits the manifest](ShardStore::awaits_manifest). The drop has deleted the keys of
+    /// that checkpoint too, but its memtable and the log still have them.
     pub fn dropped(&mut self, ranges: &[TokenRange]) {
+        debug_assert!(!self.awaits_manifest(), "a drop ends before the checkpoint that precedes it");
         self.cache.forget_ranges(ranges);
         self.retire_settling_table();
     }

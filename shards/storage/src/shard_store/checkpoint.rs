@@ -18,6 +18,8 @@ pub(super) enum Frozen {
     Waiting(Arc<FrozenMemtable>),
     /// The store thread is writing the memtable to the sorted store.
     Writing(Arc<FrozenMemtable>),
+    /// The memtable is durable in the sorted store. Until the manifest records that, a start would replay its records.
+    Written(Arc<FrozenMemtable>),
     /// The memtable is durable in the sorted store, and its entries are moving into the cache.
     Settling(Arc<FrozenMemtable>),
 }
@@ -26,7 +28,9 @@ impl Frozen {
     pub(super) fn table(&self) -> Option<&Memtable> {
         match self {
             Frozen::None | Frozen::Retired(_) => None,
-            Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Settling(frozen) => Some(&frozen.table),
+            Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Written(frozen) | Frozen::Settling(frozen) => {
+                Some(&frozen.table)
+            }
         }
     }
 
@@ -34,16 +38,18 @@ impl Frozen {
     pub(super) fn bytes(&self) -> u64 {
         match self {
             Frozen::None => 0,
-            Frozen::Retired(frozen) | Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Settling(frozen) => {
-                frozen.bytes()
-            }
+            Frozen::Retired(frozen)
+            | Frozen::Waiting(frozen)
+            | Frozen::Writing(frozen)
+            | Frozen::Written(frozen)
+            | Frozen::Settling(frozen) => frozen.bytes(),
         }
     }
 
-    /// True if a frozen memtable is not yet durable in the sorted store.
+    /// True if the checkpoint of a frozen memtable has not ended.
     pub(super) fn is_owed(&self) -> bool {
         match self {
-            Frozen::Waiting(_) | Frozen::Writing(_) => true,
+            Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Written(_) => true,
             Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => false,
         }
     }
@@ -54,7 +60,7 @@ impl ShardStore {
     pub fn checkpoint_due(&self) -> bool {
         match &self.frozen {
             Frozen::Waiting(frozen) => frozen.last_lsn <= self.committed,
-            Frozen::Writing(_) => false,
+            Frozen::Writing(_) | Frozen::Written(_) => false,
             Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => self.active_is_full(),
         }
     }
@@ -92,7 +98,7 @@ impl ShardStore {
         let leftover = match core::mem::replace(&mut self.frozen, Frozen::None) {
             Frozen::Retired(leftover) | Frozen::Settling(leftover) => Some(leftover),
             Frozen::None => None,
-            Frozen::Waiting(_) | Frozen::Writing(_) => {
+            Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Written(_) => {
                 panic!("internal error: a memtable was frozen before the previous one was flushed")
             }
         };
@@ -106,14 +112,27 @@ impl ShardStore {
     pub fn hurry_checkpoint(&self) {
         match &self.frozen {
             Frozen::Waiting(frozen) | Frozen::Writing(frozen) => frozen.set_awaited(),
-            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => {}
+            Frozen::None | Frozen::Retired(_) | Frozen::Written(_) | Frozen::Settling(_) => {}
         }
+    }
+
+    /// Records that the frozen memtable is in the sorted store, and waits only for the manifest.
+    pub fn checkpoint_written(&mut self) {
+        if let Frozen::Writing(frozen) = &self.frozen {
+            self.frozen = Frozen::Written(Arc::clone(frozen));
+        }
+    }
+
+    /// True between [`checkpoint_written`](ShardStore::checkpoint_written) and [`checkpointed`](ShardStore::checkpointed).
+    pub fn awaits_manifest(&self) -> bool {
+        matches!(self.frozen, Frozen::Written(_))
     }
 
     /// Records that the checkpoint up to `lsn` is in the sorted store and in the manifest. The frozen entries may then
     /// move into the cache.
     pub fn checkpointed(&mut self, lsn: Lsn) {
-        let Frozen::Writing(frozen) = core::mem::replace(&mut self.frozen, Frozen::None) else {
+        let (Frozen::Writing(frozen) | Frozen::Written(frozen)) = core::mem::replace(&mut self.frozen, Frozen::None)
+        else {
             panic!("internal error: a memtable flush up to {lsn} finished but was never started");
         };
         assert_eq!(frozen.last_lsn, lsn, "the checkpoint that ended is not the one that began");
