@@ -198,14 +198,14 @@ impl ShardStore {
     }
 
     /// Adds newly found wounds, and clears the cache because its objects may be outdated. Also retires the frozen
-    /// memtable if it is already checkpointed. Otherwise that memtable would keep serving objects that the sorted store
+    /// memtable if the sorted store has it already. Otherwise that memtable would keep serving objects that the store
     /// has lost, which would hide the loss.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
         if self.wounds != before {
             self.cache.clear();
-            self.retire_settling_table();
+            self.retire_written_table();
         }
     }
 

@@ -144,6 +144,24 @@ fn memory_does_not_hide_that_the_sorted_store_has_lost_something() {
 }
 
 #[test]
+fn a_checkpoint_that_awaits_the_manifest_hides_no_loss() {
+    let mut store = ShardStore::new(LIMITS, 8, Lsn(0), 0, true);
+    let upto = append(&mut store, 1, Bytes::from_static(b"object"));
+    commit(&mut store);
+    store.freeze().expect("durable");
+    store.checkpoint_written();
+    let (cause, what) = (WoundCause::StoreRot, "rotted".to_owned());
+    store.add_wounds([Wound { from: token(1), to: token(1), upto, keys: Some(1), cause, what, found_at_unix: 0 }]);
+    assert_eq!(store.lookup(token(1), &[1]), None, "the sorted store is asked");
+    append(&mut store, 2, Bytes::from_static(b"later"));
+    commit(&mut store);
+    assert!(store.awaits_manifest() && store.freeze().is_none(), "the checkpoint has not ended");
+    store.checkpointed(upto);
+    assert_eq!(store.lookup(token(1), &[1]), None);
+    assert!(store.freeze().is_some());
+}
+
+#[test]
 fn what_is_queued_for_the_log_has_a_bound() {
     let mut store = ShardStore::new(StoreLimits { memtable_bytes_max: 1 << 20, ..LIMITS }, 8, Lsn(0), 0, true);
     while !store.is_overloaded() {

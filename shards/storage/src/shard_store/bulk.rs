@@ -22,7 +22,7 @@ impl ShardStore {
     /// then bring back a deleted value.
     pub fn tokens_in_memory(&self, range: TokenRange) -> Vec<Token> {
         let ranges = [range];
-        let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();
+        let tables = [Some(&self.active), self.frozen.owed_table()].into_iter().flatten();
         let mut tokens: Vec<Token> =
             tables.flat_map(|table| table.entries_in(&ranges)).map(|entry| entry.token).collect();
         tokens.sort_unstable();
@@ -66,7 +66,7 @@ impl ShardStore {
     /// may now exist.
     pub fn imported(&mut self) {
         self.cache.forget_absences(&core::mem::take(&mut self.importing));
-        self.retire_settling_table();
+        self.retire_written_table();
     }
 
     /// Invalidates in memory the token ranges that the sorted store has dropped. `ranges` must be sorted and disjoint.
@@ -76,6 +76,6 @@ impl ShardStore {
     pub fn dropped(&mut self, ranges: &[TokenRange]) {
         debug_assert!(!self.awaits_manifest(), "a drop ends before the checkpoint that precedes it");
         self.cache.forget_ranges(ranges);
-        self.retire_settling_table();
+        self.retire_written_table();
     }
 }

@@ -20,14 +20,17 @@ pub(super) enum Frozen {
     Writing(Arc<FrozenMemtable>),
     /// The memtable is durable in the sorted store. Until the manifest records that, a start would replay its records.
     Written(Arc<FrozenMemtable>),
+    /// Like `Written`, but the memtable may be outdated. It answers nothing, and is retired when the checkpoint ends.
+    Outdated(Arc<FrozenMemtable>),
     /// The memtable is durable in the sorted store, and its entries are moving into the cache.
     Settling(Arc<FrozenMemtable>),
 }
 
 impl Frozen {
+    /// The frozen memtable, if it answers reads.
     pub(super) fn table(&self) -> Option<&Memtable> {
         match self {
-            Frozen::None | Frozen::Retired(_) => None,
+            Frozen::None | Frozen::Retired(_) | Frozen::Outdated(_) => None,
             Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Written(frozen) | Frozen::Settling(frozen) => {
                 Some(&frozen.table)
             }
@@ -42,16 +45,23 @@ impl Frozen {
             | Frozen::Waiting(frozen)
             | Frozen::Writing(frozen)
             | Frozen::Written(frozen)
+            | Frozen::Outdated(frozen)
             | Frozen::Settling(frozen) => frozen.bytes(),
         }
     }
 
-    /// True if the checkpoint of a frozen memtable has not ended.
-    pub(super) fn is_owed(&self) -> bool {
+    /// The frozen memtable, if its checkpoint has not ended.
+    pub(super) fn owed_table(&self) -> Option<&Memtable> {
         match self {
-            Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Written(_) => true,
-            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => false,
+            Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Written(frozen) | Frozen::Outdated(frozen) => {
+                Some(&frozen.table)
+            }
+            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => None,
         }
+    }
+
+    pub(super) fn is_owed(&self) -> bool {
+        self.owed_table().is_some()
     }
 }
 
@@ -60,7 +70,7 @@ impl ShardStore {
     pub fn checkpoint_due(&self) -> bool {
         match &self.frozen {
             Frozen::Waiting(frozen) => frozen.last_lsn <= self.committed,
-            Frozen::Writing(_) | Frozen::Written(_) => false,
+            Frozen::Writing(_) | Frozen::Written(_) | Frozen::Outdated(_) => false,
             Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => self.active_is_full(),
         }
     }
@@ -98,7 +108,7 @@ impl ShardStore {
         let leftover = match core::mem::replace(&mut self.frozen, Frozen::None) {
             Frozen::Retired(leftover) | Frozen::Settling(leftover) => Some(leftover),
             Frozen::None => None,
-            Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Written(_) => {
+            Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Written(_) | Frozen::Outdated(_) => {
                 panic!("internal error: a memtable was frozen before the previous one was flushed")
             }
         };
@@ -112,7 +122,7 @@ impl ShardStore {
     pub fn hurry_checkpoint(&self) {
         match &self.frozen {
             Frozen::Waiting(frozen) | Frozen::Writing(frozen) => frozen.set_awaited(),
-            Frozen::None | Frozen::Retired(_) | Frozen::Written(_) | Frozen::Settling(_) => {}
+            Frozen::None | Frozen::Retired(_) | Frozen::Written(_) | Frozen::Outdated(_) | Frozen::Settling(_) => {}
         }
     }
 
@@ -125,18 +135,21 @@ impl ShardStore {
 
     /// True between [`checkpoint_written`](ShardStore::checkpoint_written) and [`checkpointed`](ShardStore::checkpointed).
     pub fn awaits_manifest(&self) -> bool {
-        matches!(self.frozen, Frozen::Written(_))
+        matches!(self.frozen, Frozen::Written(_) | Frozen::Outdated(_))
     }
 
     /// Records that the checkpoint up to `lsn` is in the sorted store and in the manifest. The frozen entries may then
     /// move into the cache.
     pub fn checkpointed(&mut self, lsn: Lsn) {
-        let (Frozen::Writing(frozen) | Frozen::Written(frozen)) = core::mem::replace(&mut self.frozen, Frozen::None)
-        else {
-            panic!("internal error: a memtable flush up to {lsn} finished but was never started");
+        let (last_lsn, next) = match core::mem::replace(&mut self.frozen, Frozen::None) {
+            Frozen::Writing(frozen) | Frozen::Written(frozen) => (frozen.last_lsn, Frozen::Settling(frozen)),
+            Frozen::Outdated(frozen) => (frozen.last_lsn, Frozen::Retired(frozen)),
+            Frozen::None | Frozen::Retired(_) | Frozen::Waiting(_) | Frozen::Settling(_) => {
+                panic!("internal error: a memtable flush up to {lsn} finished but was never started")
+            }
         };
-        assert_eq!(frozen.last_lsn, lsn, "the checkpoint that ended is not the one that began");
-        self.frozen = Frozen::Settling(frozen);
+        assert_eq!(last_lsn, lsn, "the checkpoint that ended is not the one that began");
+        self.frozen = next;
         self.checkpointed = lsn;
         self.stats.checkpoints_total += 1;
     }
@@ -165,11 +178,13 @@ impl ShardStore {
         }
     }
 
-    /// Stops using the frozen memtable if it is already checkpointed. Otherwise it would keep answering reads and filling
-    /// the cache with stale entries.
-    pub(super) fn retire_settling_table(&mut self) {
-        if let Frozen::Settling(frozen) = &self.frozen {
-            self.frozen = Frozen::Retired(Arc::clone(frozen));
+    /// Stops using the frozen memtable if the sorted store has it already. Otherwise it would keep answering reads and
+    /// filling the cache with stale entries.
+    pub(super) fn retire_written_table(&mut self) {
+        match &self.frozen {
+            Frozen::Written(frozen) => self.frozen = Frozen::Outdated(Arc::clone(frozen)),
+            Frozen::Settling(frozen) => self.frozen = Frozen::Retired(Arc::clone(frozen)),
+            Frozen::None | Frozen::Retired(_) | Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Outdated(_) => {}
         }
     }
 
@@ -206,7 +221,7 @@ impl ShardStore {
     /// True if the active and frozen memtables together have reached their combined size limit. After a recovery, the
     /// frozen one may be larger than usual.
     fn tables_are_full(&self) -> bool {
-        let frozen = self.frozen.table().map_or(0, Memtable::bytes);
+        let frozen = self.frozen.owed_table().map_or(0, Memtable::bytes);
         self.active.bytes() + frozen >= 2 * self.limits.memtable_bytes_max
     }
 

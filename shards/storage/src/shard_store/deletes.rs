@@ -53,8 +53,8 @@ impl ShardStore {
         (!deletes.is_empty()).then_some((deletes, self.committed))
     }
 
-    /// The memtables that are not yet in the sorted store, the older one first.
+    /// The memtables that are not yet checkpointed, the older one first.
     pub(super) fn tables(&self) -> impl Iterator<Item = &Memtable> {
-        self.frozen.table().filter(|_| self.frozen.is_owed()).into_iter().chain([&self.active])
+        self.frozen.owed_table().into_iter().chain([&self.active])
     }
 }
