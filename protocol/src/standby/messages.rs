@@ -54,6 +54,14 @@ pub struct SiteDescription {
     pub objection: String,
 }
 
+impl SiteDescription {
+    /// True if the node that answers has left its cluster. Its topology then lacks the users and quotas; see
+    /// [`Topology::without_secrets`].
+    pub fn is_of_former_member(&self) -> bool {
+        self.topology.as_ref().is_some_and(|topology| topology.member(self.node).is_none())
+    }
+}
+
 kinds!(StandbyRequest: Describe(query) = 1, Pull(query) = 2);
 fields!(DescribeQuery: cluster_id, known_epoch, link_request);
 kinds!(StandbyReply: Described(description) = 1, Pulled(outcome) = 2);

@@ -102,7 +102,7 @@ impl SiteConnections {
         Err(failures.join("; "))
     }
 
-    /// Asks the first of `addresses` that answers, and returns that address too.
+    /// Asks the first member at `addresses` that answers, and returns that address too.
     pub async fn describe(
         &self,
         addresses: &[String],
@@ -111,6 +111,9 @@ impl SiteConnections {
         let (request, mut failures) = (StandbyRequest::Describe(Box::new(query)), Vec::new());
         for address in addresses.iter().map(|address| Arc::from(address.as_str())) {
             match self.ask(&address, ShardIndex(0), &request).await {
+                Ok(StandbyReply::Described(description)) if description.is_of_former_member() => {
+                    failures.push(format!("{address} has left its cluster"));
+                }
                 Ok(StandbyReply::Described(description)) => return Ok((*description, address)),
                 Ok(StandbyReply::Pulled(_)) => failures.push(format!("{address} is still starting")),
                 Err(failure) => failures.push(failure),

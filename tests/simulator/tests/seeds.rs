@@ -185,3 +185,9 @@ fn a_write_before_the_links_are_back_counts_as_meeting_the_partition() {
 fn a_dropped_virtual_node_leaves_no_key_in_memory() {
     check(952_004_312);
 }
+
+/// In this seed a standby first hears of an epoch from the node that this epoch removes, which is told no users.
+#[test]
+fn a_standby_takes_no_settings_from_a_former_member() {
+    assert_eq!(sites::run(963_009_051, false).violation, None);
+}

@@ -176,6 +176,9 @@ impl Contacts {
         };
         contact.request = None;
         contact.failure = match reply {
+            Ok(StandbyReply::Described(description)) if description.is_of_former_member() => {
+                Some(LinkProblem::Unreachable(format!("{} has left its cluster", contact.address)))
+            }
             Ok(StandbyReply::Described(description)) if description.cluster_id == self.cluster_id => {
                 contact.heard = Some((now, description.epoch));
                 if !description.objection.is_empty() {
