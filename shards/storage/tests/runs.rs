@@ -271,12 +271,12 @@ fn what_is_written_over_leaves_the_disk() {
 #[test]
 fn a_run_that_is_gone_is_told_until_it_is_noted() {
     let (home, mut model) = (Home::new(Engine::Sled), Model::new());
-    let mut store = indexed(&home);
+    // This store has no thread that could merge the two runs.
+    let mut store = RunStore::on(StdDisk::open(home.path(), &keyring()).expect("a disk")).expect("a store");
     let lost = write(&mut store, &mut model, 0..KEYS);
     write(&mut store, &mut model, KEYS..2 * KEYS);
     drop(store);
-    let files = fs::read_dir(home.path()).expect("there").map(|file| file.expect("a file").path());
-    let first = files.filter(|path| path.is_file() && path.to_string_lossy().contains("run-")).min().expect("a run");
+    let [first, _] = &files_of(&home, "run-")[..] else { panic!("there are not two runs") };
     fs::remove_file(first).expect("removed");
     for _ in 0..2 {
         let losses = home.open_runs().losses();
