@@ -393,8 +393,14 @@ fn a_manual_scrub_continues_after_a_killed_command_and_a_restart_only_on_request
     shell.run("rondo scrub --share 100");
     assert_eq!(objects(), Some(150));
     interrupt();
-    shell.run("echo 1000 > n0/last-scrub");
-    assert!(support::eventually(|| last()["state"] == "done"));
+    // The schedule overwrites the file once, when it notices the scrub that has just ended.
+    assert!(support::eventually(|| {
+        let state = last()["state"].clone();
+        if state == "cancelled" {
+            shell.run("echo 1000 > n0/last-scrub");
+        }
+        state == "done"
+    }));
     assert_eq!(objects(), Some(150), "the scheduled scrub begins at the start");
 }
 
