@@ -99,3 +99,21 @@ fn hints_that_a_reachable_replica_does_not_fetch_are_a_trouble() {
     assert_delivered(&world, &hints);
     assert!(!is_overdue(&world));
 }
+
+#[test]
+fn hints_arrive_although_each_answer_takes_longer_than_a_link_lasts() {
+    let shape = Shape { sibling_copies: Some(1), repair_rate: 150_000, ..Shape::default() };
+    let (mut world, view) = (shape.build(), shape.view(1, "n1"));
+    world.open_links(&[]);
+    world.repair();
+    set_link(&mut world, false);
+    let is_foreign = |key: &ObjectKey| view.ring.preference_list(view.ring.vnode(key.token()))[0] != view.me;
+    let hints: Vec<_> = (0..).map(|number| key("sib", number)).filter(is_foreign).take(3).collect();
+    hints.iter().for_each(|key| world.write(0, key.clone(), version(1, -1000, 1_000_000)));
+    set_link(&mut world, true);
+    for _ in 0..50 {
+        world.pass(Duration::from_secs(3));
+        world.pause(0, Duration::from_millis(2500));
+    }
+    assert_delivered(&world, &hints);
+}

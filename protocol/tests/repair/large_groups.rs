@@ -6,7 +6,9 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use rondo_protocol::event::Event;
-use rondo_protocol::limits::{PULL_UNSYNCED_BYTES, STALLED_AFTER};
+use rondo_protocol::limits::{
+    PULL_ANSWER_MIN, PULL_PATIENCE_MAX, PULL_UNSYNCED_BYTES, SCAN_STATUS_INTERVAL, STALLED_AFTER,
+};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::{ObjectKey, TokenRange};
@@ -68,8 +70,15 @@ fn compare(world: &mut World) {
     world.deliver(1, Event::Ordered { order: RepairCommand::Compare { copies: None, source: None } });
 }
 
+/// Cuts the second node off until its pulls have failed, however patient they are.
 fn break_link(world: &mut World) {
-    [false, true].into_iter().for_each(|is_up| world.deliver(1, support::link(NodeId::of_name("n1"), is_up)));
+    let set_link = |world: &mut World, is_up: bool| {
+        world.loses = Box::new(move |_| !is_up);
+        world.deliver(1, support::link(NodeId::of_name("n1"), is_up));
+    };
+    set_link(world, false);
+    world.pass(PULL_ANSWER_MIN * (1 << PULL_PATIENCE_MAX) + 2 * SCAN_STATUS_INTERVAL);
+    set_link(world, true);
 }
 
 fn assert_read_once(world: &World, node: usize) {
@@ -185,7 +194,7 @@ fn a_long_pull_by_cursor_goes_on_where_it_failed() {
 fn an_interrupted_pass_misses_no_write_behind_or_ahead_of_it() {
     let mut world = compared_world();
     let object = version(2, millis(&world), 20);
-    (0..OBJECTS / 4).for_each(|number| world.write(0, key("lww", number), object.clone()));
+    (0..OBJECTS / 2).for_each(|number| world.write(0, key("lww", number), object.clone()));
     let breaks = (0..40).position(|round| {
         let object = version(2, millis(&world), 20);
         (0..50).for_each(|number| world.write(0, key("lww", OBJECTS + 50 * round + number), object.clone()));
@@ -205,7 +214,7 @@ fn a_pull_shares_its_log_syncs_but_stays_close_to_the_log_and_ends_only_after_it
     let object = version(2, millis(&world), 20);
     (0..MISSED).for_each(|number| world.write(0, key("lww", number), object.clone()));
     world.nodes[1].holds_syncs = true;
-    break_link(&mut world);
+    world.say("n1", 1, PeerMessage::Missed);
     let mut durable = 0;
     for _ in 0..8 {
         world.pass(TICK);

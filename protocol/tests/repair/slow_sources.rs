@@ -4,12 +4,14 @@
 use core::time::Duration;
 
 use bytes::Bytes;
-use rondo_protocol::limits::{STALL_GAP_MAX, STALLED_AFTER};
+use rondo_protocol::limits::{PULL_ANSWER_MIN, SCAN_STATUS_INTERVAL, STALL_GAP_MAX, STALLED_AFTER};
+use rondo_protocol::node::NodeId;
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 
 use super::world::{Shape, World, key, version};
+use crate::support;
 
 const BYTES: usize = 20_000_000;
 
@@ -89,6 +91,37 @@ fn objects_that_take_longer_than_any_first_timeout_arrive_over_a_slow_link() {
     world.say("n1", 1, PeerMessage::Missed);
     assert_arrives(&mut world, 101, |_| {});
     assert_eq!(world.stats(1).pulls_failed, 0);
+}
+
+/// The second node has missed [`BYTES`], and each node needs 4 s to read one object.
+fn slow_answers() -> World {
+    let mut world = Shape { repair_rate: 250_000, ..Shape::default() }.build();
+    world.open_links(&[]);
+    world.repair();
+    let object = version(1, -1000, 1_000_000);
+    (0..BYTES / 1_000_000).for_each(|number| world.write(0, key("lww", number), object.clone()));
+    world.say("n1", 1, PeerMessage::Missed);
+    world
+}
+
+#[test]
+fn a_pull_ends_although_each_step_takes_longer_than_a_link_lasts() {
+    assert_arrives(&mut slow_answers(), 120, |world| world.pause(0, Duration::from_millis(2500)));
+}
+
+#[test]
+fn a_pull_that_outlasts_its_link_fails_if_its_source_stays_away() {
+    let mut world = slow_answers();
+    world.pass(Duration::from_secs(1));
+    world.pause(0, Duration::from_millis(1500));
+    world.pass(Duration::from_secs(3));
+    let failed = world.stats(1).pulls_failed;
+    assert_ne!(failed, 0);
+    world.loses = Box::new(|_| true);
+    world.deliver(1, support::link(NodeId::of_name("n1"), false));
+    assert_eq!(world.stats(1).pulls_failed, failed);
+    world.pass(2 * PULL_ANSWER_MIN + SCAN_STATUS_INTERVAL);
+    assert_eq!(world.stats(1).pulls_failed, 2 * failed);
 }
 
 #[test]

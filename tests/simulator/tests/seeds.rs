@@ -191,3 +191,9 @@ fn a_dropped_virtual_node_leaves_no_key_in_memory() {
 fn a_standby_takes_no_settings_from_a_former_member() {
     assert_eq!(sites::run(963_009_051, false).violation, None);
 }
+
+/// In this seed the links of a busy source break every 15 s, which is sooner than it answers.
+#[test]
+fn a_pull_advances_although_each_answer_outlasts_a_link() {
+    assert_eq!(size::run(985_006_068, false).violation, None);
+}

@@ -9,6 +9,8 @@
 //! A status does not pass an answer on its link. So a request is sent again only if it, or its answer, was lost. On a slow
 //! link the status is late too; [`crate::repair::sources`] learns that, and allows a longer silence.
 
+use core::time::Duration;
+
 use super::operation::{Pull, PullStage, SourceRequest};
 use super::{comparison, fail, go_on};
 use crate::limits::{
@@ -77,6 +79,18 @@ impl Pull {
     fn outlasts_pauses(&self, cx: &Context<'_>) -> bool {
         self.has_filled(cx) || cx.state.repair.scheduler.progress(self.task).is_some_and(|progress| progress.ends_fill)
     }
+
+    /// The silence after which the pull gives up its request.
+    fn silence_allowed(&self, cx: &Context<'_>) -> Duration {
+        let (sources, now) = (&cx.state.repair.sources, cx.now.instant);
+        let learned = sources.silence_allowed(self.source, now);
+        match (self.is_link_up(cx), self.outlasts_pauses(cx)) {
+            (true, _) if sources.is_link_busy(self.source, now) => SLOW_LINK_SILENCE_MAX.max(learned),
+            (_, true) => FILL_SOURCE_AWAITED_FOR.max(learned),
+            (true, false) => self.patience().max(learned),
+            (false, false) => self.patience(),
+        }
+    }
 }
 
 /// Returns the pull that waits for this answer, which has `bytes` bytes of objects. A second copy finds none.
@@ -105,14 +119,10 @@ pub(super) fn on_timer(ticket: Ticket, operations: &mut InFlight, cx: &mut Conte
     if pull.end < now {
         return fail(ticket, operations, cx);
     }
-    let least = match pull.outlasts_pauses(cx) {
-        _ if pull.is_link_up(cx) && cx.state.repair.sources.is_link_busy(pull.source, now) => SLOW_LINK_SILENCE_MAX,
-        true => FILL_SOURCE_AWAITED_FOR,
-        false => pull.patience(),
-    };
+    let allowed = pull.silence_allowed(cx);
     let (repair, pause) = (&mut cx.state.repair, pull.patience().min(SILENT_SOURCE_PAUSE_MAX));
     if let Some(request) = &mut pull.request {
-        if request.heard_at + least.max(repair.sources.silence_allowed(pull.source, now)) <= now {
+        if request.heard_at + allowed <= now {
             repair.sources.on_given_up(pull.source, pull.step, request.heard_at);
             // Other replicas are tried first.
             repair.scheduler.spare(pull.task.source, now + pause);
@@ -181,11 +191,12 @@ pub(crate) fn on_heartbeat(source: PeerShard, cx: &mut Context<'_>) {
     cx.state.repair.sources.on_heartbeat(source, cx.now.instant);
 }
 
-/// Fails a pull whose source has become unreachable. A fill waits, because the source may only pause.
+/// Fails a pull whose source has become unreachable. A fill waits, because the source may only pause. So does a pull that
+/// follows a failed one: if links break sooner than one step ends, it would otherwise begin that step anew for ever.
 pub(crate) fn link_down(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if !matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.outlasts_pauses(cx))
-        || is_planted(Planted::LatePageEndsFill)
-    {
+    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    let waits = 0 < pull.task.patience || pull.outlasts_pauses(cx);
+    if !waits || is_planted(Planted::LatePageEndsFill) {
         fail(ticket, operations, cx);
     }
 }
@@ -210,7 +221,7 @@ pub(crate) fn peer_too_old(step: Ticket, from: PeerShard, operations: &mut InFli
 
 /// Guesses why a source before version 7 has not answered for the time `waited`: a page may have been lost, and a slice may
 /// be too large. The estimate counts only if the pull fails.
-fn without_status(pull: &mut Pull, waited: core::time::Duration, cx: &mut Context<'_>) {
+fn without_status(pull: &mut Pull, waited: Duration, cx: &mut Context<'_>) {
     let allowed = cx.state.repair.sources.silence_allowed(pull.source, cx.now.instant);
     if matches!(pull.stage, PullStage::FetchingRecords) && REQUEST_REPEAT_AFTER.max(allowed) <= waited {
         pull.repeat_request(cx);

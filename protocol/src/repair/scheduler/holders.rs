@@ -2,7 +2,7 @@
 
 use super::pair::Pair;
 use super::{Duty, PullTask, RepairScheduler, Urgency};
-use crate::limits::{HINT_OFFERS_MAX, PULL_AGAIN_AFTER};
+use crate::limits::{HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -55,7 +55,9 @@ impl RepairScheduler {
         self.hint_holders.insert((group, holder));
         let since = self.pairs_of(group).map(|pair| pair.since).max().unwrap_or_default();
         let position = self.position(group, holder);
-        Some(PullTask { may_fill: false, position, ..Pair::new(group, holder, since).start(Urgency::Hints, now) })
+        let task = Pair::new(group, holder, since).start(Urgency::Hints, now);
+        // No other node has these hints, so giving up early would gain nothing.
+        Some(PullTask { may_fill: false, position, patience: PULL_PATIENCE_MAX, ..task })
     }
 
     /// Records the end of an attempt to fetch hints. Schedules a retry if it failed and the hints are needed to recover
