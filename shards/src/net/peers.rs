@@ -13,8 +13,8 @@ use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::encode_envelope;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
+use rondo_protocol::wire::{PeerVersion, encode_envelope};
 
 use super::Socket;
 use super::reader::{Next, Source};
@@ -58,6 +58,8 @@ pub(super) struct Dial {
 struct LinkSocket {
     socket: Rc<Socket>,
     peer: PeerShard,
+    /// The driver forgets this when it closes the link, although its outputs may still hold messages for the link.
+    version: PeerVersion,
     /// True if the peer is in another rack than this node.
     crosses_racks: bool,
     /// Bytes received so far of a message that has not fully arrived.
@@ -185,17 +187,18 @@ impl Reactor {
     }
 
     fn send_message(&mut self, link: Ticket, epoch: u64, message: &PeerMessage) {
-        let Some(LinkSocket { socket, peer, crosses_racks, .. }) = self.peers.sockets.get(&link) else { return };
+        let Some(LinkSocket { socket, peer, version, crosses_racks, .. }) = self.peers.sockets.get(&link) else {
+            return;
+        };
         if !socket.has_room() {
             self.counters.outbox_drops += 1;
             return self.driver.message_lost(self.now, link, message);
         }
-        let links = self.driver.links();
-        let (version, stamp, clock) = (links.version(link), Stamp::new(epoch, self.now), links.clock(peer.node));
+        let (stamp, clock) = (Stamp::new(epoch, self.now), self.driver.links().clock(peer.node));
         let mut bytes = 0;
         let is_first = socket.push_message(message.stays_behind_pages(), |out| {
             let before = out.len();
-            encode_envelope(version, stamp, &clock, message, out);
+            encode_envelope(*version, stamp, &clock, message, out);
             bytes = out.len() - before;
         });
         if *crosses_racks {
@@ -215,7 +218,8 @@ impl Reactor {
     pub(super) fn add_link(&mut self, link: Ticket, peer: PeerShard, socket: Rc<Socket>, received: &[u8]) -> Source {
         self.peers.troubles.remove(&peer);
         let crosses_racks = self.driver.view().is_in_other_rack(peer.node);
-        self.peers.sockets.insert(link, LinkSocket { socket, peer, crosses_racks, received: BytesMut::new() });
+        let version = self.driver.links().version(link);
+        self.peers.sockets.insert(link, LinkSocket { socket, peer, version, crosses_racks, received: BytesMut::new() });
         self.peers.room(link).extend_from_slice(received);
         self.on_link_bytes(link);
         Source::Link(link)

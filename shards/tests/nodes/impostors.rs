@@ -20,6 +20,7 @@ use rondo_protocol::deadline::RemoteClock;
 use rondo_protocol::limits::PEER_BODY_BYTES_MAX;
 use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::object::{EncodedObject, SiblingKind};
+use rondo_protocol::ring::{Copies, ReplicaGroup, VNode};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::topology::Member;
 use rondo_protocol::view::ConflictPolicy;
@@ -71,10 +72,10 @@ fn greeting(epoch: u64, name: &str) -> PeerGreeting {
     }
 }
 
-/// A greeting of member `name` to `a`, and a newer value for the key `kept` right behind it.
-fn intrusion(cluster_id: u64, epoch: u64, name: &str) -> Vec<u8> {
+/// A greeting of member `name` to `a`, and `messages` right behind it.
+fn call_with(cluster_id: u64, epoch: u64, name: &str, messages: &[PeerMessage]) -> Vec<u8> {
     let greeting = greeting(epoch, name);
-    let (stamp, wall) = (greeting.stamp, greeting.stamp.wall);
+    let stamp = greeting.stamp;
     let hello = PeerHello {
         version_min: PeerVersion::LOWEST as u8,
         version_max: PeerVersion::HIGHEST as u8,
@@ -85,18 +86,25 @@ fn intrusion(cluster_id: u64, epoch: u64, name: &str) -> Vec<u8> {
         greeting,
         target: shard("a"),
     };
-    let (dot, seen) = (Dot { hlc: wall, actor: ActorId::from_u64(1) }, VersionVector::default());
-    let value = SiblingKind::Value(b"false");
+    let mut bytes = Vec::new();
+    hello.encode(&mut bytes);
+    for message in messages {
+        encode_envelope(PeerVersion::HIGHEST, stamp, &RemoteClock::default(), message, &mut bytes);
+    }
+    bytes
+}
+
+/// A call of member `name` with a newer value for the key `kept`.
+fn intrusion(cluster_id: u64, epoch: u64, name: &str) -> Vec<u8> {
+    let dot = Dot { hlc: greeting(epoch, name).stamp.wall, actor: ActorId::from_u64(1) };
+    let (value, seen) = (SiblingKind::Value(b"false"), VersionVector::default());
     let object = EncodedObject::put(None, ConflictPolicy::Lww, dot, &seen, value, &mut BytesMut::new());
     let message = PeerMessage::Replicate {
         ticket: Ticket { index: 0, generation: 0 },
         key: key_of("kept"),
         object: object.expect("it is small").object,
     };
-    let mut bytes = Vec::new();
-    hello.encode(&mut bytes);
-    encode_envelope(PeerVersion::HIGHEST, stamp, &RemoteClock::default(), &message, &mut bytes);
-    bytes
+    call_with(cluster_id, epoch, name, &[message])
 }
 
 #[test]
@@ -137,6 +145,33 @@ fn a_false_member_gets_no_link_and_changes_no_value() {
     assert!(matches!(call(&own_key("b"), "b"), PeerFrame::Welcome(_)));
     eventually("the member is believed", || (value().as_deref() == Some(b"false")).then_some(()));
     [first].into_iter().chain(others).for_each(|node| assert_eq!(node.stop(LONG).left, 0));
+}
+
+/// The second request is invalid, and closes the link. Only the latest peer protocol has the answer to the first.
+#[test]
+fn a_node_survives_an_answer_on_a_link_that_closes_in_the_same_turn() {
+    let data = tempdir().expect("a temporary directory");
+    let address = free_address();
+    let first = start("a", address, &[], data.path()).expect("it starts");
+    let second = start("b", free_address(), &[address], data.path()).expect("it has the key");
+    eventually("both are members", || (first.view().ring.nodes().len() == 2).then_some(()));
+    close_to(&first, &[("ops", Rights { admin: true, ..Rights::default() })]);
+    assert_eq!(second.stop(LONG).left, 0);
+    let is_linked = || first.status().peers.iter().any(|peer| peer.is_up);
+    eventually("the link has ended", || (!is_linked()).then_some(()));
+    let (view, tls) = (first.view(), NodeTls::open(&data.path().join("b"), first.keyring()).expect("it has a key"));
+    let requests = [VNode(0), VNode(u16::MAX)].map(|vnode| PeerMessage::WantScanStatus {
+        ticket: Ticket { index: 0, generation: 0 },
+        group: ReplicaGroup { vnode, copies: Copies { ring: 3, next: 3 } },
+    });
+    let connection = tls.connect(None).expect("a connection");
+    let mut stream = StreamOwned::new(connection, TcpStream::connect(address).expect("it listens"));
+    stream.sock.set_read_timeout(Some(LONG)).expect("a socket");
+    stream.write_all(&call_with(view.cluster_id, view.epoch, "b", &requests)).expect("it reads");
+    while stream.read(&mut [0; 4096]).unwrap_or(0) != 0 {}
+    let answer = RawClient::user(first.status().listen, "ops").ask(&get("absent"));
+    assert!(matches!(answer, DataAnswer::NotFound { .. }), "{answer:?}");
+    assert_eq!(first.stop(LONG).left, 0);
 }
 
 /// A lost member may rejoin with a new key if it knows the cluster key. This impostor does not know it.
