@@ -197,3 +197,19 @@ fn a_delete_whose_checkpoint_is_lost_claims_no_lsn() {
     assert_eq!(store.scan_since(TokenRange::ALL, LIMITS, false, Lsn(1)).expect("readable").entries, []);
     assert_eq!(lsns(&store), [Lsn(0)]);
 }
+
+/// Deletes wait in the store thread's queue of jobs, and checkpoints pass that queue.
+#[test]
+fn a_delete_that_a_checkpoint_has_overtaken_hides_no_later_value() {
+    let (tombstone, value) = (Bytes::from(GONE_LAST), Bytes::from(large(1, 100)));
+    let entry = |key, object, lsn| SortedEntry { token: token(key), routed: b"key", object, lsn: Lsn(lsn) };
+    let deletes = table_of([entry(1, Some(&tombstone), 1), entry(2, None, 2), entry(3, Some(&tombstone), 6)], Lsn(0));
+    let mut store = RunStore::on(TracedDisk::default()).expect("opened");
+    let values = (1..=3).map(|key| entry(key, Some(&value), key + 2));
+    write_checkpoint(&mut store, &table_of(values, Lsn(5))).expect("written");
+
+    store.write_deletes(&deletes).expect("written");
+
+    let found = [1, 2, 3].map(|key| store.get(token(key), b"key").expect("readable").map(|stored| stored.object));
+    assert_eq!(found, [Some(value.clone()), Some(value), Some(tombstone)]);
+}

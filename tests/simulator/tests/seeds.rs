@@ -197,3 +197,9 @@ fn a_standby_takes_no_settings_from_a_former_member() {
 fn a_pull_advances_although_each_answer_outlasts_a_link() {
     assert_eq!(size::run(985_006_068, false).violation, None);
 }
+
+/// In this seed a full disk gets room again, and two checkpoints pass the deletes that were to be written ahead of them.
+#[test]
+fn deletes_written_late_hide_no_later_value() {
+    check(1_007_008_303);
+}

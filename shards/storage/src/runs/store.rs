@@ -299,7 +299,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     }
 
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        self.write(deletes)()
+        self.write(&deletes.after(self.state.run_set().upto()))()
     }
 
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {

@@ -232,8 +232,8 @@ impl SortedStore for MemorySortedStore {
     }
 
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        deletes.in_ring_order().for_each(|entry| self.apply(&entry));
         let upto = self.platter().upto;
+        deletes.after(upto).in_ring_order().for_each(|entry| self.apply(&entry));
         self.flush_task(upto)()
     }
 
