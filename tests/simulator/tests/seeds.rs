@@ -198,7 +198,7 @@ fn a_pull_advances_although_each_answer_outlasts_a_link() {
     assert_eq!(size::run(985_006_068, false).violation, None);
 }
 
-/// In this seed a full disk gets room again, and two checkpoints pass the deletes that were to be written ahead of them.
+/// In this seed a full disk gets room again, and a checkpoint passes the deletes that were to be written ahead of it.
 #[test]
 fn deletes_written_late_hide_no_later_value() {
     check(1_007_008_303);
