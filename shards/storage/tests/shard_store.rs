@@ -312,3 +312,13 @@ fn an_idle_shard_that_keeps_its_deletes_is_caught() {
     plant(None);
     assert!(checked.is_err());
 }
+
+#[test]
+fn a_cached_tombstone_that_was_purged_does_not_hide_a_filled_value() {
+    let mut store = ShardStore::new(LIMITS, 8, Lsn(9), 0, false);
+    let tombstone = Stored { object: Bytes::copy_from_slice(&rondo_storage::testing::purged_at(5)), lsn: Lsn(9) };
+    store.loaded(Token(1), b"k", Ok(Some(tombstone)));
+    store.begin_import(vec![TokenRange::ALL]);
+    store.imported();
+    assert_eq!(store.lookup(Token(1), b"k"), None, "the sorted store is asked");
+}

@@ -195,7 +195,7 @@ fn an_export_leaves_out_replaced_keys_and_other_keyspaces() {
 }
 
 #[test]
-fn the_cache_forgets_absences_after_an_import_and_objects_after_a_drop() {
+fn the_cache_forgets_the_range_of_an_import_and_that_of_a_drop() {
     let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, false);
     let (near, far) = (1, u128::MAX - 1);
     let stored = || Some(Stored { object: Bytes::from_static(b"object"), lsn: Lsn(0) });
@@ -207,9 +207,9 @@ fn the_cache_forgets_absences_after_an_import_and_objects_after_a_drop() {
     };
     store.begin_import(vec![TokenRange::new(0, 9)]);
     store.imported();
-    assert_eq!(cached(&mut store), [false, true, true, true]);
+    assert_eq!(cached(&mut store), [false, false, true, true]);
     store.dropped(&[TokenRange::new(far, u128::MAX)]);
-    assert_eq!(cached(&mut store), [false, true, false, false]);
+    assert_eq!(cached(&mut store), [false, false, false, false]);
 }
 
 #[test]

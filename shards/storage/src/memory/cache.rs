@@ -9,7 +9,7 @@
 
 use crate::limits::{CACHE_SEGMENT_BYTES, CACHE_SEGMENTS_MAX, CACHE_TRIM_BYTES, TABLE_BYTES_EACH};
 use crate::memory::hashed_key::{HashedKey, TokenHash, TokenHashing};
-use crate::memory::invalidations::{Invalidated, Invalidations};
+use crate::memory::invalidations::Invalidations;
 use ahash::RandomState;
 use bytes::Bytes;
 use core::hash::{Hash, Hasher};
@@ -154,7 +154,7 @@ impl ObjectCache {
     }
 
     fn is_stale(&self, token: Token, known: &Known) -> bool {
-        self.invalidations.is_stale(token, known.object.is_none(), known.generation.load(Ordering::Relaxed))
+        self.invalidations.is_stale(token, known.generation.load(Ordering::Relaxed))
     }
 
     /// Like [`ObjectCache::get`], but does not mark the entry as recently used.
@@ -225,18 +225,9 @@ impl ObjectCache {
         is_above
     }
 
-    /// Invalidates the negative entries (those that record that a key does not exist) in the disjoint token `ranges`.
-    pub(crate) fn forget_absences(&mut self, ranges: &[TokenRange]) {
-        self.invalidate(ranges, Invalidated::Absences);
-    }
-
     /// Invalidates all entries in the disjoint token `ranges`.
     pub(crate) fn forget_ranges(&mut self, ranges: &[TokenRange]) {
-        self.invalidate(ranges, Invalidated::All);
-    }
-
-    fn invalidate(&mut self, ranges: &[TokenRange], kind: Invalidated) {
-        if self.invalidations.is_exhausted() { self.clear() } else { self.invalidations.add(ranges, kind) }
+        if self.invalidations.is_exhausted() { self.clear() } else { self.invalidations.add(ranges) }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -385,12 +376,7 @@ mod tests {
                     cache.forget_ranges(&[range]);
                     model.retain(|token, _| !range.contains(Token(*token)));
                 }
-                1 => {
-                    cache.forget_absences(&[range]);
-                    model
-                        .retain(|token, object: &mut Option<Bytes>| object.is_some() || !range.contains(Token(*token)));
-                }
-                kind @ 2..8 => {
+                kind @ 1..8 => {
                     let object = (kind < 5).then(|| Bytes::from(step.to_string()));
                     cache.insert(&key(&token), Arc::from(&b"k"[..]), object.clone());
                     model.insert(token, object);

@@ -62,10 +62,10 @@ impl ShardStore {
         self.importing = ranges;
     }
 
-    /// Ends a bulk import. Invalidates the cache entries that mark keys in the imported ranges as absent, because those keys
-    /// may now exist.
+    /// Ends a bulk import, and invalidates all cache entries in its ranges. Not only absences are outdated: compaction may
+    /// have purged a cached tombstone, whose key the import has then brought.
     pub fn imported(&mut self) {
-        self.cache.forget_absences(&core::mem::take(&mut self.importing));
+        self.cache.forget_ranges(&core::mem::take(&mut self.importing));
         self.retire_written_table();
     }
 
