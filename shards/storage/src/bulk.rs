@@ -123,7 +123,7 @@ impl ImportReport {
 /// A change of the sorted store that bypasses the log.
 pub enum BulkChange {
     Import(Import),
-    /// Removes all keys in `ranges`. Fails if the store has a record with a log sequence number above `upto`, because
+    /// Removes all keys in the ascending `ranges`. Fails if the store has a record with a log sequence number above `upto`, because
     /// that record may be the only copy of a write.
     Drop {
         ranges: Vec<TokenRange>,
@@ -180,6 +180,18 @@ impl RangeExport {
 }
 
 impl BulkChange {
+    /// The ascending ranges whose keys the change alters. There are none for a step that only appends to an open piece.
+    pub(crate) fn ranges(&self) -> &[TokenRange] {
+        match self {
+            BulkChange::Import(import) => import.placed_at.as_slice(),
+            BulkChange::Drop { ranges, .. } => ranges,
+        }
+    }
+
+    pub(crate) fn places_piece(&self) -> bool {
+        matches!(self, BulkChange::Import(Import { placed_at: Some(_), .. }))
+    }
+
     /// Starts applying this change to the sorted store. The store must have no other write in progress, and must hold
     /// all log records up to the sequence number `durable`.
     pub(crate) fn begin(self, store: &mut dyn SortedStore, durable: Lsn) -> FlushTask {

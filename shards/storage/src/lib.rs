@@ -84,7 +84,7 @@ pub use runs::{
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_losses::{LossAcceptance, damaged_keys};
-pub use shard_store::{FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
+pub use shard_store::{DropMarking, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 pub use sorted_store::{
     Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,
     open_store,

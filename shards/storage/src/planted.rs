@@ -96,6 +96,14 @@ pub enum StorageBug {
     DictionaryOutlivesKeyspace,
     /// Planted bug: a change of the compression ratio does not bring the next training forward.
     TrainingIgnoresChange,
+    /// Planted bug: a fill invalidates only cached absences, so a tombstone that compaction has purged hides its value.
+    FillKeepsCachedObjects,
+    /// Planted bug: a fill begins while a checkpoint awaits its manifest, so a start can replay a removal above it.
+    FillPassesManifest,
+    /// Planted bug: a drop begins while a checkpoint awaits its manifest, whose memtable keeps the dropped keys.
+    DropPassesManifest,
+    /// Planted bug: a memtable that awaits its manifest keeps answering after a loss in its run.
+    WrittenMemtableHidesLoss,
 }
 
 #[cfg(feature = "planted")]

@@ -1,7 +1,7 @@
 //! The in-memory state of one shard's store, and the records that still have to reach the disk. No I/O happens here.
 //!
 //! ```text
-//! append ──► active ──freeze──► waiting ──committed──► writing ──► written ──checkpointed──► settling ──► cache
+//! append ──► active ──freeze──► waiting ──committed──► writing ──written──► settling ──checkpointed──► cache
 //!              └──► pending ──take_batch──► the log
 //! ```
 //! An appended record enters the active memtable, and is queued for the log. A frozen memtable waits until all of it is
@@ -13,7 +13,9 @@
 
 mod bulk;
 mod checkpoint;
+mod damage;
 mod deletes;
+mod drop_marks;
 mod prefetch;
 mod reads;
 
@@ -21,15 +23,19 @@ use crate::catalogue::RecentKeys;
 use crate::filter::KeyFilter;
 use crate::limits::{BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH};
 use crate::memory::cache::ObjectCache;
+use crate::memory::frozen::FrozenMemtable;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::Memtable;
 use crate::record::{LogRecord, Lsn};
 use crate::stats::StoreStats;
 use crate::wal::{Batch, PendingRecord};
-use crate::wounds::{Wound, Wounds};
+use crate::wounds::Wounds;
 use ahash::RandomState;
+use bulk::WaitingChange;
 use bytes::Bytes;
 use checkpoint::Frozen;
+use damage::WoundRecord;
+pub use drop_marks::DropMarking;
 pub use prefetch::{FETCHED_TOGETHER_MAX, Purpose};
 pub use reads::{MemoryHit, ReadResult};
 use rondo_protocol::ring::{Token, TokenRange};
@@ -43,6 +49,8 @@ pub struct ShardStore {
     seeds: RandomState,
     active: Memtable,
     frozen: Frozen,
+    /// The frozen memtable while the runs have it, and the manifest does not say so yet.
+    written: Option<Arc<FrozenMemtable>>,
     /// An emptied memtable, kept so that the next memtable can reuse its allocations.
     room: Option<Memtable>,
     cache: ObjectCache,
@@ -59,10 +67,13 @@ pub struct ShardStore {
     checkpointed: Lsn,
     hlc_bound: u64,
     sorted_is_empty: bool,
-    /// The token ranges into which a bulk import is writing records. Only the store thread can tell which keys exist in
-    /// these ranges.
-    importing: Vec<TokenRange>,
+    waiting_change: Option<WaitingChange>,
+    /// The token ranges that a bulk change is altering. Only the store thread can tell which keys exist there.
+    changing: Vec<TokenRange>,
+    /// True if the last bulk change that has begun places the piece of a fill.
+    is_filling: bool,
     wounds: Wounds,
+    wound_record: WoundRecord,
     /// Checks that an object is well-formed. See [`ShardStore::check_objects`].
     check: fn(&Bytes) -> bool,
     /// The bytes logged since a memtable was last frozen. After a restart, it starts at the size of the existing log
@@ -87,6 +98,7 @@ impl ShardStore {
             limits,
             active: Memtable::with_room_for(limits.memtable_keys()),
             frozen: Frozen::None,
+            written: None,
             room: None,
             cache: ObjectCache::new(limits.cache_bytes_max, &seeds),
             seeds,
@@ -100,8 +112,11 @@ impl ShardStore {
             checkpointed: last_lsn,
             hlc_bound,
             sorted_is_empty,
-            importing: Vec::new(),
+            waiting_change: None,
+            changing: Vec::new(),
+            is_filling: false,
             wounds: Wounds::default(),
+            wound_record: WoundRecord::default(),
             check: |_| true,
             log_bytes: 0,
             stats: StoreStats::default(),
@@ -115,7 +130,7 @@ impl ShardStore {
 
     /// Installs a new key filter, which tells which keys the sorted store may have. After a write to the sorted store,
     /// a filter that includes the written keys must be installed before [`ShardStore::checkpointed`] or
-    /// [`ShardStore::imported`] is called. The store thread therefore sends the filter before it reports the write.
+    /// [`ShardStore::end_change`] is called. The store thread therefore sends the filter before it reports the write.
     pub fn take_filter(&mut self, filter: KeyFilter) {
         self.filter = filter;
     }
@@ -191,35 +206,6 @@ impl ShardStore {
     pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
         self.cache.set_limit(bytes_max.min(self.limits.cache_bytes_max));
         self.free_retired_entries() || self.cache.trim()
-    }
-
-    pub fn wounds(&self) -> &Wounds {
-        &self.wounds
-    }
-
-    /// Adds newly found wounds, and clears the cache because its objects may be outdated. Also retires the frozen
-    /// memtable if the sorted store has it already. Otherwise that memtable would keep serving objects that the store
-    /// has lost, which would hide the loss.
-    pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
-        let before = self.wounds.clone();
-        self.wounds.extend(wounds);
-        if self.wounds != before {
-            self.cache.clear();
-            self.retire_written_table();
-        }
-    }
-
-    /// Clears the wounds after a repair from the other replicas.
-    ///
-    /// `has_single_copies` is true if some keys have no other replica, and so cannot be repaired. The wounds for actual
-    /// data losses then stay. `votes` is false if this replica must not take part in Paxos yet. Each cleared wound is
-    /// then replaced by a `Promises` wound, which records that restriction.
-    ///
-    /// Returns true if anything changed. The caller must then save the change ([`Wounds::note`]), or the next startup
-    /// finds the old wounds.
-    pub fn clear_wounds(&mut self, has_single_copies: bool, votes: bool) -> bool {
-        let left = self.wounds.healed(has_single_copies, votes);
-        core::mem::replace(&mut self.wounds, left) != self.wounds
     }
 
     /// Takes the next batch of pending records; `None` if there are none.

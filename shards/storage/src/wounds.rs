@@ -170,6 +170,11 @@ impl Wounds {
         self.wounds.iter().any(|known| known.from <= loss.from && loss.to <= known.to && loss.upto <= known.upto)
     }
 
+    /// True if a single loss covers all of `tokens`.
+    pub(crate) fn has_loss_of(&self, tokens: TokenRange) -> bool {
+        self.around(tokens.first).any(|known| known.cause.is_loss() && tokens.last <= known.to)
+    }
+
     fn join_closest(&mut self) {
         let gap = |at: &usize| self.wounds[at + 1].from.0.saturating_sub(self.wounds[*at].to.0);
         let closest =

@@ -89,8 +89,9 @@ impl Node {
             lsn: rondo_storage::Lsn(0),
         });
         let table = rondo_storage::testing::table_of(entries, rondo_storage::Lsn(0));
-        self.shard.recovered.store.begin_import(Vec::new());
+        crate::support::begin_fill(&mut self.shard.recovered.store, rondo_protocol::ring::TokenRange::ALL);
         self.sorted.import(import_of(&table))().expect("written");
+        self.shard.recovered.store.end_change();
         model.extend(objects.into_iter().map(|(key, _, object)| (key, object)));
     }
 

@@ -24,6 +24,7 @@ mod ranges;
 mod read_errors;
 mod recovery;
 mod relayout;
+mod replayed;
 mod reuse;
 mod runs;
 mod scan;

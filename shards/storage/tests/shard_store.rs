@@ -1,8 +1,10 @@
 //! The in-memory state of a shard, and the lookups that it can answer. `scan.rs` tests that reads return the newest
 //! object in any interleaving.
 
+use crate::support::{begin_fill, drop_range};
 use bytes::Bytes;
 use rondo_protocol::ring::{Token, TokenRange};
+use rondo_storage::bulk::BulkChange;
 use rondo_storage::limits::{RETIRED_ENTRIES, WOUNDS_MAX};
 use rondo_storage::{
     LogRecord, Lsn, MemorySortedStore, ReadResult, ShardStore, SortedStore, SortedStoreError, StoreAnswer, StoreLimits,
@@ -57,7 +59,7 @@ fn a_checkpointed_memtable_answers_nothing_after_a_drop_and_is_freed_in_steps() 
     store.checkpointed(lsn);
     let mut bytes = vec![store.stats().memtable_frozen_bytes];
     assert!(store.lookup(Token(1), b"k").is_some());
-    store.dropped(&[TokenRange::ALL]);
+    drop_range(&mut store, TokenRange::ALL);
     assert_eq!((store.lookup(Token(1), b"k"), store.stats().memtable_frozen_bytes), (None, bytes[0]));
     while store.resize_cache(usize::MAX) {
         bytes.push(store.stats().memtable_frozen_bytes);
@@ -282,7 +284,7 @@ fn only_the_sorted_store_can_tell_of_keys_on_their_way_past_the_log() {
     store.take_filter(nothing.clone());
     let find = |store: &mut ShardStore| store.lookup(spread(7), b"given");
     assert_eq!(find(&mut store), Some(ReadResult::Absent { is_doubtful: false }));
-    store.begin_import(vec![rondo_protocol::ring::TokenRange::single(spread(7))]);
+    begin_fill(&mut store, TokenRange::single(spread(7)));
     assert_eq!(find(&mut store), None);
     store.take_filter(nothing);
     assert_eq!(find(&mut store), None, "a merge has ended, and they are still on their way");
@@ -318,7 +320,27 @@ fn a_cached_tombstone_that_was_purged_does_not_hide_a_filled_value() {
     let mut store = ShardStore::new(LIMITS, 8, Lsn(9), 0, false);
     let tombstone = Stored { object: Bytes::copy_from_slice(&rondo_storage::testing::purged_at(5)), lsn: Lsn(9) };
     store.loaded(Token(1), b"k", Ok(Some(tombstone)));
-    store.begin_import(vec![TokenRange::ALL]);
-    store.imported();
+    begin_fill(&mut store, TokenRange::ALL);
+    store.end_change();
     assert_eq!(store.lookup(Token(1), b"k"), None, "the sorted store is asked");
+}
+
+#[test]
+fn a_drop_waits_for_the_checkpoint_before_it_and_comes_before_the_next_one() {
+    let mut store = ShardStore::new(LIMITS, 8, Lsn(0), 0, false);
+    let upto = append(&mut store, 1, Bytes::from_static(b"object"));
+    commit(&mut store);
+    store.freeze().expect("durable");
+    store.queue_change(BulkChange::Drop { ranges: vec![TokenRange::ALL], upto });
+    assert!(store.take_change().is_none());
+    store.checkpoint_written();
+    assert!(store.take_change().is_none(), "a start would still replay the key");
+    store.checkpointed(upto);
+
+    append(&mut store, 2, Bytes::from_static(b"later"));
+    commit(&mut store);
+    assert!(store.freeze().is_none() && store.take_change().is_some() && store.freeze().is_none());
+    store.end_change();
+    assert_eq!(store.lookup(token(1), &[1]), None);
+    assert!(store.checkpoint_due() && store.freeze().is_some() && store.lookup(token(2), &[2]).is_some());
 }

@@ -1,6 +1,7 @@
 //! Tests of `StoreWorker`, with a store that fails on demand. There is no thread and no clock: `Play` drives the worker
 //! in a loop, as the simulator does.
 
+use crate::support::{begin_fill, drop_range};
 use bytes::Bytes;
 use core::time::Duration;
 use rondo_protocol::ring::{Token, TokenRange};
@@ -205,10 +206,10 @@ fn the_cache_forgets_the_range_of_an_import_and_that_of_a_drop() {
     let cached = |store: &mut ShardStore| {
         [near, near + 1, far, far + 1].map(|token| store.in_memory(Token(token), b"k").is_some())
     };
-    store.begin_import(vec![TokenRange::new(0, 9)]);
-    store.imported();
+    begin_fill(&mut store, TokenRange::new(0, 9));
+    store.end_change();
     assert_eq!(cached(&mut store), [false, false, true, true]);
-    store.dropped(&[TokenRange::new(far, u128::MAX)]);
+    drop_range(&mut store, TokenRange::new(far, u128::MAX));
     assert_eq!(cached(&mut store), [false, false, false, false]);
 }
 

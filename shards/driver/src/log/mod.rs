@@ -74,10 +74,7 @@ pub enum LogDone {
     /// The checkpoint is recorded in the manifest.
     CheckpointFinished(Arc<FrozenMemtable>),
     /// The manifest could not be written, so the checkpoint is not finished.
-    CheckpointRefused {
-        table: Arc<FrozenMemtable>,
-        error: StorageError,
-    },
+    CheckpointRefused(StorageError),
     /// The result of recording data losses in the manifest. On success, it holds the recorded losses and the new value
     /// of the counter [`Manifest::wounds_noted`].
     WoundsNoted(Result<(Wounds, u64), StorageError>),
@@ -158,7 +155,7 @@ impl<D: Disk> LogHousekeeper<D> {
                 log.keep_spare(keeps_spare);
                 match finish_checkpoint(log, manifest, &table).await {
                     Ok(()) => LogDone::CheckpointFinished(table),
-                    Err(error) => LogDone::CheckpointRefused { table, error },
+                    Err(error) => LogDone::CheckpointRefused(error),
                 }
             }
             HousekeepingTask::NoteWounds(wounds) => {
@@ -177,7 +174,7 @@ impl LogDone {
         match self {
             LogDone::Written { .. } | LogDone::Refused(..) | LogDone::RoomGiven(_) | LogDone::Refilled(_) => false,
             LogDone::CheckpointFinished(_)
-            | LogDone::CheckpointRefused { .. }
+            | LogDone::CheckpointRefused(_)
             | LogDone::WoundsNoted(_)
             | LogDone::SparePrepared(_)
             | LogDone::Sealed(_) => true,

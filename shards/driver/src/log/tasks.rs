@@ -18,10 +18,9 @@ use super::write_throttle::WriteThrottle;
 use super::{HousekeepingTask, LogDone, WriterTask};
 use crate::disk::DiskMonitor;
 use crate::disk::device_share::DeviceShare;
-use crate::limits::STOP_TRIES_FOR;
+use crate::limits::{NOTE_AGAIN_AFTER, STOP_TRIES_FOR};
 use crate::phase::ShardPhase;
 use crate::store::checkpoint::Checkpoint;
-use crate::store::wounds::WoundRecorder;
 
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
@@ -42,6 +41,8 @@ pub(crate) struct LogState {
     has_looked_for_reserve: bool,
     /// True if the disk is full and the log should release some space, so that deletes can still be written.
     gives_room: bool,
+    /// The earliest time to write the wounds again after a failure.
+    note_not_before: Instant,
     stopping_since: Option<Instant>,
     /// True once the log is being sealed (closed for shutdown). From then on the protocol core receives no event that
     /// could make it append to the log.
@@ -73,10 +74,8 @@ pub(crate) struct WriterInputs<'a> {
 /// The parts of a shard that the tasks of the log's housekeeper depend on.
 pub(crate) struct HousekeeperInputs<'a> {
     pub(crate) phase: ShardPhase,
-    pub(crate) store: &'a ShardStore,
+    pub(crate) store: &'a mut ShardStore,
     pub(crate) disk: &'a DiskMonitor,
-    pub(crate) checkpoint: &'a mut Checkpoint,
-    pub(crate) wounds: &'a mut WoundRecorder,
 }
 
 /// The tasks of the writer.
@@ -157,11 +156,12 @@ impl LogState {
         if self.is_housekeeping {
             return None;
         }
-        let HousekeeperInputs { phase, store, disk, checkpoint, wounds } = inputs;
-        let task = wounds
-            .take_due(now.instant, store)
+        let HousekeeperInputs { phase, store, disk } = inputs;
+        let task = store
+            .wounds_to_record()
+            .filter(|_| self.note_not_before <= now.instant)
             .map(HousekeepingTask::NoteWounds)
-            .or_else(|| next_finish(now, checkpoint, wounds, disk))
+            .or_else(|| next_finish(now, store, disk))
             .or_else(|| self.next_spare(phase, disk))
             .or_else(|| self.next_seal(phase, store))?;
         self.is_housekeeping = true;
@@ -195,6 +195,11 @@ impl LogState {
     pub(crate) fn written(&mut self, now: Instant, ending: Option<SegmentId>) -> Duration {
         self.ending = ending;
         now - self.began_at
+    }
+
+    /// Delays the next attempt to write the wounds, because this one has failed.
+    pub(crate) fn note_later(&mut self, now: Instant) {
+        self.note_not_before = now + NOTE_AGAIN_AFTER;
     }
 
     /// Keeps a batch that the disk has refused, for a retry.
@@ -259,18 +264,10 @@ impl LogState {
     }
 }
 
-/// Returns the operation that records a finished checkpoint in the manifest, if there is one. Returns `None` while data
-/// losses are waiting to be recorded, because they must come first.
-fn next_finish(
-    now: Now,
-    checkpoint: &mut Checkpoint,
-    wounds: &WoundRecorder,
-    disk: &DiskMonitor,
-) -> Option<HousekeepingTask> {
-    if wounds.has_changes() || !disk.may_try(now) {
-        return None;
-    }
-    Some(HousekeepingTask::FinishCheckpoint { table: checkpoint.take_applied()?, keeps_spare: !disk.is_full() })
+/// Returns the task that records a written checkpoint in the manifest, if one is due.
+fn next_finish(now: Now, store: &ShardStore, disk: &DiskMonitor) -> Option<HousekeepingTask> {
+    let table = store.checkpoint_to_finish().filter(|_| disk.may_try(now))?;
+    Some(HousekeepingTask::FinishCheckpoint { table, keeps_spare: !disk.is_full() })
 }
 
 /// True if everything appended is durable.

@@ -1,5 +1,6 @@
 //! Passes events to the protocol core, and routes each of its effects to the part that performs it.
 
+use crate::store::wounds;
 use rondo_protocol::cluster::LinkAction;
 use rondo_protocol::effect::Record;
 use rondo_protocol::event::LoadResult;
@@ -108,11 +109,11 @@ impl Shard {
             }
             Effect::DropRanges { ranges, upto } => {
                 if self.may_change_in_bulk() {
-                    self.bulk.drop_ranges(ranges, upto);
+                    self.bulk.drop_ranges(ranges, upto, &mut self.store);
                 }
             }
             Effect::Export { ticket, ask } => self.bulk.export(ticket, &ask, &self.store),
-            Effect::Healed { votes } => self.wounds.clear(self.index, votes, &mut self.store, &mut self.core),
+            Effect::Healed { votes } => wounds::clear(self.index, votes, &mut self.store, &mut self.core),
             Effect::Append { lsn, record } => self.append(lsn, record),
             Effect::Disconnect { peer } => {
                 self.peers.update(|links, actions| links.disconnect(peer, now.instant, actions))
@@ -162,7 +163,7 @@ impl Shard {
     /// Bulk changes are refused after a data loss, until the loss is recorded on disk. Until then the gap in the store
     /// is the only evidence of the loss, and a bulk change could overwrite it.
     fn may_change_in_bulk(&mut self) -> bool {
-        let may_change = !self.store_thread.has_ended() && !self.wounds.has_unrecorded_loss();
+        let may_change = !self.store_thread.has_ended() && !self.store.has_unrecorded_loss();
         if !may_change {
             self.follow_ups.push_back(Event::Ingested { is_whole: false, imported: Default::default() });
         }

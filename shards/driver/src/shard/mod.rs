@@ -42,6 +42,7 @@ mod store_thread;
 mod turn;
 mod writes;
 
+use rondo_storage::DropMarking;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -83,13 +84,13 @@ use crate::store::cold_reads::ColdReads;
 use crate::store::compression::CompressionSender;
 use crate::store::cursors::CursorSaver;
 use crate::store::delete_flush::DeleteFlush;
-use crate::store::drop_marks::DropMarking;
+
 use crate::store::maintenance::Maintenance;
 use crate::store::overwrites::Floor;
 use crate::store::shortcuts::{Shortcut, ShortcutRecorder};
 use crate::store::sibling_keys::SiblingKeys;
 use crate::store::thread::StoreThread;
-use crate::store::wounds::{WoundRecorder, losses_of, ranges_of};
+use crate::store::wounds::{losses_of, ranges_of};
 
 /// All state of one shard, the part of a node that runs on one CPU core. Sockets, threads and files are owned by the
 /// caller.
@@ -118,7 +119,7 @@ pub struct Shard {
     bulk: BulkRequests,
     checkpoint: Checkpoint,
     floor: Floor,
-    wounds: WoundRecorder,
+
     jobs: Jobs,
     maintenance: Maintenance,
     catalogue: CatalogueJobs,
@@ -204,7 +205,7 @@ impl Shard {
             floor: Floor::default(),
             compression: CompressionSender::default(),
             disk: DiskMonitor::default(),
-            wounds: WoundRecorder::default(),
+
             store_thread: StoreThread::default(),
             jobs: Jobs::new(index, &manifest, directory),
             maintenance: Maintenance::default(),

@@ -206,7 +206,7 @@ impl Shard {
     /// True if the holder of `cursor` has merged this shard's object of `key`, which must not be in memory.
     fn is_covered(&self, key: &ObjectKey, cursor: RepairCursor) -> bool {
         let merged_upto =
-            self.core.merged_by_peer(key.borrowed(), cursor).filter(|_| !self.wounds.has_unrecorded_loss());
+            self.core.merged_by_peer(key.borrowed(), cursor).filter(|_| !self.store.has_unrecorded_loss());
         merged_upto.is_some_and(|lsn| self.store.has_nothing_after(key.token(), lsn))
     }
 }

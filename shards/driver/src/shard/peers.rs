@@ -1,6 +1,7 @@
 //! Routes the events of connections to peers, builds and checks handshakes, and passes a new view to all parts.
 
 use core::time::Duration;
+use rondo_storage::DropMarking;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,7 +21,6 @@ use rondo_storage::Wound;
 use super::Shard;
 use crate::cluster::introduction::{ExpectedKey, Introduction};
 use crate::output::Outputs;
-use crate::store::drop_marks::DropMarking;
 
 /// Methods through which the caller reports events on connections to peers. The resulting actions are deferred to the
 /// end of the event-loop iteration. The caller thus learns a new connection's ID before any action refers to it.

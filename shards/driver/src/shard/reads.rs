@@ -19,7 +19,7 @@ use crate::cluster::placement::is_only_copy;
 use crate::disk::device_reads::ReadId;
 use crate::output::{Output, Outputs};
 use crate::store::scans::page_of;
-use crate::store::wounds::{lost_object, ranges_of};
+use crate::store::wounds::{notify_loss, ranges_of};
 
 /// Loads.
 impl Shard {
@@ -47,7 +47,7 @@ impl Shard {
     fn judge_read(&mut self, found: ReadResult, is_only_copy: impl Fn(&ClusterView) -> bool) -> LoadResult {
         match found {
             ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true }
-                if self.wounds.has_unrecorded_loss() || is_only_copy(self.view()) =>
+                if self.store.has_unrecorded_loss() || is_only_copy(self.view()) =>
             {
                 self.unreadable()
             }
@@ -107,9 +107,9 @@ impl Shard {
                 self.judge_read(found, |view| key().is_none_or(|key| is_only_copy(view, &key)))
             }
             ReadResult::Lost => {
-                self.meet_damage(now, vec![lost_object(&self.store, read.token)], key().into_iter().collect(), out);
+                self.meet_damage(now, vec![self.store.wound_of_object(read.token)], key().into_iter().collect(), out);
                 self.counters.lookup_failures += 1;
-                if self.wounds.has_unrecorded_loss() { LoadResult::Unreadable } else { LoadResult::Lost }
+                if self.store.has_unrecorded_loss() { LoadResult::Unreadable } else { LoadResult::Lost }
             }
         };
         self.handle(now, Event::Loaded { ticket: Ticket::from_u64(read.tag), found }, out);
@@ -158,7 +158,8 @@ impl Shard {
     /// durable shortly afterwards.
     pub fn add_wounds(&mut self, now: Now, wounds: Vec<Wound>, out: &mut Outputs) {
         let ranges = ranges_of(wounds.iter());
-        self.wounds.add(self.index, wounds, &mut self.store, &mut self.core);
+        self.store.add_wounds(wounds);
+        notify_loss(self.index, ranges.len(), &self.store, &mut self.core);
         self.handle(now, Event::Wounded { ranges }, out);
     }
 
@@ -166,10 +167,8 @@ impl Shard {
     fn meet_damage(&mut self, now: Now, mut wounds: Vec<Wound>, keys: Vec<ObjectKey>, out: &mut Outputs) {
         wounds.iter_mut().for_each(|wound| wound.found_at_unix = now.wall.millis() / 1000);
         let ranges = ranges_of(wounds.iter());
-        let known = self.store.wounds();
-        let is_known = |wound: &Wound| known.covers(wound.from).is_some_and(|known| wound.to <= known.to);
-        if !wounds.iter().all(is_known) {
-            self.wounds.add(self.index, wounds, &mut self.store, &mut self.core);
+        if self.store.meet_damage(wounds) {
+            notify_loss(self.index, ranges.len(), &self.store, &mut self.core);
         }
         self.handle(now, Event::Damaged { ranges, keys }, out);
     }

@@ -88,13 +88,10 @@ impl Shard {
             StoreAnswer::Scanned(scanned) => self.take_scanned(now, scanned, out),
             StoreAnswer::Exported(page) => self.handle(now, bulk::exported(page), out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
-            StoreAnswer::Applied(table) => {
-                self.store.checkpoint_written();
-                self.checkpoint.set_applied(table);
-            }
+            StoreAnswer::Applied(_) => self.store.checkpoint_written(),
             // Ignore this data loss while an earlier one is still being saved. Afterwards the store thread is told what
             // was saved, and reports any other loss again.
-            StoreAnswer::Lost(_) if self.wounds.has_unrecorded_loss() => {}
+            StoreAnswer::Lost(_) if self.store.has_unrecorded_loss() => {}
             StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
             StoreAnswer::Down(reason) => {
                 tracing::error!(shard, reason, "cannot flush recent writes to the data files; retrying");

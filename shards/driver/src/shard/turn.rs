@@ -55,8 +55,11 @@ impl Shard {
         self.sibling_keys.save(now.instant, false, core.view(), store_thread);
         self.catalogue.tick(now, *phase, store, store_thread);
         self.delete_flush.flush_if_due(now.instant, core.keyspaces_removed(), self.checkpoint.finished_at(), store);
-        if !core.view().dropped.is_empty() && core.is_settled() {
-            self.drop_marking.proceed(&core.view().dropped, store, store_thread);
+        if !core.view().dropped.is_empty()
+            && core.is_settled()
+            && let Some(job) = self.drop_marking.proceed(&core.view().dropped, store)
+        {
+            store_thread.run(job);
         }
     }
 
@@ -89,7 +92,7 @@ impl Shard {
         self.notify_overload(now, out);
         self.begin_gets(now, out);
         self.cold_reads.flush(out);
-        self.bulk.flush(self.store.committed_lsn(), out);
+        self.bulk.flush(&mut self.store, out);
         self.relieve_disk(now);
         self.begin_checkpoint_if_due(now, out);
         self.jobs.begin(self.store.wounds());

@@ -17,7 +17,7 @@ use crate::phase::ShardPhase;
 impl Shard {
     /// Starts the next task of the writer and of the housekeeper, if they are idle.
     pub(super) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
-        let Shard { log, store, checkpoint, throttle, disk, device, wounds, .. } = self;
+        let Shard { log, store, checkpoint, throttle, disk, device, .. } = self;
         let phase = self.phase;
         if log.is_sealing() || log.give_up(now.instant, phase) {
             return;
@@ -28,9 +28,7 @@ impl Shard {
             out.push(Output::Log(LogTask::Writer(task)));
         }
         self.counters.writes_delayed_micros = throttle.delayed_micros();
-        if let Some(task) =
-            log.begin_housekeeping_task(now, HousekeeperInputs { phase, store, disk, checkpoint, wounds })
-        {
+        if let Some(task) = log.begin_housekeeping_task(now, HousekeeperInputs { phase, store, disk }) {
             out.push(Output::Log(LogTask::Housekeeping(task)));
         }
     }
@@ -62,21 +60,18 @@ impl Shard {
                 self.checkpoint.finish(now.instant, &table, &mut self.store);
                 self.jobs.checkpointed(&table);
                 self.maintenance.mark_stale();
-                if let Some(dropped) = self.bulk.checkpointed(&mut self.store) {
-                    self.handle(now, dropped, out);
-                }
             }
-            LogDone::CheckpointRefused { table, error } => {
+            LogDone::CheckpointRefused(error) => {
                 tracing::warn!(shard = self.index.0, %error, "cannot finish flushing recent writes to the data files; \
                     retrying");
                 self.store.checkpoint_failed();
-                self.checkpoint.set_applied(table);
+
                 self.disk.refused(now, Attempt::Checkpoint, &error);
                 self.look_at_disk(now, out);
             }
             LogDone::WoundsNoted(Ok((wounds, count))) => {
                 self.cursor_saver.set_wounds_noted(count);
-                self.wounds.noted();
+                self.store.wounds_recorded();
                 out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
             }
             LogDone::WoundsNoted(Err(error)) => {
@@ -85,7 +80,7 @@ impl Shard {
                     %error,
                     "cannot record on disk which key ranges this replica has lost; retrying"
                 );
-                self.wounds.retry_later(now.instant);
+                self.log.note_later(now.instant);
             }
             LogDone::RoomGiven(given) => {
                 if let Err(error) = &given {

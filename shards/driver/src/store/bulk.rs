@@ -1,11 +1,5 @@
 //! Passes repair's bulk operations between the protocol core and the store thread: exporting records, importing them,
-//! and dropping token ranges.
-//!
-//! ```text
-//! a step that places a piece ──► `held` ──the log is durable──► `unsent` ──flush──► store thread ──► end_change
-//! any other request ──────────────────────────────────────────────╯
-//! ```
-//! A drop ends only after the checkpoint that precedes it; see [`ShardStore::dropped`].
+//! and dropping token ranges. The store decides when a change may begin.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -34,27 +28,14 @@ use crate::output::{Output, Outputs};
 pub(crate) struct BulkRequests {
     /// The requests to send to the store thread at the end of the current event loop iteration.
     unsent: Vec<StoreRequest>,
-    /// A step of a fill that waits until this record is durable. The log up to there has the clock bound for its objects.
-    held: Option<(Lsn, BulkChange)>,
     /// The bulk change that the store thread has not completed yet.
     pending: Option<PendingChange>,
 }
 
 #[derive(Debug)]
 enum PendingChange {
-    Import {
-        verdicts: Arc<Verdicts>,
-        outcome: ImportReport,
-        placed_at: Option<TokenRange>,
-    },
-    Drop {
-        ranges: Vec<TokenRange>,
-    },
-    /// The store thread has ended this drop, but the checkpoint before it awaits the manifest.
-    Dropped {
-        ranges: Vec<TokenRange>,
-        is_whole: bool,
-    },
+    Import { verdicts: Arc<Verdicts>, outcome: ImportReport },
+    Drop,
 }
 
 /// The sum of the verdicts on the records of a step. The flush thread updates it, and the shard reads it when the store
@@ -121,25 +102,21 @@ impl BulkRequests {
         let pages = pages.collect();
         let verdicts = Arc::new(Verdicts::default());
         let outcome = ImportReport::default();
-        self.pending =
-            Some(PendingChange::Import { verdicts: Arc::clone(&verdicts), outcome: outcome.clone(), placed_at });
+        self.pending = Some(PendingChange::Import { verdicts: Arc::clone(&verdicts), outcome: outcome.clone() });
         let accept = Box::new(move |Offered { page, token, routed, object, purge_at }: Offered<'_>| {
             verdicts.add(check.check(page, token, routed, object, Hlc(purge_at)))
         });
-        let change = BulkChange::Import(Import { slot, is_first, pages, placed_at, accept, outcome });
-        // No read sees an open piece, so only the step that places it needs what follows.
-        let Some(tokens) = placed_at else { return self.push(StoreRequest::Ingest(change)) };
-        if !is_planted(Planted::FloorForgetsFill) {
+        store.queue_change(BulkChange::Import(Import { slot, is_first, pages, placed_at, accept, outcome }));
+        // No read sees an open piece, so only the step that places it raises the floor.
+        if placed_at.is_some() && !is_planted(Planted::FloorForgetsFill) {
             // The time that a source states for its compressed objects may be short of them by the allowed clock skew.
             floor.raise(time_max.max(now.wall.plus(CLOCK_SKEW_MAX)));
         }
-        store.begin_import(vec![tokens]);
-        self.held = Some((store.last_lsn(), change));
     }
 
-    pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn) {
-        self.push(StoreRequest::Ingest(BulkChange::Drop { ranges: ranges.clone(), upto }));
-        self.pending = Some(PendingChange::Drop { ranges });
+    pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn, store: &mut ShardStore) {
+        store.queue_change(BulkChange::Drop { ranges, upto });
+        self.pending = Some(PendingChange::Drop);
     }
 
     /// Queues a request for the store thread. Also used to requeue a request that did not fit into that thread's queue.
@@ -147,10 +124,10 @@ impl BulkRequests {
         self.unsent.push(request);
     }
 
-    /// Sends the queued requests. `committed` is the last durable record.
+    /// Sends the queued requests, and the change if it may begin.
     #[inline]
-    pub(crate) fn flush(&mut self, committed: Lsn, out: &mut Outputs) {
-        if let Some((_, change)) = self.held.take_if(|(needed, _)| *needed <= committed) {
+    pub(crate) fn flush(&mut self, store: &mut ShardStore, out: &mut Outputs) {
+        if let Some(change) = store.take_change() {
             self.unsent.push(StoreRequest::Ingest(change));
         }
         if !self.unsent.is_empty() {
@@ -159,18 +136,15 @@ impl BulkRequests {
     }
 
     /// Ends the pending bulk change, if there is one, and returns the event for the protocol core. `is_whole` is false if
-    /// the change was not fully applied. A drop may end later, in [`BulkRequests::checkpointed`].
+    /// the change was not fully applied.
     pub(crate) fn end_change(&mut self, is_whole: bool, store: &mut ShardStore) -> Option<Event> {
-        self.held = None;
-        let imported = match self.pending.take()? {
-            PendingChange::Import { verdicts, outcome, placed_at } => {
+        let (pending, hiding) = (self.pending.take()?, store.end_change());
+        let imported = match pending {
+            PendingChange::Import { verdicts, outcome } => {
                 let ImportOutcome { is_full, mut hidden, hides_more } = outcome.take();
-                if let Some(tokens) = placed_at {
-                    store.imported();
-                    // No checkpoint has ended since the store listed its hidden keys, so all others are in memory.
-                    if !is_planted(Planted::MemtableHidesFill) {
-                        hidden.extend(store.tokens_hiding_runs(tokens));
-                    }
+                // No checkpoint has ended since the store listed its hidden keys, so all others are in memory.
+                if !is_planted(Planted::MemtableHidesFill) {
+                    hidden.extend(hiding);
                 }
                 Imported {
                     records: verdicts.accepted.load(Ordering::Relaxed),
@@ -181,61 +155,8 @@ impl BulkRequests {
                     hides_more,
                 }
             }
-            PendingChange::Drop { ranges } | PendingChange::Dropped { ranges, .. } => {
-                if store.awaits_manifest() {
-                    self.pending = Some(PendingChange::Dropped { ranges, is_whole });
-                    return None;
-                }
-                store.dropped(&ranges);
-                Imported::default()
-            }
+            PendingChange::Drop => Imported::default(),
         };
         Some(Event::Ingested { is_whole, imported: Box::new(imported) })
-    }
-
-    /// Ends a drop that has waited for the checkpoint that has just ended.
-    pub(crate) fn checkpointed(&mut self, store: &mut ShardStore) -> Option<Event> {
-        let Some(PendingChange::Dropped { is_whole, .. }) = self.pending else { return None };
-        self.end_change(is_whole, store)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use rondo_protocol::ring::Token;
-    use rondo_storage::{LogRecord, StoreLimits};
-
-    use super::*;
-
-    /// A store with one key, whose checkpoint has begun.
-    fn store_in_checkpoint() -> ShardStore {
-        let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, false);
-        store
-            .append(Lsn(1), LogRecord::Object { token: Token(1), routed: b"k", object: Bytes::from_static(b"object") });
-        let batch = store.take_batch().expect("a record is queued");
-        store.committed(batch.last_lsn());
-        store.freeze().expect("it is durable");
-        store
-    }
-
-    #[test]
-    fn a_drop_ends_after_the_checkpoint_before_it_and_leaves_none_of_its_keys_in_memory() {
-        let (mut bulk, mut store) = (BulkRequests::default(), store_in_checkpoint());
-        store.checkpoint_written();
-        bulk.drop_ranges(vec![TokenRange::ALL], Lsn(1));
-        assert!(bulk.end_change(true, &mut store).is_none(), "a start would still replay the key");
-        store.checkpointed(Lsn(1));
-        assert!(matches!(bulk.checkpointed(&mut store), Some(Event::Ingested { is_whole: true, .. })));
-        assert_eq!(store.lookup(Token(1), b"k"), None);
-    }
-
-    #[test]
-    fn a_drop_does_not_wait_for_the_checkpoint_after_it() {
-        let (mut bulk, mut store) = (BulkRequests::default(), store_in_checkpoint());
-        bulk.drop_ranges(vec![TokenRange::ALL], Lsn(1));
-        assert!(bulk.checkpointed(&mut store).is_none(), "the store thread has not answered");
-        assert!(matches!(bulk.end_change(true, &mut store), Some(Event::Ingested { is_whole: true, .. })));
-        assert!(store.lookup(Token(1), b"k").is_some(), "that checkpoint writes the key");
     }
 }

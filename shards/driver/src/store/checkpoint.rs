@@ -30,8 +30,6 @@ use crate::output::{Output, Outputs};
 pub(crate) struct Checkpoint {
     /// A frozen memtable that is waiting to be handed to the store thread, which flushes it to disk.
     wanted: Option<Arc<FrozenMemtable>>,
-    /// A frozen memtable that has been flushed to disk, but whose flush the log's manifest does not record yet.
-    applied: Option<Arc<FrozenMemtable>>,
     /// The time at which the last checkpoint finished, or the shard's start time if there has been none.
     finished_at: Instant,
     /// The time at which the last checkpoint started.
@@ -83,16 +81,6 @@ impl Checkpoint {
         self.wanted = Some(table);
     }
 
-    /// Records that `table` is on the disk, and waits to be recorded in the manifest.
-    pub(crate) fn set_applied(&mut self, table: Arc<FrozenMemtable>) {
-        self.applied = Some(table);
-    }
-
-    #[inline]
-    pub(crate) fn take_applied(&mut self) -> Option<Arc<FrozenMemtable>> {
-        self.applied.take()
-    }
-
     /// Ends the checkpoint of `table`, which the manifest has recorded.
     pub(crate) fn finish(&mut self, now: Instant, table: &FrozenMemtable, store: &mut ShardStore) {
         let bytes = store.stats().memtable_frozen_bytes.max(1) as f64;
@@ -121,7 +109,7 @@ impl Checkpoint {
 impl Checkpoint {
     /// Returns true if an attempt to free space is due and can succeed. The caller must then make that attempt.
     pub(crate) fn begin_relief(&mut self, now: Instant, store: &ShardStore) -> bool {
-        let is_idle = self.wanted.is_none() && self.applied.is_none();
+        let is_idle = self.wanted.is_none() && !store.awaits_manifest();
         let is_due = is_idle && RELIEF_INTERVAL <= now - self.relieved_at && self.would_free_room(store);
         if is_due {
             self.relieved_at = now;

@@ -7,7 +7,7 @@ pub(crate) mod cold_reads;
 pub(crate) mod compression;
 pub(crate) mod cursors;
 pub(crate) mod delete_flush;
-pub(crate) mod drop_marks;
+
 pub(crate) mod maintenance;
 pub(crate) mod overwrites;
 pub(crate) mod scans;

@@ -1,5 +1,7 @@
 //! A shard with real files and without threads.
 
+use rondo_storage::Lsn;
+use rondo_storage::bulk::BulkChange;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -37,11 +39,13 @@ pub fn open_with(
     let store =
         StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: Keyring::PLAIN };
     let mut recovered = open_shard(directory, &store, options).expect("a new shard").recovered;
+    // The store answers no get in the ranges of a bulk change by itself.
     let mut tokens: Vec<TokenRange> =
         stored.iter().map(|name| key(name).token()).map(|token| TokenRange { first: token, last: token }).collect();
     if !tokens.is_empty() {
         tokens.sort_unstable();
-        recovered.store.begin_import(tokens);
+        recovered.store.queue_change(BulkChange::Drop { ranges: tokens, upto: Lsn(0) });
+        recovered.store.take_change().expect("no checkpoint is in progress");
     }
     let log = ShardLog::resume(StdDisk::open(directory, &Keyring::PLAIN).expect("a disk"), &recovered, wal);
     let shard = Shard::new(ShardParts {

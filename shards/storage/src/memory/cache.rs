@@ -158,9 +158,13 @@ impl ObjectCache {
     }
 
     /// Like [`ObjectCache::get`], but does not mark the entry as recently used.
-    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn peek(&self, key: &HashedKey<'_>) -> Option<&Known> {
         self.segments[self.index_of(key.token)].peek(key).filter(|known| !self.is_stale(key.token, known))
+    }
+
+    /// The keys in segment number `index`, stale ones too. `None` beyond the last segment.
+    pub(crate) fn keys_of(&self, index: usize) -> Option<Vec<(Token, Arc<[u8]>)>> {
+        Some(self.segments.get(index)?.iter().map(|(key, _)| (key.token, Arc::clone(&key.routed))).collect())
     }
 
     /// Returns the cached object of any key with this token, for prefetching; it may be stale. Does not mark the entry as

@@ -129,7 +129,7 @@ pub async fn recover<D: Disk>(
     let one = PageLimits { entries_max: 1, bytes_max: 1 };
     let is_empty = sorted.scan(TokenRange::ALL, one, false)? == ScanPage::default();
     let mut store = ShardStore::new(options.store, options.vnode_bits, manifest.upto, manifest.hlc_bound, is_empty);
-    store.add_wounds(directory.wounds.iter().cloned());
+    store.add_recorded_wounds(directory.wounds.iter().cloned());
     let mut replay = replay::Replay::new(sorted, store, manifest, report);
     replay.begin(&on_disk, manifest);
     for place in 0..on_disk.live.len() {

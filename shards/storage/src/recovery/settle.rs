@@ -52,7 +52,7 @@ pub(super) async fn settle<D: Disk>(
         found.push(everything(store.last_lsn(), what, options.unix_seconds));
     }
     remember_wounds(disk, &mut directory, &found).await?;
-    store.add_wounds(found.iter().cloned());
+    store.add_recorded_wounds(found.iter().cloned());
     let segments = on_disk.live.iter().map(|live| live.id).collect::<Vec<_>>();
     let first_segment = segments.first().map_or(Lsn(0), |id| id.first);
     let mut manifest = directory.manifest;

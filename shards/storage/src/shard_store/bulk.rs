@@ -1,9 +1,17 @@
-//! Keeps a shard's memtables and cache consistent when whole token ranges are imported into or dropped from its sorted
-//! store ([`crate::bulk`]).
+//! Orders the changes that bypass the log ([`crate::bulk`]), and keeps memory consistent with them.
+//!
+//! ```text
+//! queue_change ──► waiting ──take_change──► at the store thread ──end_change──► memory has forgotten the ranges
+//! ```
+//! A change that alters keys never overlaps a checkpoint. Otherwise a start could replay the checkpoint's records above
+//! a fill, or bring back what a drop has deleted.
 
 use super::ShardStore;
+use crate::bulk::BulkChange;
 use crate::limits::EXPORT_MEMTABLE_ENTRIES_MAX;
+use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::{Memtable, stripes_of};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use rondo_protocol::probe;
 use rondo_protocol::ring::{Token, TokenRange};
@@ -14,6 +22,15 @@ pub(super) fn covers(ranges: &[TokenRange], token: Token) -> bool {
     ranges.get(ranges.partition_point(|range| range.last < token)).is_some_and(|range| range.first <= token)
 }
 
+/// A bulk change that has not gone to the store thread yet.
+#[derive(Debug)]
+pub(super) struct WaitingChange {
+    change: BulkChange,
+    /// The change waits until this record is durable. The log up to there has the clock bound for a fill's objects.
+    after: Lsn,
+}
+
+/// Exports.
 impl ShardStore {
     /// Returns the tokens in `range` whose newest writes are only in the memtables, in ascending order.
     ///
@@ -22,9 +39,9 @@ impl ShardStore {
     /// then bring back a deleted value.
     pub fn tokens_in_memory(&self, range: TokenRange) -> Vec<Token> {
         let ranges = [range];
-        let tables = [Some(&self.active), self.frozen.owed_table()].into_iter().flatten();
+
         let mut tokens: Vec<Token> =
-            tables.flat_map(|table| table.entries_in(&ranges)).map(|entry| entry.token).collect();
+            self.tables().flat_map(|table| table.entries_in(&ranges)).map(|entry| entry.token).collect();
         tokens.sort_unstable();
         tokens
     }
@@ -47,35 +64,66 @@ impl ShardStore {
     pub fn checkpointed_lsn(&self) -> Lsn {
         self.checkpointed
     }
+}
 
-    /// Returns those of [`ShardStore::tokens_in_memory`] that the runs may have too.
-    pub fn tokens_hiding_runs(&self, range: TokenRange) -> Vec<Token> {
-        let mut tokens = self.tokens_in_memory(range);
-        tokens.retain(|token| self.filter.contains(*token));
-        tokens
+/// Changes.
+impl ShardStore {
+    /// Queues `change`. The previous one must have [ended](ShardStore::end_change).
+    pub fn queue_change(&mut self, change: BulkChange) {
+        debug_assert!(self.waiting_change.is_none() && self.changing.is_empty(), "one bulk change at a time");
+        let after = if change.places_piece() { self.last_lsn } else { Lsn(0) };
+        self.waiting_change = Some(WaitingChange { change, after });
     }
 
-    /// Records that a bulk import into the token ranges `ranges` has started. The ranges must be ascending and
-    /// disjoint.
-    pub fn begin_import(&mut self, ranges: Vec<TokenRange>) {
-        self.sorted_is_empty = false;
-        self.importing = ranges;
+    /// Returns the queued change once it may begin. The caller passes it to the store thread.
+    #[inline]
+    pub fn take_change(&mut self) -> Option<BulkChange> {
+        let WaitingChange { change, after } = self.waiting_change.as_ref()?;
+        let bug = if change.places_piece() { StorageBug::FillPassesManifest } else { StorageBug::DropPassesManifest };
+        let is_checkpointing = self.frozen.is_writing() || self.awaits_manifest() && !is_planted(bug);
+        if self.committed < *after || is_checkpointing && !change.ranges().is_empty() {
+            return None;
+        }
+        self.sorted_is_empty &= change.ranges().is_empty();
+        self.changing = change.ranges().to_vec();
+        self.is_filling = change.places_piece();
+        self.waiting_change.take().map(|waiting| waiting.change)
     }
 
-    /// Ends a bulk import, and invalidates all cache entries in its ranges. Not only absences are outdated: compaction may
-    /// have purged a cached tombstone, whose key the import has then brought.
-    pub fn imported(&mut self) {
-        self.cache.forget_ranges(&core::mem::take(&mut self.importing));
-        self.retire_written_table();
+    /// Ends the change, whether it has succeeded or not. Memory forgets all that it has of the changed ranges, except
+    /// the writes that no run has yet. Returns the tokens of such writes that may hide a record of a fill.
+    pub fn end_change(&mut self) -> Vec<Token> {
+        self.waiting_change = None;
+        let ranges = core::mem::take(&mut self.changing);
+        if ranges.is_empty() {
+            return Vec::new();
+        }
+        if self.is_filling && is_planted(StorageBug::FillKeepsCachedObjects) {
+            self.forget_absences();
+        } else {
+            self.cache.forget_ranges(&ranges);
+        }
+        if !(self.awaits_manifest() && is_planted(StorageBug::DropPassesManifest)) {
+            self.retire_written_table();
+        }
+        let filled = ranges.into_iter().filter(|_| self.is_filling);
+        filled.flat_map(|range| self.tokens_in_memory(range)).filter(|token| self.filter.contains(*token)).collect()
     }
 
-    /// Invalidates in memory the token ranges that the sorted store has dropped. `ranges` must be sorted and disjoint.
-    ///
-    /// Call it only once no checkpoint [awaits the manifest](ShardStore::awaits_manifest). The drop has deleted the keys of
-    /// that checkpoint too, but its memtable and the log still have them.
-    pub fn dropped(&mut self, ranges: &[TokenRange]) {
-        debug_assert!(!self.awaits_manifest(), "a drop ends before the checkpoint that precedes it");
-        self.cache.forget_ranges(ranges);
-        self.retire_written_table();
+    /// True if a change that alters keys is at the store thread, or waits only for the checkpoint before it. No further
+    /// checkpoint begins then, so that steady writes cannot delay the change for ever.
+    pub(super) fn is_change_ahead(&self) -> bool {
+        let is_next = |waiting: &WaitingChange| waiting.after <= self.committed && !waiting.change.ranges().is_empty();
+        !self.changing.is_empty() || self.waiting_change.as_ref().is_some_and(is_next)
+    }
+
+    /// The planted bug `FillKeepsCachedObjects`.
+    fn forget_absences(&mut self) {
+        for (token, routed) in (0..).map_while(|segment| self.cache.keys_of(segment)).flatten().collect::<Vec<_>>() {
+            let key = HashedKey::new(&self.seeds, token, &routed);
+            if self.cache.peek(&key).is_some_and(|known| known.object.is_none()) {
+                self.cache.remove(&key);
+            }
+        }
     }
 }

@@ -18,10 +18,6 @@ pub(super) enum Frozen {
     Waiting(Arc<FrozenMemtable>),
     /// The store thread is writing the memtable to the sorted store.
     Writing(Arc<FrozenMemtable>),
-    /// The memtable is durable in the sorted store. Until the manifest records that, a start would replay its records.
-    Written(Arc<FrozenMemtable>),
-    /// Like `Written`, but the memtable may be outdated. It answers nothing, and is retired when the checkpoint ends.
-    Outdated(Arc<FrozenMemtable>),
     /// The memtable is durable in the sorted store, and its entries are moving into the cache.
     Settling(Arc<FrozenMemtable>),
 }
@@ -30,10 +26,8 @@ impl Frozen {
     /// The frozen memtable, if it answers reads.
     pub(super) fn table(&self) -> Option<&Memtable> {
         match self {
-            Frozen::None | Frozen::Retired(_) | Frozen::Outdated(_) => None,
-            Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Written(frozen) | Frozen::Settling(frozen) => {
-                Some(&frozen.table)
-            }
+            Frozen::None | Frozen::Retired(_) => None,
+            Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Settling(frozen) => Some(&frozen.table),
         }
     }
 
@@ -41,27 +35,22 @@ impl Frozen {
     pub(super) fn bytes(&self) -> u64 {
         match self {
             Frozen::None => 0,
-            Frozen::Retired(frozen)
-            | Frozen::Waiting(frozen)
-            | Frozen::Writing(frozen)
-            | Frozen::Written(frozen)
-            | Frozen::Outdated(frozen)
-            | Frozen::Settling(frozen) => frozen.bytes(),
+            Frozen::Retired(frozen) | Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Settling(frozen) => {
+                frozen.bytes()
+            }
         }
     }
 
-    /// The frozen memtable, if its checkpoint has not ended.
-    pub(super) fn owed_table(&self) -> Option<&Memtable> {
+    /// The frozen memtable, if the sorted store does not have it yet.
+    fn unwritten(&self) -> Option<&Arc<FrozenMemtable>> {
         match self {
-            Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Written(frozen) | Frozen::Outdated(frozen) => {
-                Some(&frozen.table)
-            }
+            Frozen::Waiting(frozen) | Frozen::Writing(frozen) => Some(frozen),
             Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => None,
         }
     }
 
-    pub(super) fn is_owed(&self) -> bool {
-        self.owed_table().is_some()
+    pub(super) fn is_writing(&self) -> bool {
+        matches!(self, Frozen::Writing(_))
     }
 }
 
@@ -70,22 +59,22 @@ impl ShardStore {
     pub fn checkpoint_due(&self) -> bool {
         match &self.frozen {
             Frozen::Waiting(frozen) => frozen.last_lsn <= self.committed,
-            Frozen::Writing(_) | Frozen::Written(_) | Frozen::Outdated(_) => false,
-            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => self.active_is_full(),
+            Frozen::Writing(_) => false,
+            Frozen::None | Frozen::Retired(_) | Frozen::Settling(_) => self.active_is_full() && !self.awaits_manifest(),
         }
     }
 
     /// Freezes the active memtable, and returns it for a checkpoint to write. It can be called before a checkpoint is
     /// due, for example at shutdown.
     ///
-    /// Returns `None` if an earlier checkpoint is unfinished, if there is nothing to write, or if some records are not
-    /// yet durable in the log. In the last case, call it again after [`committed`](ShardStore::committed).
+    /// Returns `None` if an earlier checkpoint is unfinished, or if there is nothing to write. It also returns `None`
+    /// while some records are not yet durable in the log, or a bulk change comes first. The checkpoint is due afterwards.
     pub fn freeze(&mut self) -> Option<Arc<FrozenMemtable>> {
-        if !self.frozen.is_owed() {
+        if self.owed_table().is_none() {
             self.rotate();
         }
         let Frozen::Waiting(frozen) = &self.frozen else { return None };
-        if frozen.last_lsn > self.committed {
+        if frozen.last_lsn > self.committed || self.is_change_ahead() {
             return None;
         }
         let frozen = frozen.clone();
@@ -108,7 +97,7 @@ impl ShardStore {
         let leftover = match core::mem::replace(&mut self.frozen, Frozen::None) {
             Frozen::Retired(leftover) | Frozen::Settling(leftover) => Some(leftover),
             Frozen::None => None,
-            Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Written(_) | Frozen::Outdated(_) => {
+            Frozen::Waiting(_) | Frozen::Writing(_) => {
                 panic!("internal error: a memtable was frozen before the previous one was flushed")
             }
         };
@@ -120,38 +109,51 @@ impl ShardStore {
 
     /// Lifts the rate limit of the checkpoint in progress, if there is one, because something waits for it.
     pub fn hurry_checkpoint(&self) {
-        match &self.frozen {
-            Frozen::Waiting(frozen) | Frozen::Writing(frozen) => frozen.set_awaited(),
-            Frozen::None | Frozen::Retired(_) | Frozen::Written(_) | Frozen::Outdated(_) | Frozen::Settling(_) => {}
+        if let Some(frozen) = self.frozen.unwritten() {
+            frozen.set_awaited();
         }
     }
 
     /// Records that the frozen memtable is in the sorted store, and waits only for the manifest.
     pub fn checkpoint_written(&mut self) {
         if let Frozen::Writing(frozen) = &self.frozen {
-            self.frozen = Frozen::Written(Arc::clone(frozen));
+            self.written = Some(Arc::clone(frozen));
+            self.frozen = Frozen::Settling(Arc::clone(frozen));
         }
     }
 
     /// True between [`checkpoint_written`](ShardStore::checkpoint_written) and [`checkpointed`](ShardStore::checkpointed).
+    #[inline]
     pub fn awaits_manifest(&self) -> bool {
-        matches!(self.frozen, Frozen::Written(_) | Frozen::Outdated(_))
+        self.written.is_some()
+    }
+
+    /// The memtable that [`crate::finish_checkpoint`] may record in the manifest. New wounds are recorded first, because
+    /// the end of a checkpoint deletes log segments, which may have the only intact copy of a damaged record.
+    #[inline]
+    pub fn checkpoint_to_finish(&self) -> Option<Arc<FrozenMemtable>> {
+        self.written.as_ref().filter(|_| !self.wound_record.has_changes()).cloned()
     }
 
     /// Records that the checkpoint up to `lsn` is in the sorted store and in the manifest. The frozen entries may then
     /// move into the cache.
     pub fn checkpointed(&mut self, lsn: Lsn) {
-        let (last_lsn, next) = match core::mem::replace(&mut self.frozen, Frozen::None) {
-            Frozen::Writing(frozen) | Frozen::Written(frozen) => (frozen.last_lsn, Frozen::Settling(frozen)),
-            Frozen::Outdated(frozen) => (frozen.last_lsn, Frozen::Retired(frozen)),
-            Frozen::None | Frozen::Retired(_) | Frozen::Waiting(_) | Frozen::Settling(_) => {
-                panic!("internal error: a memtable flush up to {lsn} finished but was never started")
-            }
-        };
-        assert_eq!(last_lsn, lsn, "the checkpoint that ended is not the one that began");
-        self.frozen = next;
+        self.checkpoint_written();
+        let written = self.written.take().map(|table| table.last_lsn);
+        assert_eq!(written, Some(lsn), "the checkpoint that ended is not the one that began");
         self.checkpointed = lsn;
         self.stats.checkpoints_total += 1;
+    }
+
+    /// The frozen memtable, if its checkpoint has not ended. A start would replay its records.
+    #[inline]
+    pub(super) fn owed_table(&self) -> Option<&Memtable> {
+        self.frozen.unwritten().or(self.written.as_ref()).map(|frozen| &frozen.table)
+    }
+
+    /// The memtables that are not yet checkpointed, the older one first.
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Memtable> {
+        self.owed_table().into_iter().chain([&self.active])
     }
 
     /// Counts a failed checkpoint. The entries stay frozen and readable, and writes are refused once the active table
@@ -181,10 +183,8 @@ impl ShardStore {
     /// Stops using the frozen memtable if the sorted store has it already. Otherwise it would keep answering reads and
     /// filling the cache with stale entries.
     pub(super) fn retire_written_table(&mut self) {
-        match &self.frozen {
-            Frozen::Written(frozen) => self.frozen = Frozen::Outdated(Arc::clone(frozen)),
-            Frozen::Settling(frozen) => self.frozen = Frozen::Retired(Arc::clone(frozen)),
-            Frozen::None | Frozen::Retired(_) | Frozen::Waiting(_) | Frozen::Writing(_) | Frozen::Outdated(_) => {}
+        if let Frozen::Settling(frozen) = &self.frozen {
+            self.frozen = Frozen::Retired(Arc::clone(frozen));
         }
     }
 
@@ -192,7 +192,7 @@ impl ShardStore {
     pub(super) fn free_retired_entries(&mut self) -> bool {
         let Frozen::Retired(frozen) = &mut self.frozen else { return false };
         // If the store thread still holds a reference to the memtable, try again in the next step.
-        let Some(frozen) = Arc::get_mut(frozen) else { return true };
+        let Some(frozen) = Arc::get_mut(frozen) else { return self.written.is_none() };
         if (0..RETIRED_ENTRIES).map_while(|_| frozen.table.pop()).count() < RETIRED_ENTRIES {
             self.room = Some(core::mem::take(&mut frozen.table).into_room());
             self.frozen = Frozen::None;
@@ -202,7 +202,7 @@ impl ShardStore {
 
     /// True if writes must be refused with `Busy`: a checkpoint or the log cannot keep up.
     pub fn is_overloaded(&self) -> bool {
-        let is_behind = self.frozen.is_owed() && (self.active_is_full() || self.tables_are_full());
+        let is_behind = self.owed_table().is_some() && (self.active_is_full() || self.tables_are_full());
         let is_forgotten = self.active.bytes() >= 2 * self.limits.memtable_bytes_max;
         is_behind || is_forgotten || self.pending_bytes >= self.limits.pending_bytes_max
     }
@@ -210,7 +210,11 @@ impl ShardStore {
     /// Returns the fill level of the active memtable while the previous one is being flushed, where 1 means full.
     /// Returns 0 if no flush is in progress.
     pub fn fill_beside_checkpoint(&self) -> f64 {
-        if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
+        if self.owed_table().is_some() {
+            self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64
+        } else {
+            0.0
+        }
     }
 
     /// The bytes that the active memtable can still take before it is full.
@@ -221,7 +225,7 @@ impl ShardStore {
     /// True if the active and frozen memtables together have reached their combined size limit. After a recovery, the
     /// frozen one may be larger than usual.
     fn tables_are_full(&self) -> bool {
-        let frozen = self.frozen.owed_table().map_or(0, Memtable::bytes);
+        let frozen = self.owed_table().map_or(0, Memtable::bytes);
         self.active.bytes() + frozen >= 2 * self.limits.memtable_bytes_max
     }
 

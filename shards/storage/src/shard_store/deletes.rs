@@ -24,7 +24,7 @@ impl ShardStore {
         self.tables().map(|table| table.last_delete).max().unwrap_or_default()
     }
 
-    pub fn is_checkpointed(&self, lsn: Lsn) -> bool {
+    pub(super) fn is_checkpointed(&self, lsn: Lsn) -> bool {
         lsn <= self.checkpointed
     }
 
@@ -32,10 +32,10 @@ impl ShardStore {
     /// progress, because writes are refused while a second one is due.
     pub fn flush_deletes(&mut self) -> bool {
         let has_deletes = self.frozen_upto < self.active.last_delete && !is_planted(StorageBug::IdleShardKeepsDeletes);
-        if !self.frozen.is_owed() && has_deletes {
+        if self.owed_table().is_none() && has_deletes {
             self.want_checkpoint();
         }
-        !self.frozen.is_owed()
+        self.owed_table().is_none()
     }
 
     /// Collects the deletes newer than the LSN `since` into a memtable for [`SortedStore::write_deletes`]. Also returns
@@ -51,10 +51,5 @@ impl ShardStore {
         }
         let deletes = Arc::new(FrozenMemtable::new(deletes, Lsn(0), 0, None));
         (!deletes.is_empty()).then_some((deletes, self.committed))
-    }
-
-    /// The memtables that are not yet checkpointed, the older one first.
-    pub(super) fn tables(&self) -> impl Iterator<Item = &Memtable> {
-        self.frozen.owed_table().into_iter().chain([&self.active])
     }
 }

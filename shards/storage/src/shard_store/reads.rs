@@ -132,7 +132,7 @@ impl ShardStore {
     }
 
     fn absence(&self, token: Token) -> Option<MemoryHit<'static>> {
-        let is_denied = || !self.filter.contains(token) && !bulk::covers(&self.importing, token);
+        let is_denied = || !self.filter.contains(token) && !bulk::covers(&self.changing, token);
         (self.sorted_is_empty || is_denied()).then(|| MemoryHit {
             found: ReadResult::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))),
             checksums: None,
@@ -141,7 +141,7 @@ impl ShardStore {
 
     /// True if a key that is not in memory certainly has no record after `since`, and none was lost. Reads no file.
     pub fn has_nothing_after(&self, token: Token, since: Lsn) -> bool {
-        let is_certain = !bulk::covers(&self.importing, token) && !self.wounds.doubt(token, Lsn(0));
+        let is_certain = !bulk::covers(&self.changing, token) && !self.wounds.doubt(token, Lsn(0));
         is_certain && !self.filter.may_have_after(token, since)
     }
 
@@ -170,10 +170,10 @@ impl ShardStore {
 
     /// Validates the next `step` of a lookup on disk, and counts it in the statistics. Normally returns `step`
     /// unchanged. Restarts the lookup if the data on disk has changed since it began, and hands it to the store thread
-    /// if its key is being imported.
+    /// if a bulk change concerns its key.
     fn checked(&mut self, get: &mut ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(StorageBug::StaleReadCached);
-        let step = if bulk::covers(&self.importing, get.read.token) {
+        let step = if bulk::covers(&self.changing, get.read.token) {
             ColdStep::Slow
         } else if is_stale {
             get.restart(self.filter.clone())

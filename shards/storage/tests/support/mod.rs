@@ -6,10 +6,13 @@ pub mod power_cut;
 pub mod traced;
 
 use crate::keyring;
-use rondo_protocol::ring::Token;
+use rondo_protocol::ring::{Token, TokenRange};
+use rondo_storage::bulk::BulkChange;
+use rondo_storage::testing::{import_at, records_of};
 use rondo_storage::{
-    Disk, Engine, LogRecord, Lsn, OpenShard, ReadResult, RecoverOptions, Recovered, SortedStore, StdDisk, StorageError,
-    StoreConfig, StoreLimits, WalHousekeeper, WalLimits, WalWriter, open_shard, recover, run_ready, seal_log,
+    Disk, Engine, LogRecord, Lsn, OpenShard, ReadResult, RecoverOptions, Recovered, ShardStore, SortedStore, StdDisk,
+    StorageError, StoreConfig, StoreLimits, WalHousekeeper, WalLimits, WalWriter, open_shard, recover, run_ready,
+    seal_log,
 };
 use std::path::Path;
 use traced::TracedDisk;
@@ -161,6 +164,19 @@ impl<D: Disk> Shard<D> {
         self.recovered.store.checkpointed(frozen.last_lsn());
         Ok(())
     }
+}
+
+/// Passes the step that places a piece of a fill through `store`, as far as the store thread.
+pub fn begin_fill(store: &mut ShardStore, tokens: TokenRange) {
+    store.queue_change(BulkChange::Import(import_at(records_of([]), tokens)));
+    store.take_change().expect("no checkpoint is in progress");
+}
+
+/// Tells `store` that the store thread has dropped `tokens`.
+pub fn drop_range(store: &mut ShardStore, tokens: TokenRange) {
+    store.queue_change(BulkChange::Drop { ranges: vec![tokens], upto: store.last_lsn() });
+    store.take_change().expect("no checkpoint is in progress");
+    store.end_change();
 }
 
 /// Two keys share a token, so that the token alone never decides.

@@ -5,15 +5,15 @@
 //! ```
 //! A mark hides all that the runs have under its name. It must therefore never be set once the name is free.
 
+use super::ShardStore;
+use crate::record::Lsn;
+use crate::sorted_store::SortedStore;
+use crate::store_thread::job::StoreJob;
 use std::sync::{Arc, OnceLock};
-
-use rondo_storage::{Lsn, ShardStore, SortedStore, StoreJob};
-
-use super::thread::StoreThread;
 
 /// The progress for one list of dropped keyspaces. Dropping this value cancels its job.
 #[derive(Debug, Default)]
-pub(crate) enum DropMarking {
+pub enum DropMarking {
     #[default]
     Removing,
     /// Waits for a checkpoint of this record.
@@ -23,20 +23,21 @@ pub(crate) enum DropMarking {
 }
 
 impl DropMarking {
-    /// Takes the next steps. The keys of all `dropped` keyspaces must have been removed.
-    pub(crate) fn proceed(&mut self, dropped: &[String], store: &mut ShardStore, thread: &mut StoreThread) {
+    /// Takes the next steps. The keys of all `dropped` keyspaces must have been removed. Returns a job for the
+    /// store thread if one is due.
+    pub fn proceed(&mut self, dropped: &[String], store: &mut ShardStore) -> Option<StoreJob> {
         if matches!(self, DropMarking::Removing) || self.outcome() == Some(false) {
             *self = DropMarking::Flushing(store.last_delete());
         }
-        let DropMarking::Flushing(upto) = *self else { return };
-        if store.is_checkpointed(upto) {
-            thread.run(StoreJob::new(self.begin_job(dropped.to_vec())));
-        } else {
+        let DropMarking::Flushing(upto) = *self else { return None };
+        if !store.is_checkpointed(upto) {
             store.flush_deletes();
+            return None;
         }
+        Some(StoreJob::new(self.begin_job(dropped.to_vec())))
     }
 
-    pub(crate) fn is_done(&self) -> bool {
+    pub fn is_done(&self) -> bool {
         self.outcome() == Some(true)
     }
 
@@ -63,9 +64,9 @@ impl DropMarking {
 
 #[cfg(test)]
 mod tests {
+    use crate::testing::table_of;
+    use crate::{Keyring, RunStore, SortedEntry, StdDisk, write_checkpoint};
     use rondo_protocol::ring::Token;
-    use rondo_storage::testing::table_of;
-    use rondo_storage::{Keyring, RunStore, SortedEntry, StdDisk, write_checkpoint};
 
     use super::*;
 

@@ -1,0 +1,92 @@
+//! The wounds of a running shard: adds them, tracks whether they are on the disk, and clears them after a repair.
+
+use super::ShardStore;
+use crate::planted::{StorageBug, is_planted};
+use crate::wounds::{Wound, Wounds};
+use rondo_protocol::ring::{Token, TokenRange};
+
+/// Tracks which changes of the wounds are durable. The changes are numbered from 1.
+#[derive(Debug, Default)]
+pub(super) struct WoundRecord {
+    last_change: u64,
+    /// The last change that has added a wound.
+    last_loss: u64,
+    /// The last change that is being written, or was.
+    recording: u64,
+    recorded: u64,
+}
+
+impl WoundRecord {
+    #[inline]
+    pub(super) fn has_changes(&self) -> bool {
+        self.recorded < self.last_change
+    }
+}
+
+impl ShardStore {
+    pub fn wounds(&self) -> &Wounds {
+        &self.wounds
+    }
+
+    /// Adds wounds that recovery has read from the disk, or written to it.
+    pub(crate) fn add_recorded_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
+        self.wounds.extend(wounds);
+    }
+
+    /// Adds newly found wounds. Memory forgets what the runs should have, or it would hide the loss from repair.
+    pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
+        self.wounds.extend(wounds);
+        self.wound_record.last_change += 1;
+        self.wound_record.last_loss = self.wound_record.last_change;
+        self.cache.clear();
+        if !(self.awaits_manifest() && is_planted(StorageBug::WrittenMemtableHidesLoss)) {
+            self.retire_written_table();
+        }
+    }
+
+    /// Adds the wounds that a read has met, unless all are within known losses. Returns true if it has added them.
+    pub fn meet_damage(&mut self, wounds: Vec<Wound>) -> bool {
+        let is_new = !wounds.iter().all(|wound| self.wounds.has_loss_of(wound.tokens()));
+        if is_new {
+            self.add_wounds(wounds);
+        }
+        is_new
+    }
+
+    /// The wound of a get that has ended with [`super::ReadResult::Lost`].
+    pub fn wound_of_object(&self, token: Token) -> Wound {
+        Wound::of_store(TokenRange::single(token), self.committed, Some(1), "a stored object is damaged", 0)
+    }
+
+    /// True if a loss is not on the disk yet. Until then nothing may overwrite the damage, and no bulk change may be
+    /// queued: after a crash, the damage would be the only evidence of the loss.
+    #[inline]
+    pub fn has_unrecorded_loss(&self) -> bool {
+        self.wound_record.recorded < self.wound_record.last_loss
+    }
+
+    /// Returns the wounds if the disk lacks a change of them. The caller writes them with [`Wounds::note`], and then
+    /// calls [`ShardStore::wounds_recorded`]. After an error it asks again.
+    #[inline]
+    pub fn wounds_to_record(&mut self) -> Option<Wounds> {
+        let record = Some(&mut self.wound_record).filter(|record| record.has_changes())?;
+        record.recording = record.last_change;
+        Some(self.wounds.clone())
+    }
+
+    pub fn wounds_recorded(&mut self) {
+        self.wound_record.recorded = self.wound_record.recording;
+    }
+
+    /// Clears the wounds after a repair from the other replicas. Returns true if anything has changed.
+    ///
+    /// `has_single_copies` is true if some keys have no other replica, and so cannot be repaired. The wounds for actual
+    /// data losses then stay. `votes` is false if this replica must not take part in Paxos yet. Each cleared wound is
+    /// then replaced by a `Promises` wound, which records that restriction.
+    pub fn clear_wounds(&mut self, has_single_copies: bool, votes: bool) -> bool {
+        let left = self.wounds.healed(has_single_copies, votes);
+        let has_changed = core::mem::replace(&mut self.wounds, left) != self.wounds;
+        self.wound_record.last_change += u64::from(has_changed);
+        has_changed
+    }
+}
