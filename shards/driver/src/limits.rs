@@ -25,6 +25,8 @@ pub const CATALOGUE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub const RECENT_KEY_PAUSE: Duration = Duration::from_millis(1);
 /// Time between two attempts to free space on a full disk. Each may write some small files.
 pub const RELIEF_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the space for checkpoints stays larger than the memtables need. Under load it thus grows only once.
+pub const CHECKPOINT_RESERVE_SHRINKS_AFTER: Duration = Duration::from_secs(60);
 /// Maximum interval between tombstone sweeps while a voting member's disk is full. Only voting members propose sweeps.
 /// It takes three sweeps to remove expired values from disk.
 pub const SWEEP_INTERVAL_FULL: Duration = Duration::from_secs(60);

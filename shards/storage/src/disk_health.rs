@@ -308,9 +308,12 @@ impl DiskHealth {
     /// True if there is enough disk space to start a checkpoint of about `bytes` bytes. A checkpoint that fills the
     /// disk leaves the log without space for a while, and then has to be repeated.
     pub fn may_checkpoint(&self, bytes: u64) -> bool {
-        self.condition != DiskCondition::Full
-            || self.room == Room::Unknown
-            || bytes + CHECKPOINT_ROOM_BYTES <= self.room.free_bytes()
+        self.condition != DiskCondition::Full || self.fits_checkpoint(bytes)
+    }
+
+    /// True unless the free space is known to be too small for a checkpoint of about `bytes` bytes.
+    pub fn fits_checkpoint(&self, bytes: u64) -> bool {
+        self.room == Room::Unknown || bytes + CHECKPOINT_ROOM_BYTES <= self.room.free_bytes()
     }
 
     /// True if the disk is so full that the log must release part of its preallocated reserve. The released space lets

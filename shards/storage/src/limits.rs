@@ -50,9 +50,6 @@ const TABLE_KEYS_AHEAD_MAX: usize = 3 << 17;
 pub const SETTLE_ENTRIES: usize = 8;
 /// The number of entries of an outdated memtable that are freed in one step, which takes less than a millisecond.
 pub const RETIRED_ENTRIES: usize = 2048;
-/// An object that has a purge time is treated as a tombstone if it is at most this many bytes long. The size is enough
-/// for a tombstone with a version vector of a few dozen writers.
-pub const TOMBSTONE_BYTES_MAX: usize = 1024;
 /// The maximum number of cache misses that a shard sends to its background store thread in one batch.
 pub const COLD_READS_MAX: usize = 1024;
 /// The store thread sends a batch of read results as soon as it holds this many bytes of objects. The shard can then
@@ -178,6 +175,10 @@ pub const RESERVE_KEPT_PART: u64 = 16;
 /// The free space, in bytes, that a checkpoint needs on a full disk in addition to its data. It covers the index
 /// structures and the manifest.
 pub const CHECKPOINT_ROOM_BYTES: u64 = 1 << 20;
+/// The number of steps in which the space that is set aside for checkpoints grows with one memtable.
+pub const CHECKPOINT_RESERVE_STEPS: u64 = 8;
+/// The largest such step, in bytes. An idle shard that has keys sets aside one or two.
+pub const CHECKPOINT_RESERVE_STEP_BYTES_MAX: u64 = 4 << 20;
 /// A shard counts as stalled if a read, write or sync has not completed after this time, which is many times the
 /// latency of a busy disk.
 pub const DISK_STALLED_AFTER: Duration = Duration::from_secs(1);

@@ -104,6 +104,10 @@ pub enum StorageBug {
     DropPassesManifest,
     /// Planted bug: a memtable that awaits its manifest keeps answering after a loss in its run.
     WrittenMemtableHidesLoss,
+    /// Planted bug: a delete that was written ahead keeps its LSN in a scan, although its checkpoint is lost.
+    EarlyDeleteClaimsLsn,
+    /// Planted bug: deletes are written ahead of their checkpoint although later checkpoints have overtaken them.
+    OvertakenDeleteWritten,
 }
 
 #[cfg(feature = "planted")]

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use rondo_protocol::ring::{Token, TokenRange};
-use rondo_storage::testing::table_of;
+use rondo_storage::testing::{table_of, write_deletes_ahead};
 use rondo_storage::{Lsn, PageLimits, RunStore, SortedEntry, SortedStore, SortedStoreError, write_checkpoint};
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ impl Small {
         Small { disk, store, model: Model::new(), lsn: 0, marks: vec![(0, Model::new())] }
     }
 
-    /// Writes values or tombstones; without `is_checkpoint` ahead of their checkpoint.
+    /// Writes values or tombstones; without `is_checkpoint` ahead of their checkpoint, as version 0.5.0 does.
     fn write(
         &mut self,
         keys: impl Iterator<Item = u64>,
@@ -66,7 +66,7 @@ impl Small {
         if is_checkpoint {
             write_checkpoint(&mut self.store, &table_of(entries, Lsn(upto)))?;
         } else {
-            self.store.write_deletes(&table_of(entries, Lsn(0)))?;
+            write_deletes_ahead(&mut self.store, entries)?;
         }
         self.lsn = upto;
         self.model.extend(records.iter().map(|(lsn, key, _)| (*key, (*lsn, are_deletes))));
@@ -184,7 +184,7 @@ fn a_delete_whose_checkpoint_is_lost_claims_no_lsn() {
     let (disk, tombstone) = (TracedDisk::default(), Bytes::from(GONE_LAST));
     let delete = || [SortedEntry { token: token(1), routed: b"key", object: Some(&tombstone), lsn: Lsn(2) }];
     let mut store = RunStore::on(disk.clone()).expect("opened");
-    store.write_deletes(&table_of(delete(), Lsn(0))).expect("written");
+    write_deletes_ahead(&mut store, delete()).expect("written");
     assert_eq!(lsns(&store), [Lsn(2)]);
     write_checkpoint(&mut store, &table_of(delete(), Lsn(3))).expect("written");
     write_checkpoint(&mut store, &table_of([], Lsn(4))).expect("written");
@@ -196,20 +196,4 @@ fn a_delete_whose_checkpoint_is_lost_claims_no_lsn() {
     store.forget_losses().expect("recorded");
     assert_eq!(store.scan_since(TokenRange::ALL, LIMITS, false, Lsn(1)).expect("readable").entries, []);
     assert_eq!(lsns(&store), [Lsn(0)]);
-}
-
-/// Deletes wait in the store thread's queue of jobs, and checkpoints pass that queue.
-#[test]
-fn a_delete_that_a_checkpoint_has_overtaken_hides_no_later_value() {
-    let (tombstone, value) = (Bytes::from(GONE_LAST), Bytes::from(large(1, 100)));
-    let entry = |key, object, lsn| SortedEntry { token: token(key), routed: b"key", object, lsn: Lsn(lsn) };
-    let deletes = table_of([entry(1, Some(&tombstone), 1), entry(2, None, 2), entry(3, Some(&tombstone), 6)], Lsn(0));
-    let mut store = RunStore::on(TracedDisk::default()).expect("opened");
-    let values = (1..=3).map(|key| entry(key, Some(&value), key + 2));
-    write_checkpoint(&mut store, &table_of(values, Lsn(5))).expect("written");
-
-    store.write_deletes(&deletes).expect("written");
-
-    let found = [1, 2, 3].map(|key| store.get(token(key), b"key").expect("readable").map(|stored| stored.object));
-    assert_eq!(found, [Some(value.clone()), Some(value), Some(tombstone)]);
 }

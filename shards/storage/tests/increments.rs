@@ -140,7 +140,8 @@ impl History {
             2 => {
                 self.write(keys, None);
                 let deletes = self.memtable.iter().filter(|(_, (_, object))| object.is_none());
-                drop(self.store.write_deletes(&table(deletes, 0)));
+                // Version 0.5.0 writes such a run on a full disk.
+                drop(self.store.checkpoint(&table(deletes, 0))());
             }
             3 => {
                 // A power cut replays the trace of the disk, which lacks the changes of this test.

@@ -74,9 +74,6 @@ impl SortedStore for Moody {
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.inner.drop_ranges(ranges)
     }
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        self.inner.write_deletes(deletes)
-    }
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
         self.inner.durable_upto()
     }

@@ -246,11 +246,6 @@ impl SortedStore for SharedStore {
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.task(BACKUP_EVERY, |runs| runs.drop_ranges(ranges))
     }
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        let mut state = self.state();
-        state.is_compaction_due = true;
-        state.runs.write_deletes(deletes)
-    }
     fn filter(&self) -> KeyFilter {
         self.state().runs.filter()
     }

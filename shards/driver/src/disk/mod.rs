@@ -115,6 +115,10 @@ impl DiskMonitor {
         self.health.may_checkpoint(bytes)
     }
 
+    pub(crate) fn fits_checkpoint(&self, bytes: u64) -> bool {
+        self.health.fits_checkpoint(bytes)
+    }
+
     #[inline]
     pub(crate) fn may_refill(&self, now: Now) -> bool {
         self.health.may_refill(since_start(now))

@@ -6,6 +6,7 @@
 //! The writer makes no decisions. A batch that the disk refuses goes back to the shard, which retries it in a new
 //! segment until the disk accepts it. Until then the batch counts neither as durable nor as lost.
 
+pub(crate) mod checkpoint_reserve;
 pub(crate) mod tasks;
 pub(crate) mod write_throttle;
 
@@ -53,6 +54,8 @@ pub enum HousekeepingTask {
     NoteWounds(Wounds),
     /// Preallocate the file of the next segment.
     PrepareSpare,
+    /// Set so many bytes of disk space aside for checkpoints.
+    ReserveForCheckpoints(u64),
     /// Record where the log ends. This is the last operation before shutdown. Without this record the next start
     /// recovers as after a crash, which loses nothing.
     Seal,
@@ -83,6 +86,7 @@ pub enum LogDone {
     /// The result of allocating the log's reserve: true if it exists, false if the disk has no space for it.
     Refilled(Result<bool, StorageError>),
     SparePrepared(Result<(), StorageError>),
+    ReservedForCheckpoints(Result<(), StorageError>),
     /// Whether the end of the log was recorded.
     Sealed(Result<(), StorageError>),
 }
@@ -163,6 +167,9 @@ impl<D: Disk> LogHousekeeper<D> {
                 LogDone::WoundsNoted(noted.map(|()| (wounds, manifest.wounds_noted)))
             }
             HousekeepingTask::PrepareSpare => LogDone::SparePrepared(log.prepare_spare().await),
+            HousekeepingTask::ReserveForCheckpoints(bytes) => {
+                LogDone::ReservedForCheckpoints(log.reserve_for_checkpoints(bytes).await)
+            }
             HousekeepingTask::Seal => LogDone::Sealed(seal_log(log, manifest).await),
         }
     }
@@ -177,6 +184,7 @@ impl LogDone {
             | LogDone::CheckpointRefused(_)
             | LogDone::WoundsNoted(_)
             | LogDone::SparePrepared(_)
+            | LogDone::ReservedForCheckpoints(_)
             | LogDone::Sealed(_) => true,
         }
     }

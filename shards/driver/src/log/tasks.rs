@@ -9,6 +9,7 @@
 //! record immediately, and a busy one commits hundreds together. After a batch the writer's other tasks take
 //! precedence, so that a shard under load still manages its reserve.
 
+use crate::log::checkpoint_reserve::CheckpointReserve;
 use core::time::Duration;
 
 use rondo_protocol::now::{Instant, Now};
@@ -41,6 +42,7 @@ pub(crate) struct LogState {
     has_looked_for_reserve: bool,
     /// True if the disk is full and the log should release some space, so that deletes can still be written.
     gives_room: bool,
+    checkpoint_reserve: CheckpointReserve,
     /// The earliest time to write the wounds again after a failure.
     note_not_before: Instant,
     stopping_since: Option<Instant>,
@@ -124,7 +126,7 @@ impl LogState {
             return None;
         }
         inputs.disk.began(now);
-        let lends_reserve = inputs.disk.needs_reserve_for_relief() && inputs.checkpoint.would_free_room(inputs.store);
+        let lends_reserve = inputs.disk.needs_reserve_for_relief() && inputs.store.would_free_room();
         Some(WriterTask::GiveRoom { lends_reserve })
     }
 
@@ -163,9 +165,14 @@ impl LogState {
             .map(HousekeepingTask::NoteWounds)
             .or_else(|| next_finish(now, store, disk))
             .or_else(|| self.next_spare(phase, disk))
+            .or_else(|| self.checkpoint_reserve.take_task())
             .or_else(|| self.next_seal(phase, store))?;
         self.is_housekeeping = true;
         Some(task)
+    }
+
+    pub(crate) fn checkpoint_reserve(&mut self) -> &mut CheckpointReserve {
+        &mut self.checkpoint_reserve
     }
 
     fn next_spare(&mut self, phase: ShardPhase, disk: &DiskMonitor) -> Option<HousekeepingTask> {

@@ -41,6 +41,7 @@ impl Shard {
         self.core.set_below_reserve(self.disk.is_below_reserve());
         self.disk.log_move_pause(self.index, self.core.is_move_paused());
         self.look_at_disk(now, out);
+        self.reserve_for_checkpoints(now);
         self.wake(now, out);
         self.core.announce_stop(now, &mut self.effects);
         if self.peers.look_if_due(now.instant) {

@@ -100,7 +100,11 @@ impl Shard {
                 self.disk.refilled(now, matches!(refilled, Ok(true)));
                 self.look_at_disk(now, out);
             }
-            LogDone::SparePrepared(Ok(())) => {}
+            LogDone::ReservedForCheckpoints(Ok(())) | LogDone::SparePrepared(Ok(())) => {}
+            LogDone::ReservedForCheckpoints(Err(error)) => {
+                tracing::debug!(shard = self.index.0, %error, "cannot set disk space aside for checkpoints; retrying");
+                self.log.checkpoint_reserve().retry_later(now.instant);
+            }
             LogDone::SparePrepared(Err(error)) => {
                 tracing::debug!(shard = self.index.0, %error, "cannot prepare the next log segment in advance");
             }
@@ -138,15 +142,19 @@ impl Shard {
         self.checkpoint.flush(out);
     }
 
-    /// While the disk is full, periodically writes deletes to the sorted store, so that the space of the deleted data
-    /// can be freed.
+    /// While the disk is full, periodically checkpoints deletes, so that the space of the deleted data can be freed.
     pub(super) fn relieve_disk(&mut self, now: Now) {
         let is_wanted = self.disk.is_full() && !self.store_thread.has_ended() && self.phase != ShardPhase::Stopping;
         if is_wanted && self.checkpoint.begin_relief(now.instant, &self.store) {
             self.log.give_room();
             self.checkpoint.begin(now.instant, &mut self.store, &self.disk, &mut self.floor, self.core.latest_time());
-            self.checkpoint.write_deletes(&self.store, &mut self.store_thread);
         }
+    }
+
+    /// Adapts the disk space that is set aside for checkpoints. Called on each tick.
+    pub(super) fn reserve_for_checkpoints(&mut self, now: Now) {
+        let is_awaited = self.jobs.want_checkpoint() || self.store_thread.trouble().is_some();
+        self.log.checkpoint_reserve().plan(now.instant, &mut self.store, &self.disk, is_awaited);
     }
 
     /// Handles the result of measuring the shard's file sizes. `None` means that the measurement failed.

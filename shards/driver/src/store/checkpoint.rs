@@ -6,21 +6,20 @@
 //! ```text
 //! due ──frozen──► wanted ──taken by the store thread──► being written ──applied──► named by the log's manifest ──► finished
 //! ```
-//! On a full disk every delete makes a checkpoint due, because only a checkpoint frees the space of deleted data. If
-//! there is no space for the whole memtable, only the deletes are written ([`Checkpoint::write_deletes`]).
+//! On a full disk every delete makes a checkpoint due, because only a checkpoint frees the space of deleted data. The
+//! disk space for it was set aside in advance ([`crate::log::checkpoint_reserve`]).
 //!
 //! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that,
 //! [`crate::log::write_throttle`] slows writers down while they outpace the checkpoint.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::now::Instant;
-use rondo_storage::{FrozenMemtable, Lsn, ShardStore, StoreJob, StoreRequest};
+use rondo_storage::{FrozenMemtable, ShardStore, StoreRequest};
 
 use super::overwrites::Floor;
-use super::thread::StoreThread;
+
 use crate::disk::DiskMonitor;
 use crate::limits::{FILL_FREE, RELIEF_INTERVAL};
 use crate::output::{Output, Outputs};
@@ -38,9 +37,6 @@ pub(crate) struct Checkpoint {
     seconds_a_byte: f64,
     /// When space was last freed on a full disk.
     relieved_at: Instant,
-    /// On a full disk, deletes are flushed to the sorted store ahead of the rest of the memtable, in order to free
-    /// space. This is the log sequence number up to which they have been flushed.
-    deletes_written: Arc<AtomicU64>,
 }
 
 impl Checkpoint {
@@ -58,7 +54,7 @@ impl Checkpoint {
         floor: &mut Floor,
         clock: Hlc,
     ) {
-        if self.wanted.is_some() || !may_checkpoint(store, disk) {
+        if self.wanted.is_some() || !disk.may_checkpoint(store.checkpoint_bytes()) {
             return;
         }
         self.wanted = store.freeze();
@@ -110,42 +106,12 @@ impl Checkpoint {
     /// Returns true if an attempt to free space is due and can succeed. The caller must then make that attempt.
     pub(crate) fn begin_relief(&mut self, now: Instant, store: &ShardStore) -> bool {
         let is_idle = self.wanted.is_none() && !store.awaits_manifest();
-        let is_due = is_idle && RELIEF_INTERVAL <= now - self.relieved_at && self.would_free_room(store);
+        let is_due = is_idle && RELIEF_INTERVAL <= now - self.relieved_at && store.would_free_room();
         if is_due {
             self.relieved_at = now;
         }
         is_due
     }
-
-    /// Makes the store thread write only the deletes of the memtable, unless the whole memtable is about to be written.
-    pub(crate) fn write_deletes(&self, store: &ShardStore, thread: &mut StoreThread) {
-        if self.wanted.is_none()
-            && let Some((deletes, upto)) = store.deletes_since(self.deletes_written())
-        {
-            let deletes_written = Arc::clone(&self.deletes_written);
-            thread.run(StoreJob::new(move |store| match store.write_deletes(&deletes) {
-                Ok(()) => drop(deletes_written.fetch_max(upto.0, Ordering::Release)),
-                Err(error) => tracing::warn!(
-                    %error,
-                    "cannot flush deletes to the data files early; the next regular flush writes them"
-                ),
-            }));
-        }
-    }
-
-    /// True if flushing the in-memory records to the sorted store would free disk space.
-    pub(crate) fn would_free_room(&self, store: &ShardStore) -> bool {
-        store.would_free_room(self.deletes_written())
-    }
-
-    fn deletes_written(&self) -> Lsn {
-        Lsn(self.deletes_written.load(Ordering::Acquire))
-    }
-}
-
-fn may_checkpoint(store: &ShardStore, disk: &DiskMonitor) -> bool {
-    let stats = store.stats();
-    disk.may_checkpoint(stats.memtable_active_bytes + stats.memtable_frozen_bytes)
 }
 
 /// Returns the fraction of the new memtable that writes may fill, unthrottled, while the old one is being flushed.

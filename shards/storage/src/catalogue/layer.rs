@@ -1,7 +1,7 @@
 //! Forwards calls to the sorted store, and notifies the catalogue of each change.
 
 use super::CataloguedStore;
-use super::ranges::ranges_of;
+
 use crate::bulk::{ExportedPage, Import, RangeExport};
 use crate::filter::KeyFilter;
 use crate::memory::frozen::FrozenMemtable;
@@ -76,14 +76,6 @@ impl SortedStore for CataloguedStore {
 
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.change(ranges, |store| store.drop_ranges(ranges))
-    }
-
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        let ranges = ranges_of(deletes);
-        self.before_change(&ranges)?;
-        self.store
-            .write_deletes(deletes)
-            .inspect_err(|_| self.catalogue.write(|writer| writer.note_failed_change(&ranges)))
     }
 
     fn filter(&self) -> KeyFilter {

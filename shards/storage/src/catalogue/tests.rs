@@ -80,9 +80,6 @@ impl SortedStore for Watched {
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.store().drop_ranges(ranges)
     }
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        self.store().write_deletes(deletes)
-    }
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
         self.store().durable_upto()
     }

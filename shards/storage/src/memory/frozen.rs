@@ -51,19 +51,6 @@ impl FrozenMemtable {
         Arc::new(FrozenMemtable::new(Memtable::default(), upto, 0, None))
     }
 
-    /// The same table without the entries up to `lsn`.
-    pub(crate) fn after(self: &Arc<Self>, lsn: Lsn) -> Arc<FrozenMemtable> {
-        let later = || self.table.entries().iter().filter(|entry| lsn < entry.lsn);
-        if later().count() == self.len() {
-            return Arc::clone(self);
-        }
-        let mut table = Memtable::default();
-        for entry in later() {
-            table.put(&entry.key(), entry.object.as_deref(), entry.lsn);
-        }
-        Arc::new(FrozenMemtable::new(table, self.last_lsn, self.hlc_bound, None))
-    }
-
     /// Returns the entries in token order, for writing to the sorted store. As a side effect, frees any remains of the
     /// previous frozen memtable, to keep that work off the shard's thread.
     pub(crate) fn in_ring_order(&self) -> impl Iterator<Item = SortedEntry<'_>> {

@@ -10,7 +10,7 @@
 use super::checksums::CachedChecksums;
 use super::hashed_key::{HashedKey, TokenHash};
 use crate::keys::keyspace_of;
-use crate::limits::TOMBSTONE_BYTES_MAX;
+
 use crate::planted::{StorageBug, is_planted};
 use crate::purge::{Purgeable, purge_at};
 use crate::record::Lsn;
@@ -278,14 +278,6 @@ impl Memtable {
 
     fn linked(&self, place: u32) -> Option<&Entry> {
         self.entries.get(place as usize)
-    }
-
-    /// Returns the deletes with an LSN above `since` and at most `upto`. A delete is either a removed key, or a small
-    /// object with a purge time, such as a tombstone.
-    pub(crate) fn deletes(&self, since: Lsn, upto: Lsn) -> impl Iterator<Item = &Entry> {
-        let is_delete = |object: &Bytes| object.len() <= TOMBSTONE_BYTES_MAX && purge_at(object) != 0;
-        let is_new = move |entry: &&Entry| since < entry.lsn && entry.lsn <= upto;
-        self.entries.iter().filter(is_new).filter(move |entry| entry.object.as_ref().is_none_or(is_delete))
     }
 
     /// All entries, in insertion order.

@@ -12,6 +12,7 @@ use crate::limits::{
     SCAN_FIRST_SUMMARY_BYTES, SCAN_OLD_ENTRIES_A_KEY, SCANS_REMEMBERED,
 };
 use crate::panics::lock;
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, ScanPage};
 use bytes::Bytes;
@@ -81,9 +82,9 @@ impl<D: RunDisk> StoreState<D> {
     /// Reads one page of the entries written after LSN `since`, or of all entries if `since` is `None`. See
     /// [`crate::SortedStore::scan_since`].
     ///
-    /// Deletes that are written ahead of their checkpoint are later than the footer of their run, so a scan with `since`
-    /// may skip them. It finds them in the memtable instead, and later in the run of that checkpoint. If that run is lost,
-    /// it finds them nowhere. A scan of all entries then lists them with LSN 0, like imported records.
+    /// Versions up to 0.5.0 write deletes ahead of their checkpoint, later than the footer of their run. A scan with
+    /// `since` may skip them. It finds them in the memtable instead, and later in the run of that checkpoint. If that
+    /// run is lost, it finds them nowhere. A scan of all entries then lists them with LSN 0, like imported records.
     pub(super) fn scan(
         &self,
         buffers: &PageBuffers,
@@ -110,7 +111,11 @@ impl<D: RunDisk> StoreState<D> {
                     continue;
                 }
                 let has_lost_checkpoint = merged.run_of(&newest).footer().upto < entry.lsn && entry.lsn <= checkpointed;
-                let lsn = if has_lost_checkpoint && since.is_none() { Lsn(0) } else { entry.lsn };
+                let lsn = if has_lost_checkpoint && since.is_none() && !is_planted(StorageBug::EarlyDeleteClaimsLsn) {
+                    Lsn(0)
+                } else {
+                    entry.lsn
+                };
                 let record = if whole { merged.object(&newest) } else { Ok(None) };
                 match record.and_then(|record| Ok((record, entry.digest()?))) {
                     Ok((record, digest)) => {

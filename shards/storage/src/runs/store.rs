@@ -298,10 +298,6 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.task(move |state| state.drop_ranges(ranges))
     }
 
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        self.write(&deletes.after(self.state.run_set().upto()))()
-    }
-
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
         Ok(self.state.run_set().upto())
     }

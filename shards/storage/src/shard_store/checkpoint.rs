@@ -2,7 +2,9 @@
 //! into the cache afterwards. Writes are refused when checkpoints cannot keep up, so that memory stays bounded.
 
 use super::ShardStore;
-use crate::limits::{RETIRED_ENTRIES, SETTLE_ENTRIES};
+use crate::limits::{
+    CHECKPOINT_RESERVE_STEP_BYTES_MAX, CHECKPOINT_RESERVE_STEPS, PAGE_BYTES, RETIRED_ENTRIES, SETTLE_ENTRIES,
+};
 use crate::memory::frozen::FrozenMemtable;
 use crate::memory::memtable::Memtable;
 use crate::record::Lsn;
@@ -217,6 +219,21 @@ impl ShardStore {
         }
     }
 
+    /// The disk space that the next checkpoint needs, in bytes.
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.frozen.unwritten().map_or(self.active.bytes() as u64, |frozen| frozen.bytes())
+    }
+
+    /// The disk space to set aside, in bytes, so that all memtables can be checkpointed if the disk fills up. It is one
+    /// or two steps ahead of them. A store without keys needs none.
+    pub fn checkpoint_reserve_bytes(&self) -> u64 {
+        let step =
+            (self.limits.memtable_bytes_max as u64 / CHECKPOINT_RESERVE_STEPS).min(CHECKPOINT_RESERVE_STEP_BYTES_MAX);
+        let step = step.max(1).next_multiple_of(PAGE_BYTES as u64);
+        let unwritten = self.active.bytes() as u64 + self.frozen.unwritten().map_or(0, |frozen| frozen.bytes());
+        if self.sorted_is_empty && unwritten == 0 { 0 } else { unwritten.next_multiple_of(step) + step }
+    }
+
     /// The bytes that the active memtable can still take before it is full.
     pub fn memtable_free_bytes(&self) -> usize {
         self.limits.memtable_bytes_max.saturating_sub(self.active.bytes())
@@ -265,7 +282,7 @@ impl ShardStore {
 
     /// Makes a checkpoint due as soon as the next record is appended. The checkpoint allows the current log files to be
     /// deleted.
-    pub(crate) fn want_checkpoint(&mut self) {
+    pub fn want_checkpoint(&mut self) {
         self.log_bytes = self.limits.log_bytes_max;
     }
 }

@@ -49,13 +49,6 @@ pub trait SortedStore: Send {
     /// may be written until it ends. When it succeeds, the entries are durable, and the store's durable LSN is that of
     /// the memtable's last record. After an error the whole memtable must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
-    /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
-    /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.
-    /// This call must not run concurrently with a flush.
-    ///
-    /// Deletes up to the durable LSN are left out. Their checkpoint has come first, and may have written later values,
-    /// which they would hide.
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError>;
     /// The current key filter, which tells which keys the store certainly lacks.
     fn filter(&self) -> KeyFilter {
         KeyFilter::unknown()

@@ -231,12 +231,6 @@ impl SortedStore for MemorySortedStore {
         self.flush_task(table.last_lsn())
     }
 
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        let upto = self.platter().upto;
-        deletes.after(upto).in_ring_order().for_each(|entry| self.apply(&entry));
-        self.flush_task(upto)()
-    }
-
     fn filter(&self) -> KeyFilter {
         let mut filter = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
         let tokens = self.seen.keys().map(|key| token_at(key));

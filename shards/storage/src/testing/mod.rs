@@ -17,9 +17,11 @@ use crate::keys::stored_key;
 use crate::memory::frozen::FrozenMemtable;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::Memtable;
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::{Kind, write_record};
 use crate::sorted_store::SortedEntry;
+use crate::sorted_store::{SortedStore, SortedStoreError};
 use rondo_protocol::repair::messages::StoredRecords;
 use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::Arc;
@@ -32,6 +34,17 @@ pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Ls
         table.put(&HashedKey::new(&seeds, token, routed), object.map(|object| &object[..]), lsn);
     }
     Arc::new(FrozenMemtable::new(table, upto, 0, None))
+}
+
+/// Writes `deletes` ahead of their checkpoint, as versions up to 0.5.0 do on a full disk. Their run does not advance the
+/// store's LSN.
+pub fn write_deletes_ahead<'a>(
+    store: &mut dyn SortedStore,
+    deletes: impl IntoIterator<Item = SortedEntry<'a>>,
+) -> Result<(), SortedStoreError> {
+    let durable = store.durable_upto()?;
+    let is_due = |delete: &SortedEntry<'_>| durable < delete.lsn || is_planted(StorageBug::OvertakenDeleteWritten);
+    store.checkpoint(&table_of(deletes.into_iter().filter(is_due), Lsn(0)))()
 }
 
 /// Encodes the objects of `entries`, in their order, as a page of a fill.

@@ -8,6 +8,7 @@
 //! 3. At most one of the two works on the spare file at a time ([`Spare::Claimed`]).
 
 use super::reserve::make_file;
+use super::reserve::resize_checkpoint_reserve;
 use super::{SPARE_PATH, SegmentId, WAL_DIR};
 use crate::disk::Disk;
 use crate::error::StorageError;
@@ -95,6 +96,12 @@ impl<D: Disk> WalHousekeeper<D> {
     /// Sets whether an obsolete segment can be kept as the spare instead of being deleted. Defaults to true.
     pub fn keep_spare(&mut self, is_kept: bool) {
         self.keeps_spare = is_kept;
+    }
+
+    /// Sets `bytes` of disk space aside for checkpoints, or releases that space if `bytes` is 0.
+    pub async fn reserve_for_checkpoints(&self, bytes: u64) -> Result<(), StorageError> {
+        let resized = resize_checkpoint_reserve(&self.disk, bytes).await;
+        resized.map_err(StorageError::io("resize", super::CHECKPOINT_RESERVE_PATH))
     }
 
     /// Preallocates the file for the next segment, unless there is a spare. After an error the writer creates the file

@@ -33,6 +33,8 @@ pub(crate) const NEW_PATH: &str = "wal/new";
 pub(crate) const SPARE_PATH: &str = "wal/spare";
 /// The path of the reserve: a segment preallocated for use on a full disk.
 pub const RESERVE_PATH: &str = "wal/reserve";
+/// The file that holds the disk space for a checkpoint on a full disk.
+pub const CHECKPOINT_RESERVE_PATH: &str = "wal/checkpoint-reserve";
 
 /// Identifies a log segment by its first LSN and an attempt number, which counts the segments started at that LSN. A
 /// later attempt replaces an earlier one, none of whose records were acknowledged.

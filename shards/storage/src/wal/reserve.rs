@@ -1,5 +1,7 @@
-//! The log's reserve: a preallocated file that is renamed to a segment when the disk is full.
+//! Preallocated files for a full disk. The log's reserve is renamed to a segment. The reserve for checkpoints is deleted,
+//! so that a checkpoint can take its space.
 
+use super::CHECKPOINT_RESERVE_PATH;
 use super::{RESERVE_PATH, WAL_DIR};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError};
@@ -17,6 +19,29 @@ pub(crate) async fn make_reserve<D: Disk>(disk: &D, bytes: u64) -> Result<bool, 
 async fn make<D: Disk>(disk: &D, bytes: u64) -> Result<(), StorageError> {
     make_file(disk, RESERVE_PATH, bytes).await?;
     disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", RESERVE_PATH))
+}
+
+/// Gives the reserve for checkpoints `bytes` bytes; 0 deletes it. Nothing is synced, because each start sets its size.
+pub(super) async fn resize_checkpoint_reserve<D: Disk>(disk: &D, bytes: u64) -> std::io::Result<()> {
+    let mut file = match disk.open(CHECKPOINT_RESERVE_PATH).await {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        // The file has no content, so it is replaced if it is damaged.
+        Err(_) => disk.remove(CHECKPOINT_RESERVE_PATH).await.map(|()| None)?,
+        Ok(file) => Some(file),
+    };
+    if let Some(old) = &file
+        && (bytes < old.len().await?.max(1) || old.awaits_encryption())
+    {
+        file.take().expect("it was just measured").close().await?;
+        disk.remove(CHECKPOINT_RESERVE_PATH).await?;
+    }
+    let file = match file {
+        Some(file) => file,
+        None if bytes == 0 => return Ok(()),
+        None => disk.create(CHECKPOINT_RESERVE_PATH).await?,
+    };
+    let allocated = file.preallocate(bytes).await;
+    allocated.and(file.close().await)
 }
 
 /// Creates a file of `bytes` preallocated bytes. Its length is durable afterwards, but its name is not.

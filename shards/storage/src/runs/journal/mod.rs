@@ -6,7 +6,7 @@
 //! | Change | The journal has | The increment |
 //! |---|---|---|
 //! | a merge purges the last record of a key | the key, in a *purge list* | records the key as removed |
-//! | a fill, a dropped range, deletes ahead of their checkpoint | the token range | compares that range with its chain |
+//! | a fill, a dropped range, a removed block | the token range | compares that range with its chain |
 //! | a rollback, a lost file, a version without a journal | nothing | compares the whole store |
 //!
 //! The third kind cannot be recorded, so the journal proves its absence. A *mark* is a hash of all live runs. A backup

@@ -19,8 +19,8 @@ pub(in crate::runs) struct PurgeList<D: RunDisk> {
     disk: D,
     /// The LSN of the oldest bookmark. Its backup has the records up to there. `None` if no key is listed.
     after: Option<Lsn>,
-    /// The last LSN of the merge's inputs. A delete that was written ahead of its checkpoint has a higher one. It is not
-    /// listed, because a newer run may have an earlier record of its key.
+    /// The last LSN of the merge's inputs. A delete that 0.5.0 wrote ahead of its checkpoint has a higher one. It is
+    /// not listed, because a newer run may have an earlier record of its key.
     upto: Lsn,
     writer: Option<RunWriter<D>>,
     finished: Option<PurgeFile>,
