@@ -108,6 +108,10 @@ pub enum StorageBug {
     EarlyDeleteClaimsLsn,
     /// Planted bug: deletes are written ahead of their checkpoint although later checkpoints have overtaken them.
     OvertakenDeleteWritten,
+    /// Planted bug: the file of a run whose publication has failed may stay, and counts at the next start.
+    UnpublishedRunCounts,
+    /// Planted bug: the marks of dropped keyspaces hide no record, so the loss of a run brings their keys back.
+    DropMarksIgnored,
 }
 
 #[cfg(feature = "planted")]

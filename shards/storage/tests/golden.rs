@@ -3,6 +3,7 @@
 //! To regenerate them for a new format version (the old ones stay, under their own names):
 //! `RONDO_GOLDEN=write cargo test -p rondo-storage --test storage golden::`.
 
+use crate::support::power_cut::Change;
 use bytes::Bytes;
 use rondo_protocol::ring::Token;
 use rondo_storage::testing::table_of;
@@ -113,9 +114,10 @@ fn the_files_are_written_as_they_were() {
 fn the_files_beside_runs_are_read_as_they_were_written() {
     let disk = beside_runs();
     let changes = |disk: &TracedDisk| {
-        let before = disk.steps();
+        // Each start syncs the directories, which changes no file.
+        let before = disk.trace_len();
         RunStore::on(disk.clone()).expect("opened").compact().expect("nothing to do");
-        disk.steps() - before
+        disk.trace()[before..].iter().filter(|change| !matches!(change, Change::SyncDir { .. })).count()
     };
     assert_eq!(changes(&disk), 0);
     for (name, golden_name) in [

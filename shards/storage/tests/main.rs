@@ -36,6 +36,7 @@ mod sorted_store_model;
 mod std_disk;
 mod store_worker;
 mod support;
+mod unpublished;
 
 use std::cell::Cell;
 

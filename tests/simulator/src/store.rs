@@ -246,6 +246,10 @@ impl SortedStore for SharedStore {
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.task(BACKUP_EVERY, |runs| runs.drop_ranges(ranges))
     }
+    fn withdraw_failed_change(&mut self) -> Result<(), SortedStoreError> {
+        self.state().runs.withdraw_failed_change()
+    }
+
     fn filter(&self) -> KeyFilter {
         self.state().runs.filter()
     }

@@ -23,8 +23,9 @@ impl CataloguedStore {
         }
         match self.before_change(ranges) {
             Ok(()) => {
-                let (catalogue, ranges, task) = (Arc::clone(&self.catalogue), ranges.to_vec(), begin(&mut *self.store));
-                Box::new(move || task().inspect_err(|_| catalogue.write(|writer| writer.note_failed_change(&ranges))))
+                let (catalogue, task) = (Arc::clone(&self.catalogue), begin(&mut *self.store));
+                // The clone keeps the catalogue's steps from running (invariant 4).
+                Box::new(move || (task(), catalogue).0)
             }
             Err(error) => Box::new(move || Err(error)),
         }
@@ -76,6 +77,10 @@ impl SortedStore for CataloguedStore {
 
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.change(ranges, |store| store.drop_ranges(ranges))
+    }
+
+    fn withdraw_failed_change(&mut self) -> Result<(), SortedStoreError> {
+        self.store.withdraw_failed_change()
     }
 
     fn filter(&self) -> KeyFilter {

@@ -24,8 +24,6 @@
 //!    seal. Each new seal has a higher number.
 //! 4. No step runs during a change of the store, because the step could overwrite newer catalogue entries with what it
 //!    has read before the change.
-//! 5. The range of a failed change stays stale in every header until the next start. The change may have left a
-//!    complete file that could not be removed, which only that start adds to the store.
 //!
 //! After any error or panic of the engine, its files are erased and a new catalogue is built step by step.
 //!

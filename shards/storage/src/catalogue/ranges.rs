@@ -43,12 +43,6 @@ impl TokenRanges {
         }
     }
 
-    pub(super) fn union(&self, other: &TokenRanges) -> TokenRanges {
-        let mut both = self.clone();
-        other.0.iter().for_each(|range| both.add(*range));
-        both
-    }
-
     pub(super) fn remove(&mut self, removed: TokenRange) {
         self.0 = self.0.iter().flat_map(|range| range.without(&[removed])).collect();
     }

@@ -108,14 +108,13 @@ impl OpenCatalogue {
         Ok((open, is_whole))
     }
 
-    /// Writes the header. The next start finds the ranges of `uncertain` stale, too.
-    pub(super) fn put_header(&self, uncertain: &TokenRanges) -> io::Result<()> {
+    pub(super) fn put_header(&self) -> io::Result<()> {
         let OpenCatalogue { seal, upto, names, checksum, entering_from, .. } = *self;
         let sampled = self.samples.keyspaces.iter().filter(|(_, sample)| 0 < sample.counted_level);
         let byte_levels = sampled.clone().map(|(_, sample)| (sample.byte_level, sample.counted_byte_level)).collect();
         let sampled =
             sampled.map(|(keyspace, sample)| (keyspace.clone(), sample.level, sample.counted_level)).collect();
-        let (version, stale) = (VERSION, self.stale.union(uncertain));
+        let (version, stale) = (VERSION, self.stale.clone());
         self.table.put_header(&CatalogueHeader {
             version,
             seal,
@@ -209,7 +208,7 @@ impl OpenCatalogue {
 
     /// Performs one bounded step of background work on the catalogue. The step scans part of the store, either to
     /// refresh an out-of-date range or to enlarge a sample. It also deletes some obsolete key names.
-    pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64, uncertain: &TokenRanges) -> io::Result<()> {
+    pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64) -> io::Result<()> {
         if self.stale.is_empty() && self.entering_from.is_none() && self.rest_steps == 0 && self.samples.widen() {
             self.entering_from = Some(Token::MIN);
         }
@@ -224,7 +223,7 @@ impl OpenCatalogue {
         }
         self.tidy(horizon)?;
         self.samples.forget_empty();
-        self.put_header(uncertain)
+        self.put_header()
     }
 
     fn phase(&self) -> RefreshPhase {

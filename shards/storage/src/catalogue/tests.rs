@@ -27,8 +27,6 @@ struct Watched {
     scanned: Arc<AtomicUsize>,
     /// A range that scans cannot read.
     gap: Arc<Mutex<Option<TokenRange>>>,
-    /// Makes each ingest fail.
-    refuses_ingest: bool,
 }
 
 impl Watched {
@@ -72,9 +70,6 @@ impl SortedStore for Watched {
         self.store().export(export)
     }
     fn import(&mut self, import: crate::bulk::Import) -> FlushTask {
-        if self.refuses_ingest {
-            return Box::new(|| Err(SortedStoreError::Failed("the directory cannot be synced".to_owned())));
-        }
         self.store().import(import)
     }
     fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
@@ -334,22 +329,6 @@ fn no_step_runs_while_a_fill_is_being_written() {
     assert!((0..100).all(|_| !store.step(0, None).is_complete));
     task().expect("written");
     assert_eq!((count(&settle(&store), "a").keys, listed(&store, "a")), (20, Some(stored(&runs, "a"))));
-}
-
-#[test]
-fn the_keys_of_a_failed_fill_are_listed_if_its_file_appears_at_the_next_start() {
-    let (runs, home) = (Watched { refuses_ingest: true, ..Watched::default() }, MemoryHome::default());
-    let (mut store, filled) = (open(&runs, home.clone()), table("small", 5..9, "value", Lsn(0)));
-    write(&mut store, "small", 0..5, "value");
-    assert!(store.import(import_of(&filled))().is_err());
-    settle(&store);
-    assert_eq!(listed(&store, "small").map(|keys| keys.len()), Some(5));
-    drop(store);
-    let appear = runs.store().import(import_of(&filled));
-    appear().expect("written");
-    let store = open(&runs, home);
-    settle(&store);
-    assert_eq!(listed(&store, "small").map(|keys| keys.len()), Some(9));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::documents::NamedValues;
 use super::engine::{CatalogueHome, damaged, guarded};
 use super::listed::Listed;
 use super::names::NameTable;
-use super::ranges::TokenRanges;
+
 use super::recent::{RecentChanges, RecentKeys};
 use super::refresh::OpenCatalogue;
 use super::report::{CatalogueReport, count};
@@ -40,8 +40,6 @@ pub(super) struct CatalogueWriter {
     /// The names of the entries in `values` that have changed but are not yet written to the database.
     unsaved: BTreeSet<String>,
     recent: RecentChanges,
-    /// The ranges of the changes that have failed since the start (invariant 5).
-    uncertain: TokenRanges,
     horizon: u64,
     /// True if the disk is full. The catalogue then does not write to its database, because the write-ahead log needs
     /// the remaining space.
@@ -67,7 +65,7 @@ impl CatalogueWriter {
             values: NamedValues::new(),
             unsaved: BTreeSet::new(),
             recent: RecentChanges::new(),
-            uncertain: TokenRanges::default(),
+
             horizon: 0,
             is_full: false,
         };
@@ -151,7 +149,7 @@ impl CatalogueWriter {
                 open.table.put_value(&name, self.values.get(&name).map_or(&[], |value| value))?;
             }
             open.seal += u64::from(!self.is_sealed);
-            open.put_header(&self.uncertain)?;
+            open.put_header()?;
             open.table.engine.sync()?;
             self.unsealed_steps = 0;
             if core::mem::replace(&mut self.is_sealed, true) { Ok(()) } else { self.home.seal(open.seal) }
@@ -166,11 +164,6 @@ impl CatalogueWriter {
             ranges.iter().for_each(|range| open.make_stale(*range));
         }
         self.unseal().map(drop)
-    }
-
-    /// Records that a change of `ranges` has failed. They must still be stale.
-    pub(super) fn note_failed_change(&mut self, ranges: &[TokenRange]) {
-        ranges.iter().for_each(|range| self.uncertain.add(*range));
     }
 
     /// Inserts the keys of a memtable into the catalogue, after a checkpoint has written that memtable to the store.
@@ -203,12 +196,12 @@ impl CatalogueWriter {
         }
         let (horizon, disk_bytes_max) = (self.horizon, self.limits.disk_bytes_max());
         let had_work = self.open.as_ref().is_some_and(OpenCatalogue::has_work);
-        let uncertain = self.uncertain.clone();
+
         self.attempt(|open| {
             if disk_bytes_max < open.table.engine.disk_bytes() {
                 return Err(damaged("the key catalogue's storage engine does not free the space of deleted entries"));
             }
-            open.step(store, horizon, &uncertain)
+            open.step(store, horizon)
         });
         // Wait several steps before restoring the up-to-date marker (*seal*). During a bulk import it would otherwise
         // be written and removed again and again.

@@ -66,7 +66,8 @@ pub(crate) fn look_at_footers(disk: &StdDisk) -> io::Result<Vec<(UnloadedRun<Std
 /// Removes replaced and unfinished files, and quarantines runs that cannot be opened.
 ///
 /// A run is lost if `inventory` lists it, and its file is missing or is another one. The runs that only a lost run
-/// replaces are quarantined and not removed, because they may be the last copy of its data.
+/// replaces are quarantined and not removed, because they may be the last copy of its data. So is a run that the
+/// inventory excludes, and that no other one replaces.
 pub(super) fn open_runs<D: RunDisk>(disk: &D, inventory: &RunInventory) -> io::Result<(RunSet<D>, u32)> {
     let files = run_ready(disk.list(""))?;
     let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();
@@ -76,7 +77,8 @@ pub(super) fn open_runs<D: RunDisk>(disk: &D, inventory: &RunInventory) -> io::R
         run_ready(set_aside(disk, &name.to_string(), reason, unix_seconds())).map_err(io::Error::other)
     };
     let (mut runs, mut usable) = (Vec::new(), names.clone());
-    for (name, _) in counting(names, &lost) {
+    let excluded = inventory.excluded_from(&names);
+    for (name, _) in counting(names.into_iter().filter(|name| !excluded.contains(name)).collect(), &lost) {
         match inventory.open_run(disk, name) {
             Ok(run) => runs.push((Arc::new(run), RunIndex::MISSING)),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {

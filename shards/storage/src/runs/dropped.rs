@@ -17,6 +17,7 @@ use super::file::record::{Entry, Kind, Spot};
 use super::file::run::Run;
 use crate::keys::keyspace_of_stored;
 use crate::limits::DROP_MARKS_MAX;
+use crate::planted::{StorageBug, is_planted};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
@@ -45,7 +46,7 @@ impl SharedDropMarks {
 impl<D: RunDisk> Run<D> {
     /// Makes the run obey `marks`. A run that is newer than all of them is read without a look at them.
     pub(super) fn obey(&self, marks: &SharedDropMarks) {
-        if marks.read().values().any(|last| self.name.number <= *last) {
+        if marks.read().values().any(|last| self.name.number <= *last) && !is_planted(StorageBug::DropMarksIgnored) {
             self.drop_marks.get_or_init(|| marks.clone());
         }
     }

@@ -158,7 +158,7 @@ impl<D: RunDisk> StoreState<D> {
         if !is_placed {
             self.copy_piece(name, tokens)?;
         }
-        self.sync_inventory()?;
+
         Ok(outcome)
     }
 

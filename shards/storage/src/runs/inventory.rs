@@ -1,33 +1,30 @@
-//! The inventory of a sorted store: the durable list of the runs that must exist, each with its identity.
+//! The inventory of a sorted store: the durable list of the runs that count, each with its identity.
 //!
-//! The file names alone reveal a missing run only if a later run exists. They cannot reveal a missing last run, or
-//! another file under the right name. The inventory is stored in the shard's directory, so that it also survives the
-//! loss of the store's whole directory.
+//! File names alone cannot reveal a missing last run, another file under the right name, or a run that was never
+//! published. The inventory is stored in the shard's directory, so that it also survives the loss of the store's whole
+//! directory. [`super::publication`] writes it.
 //!
-//! Invariants:
-//!
-//! 1. A run is listed only after its name is durable, so a power cut never makes a listed run look lost.
-//! 2. The list may be outdated: after a crash, on a full disk, or after a version without inventories has used the
-//!    store. So an unlisted run counts, and a listed run is lost only where no later run replaces it.
-//! 3. Objects that bypass the log are reported as durable only after the list is. The manifest covers all others.
-//! 4. A lost run stays listed until another run replaces it.
+//! | At a start, a run is | It |
+//! |---|---|
+//! | listed, and missing or another file | is lost, wherever no later run replaces it |
+//! | not listed, and has a lower number than a listed one | does not count: it was replaced, or never published |
+//! | not listed, and has a higher number than all | counts: a crash has interrupted its publication, or an older version wrote it |
 
 use super::RunDisk;
-use super::compaction::replaced::Replaced;
-use super::dropped::{DropMarks, SharedDropMarks, forget_oldest};
+
+use super::dropped::{DropMarks, SharedDropMarks};
 use super::file::run::Run;
 use super::layout::Layout;
 use super::name::RunName;
-use super::side_file::{awaits_encryption, read_side_file, write_side_file};
-use super::state::StoreState;
+use super::side_file::read_side_file;
+
 use crate::checked_json::{CheckedJson, Fault};
 use crate::disk::run_ready;
 use crate::error::is_unreadable;
 use crate::label::Label;
-use crate::panics::lock;
+
 use crate::planted::{StorageBug, is_planted};
-use core::sync::atomic::Ordering;
-use rondo_protocol::ring::TokenRange;
+
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -37,31 +34,22 @@ pub(crate) const FORMAT: CheckedJson = CheckedJson::new("inventory", 1);
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RunInventory {
     /// The label of the store's directory, if it has one.
-    label: Option<Label>,
+    pub(super) label: Option<Label>,
     /// The file name of each run, with its [`Run::identity`] if that is known.
-    runs: BTreeMap<String, Option<u64>>,
+    pub(super) runs: BTreeMap<String, Option<u64>>,
     #[serde(default, skip_serializing_if = "DropMarks::is_empty")]
-    dropped: DropMarks,
+    pub(super) dropped: DropMarks,
 }
 
 /// The file names of missing runs, each with the reason.
 type Missing = Vec<(String, String)>;
-
-/// The inventory of an open store.
-pub(super) struct InventoryFile<D> {
-    /// The directory that holds the file.
-    home: D,
-    content: RunInventory,
-    /// True if the file has `content`.
-    is_saved: bool,
-}
 
 impl RunInventory {
     /// Reads the inventory in `home` of the store with this `label`. Returns `None` if there is none.
     ///
     /// # Errors
     /// `InvalidData` if the file is damaged or describes another store, and `Unsupported` if it has another version.
-    fn read<D: RunDisk>(home: &D, label: Option<&Label>) -> io::Result<Option<RunInventory>> {
+    pub(super) fn read<D: RunDisk>(home: &D, label: Option<&Label>) -> io::Result<Option<RunInventory>> {
         let damaged = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
         let bytes = read_side_file(home, FORMAT.name);
         let bytes = bytes.map_err(|error| if is_unreadable(&error) { damaged(error.to_string()) } else { error })?;
@@ -96,6 +84,15 @@ impl RunInventory {
     pub(super) fn absent_from(&self, present: &[RunName]) -> Vec<RunName> {
         let present: BTreeSet<String> = present.iter().map(RunName::to_string).collect();
         self.runs.keys().filter(|name| !present.contains(*name)).filter_map(|name| RunName::parse(name)).collect()
+    }
+
+    /// Returns those of `present` that are not listed, although a later run is.
+    pub(super) fn excluded_from(&self, present: &[RunName]) -> Vec<RunName> {
+        // A list with no identity stands in for a missing inventory, and is incomplete.
+        let listed = self.runs.iter().filter(|(_, identity)| identity.is_some());
+        let last = listed.filter_map(|(name, _)| RunName::parse(name)).map(|name| name.number).max().unwrap_or(0);
+        let is_excluded = |name: &&RunName| name.number < last && !self.runs.contains_key(&name.to_string());
+        present.iter().filter(is_excluded).filter(|_| !is_planted(StorageBug::UnpublishedRunCounts)).copied().collect()
     }
 
     /// Makes those of `runs` that are listed hide the records of dropped keyspaces. Returns the marks that they share.
@@ -174,89 +171,4 @@ fn compare<D: RunDisk>(
         missing.retain(|run| again.contains(run));
     }
     Ok((missing, inventory))
-}
-
-impl<D: RunDisk> InventoryFile<D> {
-    /// Reads the inventory in `home` of the store in `disk`. Without a usable one, the pieces that `replaced` names
-    /// must exist: that is the only list in a store of version 0.2.0.
-    pub(super) fn open(home: D, disk: &D, replaced: &Replaced) -> io::Result<InventoryFile<D>> {
-        let label = Label::read(disk)?;
-        let (found, is_usable) = match RunInventory::read(&home, label.as_ref()) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::warn!(%error, "cannot use the inventory of the data files; rebuilding it");
-                (None, false)
-            }
-            found => (found?.filter(|_| !is_planted(StorageBug::InventoryIgnored)), true),
-        };
-        let is_saved = match &found {
-            Some(found) => found.label == label && !awaits_encryption(&home, FORMAT.name),
-            None => is_usable && replaced.is_empty(),
-        };
-        let is_piece = |name: &&String| RunName::parse(name).is_some_and(|name| name.area.tokens != TokenRange::ALL);
-        let pieces = || replaced.keys().filter(is_piece).map(|name| (name.clone(), None)).collect();
-        let (runs, dropped) = found.map_or_else(|| (pieces(), DropMarks::new()), |found| (found.runs, found.dropped));
-        Ok(InventoryFile { home, content: RunInventory { label, runs, dropped }, is_saved })
-    }
-
-    pub(super) fn content(&self) -> &RunInventory {
-        &self.content
-    }
-}
-
-impl<D: RunDisk> StoreState<D> {
-    /// Lists the current runs in the inventory. After a failure, the next step of compaction tries again.
-    pub(super) fn update_inventory(&self) {
-        if let Err(error) = self.write_inventory() {
-            tracing::debug!(%error, "cannot write the inventory of the data files");
-        }
-    }
-
-    /// Lists the current runs in the inventory, and makes it durable (invariant 3).
-    pub(super) fn sync_inventory(&self) -> io::Result<()> {
-        self.write_inventory()?;
-        let home = lock(&self.inventory).home.clone();
-        run_ready(home.sync_dir(""))
-    }
-
-    /// See [`crate::SortedStore::mark_dropped`].
-    pub(super) fn mark_dropped(&self, keyspaces: &[String]) -> io::Result<()> {
-        let last = self.change();
-        if self.is_repeating_merge.load(Ordering::SeqCst) {
-            return Err(io::Error::new(io::ErrorKind::WouldBlock, "compaction must first finish a piece"));
-        }
-        let run_set = self.run_set();
-        let Some(first) = run_set.parts.iter().map(|part| part.run.name.number).min() else { return Ok(()) };
-        let mut marks = self.drop_marks.read().clone();
-        marks.extend(keyspaces.iter().map(|name| (name.clone(), *last)));
-        forget_oldest(&mut marks, first);
-        // The file comes first: on a full disk, the failed attempts must not discard the merges that free space.
-        let file = &mut *lock(&self.inventory);
-        self.write_inventory_with(file, marks.clone())?;
-        run_ready(file.home.sync_dir(""))?;
-        self.drop_marks.replace(marks);
-        run_set.parts.iter().for_each(|part| part.run.obey(&self.drop_marks));
-        self.has_mark_since_merge.store(true, Ordering::SeqCst);
-        Ok(())
-    }
-
-    fn write_inventory(&self) -> io::Result<()> {
-        let file = &mut *lock(&self.inventory);
-        let dropped = self.drop_marks.read().clone();
-        self.write_inventory_with(file, dropped)
-    }
-
-    fn write_inventory_with(&self, file: &mut InventoryFile<D>, dropped: DropMarks) -> io::Result<()> {
-        let run_set = self.run_set();
-        let present = run_set.parts.iter().map(|part| (part.run.name.to_string(), Some(part.run.identity)));
-        let identity_of = |name: &RunName| file.content.runs.get(&name.to_string()).copied().flatten();
-        let lost = run_set.lost.iter().map(|name| (name.to_string(), identity_of(name)));
-        let runs: BTreeMap<String, Option<u64>> = present.chain(lost).collect();
-        drop(run_set);
-        if !file.is_saved || file.content.runs != runs || file.content.dropped != dropped {
-            (file.content.runs, file.content.dropped, file.is_saved) = (runs, dropped, false);
-            write_side_file(&file.home, FORMAT.name, &FORMAT.encode(&file.content))?;
-            file.is_saved = true;
-        }
-        Ok(())
-    }
 }

@@ -16,8 +16,8 @@
 //!
 //! A merge of a large range cannot replace its inputs in one step: that would need as much free space as the inputs
 //! take, and would block all other merges for minutes. So it writes its output as several files (*pieces*) in ring
-//! order, and each piece is live as soon as its name is durable. There is no saved state for a merge in progress:
-//! after a crash the file names determine everything. [`super::inventory`] only tells which files are lost.
+//! order, and each piece is live as soon as it is published. There is no saved state for a merge in progress:
+//! after a crash the names of the runs that count determine everything. [`super::inventory`] tells which those are.
 //!
 //! Invariants:
 //!

@@ -13,7 +13,7 @@
 //! | Part | Modules |
 //! |---|---|
 //! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`], [`damage`] |
-//! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`share`] |
+//! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`publication`], [`share`] |
 //! | which records count | [`dropped`] |
 //! | compaction | [`compaction`] |
 //! | what has changed since a backup | [`journal`] |
@@ -39,6 +39,7 @@ mod lookup;
 mod merged;
 mod name;
 mod pages;
+mod publication;
 mod rate_limit;
 mod run_disk;
 mod run_set;

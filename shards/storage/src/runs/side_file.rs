@@ -35,10 +35,15 @@ pub(crate) fn read_side_file<D: RunDisk>(
 
 /// Writes a temporary file, syncs it, and renames it to `name`. No two threads may write the same file.
 pub(crate) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let new = format!("{NEW}{name}");
-    let write = || -> io::Result<()> {
-        remove_file(disk, &new)?;
-        let file = run_ready(disk.create(&new))?;
+    prepare_side_file(disk, name, bytes)?;
+    install_side_file(disk, name)
+}
+
+/// The first half of [`write_side_file`]. The file `name` stays as it is, even after an error.
+pub(super) fn prepare_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) -> io::Result<()> {
+    with_temporary(disk, name, |new| {
+        remove_file(disk, new)?;
+        let file = run_ready(disk.create(new))?;
         for (piece, offset) in bytes.chunks(PIECE_BYTES).zip((0..).step_by(PIECE_BYTES)) {
             let mut buffer = disk.buffer(piece.len().next_multiple_of(PAGE_BYTES));
             buffer[..piece.len()].copy_from_slice(piece);
@@ -46,12 +51,19 @@ pub(crate) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) ->
             run_ready(file.write_at(buffer, offset))?;
             run_ready(file.sync_data())?;
         }
-        run_ready(disk.rename(&new, name))
-    };
-    write().inspect_err(|_| {
-        // Remove the incomplete temporary file, which would only waste space.
-        let _ = remove_file(disk, &new);
+        Ok(())
     })
+}
+
+/// The second half of [`write_side_file`].
+pub(super) fn install_side_file<D: RunDisk>(disk: &D, name: &str) -> io::Result<()> {
+    with_temporary(disk, name, |new| run_ready(disk.rename(new, name)))
+}
+
+/// Passes the temporary name of `name` to `work`. After an error it removes that file, which would only waste space.
+fn with_temporary<D: RunDisk>(disk: &D, name: &str, work: impl FnOnce(&str) -> io::Result<()>) -> io::Result<()> {
+    let new = format!("{NEW}{name}");
+    work(&new).inspect_err(|_| drop(remove_file(disk, &new)))
 }
 
 /// True if the file exists and is unencrypted, although `disk` encrypts new files.

@@ -2,7 +2,7 @@
 //! ones.
 //!
 //! ```text
-//! written ──renamed, directory synced──► published ──replaced──► file removed ──no reader left──► closed
+//! written ──listed in the inventory────► published ──replaced──► file removed ──no reader left──► closed
 //!                                            └──partly replaced──no reader of an older set left──► holes
 //! ```
 //! The diagram shows the life of a run. If a merge replaces only a part of a run, holes are punched over that part once
@@ -23,14 +23,14 @@ use super::file::record::Record;
 use super::file::run::Run;
 use super::file::writer::{RunWriter, WrittenRun};
 use super::indexes::index_files::{index_files, write_filter, write_outline};
-use super::inventory::InventoryFile;
 use super::journal::purge_list::PurgeList;
 use super::journal::recorder::{JournalRecorder, RunEffect};
 use super::name::{Area, RunName};
+use super::publication::InventoryFile;
 use super::rate_limit::device::SharedDevice;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
-use crate::disk::run_ready;
+
 use crate::keys::token_at;
 use crate::limits::{AMPLE_FREE_BYTES, FREE_STEP_BYTES, RunLimits, WOUNDS_MAX};
 use crate::panics::lock;
@@ -166,7 +166,7 @@ impl<D: RunDisk> StoreState<D> {
             library: Library::default(),
             pieces: Mutex::default(),
         };
-        state.update_inventory();
+        state.update_inventory()?;
         state.fit_indexes(false)?;
         Ok(state)
     }
@@ -258,6 +258,7 @@ impl<D: RunDisk> StoreState<D> {
         base: &RunSet<D>,
     ) -> io::Result<Option<Arc<Run<D>>>> {
         let mut number = self.change();
+        self.withdraw()?;
         let run_set = self.run_set();
         let area = match placement {
             Placement::Newest => Area::at(run_set.last_position() + 1),
@@ -297,19 +298,12 @@ impl<D: RunDisk> StoreState<D> {
         let index = RunIndex { filter, fences: Some(outline.fences), is_filter_dropped: false };
         let next = run_set.with_run(run.clone(), index, !is_merged);
         lock(&self.journal).record(&self.disk, &run, effect, [&run_set, &next]);
-        run_ready(self.disk.rename(name, &run.name.to_string()))?;
-        if let Err(error) = run_ready(self.disk.sync_dir("")) {
-            // Remove the unpublished file. A later file may cover some of the same checkpoint numbers, and the next
-            // startup must not find both.
-            let _ = remove_file(&self.disk, &run.name.to_string());
-            return Err(error);
-        }
+        self.commit(name, run.name, &next)?;
         self.written_bytes.fetch_add(run.file_bytes(), Ordering::Relaxed);
         self.merged_bytes.fetch_add(u64::from(is_merged) * run.file_bytes(), Ordering::Relaxed);
         tracing::debug!(run = %run.name, bytes = run.file_bytes(), "a run was written");
         self.publish(next);
-        drop(number);
-        self.update_inventory();
+
         Ok(Some(run))
     }
 

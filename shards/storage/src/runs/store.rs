@@ -298,6 +298,11 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.task(move |state| state.drop_ranges(ranges))
     }
 
+    fn withdraw_failed_change(&mut self) -> Result<(), SortedStoreError> {
+        let _changing = self.state.change();
+        self.state.withdraw().map_err(|error| self.failed(&error))
+    }
+
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
         Ok(self.state.run_set().upto())
     }

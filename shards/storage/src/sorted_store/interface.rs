@@ -49,6 +49,11 @@ pub trait SortedStore: Send {
     /// may be written until it ends. When it succeeds, the entries are durable, and the store's durable LSN is that of
     /// the memtable's last record. After an error the whole memtable must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
+    /// Makes sure that a start finds no further effect of a task that has failed. Until this succeeds, it may.
+    fn withdraw_failed_change(&mut self) -> Result<(), SortedStoreError> {
+        Ok(())
+    }
+
     /// The current key filter, which tells which keys the store certainly lacks.
     fn filter(&self) -> KeyFilter {
         KeyFilter::unknown()

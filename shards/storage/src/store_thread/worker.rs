@@ -67,7 +67,7 @@ pub enum StoreAnswer {
     /// call [`crate::ShardStore::checkpointed`].
     Applied(Arc<FrozenMemtable>),
     /// The [`BulkChange`] has finished. If `is_whole` is true, all of it is durable. Otherwise it may have been applied
-    /// only in part.
+    /// in part, and exactly that part is durable.
     Ingested {
         is_whole: bool,
     },
@@ -103,6 +103,16 @@ impl Checkpoint {
     }
 }
 
+/// The progress of the bulk change that has begun.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Ingest {
+    Idle,
+    Running,
+    /// The change has failed, and a start could still find it. The next attempt to withdraw it is at this time. The
+    /// shard learns the outcome only afterwards, or it would rely on keys that a crash can change.
+    Withdrawing(Duration),
+}
+
 /// Schedules work on the sorted store, one step at a time. Reads come first; scans alternate with checkpoints and jobs.
 /// Flushes are returned as tasks for another thread. Times are relative to an origin that the caller chooses.
 ///
@@ -123,7 +133,7 @@ pub struct StoreWorker {
     checkpoint: Option<Checkpoint>,
     /// A pending bulk change, which starts when no checkpoint is in progress.
     bulk_change: Option<BulkChange>,
-    is_ingesting: bool,
+    ingest: Ingest,
     jobs: VecDeque<StoreJob>,
     answers: VecDeque<StoreAnswer>,
     /// The key filter most recently sent to the shard; initially the one from recovery.
@@ -145,7 +155,7 @@ impl StoreWorker {
             has_just_scanned: false,
             checkpoint: None,
             bulk_change: None,
-            is_ingesting: false,
+            ingest: Ingest::Idle,
             jobs: VecDeque::new(),
             answers: VecDeque::new(),
             filter: store.filter(),
@@ -197,8 +207,12 @@ impl StoreWorker {
     /// The time until the next checkpoint, bulk change or job is due. Unlike `next_step`, it ignores requests and
     /// scans.
     fn next_piece(&self, now: Duration) -> Option<Duration> {
+        match self.ingest {
+            Ingest::Idle => {}
+            Ingest::Running => return None,
+            Ingest::Withdrawing(at) => return Some(at.saturating_sub(now)),
+        }
         match &self.checkpoint {
-            _ if self.is_ingesting => None,
             // Run jobs while the checkpoint waits for its retry: a job may be what the retry needs to succeed.
             Some(checkpoint) if !self.jobs.is_empty() && checkpoint.rests() => Some(Duration::ZERO),
             Some(checkpoint) => Some(checkpoint.write_at?.saturating_sub(now)),
@@ -211,9 +225,11 @@ impl StoreWorker {
     fn is_done(&self) -> bool {
         self.is_stopping
             && self.requests.is_empty()
-            && self.jobs.is_empty()
-            && !self.is_ingesting
-            && self.checkpoint.as_ref().is_none_or(Checkpoint::rests)
+            && match self.ingest {
+                Ingest::Idle => self.jobs.is_empty() && self.checkpoint.as_ref().is_none_or(Checkpoint::rests),
+                Ingest::Running => false,
+                Ingest::Withdrawing(_) => true,
+            }
     }
 
     /// Sends the store's key filter to the shard if it has changed. Compaction can replace runs, and with them the
@@ -285,10 +301,12 @@ impl StoreWorker {
         let is_their_turn = core::mem::take(&mut self.has_just_scanned) && self.next_piece(now) == Some(Duration::ZERO);
         if !is_their_turn && let Some(scan) = self.scans.pop_front() {
             self.scan(scan);
+        } else if self.ingest != Ingest::Idle {
+            self.withdraw(now);
         } else if let Some(checkpoint) = self.checkpoint.take_if(|checkpoint| checkpoint.is_due(now)) {
             self.write(checkpoint, now);
         } else if let Some(change) = self.bulk_change.take_if(|_| self.checkpoint.is_none()) {
-            self.is_ingesting = true;
+            self.ingest = Ingest::Running;
             self.task = Some(change.begin(&mut *self.store, self.upto));
         } else if let Some(job) = self.jobs.pop_front() {
             // Keep the worker alive if the job panics. The sender of the job notices the failure when its reply channel
@@ -319,17 +337,32 @@ impl StoreWorker {
         if is_planted(StorageBug::DropLogEarly) { self.task_done(Ok(()), now) } else { self.task = Some(task) }
     }
 
+    /// Ends a failed bulk change, once the disk allows that.
+    fn withdraw(&mut self, now: Duration) {
+        match self.store.withdraw_failed_change() {
+            Ok(()) => self.end_ingest(false),
+            Err(error) => {
+                tracing::debug!(%error, "cannot take back a failed change of the data files; retrying");
+                self.ingest = Ingest::Withdrawing(now + CHECKPOINT_AGAIN_MIN);
+            }
+        }
+    }
+
+    fn end_ingest(&mut self, is_whole: bool) {
+        self.ingest = Ingest::Idle;
+        self.answers.push_back(StoreAnswer::Ingested { is_whole });
+    }
+
     /// Handles the result of the checkpoint or bulk change that was written on another thread. A failed checkpoint is
     /// retried as a whole after a delay.
     pub fn task_done(&mut self, outcome: Result<(), SortedStoreError>, now: Duration) {
         // Send the new Bloom filter before reporting the write. The shard then drops the written keys from memory, and
         // the old filter would treat them as absent.
         self.send_filter();
-        if core::mem::take(&mut self.is_ingesting) {
-            if let Err(error) = &outcome {
-                tracing::warn!(%error, "cannot import or delete a range of keys on disk; repair will restore the data");
-            }
-            return self.answers.push_back(StoreAnswer::Ingested { is_whole: outcome.is_ok() });
+        if self.ingest == Ingest::Running {
+            let Err(error) = outcome else { return self.end_ingest(true) };
+            tracing::warn!(%error, "cannot import or delete a range of keys on disk; repair will restore the data");
+            return self.withdraw(now);
         }
         let Checkpoint { table, wait, .. } = self.checkpoint.take().expect("a task belongs to a checkpoint");
         let Err(error) = outcome else {

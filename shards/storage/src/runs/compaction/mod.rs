@@ -23,6 +23,7 @@ use super::name::Area;
 use super::run_set::{Part, RunSet};
 use super::state::{Expansion, StoreState};
 use crate::disk::DiskFile;
+use crate::disk::DiskSpace;
 use crate::limits::{PAGE_BYTES, RUN_SUMMARY_BYTES_MAX, RunLimits};
 use choice::{Merge, Reason, Segment, due_merges};
 use core::sync::atomic::Ordering;
@@ -64,7 +65,7 @@ impl<D: RunDisk> StoreState<D> {
         let outcome = self.merge_next(&run_set);
         self.is_repeating_merge.store(false, Ordering::SeqCst);
         drop(run_set);
-        self.update_inventory();
+        let outcome = outcome.and_then(|outcome| self.update_inventory().map(|()| outcome));
         self.write_replaced();
         let is_released = self.release();
         Ok(match outcome? {
@@ -91,7 +92,11 @@ impl<D: RunDisk> StoreState<D> {
         let weigh = |run: usize, tokens| run_set.parts[run].run.weight(tokens, horizon);
         let segments = segments_of(run_set, &settings, &self.limits, is_full);
         let mut due = due_merges(&segments, weigh, &self.limits, is_full);
-        let (space, mut cut) = (self.disk.space(), None);
+        let for_inventory = |space: DiskSpace| DiskSpace {
+            free_bytes: space.free_bytes.saturating_sub(Self::inventory_bytes(run_set)),
+            ..space
+        };
+        let (space, mut cut) = (self.disk.space().map(for_inventory), None);
         if due.is_empty() && !is_full {
             // A join whose output is cut for lack of space would gain nothing.
             let fits = |join: &Merge| fit(output_bytes(run_set, join), space, false, &self.limits) == Fit::Whole;
