@@ -80,7 +80,7 @@ pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use runs::{
     Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
-    DeviceWork, RunDisk, RunSetMark, RunStore, SharedDevice, StoreDamage,
+    DeviceWork, Findings, RunDisk, RunSetMark, RunStore, SharedDevice, StoreDamage,
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_losses::{LossAcceptance, damaged_keys};

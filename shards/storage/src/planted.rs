@@ -112,6 +112,14 @@ pub enum StorageBug {
     UnpublishedRunCounts,
     /// Planted bug: the marks of dropped keyspaces hide no record, so the loss of a run brings their keys back.
     DropMarksIgnored,
+    /// Planted bug: an unreadable block is tried again by each reader, and a merge leaves it out once it was reported.
+    MergeDropsReportedBlock,
+    /// Planted bug: the catalogue removes the name of a key whose record is marked as lost.
+    CatalogueForgetsDamagedKey,
+    /// Planted bug: a fill leaves out the keys whose second lookup fails, and reports nothing.
+    FillOmitsUnreadKeys,
+    /// Planted bug: the catalogue stays as it is when the horizon goes back, and lacks the tombstones that count again.
+    SetBackKeepsCatalogue,
 }
 
 #[cfg(feature = "planted")]

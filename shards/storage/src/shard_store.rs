@@ -34,7 +34,7 @@ use ahash::RandomState;
 use bulk::WaitingChange;
 use bytes::Bytes;
 use checkpoint::Frozen;
-use damage::WoundRecord;
+use damage::{ReportedBlocks, WoundRecord};
 pub use drop_marks::DropMarking;
 pub use prefetch::{FETCHED_TOGETHER_MAX, Purpose};
 pub use reads::{MemoryHit, ReadResult};
@@ -74,6 +74,7 @@ pub struct ShardStore {
     is_filling: bool,
     wounds: Wounds,
     wound_record: WoundRecord,
+    blocks: Option<ReportedBlocks>,
     /// Checks that an object is well-formed. See [`ShardStore::check_objects`].
     check: fn(&Bytes) -> bool,
     /// The bytes logged since a memtable was last frozen. After a restart, it starts at the size of the existing log
@@ -117,6 +118,7 @@ impl ShardStore {
             is_filling: false,
             wounds: Wounds::default(),
             wound_record: WoundRecord::default(),
+            blocks: None,
             check: |_| true,
             log_bytes: 0,
             stats: StoreStats::default(),

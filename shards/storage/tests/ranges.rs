@@ -402,21 +402,58 @@ fn short_memory_costs_reads_and_loses_no_key() {
 }
 
 #[test]
-fn a_stretch_that_cannot_be_read_holds_up_compaction_only_until_its_loss_is_recorded() {
+fn a_block_that_cannot_be_read_holds_up_its_merge_until_it_is_removed() {
     let mut world = loaded();
-    // The first records of the oldest run, and their entries.
+    flip_first_block(&world);
+    world.store = open(&world.disk, usize::MAX);
+    assert!(world.store.compact().is_err());
+    let findings = world.store.take_findings().expect("the block is reported");
+    let [loss] = &Vec::from(findings.wounds)[..] else { panic!("not one wound") };
+    world.model.retain(|key, _| key % 4 != 0 || !(loss.from..=loss.to).contains(&token(*key)));
+    world.store.compact().expect("the merges that do not need the block");
+    assert!(1 < world.store.sizes().runs_per_key);
+    world.store.remove_unreadable().expect("removed");
+    world.store.compact().expect("merged");
+    assert_eq!((world.store.sizes().runs_per_key, world.store.take_findings()), (1, None));
+    assert!(content(&world.store) == world.model && KEYS as usize - 10 < world.model.len());
+}
+
+/// Damages the first records of the oldest run and their entries, or undoes that.
+fn flip_first_block(world: &World) {
     world.disk.spoil(&world.runs()[0], |bytes| {
         let summary_at = u64::from_le_bytes(bytes[32..40].try_into().expect("eight bytes")) as usize;
-        [4096, summary_at].into_iter().for_each(|at| bytes[at..at + 64].fill(0x5A));
+        [4096, summary_at].into_iter().for_each(|at| bytes[at..at + 64].iter_mut().for_each(|byte| *byte ^= 0x5A));
     });
+}
+
+#[test]
+fn a_block_whose_error_has_passed_stays_unreadable_for_all_and_is_intact_after_a_start() {
+    let mut world = loaded();
+    flip_first_block(&world);
     world.store = open(&world.disk, usize::MAX);
-    assert!(world.store.compact().is_err() && world.store.compact().is_err());
-    let [loss] = &world.store.losses()[..] else { panic!("{:?}", world.store.losses()) };
-    world.model.retain(|key, _| key % 4 != 0 || !(loss.from..=loss.to).contains(&token(*key)));
-    world.store.forget_losses().expect("recorded");
+    assert!(world.store.compact().is_err());
+    flip_first_block(&world);
+    world.store.compact().expect("the merges that do not need the block");
+    let limits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
+    assert!(!world.store.scan(TokenRange::ALL, limits, false).expect("a page").gaps.is_empty());
+    assert!(cold_get(&world.store, token(0), ROUTED).0.is_err());
+
+    world.store = open(&world.disk, usize::MAX);
     world.store.compact().expect("merged");
-    assert_eq!((world.store.sizes().runs_per_key, world.store.losses().len()), (1, 0));
-    assert!(content(&world.store) == world.model && KEYS as usize - 10 < world.model.len());
+    assert!(content(&world.store) == world.model && world.store.take_findings().is_none());
+}
+
+#[test]
+fn newer_runs_are_merged_while_an_unreadable_block_stays() {
+    let mut world = loaded();
+    flip_first_block(&world);
+    world.store = open(&world.disk, usize::MAX);
+    assert!(world.store.compact().is_err());
+    for _ in 0..40 {
+        world.put(0..KEYS);
+        world.store.compact().expect("merged around the block");
+    }
+    assert!(world.store.sizes().runs_per_key < 12, "{:?}", world.store.sizes());
 }
 
 #[test]

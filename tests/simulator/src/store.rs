@@ -286,6 +286,16 @@ impl SortedStore for SharedStore {
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
         self.state().runs.forget_losses()
     }
+    fn take_findings(&self) -> Option<rondo_storage::Findings> {
+        self.state().runs.take_findings()
+    }
+
+    fn remove_unreadable(&mut self) -> Result<(), SortedStoreError> {
+        let mut state = self.state();
+        state.is_compaction_due = true;
+        state.runs.remove_unreadable()
+    }
+
     fn sizes(&self) -> StoreSizes {
         self.state().runs.sizes()
     }

@@ -78,9 +78,9 @@ pub enum LogDone {
     CheckpointFinished(Arc<FrozenMemtable>),
     /// The manifest could not be written, so the checkpoint is not finished.
     CheckpointRefused(StorageError),
-    /// The result of recording data losses in the manifest. On success, it holds the recorded losses and the new value
-    /// of the counter [`Manifest::wounds_noted`].
-    WoundsNoted(Result<(Wounds, u64), StorageError>),
+    /// The result of recording data losses in the manifest. On success, it holds the new value of the counter
+    /// [`Manifest::wounds_noted`].
+    WoundsNoted(Result<u64, StorageError>),
     /// The result of freeing log space on a full disk: true if the log's preallocated reserve has shrunk.
     RoomGiven(Result<bool, StorageError>),
     /// The result of allocating the log's reserve: true if it exists, false if the disk has no space for it.
@@ -164,7 +164,7 @@ impl<D: Disk> LogHousekeeper<D> {
             }
             HousekeepingTask::NoteWounds(wounds) => {
                 let noted = wounds.note(log.disk(), manifest).await;
-                LogDone::WoundsNoted(noted.map(|()| (wounds, manifest.wounds_noted)))
+                LogDone::WoundsNoted(noted.map(|()| manifest.wounds_noted))
             }
             HousekeepingTask::PrepareSpare => LogDone::SparePrepared(log.prepare_spare().await),
             HousekeepingTask::ReserveForCheckpoints(bytes) => {

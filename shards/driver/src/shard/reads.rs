@@ -1,6 +1,7 @@
 //! Routes the protocol core's loads and scans to memory, the device or the store thread, and the results back to the
 //! core. Damage that a read finds becomes a wound.
 
+use rondo_storage::Findings;
 use std::io;
 
 use rondo_protocol::Event;
@@ -161,6 +162,15 @@ impl Shard {
         self.store.add_wounds(wounds);
         notify_loss(self.index, ranges.len(), &self.store, &mut self.core);
         self.handle(now, Event::Wounded { ranges }, out);
+    }
+
+    /// Handles the damage that the store thread reports.
+    pub(super) fn take_findings(&mut self, now: Now, findings: &Findings, report: u64, out: &mut Outputs) {
+        self.store.take_findings(findings, report);
+        if !findings.wounds.is_empty() {
+            notify_loss(self.index, findings.wounds.len(), &self.store, &mut self.core);
+            self.handle(now, Event::Wounded { ranges: ranges_of(findings.wounds.iter()) }, out);
+        }
     }
 
     /// Handles corruption found while reading the store. Ranges already known to be damaged are not recorded again.

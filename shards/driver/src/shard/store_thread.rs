@@ -1,5 +1,6 @@
 //! Queues background jobs, and routes the store thread's answers and returned requests to the parts that wait for them.
 
+use crate::store::wounds;
 use rondo_protocol::now::Now;
 use rondo_protocol::ticket::Ticket;
 use rondo_storage::{StoreAnswer, StoreJob, StoreRequest};
@@ -64,7 +65,9 @@ impl Shard {
             StoreRequest::Scan(_) => {}
             StoreRequest::Filter => self.store_thread.end_filter_request(),
             StoreRequest::Export(export) if !self.core.awaits(Ticket::from_u64(export.tag)) => {}
-            request @ (StoreRequest::Export(_) | StoreRequest::Ingest(_)) => self.bulk.push(request),
+            request @ (StoreRequest::Export(_) | StoreRequest::Ingest(_) | StoreRequest::RemoveUnreadable { .. }) => {
+                self.bulk.push(request)
+            }
             StoreRequest::Checkpoint(table) => self.checkpoint.take_back(table),
             StoreRequest::Run(job) => self.store_thread.run(job),
             StoreRequest::Stop => self.log.repeat_stop(),
@@ -89,10 +92,12 @@ impl Shard {
             StoreAnswer::Exported(page) => self.handle(now, bulk::exported(page), out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
             StoreAnswer::Applied(_) => self.store.checkpoint_written(),
-            // Ignore this data loss while an earlier one is still being saved. Afterwards the store thread is told what
-            // was saved, and reports any other loss again.
-            StoreAnswer::Lost(_) if self.store.has_unrecorded_loss() => {}
-            StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
+            StoreAnswer::Found { findings, report } => self.take_findings(now, &findings, report, out),
+            StoreAnswer::UnreadableRemoved { report } => {
+                if self.store.unreadable_removed(report) {
+                    wounds::notify_repair(self.index, &self.store, &mut self.core);
+                }
+            }
             StoreAnswer::Down(reason) => {
                 tracing::error!(shard, reason, "cannot flush recent writes to the data files; retrying");
                 self.counters.store_failures += 1;

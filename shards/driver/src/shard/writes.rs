@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use rondo_protocol::Event;
 use rondo_protocol::now::Now;
-use rondo_storage::{Attempt, DeviceLimiter, DeviceOperation, ShardSizes, StoreJob, StoreRequest, WriteFailure};
+use rondo_storage::{Attempt, DeviceLimiter, DeviceOperation, ShardSizes, StoreJob, WriteFailure};
 
 use super::Shard;
 use crate::disk::DiskAssessment;
@@ -69,10 +69,9 @@ impl Shard {
                 self.disk.refused(now, Attempt::Checkpoint, &error);
                 self.look_at_disk(now, out);
             }
-            LogDone::WoundsNoted(Ok((wounds, count))) => {
+            LogDone::WoundsNoted(Ok(count)) => {
                 self.cursor_saver.set_wounds_noted(count);
                 self.store.wounds_recorded();
-                out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
             }
             LogDone::WoundsNoted(Err(error)) => {
                 tracing::warn!(

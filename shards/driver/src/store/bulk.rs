@@ -124,11 +124,14 @@ impl BulkRequests {
         self.unsent.push(request);
     }
 
-    /// Sends the queued requests, and the change if it may begin.
+    /// Sends the queued requests, and the changes that the store allows by now.
     #[inline]
     pub(crate) fn flush(&mut self, store: &mut ShardStore, out: &mut Outputs) {
         if let Some(change) = store.take_change() {
             self.unsent.push(StoreRequest::Ingest(change));
+        }
+        if let Some(removal) = store.take_removal() {
+            self.unsent.push(removal);
         }
         if !self.unsent.is_empty() {
             out.extend(self.unsent.drain(..).map(Output::Store));

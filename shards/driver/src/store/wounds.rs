@@ -3,7 +3,7 @@
 use rondo_protocol::ShardCore;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::ring::TokenRange;
-use rondo_storage::{ShardStore, Wound, Wounds};
+use rondo_storage::{ShardStore, Wound, WoundCause, Wounds};
 
 /// Reports that `store` has got `count` new wounds.
 pub(crate) fn notify_loss(shard: ShardIndex, count: usize, store: &ShardStore, core: &mut ShardCore) {
@@ -21,9 +21,15 @@ pub(crate) fn clear(shard: ShardIndex, votes: bool, store: &mut ShardStore, core
     let view = core.view();
     let has_single_copies = view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);
     if store.clear_wounds(has_single_copies, votes) {
-        tracing::info!(shard = shard.0, votes, "the missing data was repaired from the other replicas");
-        core.set_recorded_losses(losses_of(store.wounds()));
+        notify_repair(shard, store, core);
     }
+}
+
+/// Reports that wounds of `store` have ended.
+pub(crate) fn notify_repair(shard: ShardIndex, store: &ShardStore, core: &mut ShardCore) {
+    let votes = store.wounds().iter().all(|wound| wound.cause != WoundCause::Promises);
+    tracing::info!(shard = shard.0, votes, "the missing data was repaired from the other replicas");
+    core.set_recorded_losses(losses_of(store.wounds()));
 }
 
 /// The ranges in which the data directory has lost data that it once had.

@@ -111,10 +111,12 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     let mut merged = if part.after == 0 { merged } else { merged.sparse() };
     loop {
         let newest = merged.next().map_err(unread)?;
+        // An unreadable block may have a newer record of any key in its range.
+        let is_in_gap = |token: Token| merged.gaps.iter().any(|gap| gap.tokens().contains(token));
         let next_key = newest.as_ref().map(|newest| &newest.key[..]);
         while let Some(Newest { token, key, entry, .. }) = known.missing_before(next_key).map_err(of_parent)? {
             on_key(token, 0)?;
-            if entry.spot.kind == Kind::Object && !part.wounds.doubt(token, Lsn(0)) {
+            if entry.spot.kind == Kind::Object && !part.wounds.doubt(token, Lsn(0)) && !is_in_gap(token) {
                 files.append(&key, |writer| writer.append(&key, Lsn(part.upto), Kind::Removed, &[]))?;
             }
         }
@@ -125,7 +127,11 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
             true => Lsn(part.after) < lsn || !known.has(&newest) && !is_planted(StorageBug::BackupSkipsFills),
             false => changes.since < lsn,
         };
-        if !is_new || !routed.starts_with(prefix) || part.wounds.doubt(token, lsn) {
+        if !is_new
+            || !routed.starts_with(prefix)
+            || part.wounds.doubt(token, lsn)
+            || merged.gaps.iter().any(|gap| gap.tokens().contains(token) && lsn <= gap.upto)
+        {
             on_key(token, 0)?;
             continue;
         }

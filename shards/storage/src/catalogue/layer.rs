@@ -1,6 +1,7 @@
 //! Forwards calls to the sorted store, and notifies the catalogue of each change.
 
 use super::CataloguedStore;
+use crate::runs::Findings;
 
 use crate::bulk::{ExportedPage, Import, RangeExport};
 use crate::filter::KeyFilter;
@@ -131,6 +132,21 @@ impl SortedStore for CataloguedStore {
             self.before_change(&[TokenRange::ALL])?;
         }
         self.store.forget_losses()
+    }
+
+    fn take_findings(&self) -> Option<Findings> {
+        let findings = self.store.take_findings()?;
+        if findings.has_blocks {
+            // Scans show older versions there, of keys that the catalogue may know as removed.
+            self.doubt(&findings.wounds.iter().map(Wound::tokens).collect::<Vec<_>>());
+        }
+        Some(findings)
+    }
+
+    fn remove_unreadable(&mut self) -> Result<(), SortedStoreError> {
+        // Their ranges are stale, because they cannot be read again.
+        self.before_change(&[])?;
+        self.store.remove_unreadable()
     }
 
     fn sizes(&self) -> StoreSizes {

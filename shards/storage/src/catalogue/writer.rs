@@ -222,6 +222,7 @@ impl CatalogueWriter {
         }
         // The store may still hold purgeable keys whose names were removed here. They count again.
         if horizon < before
+            && !is_planted(StorageBug::SetBackKeepsCatalogue)
             && let Err(error) = self.make_stale(&[TokenRange::ALL])
         {
             self.lose(&error);

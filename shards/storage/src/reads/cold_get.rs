@@ -135,6 +135,9 @@ impl ColdGet {
     pub(crate) fn on_pages(&mut self, pages: io::Result<&mut [u8]>) -> ColdStep {
         let run = self.view.run(self.view.stack(self.read.token)[self.height] as usize);
         let (Ok(pages), Some((_, file))) = (pages, &run.records) else { return ColdStep::Slow };
+        if file.is_unreadable_at(self.read.token) {
+            return ColdStep::Slow;
+        }
         let skipped = self.window.start % PAGE;
         file.decrypt(self.window.start - skipped, pages);
         let window = skipped as usize..(skipped + self.window.end - self.window.start) as usize;

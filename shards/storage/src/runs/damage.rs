@@ -95,12 +95,23 @@ impl<D: RunDisk> RunStore<D> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    fn replace_by_empty_run(&self, area: Area) -> io::Result<()> {
-        let run_set = self.run_set();
-        let (since, upto) = records_of(&run_set, area);
-        self.write_run(NEW_REMOVAL, |writer| {
-            self.place(NEW_REMOVAL, writer.finish(since, upto)?, Placement::Rewritten(area), &run_set).map(drop)
-        })
+    /// Replaces each lost run by an empty one, so that compaction goes on. The shard must have recorded the losses.
+    pub(super) fn forget_losses(&self) -> io::Result<()> {
+        self.run_set().gaps().into_iter().try_for_each(|(area, upto)| self.place_empty_run(area, (upto, upto)))?;
+        self.signal.wake();
+        Ok(())
+    }
+
+    pub(super) fn replace_by_empty_run(&self, area: Area) -> io::Result<()> {
+        self.place_empty_run(area, records_of(&self.run_set(), area))
+    }
+
+    fn place_empty_run(&self, area: Area, (since, upto): (Lsn, Lsn)) -> io::Result<()> {
+        let placed = self.write_run(NEW_REMOVAL, |writer| {
+            let written = writer.finish(since, upto)?;
+            self.place(NEW_REMOVAL, written, Placement::Rewritten(area, Vec::new()), &self.run_set())
+        })?;
+        placed.map(drop).ok_or_else(|| io::Error::other("compaction has changed the data files meanwhile"))
     }
 
     /// Writes a removal for each of `records` that is the newest of its key. The removal has the LSN of the record,

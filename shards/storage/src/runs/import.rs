@@ -34,8 +34,10 @@
 //! the newer one, so the caller learns these keys, and merges them.
 
 use super::RunDisk;
-use super::compaction::merge::{copy_record, records_of};
+use super::compaction::copy::copy_record;
+use super::compaction::merge::records_of;
 use super::compression::Compressor;
+use super::file::record::Entry;
 use super::file::record::Kind;
 use super::file::run::Run;
 use super::file::writer::{RunWriter, WrittenRun};
@@ -155,20 +157,17 @@ impl<D: RunDisk> StoreState<D> {
         let is_vacant = !has_records(run_set.within(area), tokens);
         let is_placed = if is_vacant { self.replace(name, written, area, &run_set)? } else { false };
         drop(run_set);
-        if !is_placed {
-            self.copy_piece(name, tokens)?;
-        }
-
-        Ok(outcome)
+        if is_placed { Ok(outcome) } else { self.copy_piece(name, tokens, outcome) }
     }
 
     /// Makes `written` the live run of `area`. Returns false if compaction has changed the runs there since `base`.
     fn replace(&self, name: &str, written: WrittenRun<D>, area: Area, base: &RunSet<D>) -> io::Result<bool> {
-        Ok(self.place(name, written, Placement::Rewritten(area), base)?.is_some())
+        Ok(self.place(name, written, Placement::Rewritten(area, vec![area.tokens]), base)?.is_some())
     }
 
-    /// Adds the records of the finished piece `name` to a store whose oldest runs have records in `tokens`.
-    fn copy_piece(&self, name: &str, tokens: TokenRange) -> io::Result<()> {
+    /// Adds the records of the finished piece `name` to a store whose oldest runs have records in `tokens`. `below`
+    /// is the outcome if the piece goes below the other runs.
+    fn copy_piece(&self, name: &str, tokens: TokenRange, below: ImportOutcome) -> io::Result<ImportOutcome> {
         let run_name = RunName { area: Area { first: 1, last: 1, tokens }, number: 0, shared: None };
         let piece = Source { run: Arc::new(Run::open(&self.disk, name, run_name)?), tokens: vec![tokens] };
         // Compaction runs meanwhile. If it changes the oldest runs first, the merge is discarded and repeated.
@@ -182,10 +181,11 @@ impl<D: RunDisk> StoreState<D> {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
             if !is_merged {
-                return self.copy_to_newest(piece, &run_set);
+                let outcome = self.copy_to_newest(piece, &run_set)?;
+                return Ok(if is_planted(StorageBug::FillOmitsUnreadKeys) { below } else { outcome });
             }
             if self.merge_with_oldest(piece.clone(), area, &run_set)? {
-                return Ok(());
+                return Ok(below);
             }
         }
         Err(too_many_attempts())
@@ -211,23 +211,22 @@ impl<D: RunDisk> StoreState<D> {
         })
     }
 
-    /// Writes `piece` as the newest run. There it would hide stored records, so their keys are left out.
-    fn copy_to_newest(&self, piece: Source<D>, run_set: &RunSet<D>) -> io::Result<()> {
+    /// Writes `piece` as the newest run. There it would hide stored records, so their keys are left out. The lookup that
+    /// leaves out a key also reports it, because a second one could have another result.
+    fn copy_to_newest(&self, piece: Source<D>, run_set: &RunSet<D>) -> io::Result<ImportOutcome> {
         probe::reach(Probe::PieceCopied);
         let mut merged = Merged::new([piece], MERGE_AHEAD_BYTES);
-        let mut lookup = Lookup::new(run_set);
+        let (mut lookup, mut outcome) = (Lookup::new(run_set), ImportOutcome::default());
         self.write_run(NEW_RANGE, |mut writer| {
             while let Some(newest) = merged.next()? {
-                match lookup.find(&newest.key, |_| true) {
-                    Ok(None) => copy_record(&mut merged, &newest, &mut writer)?,
-                    Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
-                    // A damaged record counts as stored: it may be newer than the imported one.
-                    Ok(Some(_)) | Err(_) => {}
+                if !note_stored(&mut outcome, &mut lookup, &newest.key, &newest.entry)? {
+                    copy_record(&mut merged, &newest, &mut writer)?;
                 }
             }
             merged.none_missing()?;
             self.add(NEW_RANGE, writer, Lsn(0))
-        })
+        })?;
+        Ok(outcome)
     }
 }
 
@@ -270,23 +269,36 @@ fn append_page<D: RunDisk>(
 
 /// Lists the keys of the unfinished piece for which the store has another record.
 fn hidden_keys<D: RunDisk>(run_set: &RunSet<D>, piece: &RunWriter<D>, tokens: TokenRange) -> io::Result<ImportOutcome> {
-    let mut outcome = ImportOutcome::default();
-    if !has_records(run_set.parts.iter(), tokens) || is_planted(StorageBug::HiddenKeysUnreported) {
-        return Ok(outcome);
-    }
-    let mut lookup = Lookup::new(run_set);
-    for (key, imported) in piece.entries() {
-        match lookup.find(key, |_| true) {
-            Ok(None) => {}
-            // An equal object hides nothing.
-            Ok(Some((_, stored))) if (stored.spot.kind, stored.digest) == (Kind::Object, imported.digest) => {}
-            Ok(Some(_)) if outcome.hidden.len() < probe::small(HIDDEN_KEYS_MAX) => outcome.hidden.push(token_at(key)),
-            Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
-            // The list is full, or a stored record is damaged. The caller then compares the whole range.
-            Ok(Some(_)) | Err(_) => return Ok(ImportOutcome { hides_more: true, ..ImportOutcome::default() }),
+    let (mut lookup, mut outcome) = (Lookup::new(run_set), ImportOutcome::default());
+    if has_records(run_set.parts.iter(), tokens) {
+        for (key, imported) in piece.entries() {
+            note_stored(&mut outcome, &mut lookup, key, &imported)?;
+            if outcome.hides_more {
+                break;
+            }
         }
     }
     Ok(outcome)
+}
+
+/// Returns true if the store may have a record of `key`. Adds the key to `outcome` if that record hides `imported`.
+fn note_stored<D: RunDisk>(
+    outcome: &mut ImportOutcome,
+    lookup: &mut Lookup<'_, D>,
+    key: &[u8],
+    imported: &Entry,
+) -> io::Result<bool> {
+    match lookup.find(key, |_| true) {
+        Ok(None) => return Ok(false),
+        Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+        _ if outcome.hides_more || is_planted(StorageBug::HiddenKeysUnreported) => {}
+        // An equal object hides nothing.
+        Ok(Some((_, stored))) if (stored.spot.kind, stored.digest) == (Kind::Object, imported.digest) => {}
+        Ok(Some(_)) if outcome.hidden.len() < probe::small(HIDDEN_KEYS_MAX) => outcome.hidden.push(token_at(key)),
+        // The list is full, or a block is unreadable, and may have a newer record. The caller compares the whole range.
+        Ok(Some(_)) | Err(_) => *outcome = ImportOutcome { hides_more: true, ..ImportOutcome::default() },
+    }
+    Ok(true)
 }
 
 /// The positions in `tokens` that a piece replaces: position 1, and as many more as are needed to split no run by age.

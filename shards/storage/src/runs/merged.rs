@@ -273,6 +273,11 @@ impl<D: RunDisk> Merged<D> {
         reader.run.stored_record(&newest.key, newest.entry.spot, &mut reader.buffers.1)
     }
 
+    /// Makes the next read of `newest` go to the disk.
+    pub(super) fn forget_read_ahead(&mut self, newest: &Newest) {
+        self.readers[newest.source].buffers.1.clear();
+    }
+
     /// Reads the record that the index entry `newest` points to. Returns `None` if the key was removed. See
     /// [`Run::object`].
     pub(crate) fn object(&mut self, newest: &Newest) -> io::Result<Option<Record>> {

@@ -12,7 +12,8 @@
 //! ```
 //! | Part | Modules |
 //! |---|---|
-//! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`], [`damage`] |
+//! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`] |
+//! | damage | [`unreadable`], [`findings`], [`damage`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`publication`], [`share`] |
 //! | which records count | [`dropped`] |
 //! | compaction | [`compaction`] |
@@ -30,6 +31,7 @@ mod directory;
 mod dropped;
 mod file;
 mod fill_page;
+mod findings;
 mod import;
 mod indexes;
 mod inventory;
@@ -50,6 +52,7 @@ mod side_file;
 mod state;
 mod store;
 mod transfer;
+mod unreadable;
 
 pub use compaction::Compacted;
 pub(crate) use compression::DictionaryTable;
@@ -66,6 +69,7 @@ pub(crate) use file::run::{Run, UnloadedRun};
 pub(crate) use file::writer::RunWriter;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use fill_page::PageReader;
+pub use findings::Findings;
 pub(crate) use indexes::fences::Fences;
 pub(crate) use indexes::index_files::index_files;
 pub(crate) use inventory::{RunInventory, absent_runs, missing_runs};

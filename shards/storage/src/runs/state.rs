@@ -22,6 +22,7 @@ use super::file::read_ahead::ReadAhead;
 use super::file::record::Record;
 use super::file::run::Run;
 use super::file::writer::{RunWriter, WrittenRun};
+use super::findings::FindingQueue;
 use super::indexes::index_files::{index_files, write_filter, write_outline};
 use super::journal::purge_list::PurgeList;
 use super::journal::recorder::{JournalRecorder, RunEffect};
@@ -30,12 +31,13 @@ use super::publication::InventoryFile;
 use super::rate_limit::device::SharedDevice;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
+use rondo_protocol::ring::TokenRange;
 
 use crate::keys::token_at;
-use crate::limits::{AMPLE_FREE_BYTES, FREE_STEP_BYTES, RunLimits, WOUNDS_MAX};
+use crate::limits::{AMPLE_FREE_BYTES, FREE_STEP_BYTES, RunLimits};
 use crate::panics::lock;
 use crate::record::Lsn;
-use crate::wounds::Wound;
+
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -74,9 +76,7 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) drop_marks: SharedDropMarks,
     /// True if a keyspace was marked as dropped after the last merge had begun.
     pub(super) has_mark_since_merge: AtomicBool,
-    /// The token ranges that compaction found completely unreadable. The flag becomes true once the shard has recorded
-    /// the range as lost data. Until then, compaction of that range fails.
-    pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
+    pub(super) findings: Arc<FindingQueue>,
     /// The number of superseded bytes in each run, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
     pub(super) inventory: Mutex<InventoryFile<D>>,
@@ -102,8 +102,8 @@ pub(super) enum Placement<D: RunDisk> {
     /// changing the store's content, apart from the purged keys.
     Merged(Area, Box<PurgeList<D>>),
     /// The new run replaces the runs in the given age and token range, and changes the store's content, as in an
-    /// import.
-    Rewritten(Area),
+    /// import. It has the records of those runs in the listed ranges.
+    Rewritten(Area, Vec<TokenRange>),
 }
 
 /// Says how a new run stores the compressed records of keyspaces whose compression is off.
@@ -130,7 +130,9 @@ impl<D: RunDisk> StoreState<D> {
         let (run_set, newest) = open_runs(&disk, inventory.content())?;
         let drop_marks = inventory.content().apply_drop_marks(run_set.parts.iter().map(|part| &*part.run));
         let newest = drop_marks.read().values().copied().fold(newest, u32::max);
+        let findings = Arc::default();
         for Part { run, live, .. } in &run_set.parts {
+            run.report_to(&findings);
             // Measure the file's live token ranges before restoring its saved garbage count, which refers only to those
             // ranges. If measuring fails, compaction does it later.
             if let (Ok(()), Some(bytes)) = (run.measure(live), replaced.get(&run.name.to_string())) {
@@ -159,7 +161,7 @@ impl<D: RunDisk> StoreState<D> {
             is_repeating_merge: AtomicBool::new(false),
             drop_marks,
             has_mark_since_merge: AtomicBool::new(false),
-            unreadable: Mutex::default(),
+            findings,
             replaced: Mutex::new(replaced),
             inventory: Mutex::new(inventory),
             journal,
@@ -262,10 +264,18 @@ impl<D: RunDisk> StoreState<D> {
         let run_set = self.run_set();
         let area = match placement {
             Placement::Newest => Area::at(run_set.last_position() + 1),
-            Placement::Merged(area, _) | Placement::Rewritten(area) => area,
+            Placement::Merged(area, _) | Placement::Rewritten(area, _) => area,
         };
         let is_merged = matches!(placement, Placement::Merged(..));
         if is_merged && self.has_mark_since_merge.load(Ordering::SeqCst) {
+            return Ok(None);
+        }
+        let copied = match &placement {
+            Placement::Newest => &[],
+            Placement::Merged(area, _) => core::slice::from_ref(&area.tokens),
+            Placement::Rewritten(_, copied) => &copied[..],
+        };
+        if run_set.has_marks_in(area, copied) {
             return Ok(None);
         }
         // A merge purges a key only if no older run has it. A fill may have placed such a run since.
@@ -284,6 +294,7 @@ impl<D: RunDisk> StoreState<D> {
         *number += 1;
         let WrittenRun { content, filter, outline, lsns, lowest_lsn } = written;
         let run = Arc::new(Run::new(RunName { area, number: *number, shared: None }, content));
+        run.report_to(&self.findings);
         run.note_index(&filter, Some(&outline));
         run.usage().is_counted = !matches!(placement, Placement::Newest);
         self.write_index_file(|disk| write_filter(disk, &run, &filter));
@@ -293,7 +304,7 @@ impl<D: RunDisk> StoreState<D> {
             Placement::Newest if is_logged => RunEffect::Logged,
             Placement::Newest => RunEffect::Unlogged(outline.fences.tokens),
             Placement::Merged(_, purges) => RunEffect::Merged(purges, lsns),
-            Placement::Rewritten(area) => RunEffect::Unlogged(area.tokens),
+            Placement::Rewritten(area, _) => RunEffect::Unlogged(area.tokens),
         };
         let index = RunIndex { filter, fences: Some(outline.fences), is_filter_dropped: false };
         let next = run_set.with_run(run.clone(), index, !is_merged);
@@ -349,39 +360,5 @@ impl<D: RunDisk> StoreState<D> {
             }
         }
         is_done
-    }
-
-    /// Fails unless the shard has recorded every unreadable range in `gaps` as lost data. Remembers the unrecorded
-    /// ranges, so that they can be reported to the shard.
-    pub(super) fn check_recorded(&self, gaps: &[Wound]) -> io::Result<()> {
-        let mut unreadable = lock(&self.unreadable);
-        let mut outcome = Ok(());
-        for gap in gaps {
-            let known = unreadable
-                .iter()
-                .find(|(known, _)| known.from <= gap.from && gap.to <= known.to && gap.upto <= known.upto);
-            if !known.is_some_and(|(_, is_recorded)| *is_recorded) {
-                outcome = Err(io::Error::other(format!("some keys cannot be read from the data files: {}", gap.what)));
-            }
-            if known.is_none() && unreadable.len() < WOUNDS_MAX {
-                unreadable.push((gap.clone(), false));
-            }
-        }
-        outcome
-    }
-
-    /// Lets compaction continue after a data loss. Replaces each lost run with an empty one, and allows merges to skip
-    /// unreadable ranges. Call this once the shard has recorded all data losses.
-    pub(super) fn forget_losses(&self) -> io::Result<()> {
-        const NAME: &str = "new-gap";
-        lock(&self.unreadable).iter_mut().for_each(|(_, is_recorded)| *is_recorded = true);
-        for (area, upto) in self.run_set().gaps() {
-            let place = |writer: RunWriter<D>| {
-                self.place(NAME, writer.finish(upto, upto)?, Placement::Rewritten(area), &self.run_set())
-            };
-            self.write_run(NAME, place)?;
-        }
-        self.signal.wake();
-        Ok(())
     }
 }

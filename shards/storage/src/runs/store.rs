@@ -7,6 +7,8 @@ use super::compression::{CompressedBytes, CompressionSettings};
 use super::directory::remove_old_index;
 use super::file::record::Kind;
 use super::file::writer::RunWriter;
+use super::findings::Findings;
+use super::name::Area;
 use super::name::RunName;
 use super::pages::PageBuffers;
 use super::rate_limit::device::{SharedDevice, Unpaid};
@@ -20,7 +22,7 @@ use crate::filter::KeyFilter;
 use crate::keys::stored_key;
 use crate::limits::{DEVICE_BURST, INDEX_ENTRY_BYTES, PIECE_BYTES_BEHIND, RunLimits};
 use crate::memory::frozen::FrozenMemtable;
-use crate::panics::{lock, panic_text};
+use crate::panics::panic_text;
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{
@@ -343,18 +345,23 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.state.recheck_tables();
     }
 
-    /// Reports missing runs and unreadable token ranges as lost data. The keys of a missing run are unknown, so its
-    /// whole token range is reported.
+    /// The keys of a missing run are unknown, so its whole token range is reported.
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is missing, was replaced, or has a damaged header and footer";
-        let wound = |tokens, upto| Wound::of_store(tokens, upto, None, what, unix_seconds());
-        let lost = self.state.run_set().gaps().into_iter().map(|(area, upto)| wound(area.tokens, upto));
-        let unreadable = lock(&self.state.unreadable);
-        lost.chain(unreadable.iter().filter(|(_, is_recorded)| !is_recorded).map(|(gap, _)| gap.clone())).collect()
+        let wound = |(area, upto): (Area, Lsn)| Wound::of_store(area.tokens, upto, None, what, unix_seconds());
+        self.state.run_set().gaps().into_iter().map(wound).collect()
     }
 
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
         self.state.forget_losses().map_err(|error| self.failed(&error))
+    }
+
+    fn take_findings(&self) -> Option<Findings> {
+        self.state.findings.take()
+    }
+
+    fn remove_unreadable(&mut self) -> Result<(), SortedStoreError> {
+        self.state.remove_unreadable().map_err(|error| self.failed(&error))
     }
 
     fn sizes(&self) -> StoreSizes {

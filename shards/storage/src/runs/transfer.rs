@@ -3,7 +3,8 @@
 //! A drop replaces all runs within its token range, old and new. The result is one run that needs no further compaction.
 
 use super::RunDisk;
-use super::compaction::merge::{copy_record, records_of};
+use super::compaction::copy::copy_record;
+use super::compaction::merge::records_of;
 use super::file::record::Kind;
 use super::merged::Merged;
 use super::name::Area;
@@ -61,7 +62,7 @@ impl<D: RunDisk> StoreState<D> {
                 }
                 merged.none_missing()?;
                 let (since, upto) = records_of(&run_set, area);
-                self.place(NEW_RANGE, writer.finish(since, upto)?, Placement::Rewritten(area), &run_set)
+                self.place(NEW_RANGE, writer.finish(since, upto)?, Placement::Rewritten(area, kept.to_vec()), &run_set)
             })?;
             if placed.is_some() {
                 return Ok(());

@@ -1,7 +1,16 @@
 //! The wounds of a running shard: adds them, tracks whether they are on the disk, and clears them after a repair.
+//!
+//! The wound of an unreadable block ends only after the block is removed ([`crate::runs`]):
+//!
+//! ```text
+//! none ──take_findings──► reported ──clear_wounds──► repaired ──take_removal──► removing ──unreadable_removed──► none
+//!                            ▲──────────── a further wound ───────┴─────────────────╯
+//! ```
 
 use super::ShardStore;
 use crate::planted::{StorageBug, is_planted};
+use crate::runs::Findings;
+use crate::store_thread::worker::StoreRequest;
 use crate::wounds::{Wound, Wounds};
 use rondo_protocol::ring::{Token, TokenRange};
 
@@ -23,6 +32,22 @@ impl WoundRecord {
     }
 }
 
+/// The unreadable blocks that the runs still have.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReportedBlocks {
+    /// The number of their last report.
+    report: u64,
+    stage: BlockStage,
+}
+
+/// `votes` is the argument of [`ShardStore::clear_wounds`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum BlockStage {
+    Reported,
+    Repaired { votes: bool },
+    Removing { votes: bool },
+}
+
 impl ShardStore {
     pub fn wounds(&self) -> &Wounds {
         &self.wounds
@@ -38,15 +63,28 @@ impl ShardStore {
         self.wounds.extend(wounds);
         self.wound_record.last_change += 1;
         self.wound_record.last_loss = self.wound_record.last_change;
+        self.blocks.iter_mut().for_each(|blocks| blocks.stage = BlockStage::Reported);
         self.cache.clear();
         if !(self.awaits_manifest() && is_planted(StorageBug::WrittenMemtableHidesLoss)) {
             self.retire_written_table();
         }
     }
 
+    /// Adds the wounds that the store thread reports. Their repair must begin again, even if they are known: it may have
+    /// read a block that has failed since.
+    pub fn take_findings(&mut self, findings: &Findings, report: u64) {
+        if findings.has_blocks {
+            self.blocks = Some(ReportedBlocks { report, stage: BlockStage::Reported });
+        }
+        if !findings.wounds.is_empty() {
+            self.add_wounds(findings.wounds.iter().cloned());
+        }
+    }
+
     /// Adds the wounds that a read has met, unless all are within known losses. Returns true if it has added them.
     pub fn meet_damage(&mut self, wounds: Vec<Wound>) -> bool {
-        let is_new = !wounds.iter().all(|wound| self.wounds.has_loss_of(wound.tokens()));
+        let are_ending = self.blocks.is_some_and(|blocks| blocks.stage != BlockStage::Reported);
+        let is_new = !wounds.iter().all(|wound| !are_ending && self.wounds.has_loss_of(wound.tokens()));
         if is_new {
             self.add_wounds(wounds);
         }
@@ -78,15 +116,42 @@ impl ShardStore {
         self.wound_record.recorded = self.wound_record.recording;
     }
 
-    /// Clears the wounds after a repair from the other replicas. Returns true if anything has changed.
+    /// Clears the wounds after a repair from the other replicas. Returns true if anything has changed. If the runs
+    /// have unreadable blocks, the wounds end later, in [`ShardStore::unreadable_removed`].
     ///
     /// `has_single_copies` is true if some keys have no other replica, and so cannot be repaired. The wounds for actual
     /// data losses then stay. `votes` is false if this replica must not take part in Paxos yet. Each cleared wound is
     /// then replaced by a `Promises` wound, which records that restriction.
     pub fn clear_wounds(&mut self, has_single_copies: bool, votes: bool) -> bool {
+        if let Some(blocks) = &mut self.blocks {
+            if !has_single_copies {
+                blocks.stage = BlockStage::Repaired { votes };
+                return false;
+            }
+            blocks.stage = BlockStage::Reported;
+        }
         let left = self.wounds.healed(has_single_copies, votes);
         let has_changed = core::mem::replace(&mut self.wounds, left) != self.wounds;
         self.wound_record.last_change += u64::from(has_changed);
         has_changed
+    }
+
+    /// Returns the request that removes the unreadable blocks, once they are repaired and their loss is on the disk.
+    #[inline]
+    pub fn take_removal(&mut self) -> Option<StoreRequest> {
+        let ReportedBlocks { report, stage: BlockStage::Repaired { votes } } = self.blocks? else { return None };
+        if self.has_unrecorded_loss() {
+            return None;
+        }
+        self.blocks = Some(ReportedBlocks { report, stage: BlockStage::Removing { votes } });
+        Some(StoreRequest::RemoveUnreadable { report })
+    }
+
+    /// Records that the blocks up to `report` are removed. Returns true if the wounds have ended with that.
+    pub fn unreadable_removed(&mut self, report: u64) -> bool {
+        match self.blocks.take_if(|blocks| blocks.report == report).map(|blocks| blocks.stage) {
+            Some(BlockStage::Repaired { votes } | BlockStage::Removing { votes }) => self.clear_wounds(false, votes),
+            Some(BlockStage::Reported) | None => false,
+        }
     }
 }

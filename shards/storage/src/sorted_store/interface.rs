@@ -7,6 +7,7 @@ use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
 use crate::memory::frozen::FrozenMemtable;
 use crate::record::Lsn;
+use crate::runs::Findings;
 use crate::runs::{CompressedBytes, CompressionSettings};
 use crate::wounds::Wound;
 use rondo_protocol::ring::{Token, TokenRange};
@@ -85,7 +86,7 @@ pub trait SortedStore: Send {
     fn mark_dropped(&mut self, _keyspaces: &[String]) -> Result<(), SortedStoreError> {
         Ok(())
     }
-    /// The data losses that the store has detected and the shard has not recorded yet.
+    /// The data losses that the store has found when it was opened, and that the shard has not recorded yet.
     fn losses(&self) -> Vec<Wound> {
         Vec::new()
     }
@@ -93,6 +94,17 @@ pub trait SortedStore: Send {
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
         Ok(())
     }
+    /// Takes the damage that readers have found since the last call.
+    fn take_findings(&self) -> Option<Findings> {
+        None
+    }
+
+    /// Durably removes the unreadable blocks that [`SortedStore::take_findings`] has returned. Their keys must have been
+    /// repaired since. This call must not run concurrently with a flush.
+    fn remove_unreadable(&mut self) -> Result<(), SortedStoreError> {
+        Ok(())
+    }
+
     fn sizes(&self) -> StoreSizes;
     /// Gives access to the store's catalogue. Returns `None` if the store has none.
     fn catalogue(&self) -> Option<&CataloguedStore> {

@@ -4,7 +4,7 @@
 //! that its channel has closed.
 
 use crate::sorted_store::SortedStore;
-use crate::wounds::Wounds;
+
 use bytes::Bytes;
 use core::fmt;
 
@@ -18,22 +18,6 @@ impl StoreJob {
     /// Creates a job that calls `work`.
     pub fn new(work: impl FnOnce(&mut dyn SortedStore) + Send + 'static) -> StoreJob {
         StoreJob(Box::new(work))
-    }
-
-    /// Creates a job that acknowledges data losses to the store. `noted` lists the losses that the shard has durably
-    /// recorded ([`Wounds::note`]). If the store has found more in the meantime, it reports them. The shard then
-    /// records those too, and sends this job again.
-    pub fn losses_noted(noted: Wounds) -> StoreJob {
-        StoreJob::new(move |store| {
-            let are_noted = store.losses().iter().all(|loss| noted.include(loss));
-            if are_noted && let Err(error) = store.forget_losses() {
-                tracing::warn!(
-                    %error,
-                    "cannot clear the storage engine's record of a data loss that is already handled; the same loss \
-                     will be reported again"
-                );
-            }
-        })
     }
 
     /// Creates a job that durably saves `value` under `name`, which involves a file sync. The next startup finds the

@@ -22,9 +22,10 @@ use crate::planted::{StorageBug, is_planted};
 use crate::reads::cold_get::{ColdFound, ColdRead};
 use crate::reads::scan::{Scan, Scanned, read_page};
 use crate::record::Lsn;
+use crate::runs::Findings;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use crate::store_thread::job::StoreJob;
-use crate::wounds::Wound;
+use crate::wounds::Wounds;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -45,6 +46,8 @@ pub enum StoreRequest {
     Export(RangeExport),
     /// Applies this bulk change, bypassing the log. Only one may be in progress.
     Ingest(BulkChange),
+    /// Removes the unreadable blocks after their repair. It is ignored if a later report than this one has further blocks.
+    RemoveUnreadable { report: u64 },
     /// Run this job when there is nothing more urgent.
     Run(StoreJob),
     /// Finishes the earlier requests, then stops the worker. Scans are abandoned. A failed checkpoint is not retried,
@@ -71,9 +74,16 @@ pub enum StoreAnswer {
     Ingested {
         is_whole: bool,
     },
-    /// Compaction has found these token ranges unreadable. It cannot continue until the shard records the loss, and
-    /// confirms that with [`StoreJob::losses_noted`].
-    Lost(Vec<Wound>),
+    /// Readers of the runs have found damage; pass it to [`crate::ShardStore::take_findings`]. It precedes all answers that
+    /// the damage has affected. `report` counts the answers that have had unreadable blocks.
+    Found {
+        findings: Findings,
+        report: u64,
+    },
+    /// The blocks up to this report are durably removed; pass it to [`crate::ShardStore::unreadable_removed`].
+    UnreadableRemoved {
+        report: u64,
+    },
     /// A checkpoint has failed, and will be retried. The string gives the reason.
     Down(String),
     /// The store works again: the retry of a failed checkpoint has succeeded.
@@ -91,6 +101,9 @@ struct Checkpoint {
     write_at: Option<Duration>,
     /// The current retry delay; zero if the checkpoint has not failed.
     wait: Duration,
+    /// The unreadable blocks that were reported meanwhile. They may be in the checkpoint's own run, and its memtable hides
+    /// them from repair. So they are reported again after the checkpoint.
+    blocks: Wounds,
 }
 
 impl Checkpoint {
@@ -134,6 +147,10 @@ pub struct StoreWorker {
     /// A pending bulk change, which starts when no checkpoint is in progress.
     bulk_change: Option<BulkChange>,
     ingest: Ingest,
+    /// The number of reports that have had unreadable blocks.
+    reports: u64,
+    /// When the reported blocks are to be removed.
+    remove_at: Option<Duration>,
     jobs: VecDeque<StoreJob>,
     answers: VecDeque<StoreAnswer>,
     /// The key filter most recently sent to the shard; initially the one from recovery.
@@ -156,6 +173,8 @@ impl StoreWorker {
             checkpoint: None,
             bulk_change: None,
             ingest: Ingest::Idle,
+            reports: 0,
+            remove_at: None,
             jobs: VecDeque::new(),
             answers: VecDeque::new(),
             filter: store.filter(),
@@ -216,7 +235,8 @@ impl StoreWorker {
             // Run jobs while the checkpoint waits for its retry: a job may be what the retry needs to succeed.
             Some(checkpoint) if !self.jobs.is_empty() && checkpoint.rests() => Some(Duration::ZERO),
             Some(checkpoint) => Some(checkpoint.write_at?.saturating_sub(now)),
-            None => (self.bulk_change.is_some() || !self.jobs.is_empty()).then_some(Duration::ZERO),
+            None if self.bulk_change.is_some() || !self.jobs.is_empty() => Some(Duration::ZERO),
+            None => Some(self.remove_at?.saturating_sub(now)),
         }
     }
 
@@ -242,6 +262,26 @@ impl StoreWorker {
         }
     }
 
+    /// Reports what readers have found, and then sends `answer`, which may depend on that.
+    fn answer(&mut self, answer: StoreAnswer) {
+        self.send_findings();
+        self.answers.push_back(answer);
+    }
+
+    fn send_findings(&mut self) {
+        if let Some(findings) = self.store.take_findings() {
+            self.report(findings);
+        }
+    }
+
+    fn report(&mut self, findings: Findings) {
+        if findings.has_blocks {
+            (self.reports, self.remove_at) = (self.reports + 1, None);
+            self.checkpoint.iter_mut().for_each(|checkpoint| checkpoint.blocks.extend(findings.wounds.iter().cloned()));
+        }
+        self.answers.push_back(StoreAnswer::Found { findings, report: self.reports });
+    }
+
     /// Performs the most urgent piece of work that is due, such as serving reads or reading a scan page. Takes at most
     /// a few milliseconds.
     pub fn step(&mut self, now: Duration) {
@@ -249,18 +289,20 @@ impl StoreWorker {
             return;
         }
         self.send_filter();
+        self.send_findings();
         match self.requests.pop_front() {
             Some(StoreRequest::Get(reads)) => self.serve(reads),
             Some(StoreRequest::Filter) => self.answers.push_back(StoreAnswer::Filter(self.filter.clone())),
             Some(StoreRequest::Scan(scan)) => self.scans.push_back(scan),
             Some(StoreRequest::Checkpoint(table)) => {
                 assert!(self.checkpoint.is_none(), "one checkpoint at a time");
-                self.checkpoint = Some(Checkpoint { table, write_at: Some(now), wait: Duration::ZERO });
+                self.checkpoint =
+                    Some(Checkpoint { table, write_at: Some(now), wait: Duration::ZERO, blocks: Wounds::default() });
             }
-            Some(StoreRequest::Export(export)) => {
-                self.answers.push_back(StoreAnswer::Exported(export.read(&*self.store)))
-            }
+            Some(StoreRequest::Export(export)) => self.answer(StoreAnswer::Exported(export.read(&*self.store))),
             Some(StoreRequest::Ingest(change)) => self.bulk_change = Some(change),
+            Some(StoreRequest::RemoveUnreadable { report }) if report == self.reports => self.remove_at = Some(now),
+            Some(StoreRequest::RemoveUnreadable { .. }) => {}
             Some(StoreRequest::Run(job)) => self.jobs.push_back(job),
             Some(StoreRequest::Stop) => self.is_stopping = true,
             None if self.is_done() => {
@@ -290,7 +332,7 @@ impl StoreWorker {
             }
             answers.push((read, found));
         }
-        self.answers.push_back(StoreAnswer::Got(answers));
+        self.answer(StoreAnswer::Got(answers));
         if reads.len() != 0 {
             self.requests.push_front(StoreRequest::Get(reads.collect()));
         }
@@ -308,6 +350,8 @@ impl StoreWorker {
         } else if let Some(change) = self.bulk_change.take_if(|_| self.checkpoint.is_none()) {
             self.ingest = Ingest::Running;
             self.task = Some(change.begin(&mut *self.store, self.upto));
+        } else if self.remove_at.take_if(|at| *at <= now && self.checkpoint.is_none()).is_some() {
+            self.remove_unreadable(now);
         } else if let Some(job) = self.jobs.pop_front() {
             // Keep the worker alive if the job panics. The sender of the job notices the failure when its reply channel
             // closes.
@@ -317,9 +361,18 @@ impl StoreWorker {
                     "internal error: a task of the storage engine panicked; the engine keeps running"
                 );
             }
-            // Report any data losses after each job. This serves as a periodic report, because the shard sends a job
-            // every few seconds.
-            self.answers.extend(Some(self.store.losses()).filter(|losses| !losses.is_empty()).map(StoreAnswer::Lost));
+        }
+    }
+
+    fn remove_unreadable(&mut self, now: Duration) {
+        let removed = self.store.remove_unreadable();
+        self.send_filter();
+        match removed {
+            Ok(()) => self.answers.push_back(StoreAnswer::UnreadableRemoved { report: self.reports }),
+            Err(error) => {
+                tracing::warn!(%error, "cannot remove the unreadable blocks of a data file after their repair; retrying");
+                self.remove_at = Some(now + CHECKPOINT_AGAIN_MAX);
+            }
         }
     }
 
@@ -328,7 +381,7 @@ impl StoreWorker {
         self.has_just_scanned = true;
         let page = read_page(&*self.store, &scan, self.upto);
         let page = page.unwrap_or_else(|error| Scanned::of_lost(scan, self.upto, &error.to_string()));
-        self.answers.push_back(StoreAnswer::Scanned(page));
+        self.answer(StoreAnswer::Scanned(page));
     }
 
     fn write(&mut self, checkpoint: Checkpoint, now: Duration) {
@@ -350,7 +403,7 @@ impl StoreWorker {
 
     fn end_ingest(&mut self, is_whole: bool) {
         self.ingest = Ingest::Idle;
-        self.answers.push_back(StoreAnswer::Ingested { is_whole });
+        self.answer(StoreAnswer::Ingested { is_whole });
     }
 
     /// Handles the result of the checkpoint or bulk change that was written on another thread. A failed checkpoint is
@@ -364,16 +417,20 @@ impl StoreWorker {
             tracing::warn!(%error, "cannot import or delete a range of keys on disk; repair will restore the data");
             return self.withdraw(now);
         }
-        let Checkpoint { table, wait, .. } = self.checkpoint.take().expect("a task belongs to a checkpoint");
+        let Checkpoint { table, wait, blocks, .. } = self.checkpoint.take().expect("a task belongs to a checkpoint");
         let Err(error) = outcome else {
             self.upto = self.upto.max(table.last_lsn());
             self.answers.extend((!wait.is_zero()).then_some(StoreAnswer::Up));
-            return self.answers.push_back(StoreAnswer::Applied(table));
+            self.answers.push_back(StoreAnswer::Applied(table));
+            if !blocks.is_empty() {
+                self.report(Findings { wounds: blocks, has_blocks: true });
+            }
+            return;
         };
         if wait.is_zero() {
             self.answers.push_back(StoreAnswer::Down(error.to_string()));
         }
         let wait = (wait * 2).clamp(CHECKPOINT_AGAIN_MIN, CHECKPOINT_AGAIN_MAX);
-        self.checkpoint = Some(Checkpoint { table, write_at: Some(now + wait), wait });
+        self.checkpoint = Some(Checkpoint { table, write_at: Some(now + wait), wait, blocks });
     }
 }

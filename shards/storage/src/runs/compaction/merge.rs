@@ -2,19 +2,23 @@
 //! the token at which the output is split.
 
 use super::choice::{Merge, Reason};
+use super::copy::read_to_copy;
+use crate::error::is_unreadable;
 use crate::limits::{GROWTH_CHECK_BYTES, INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
-use crate::panics::lock;
+use crate::set_aside::unix_seconds;
+
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::RunDisk;
 use crate::runs::file::record::Kind;
-use crate::runs::file::writer::RunWriter;
+
 use crate::runs::journal::purge_list::PurgeList;
 use crate::runs::lookup::Lookup;
 use crate::runs::merged::{Merged, Newest};
 use crate::runs::name::Area;
 use crate::runs::run_set::RunSet;
 use crate::runs::state::{Expansion, Placement, StoreState};
+use crate::wounds::Wound;
 use core::sync::atomic::Ordering;
 use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::{Token, TokenRange};
@@ -102,11 +106,17 @@ impl<D: RunDisk> StoreState<D> {
                 if cut.is_before(newest.token, writer.last_token(), fullness) {
                     break;
                 }
-                if drops_replaced && matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_))) {
+                let mut is_replaced =
+                    || matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_)));
+                if drops_replaced && is_replaced() {
                     continue;
                 }
                 if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.purge_at) {
-                    copy_record(&mut merged, &newest, &mut writer)?;
+                    match read_to_copy(&mut merged, &newest, &mut writer) {
+                        Err(error) if is_unreadable(&error) && is_replaced() => {}
+                        Err(error) => return Err(self.fail_at_record(&newest, error)),
+                        Ok(copied) => copied.write(&newest, &mut writer)?,
+                    }
                 } else if keeps_removals
                     || !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
                         && !is_planted(StorageBug::PurgeUncoversOlder)
@@ -119,9 +129,8 @@ impl<D: RunDisk> StoreState<D> {
                 }
             }
             merged.gaps.retain(|gap| gap.from <= cut.tokens.last);
-            self.check_recorded(&merged.gaps)?;
-            if !merged.gaps.is_empty() {
-                purges.add_gap();
+            if !self.may_drop_blocks(run_set, area) {
+                merged.none_missing()?;
             }
             // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
             // even the part beyond its last record.
@@ -131,11 +140,7 @@ impl<D: RunDisk> StoreState<D> {
             let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
             purges.finish(area.tokens);
             let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area, purges), run_set)?;
-            if piece.is_some() {
-                // The merge has replaced the unreadable data in this token range, so forget the losses recorded for it.
-                // Any later damage there must be reported as a new loss.
-                lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
-            } else {
+            if piece.is_none() {
                 probe::reach(Probe::MergeOvertaken);
                 self.was_merge_overtaken.store(true, Ordering::Relaxed);
             }
@@ -145,32 +150,15 @@ impl<D: RunDisk> StoreState<D> {
             Ok(())
         })
     }
-}
-
-/// Copies a record to the output run. If the record is damaged, writes a `Lost` marker instead, so that no older
-/// version of its key reappears.
-pub(in crate::runs) fn copy_record<D: RunDisk>(
-    merged: &mut Merged<D>,
-    newest: &Newest,
-    writer: &mut RunWriter<D>,
-) -> io::Result<()> {
-    let read = merged.stored_record(newest).and_then(|record| {
-        let table = merged.run_of(newest).table();
-        match writer.keeps(&record, &newest.entry, table) {
-            Some(codec) => Ok((record, Some(codec))),
-            None => Ok((record.expanded(table)?, None)),
+    /// Ends a merge that cannot read the record of `newest`. The record stays as it is, since the error may pass. If the
+    /// disk is to blame, its key is reported. Repair then replaces it, and the next merge does not need the record.
+    fn fail_at_record(&self, newest: &Newest, error: io::Error) -> io::Error {
+        if is_unreadable(&error) {
+            let what = format!("a stored object cannot be read: {error}");
+            let tokens = TokenRange::single(newest.token);
+            self.findings.add_record(Wound::of_store(tokens, newest.entry.lsn, Some(1), &what, unix_seconds()));
         }
-    });
-    match read {
-        Ok((record, Some(codec))) => writer.copy(&record, &newest.entry, codec),
-        Ok((record, None)) => writer.append(record.key(), record.lsn(), record.kind(), record.payload()),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::warn!(run = %merged.run_of(newest).name, %error, "a record in a data file is corrupt and cannot \
-                be read; it is marked as lost on this node");
-            probe::reach(Probe::MergeMeetsDamage);
-            writer.append(&newest.key, newest.entry.lsn, Kind::Lost, &[])
-        }
-        Err(error) => Err(error),
+        error
     }
 }
 

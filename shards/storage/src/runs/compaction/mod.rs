@@ -8,6 +8,7 @@
 //! their estimates of superseded bytes. Then it chooses a merge, writes one output run and publishes it.
 
 pub(super) mod choice;
+pub(super) mod copy;
 mod expansion;
 mod join;
 pub(super) mod merge;
@@ -92,6 +93,14 @@ impl<D: RunDisk> StoreState<D> {
         let weigh = |run: usize, tokens| run_set.parts[run].run.weight(tokens, horizon);
         let segments = segments_of(run_set, &settings, &self.limits, is_full);
         let mut due = due_merges(&segments, weigh, &self.limits, is_full);
+        let is_readable = |merge: &Merge| !run_set.has_marks_in(merge.area, &[merge.area.tokens]);
+        if !due.iter().all(is_readable) {
+            // Without another replica the block stays until an operator acts. The newer runs must not pile up meanwhile.
+            let last = run_set.last_marked_position();
+            let newer: Vec<Segment> = segments.iter().filter(|segment| last < segment.area.first).copied().collect();
+            due.retain(is_readable);
+            due.extend(due_merges(&newer, weigh, &self.limits, is_full));
+        }
         let for_inventory = |space: DiskSpace| DiskSpace {
             free_bytes: space.free_bytes.saturating_sub(Self::inventory_bytes(run_set)),
             ..space
@@ -100,7 +109,12 @@ impl<D: RunDisk> StoreState<D> {
         if due.is_empty() && !is_full {
             // A join whose output is cut for lack of space would gain nothing.
             let fits = |join: &Merge| fit(output_bytes(run_set, join), space, false, &self.limits) == Fit::Whole;
-            due.extend(due_join(&segments, weigh).filter(fits).inspect(|_| probe::reach(Probe::RunsJoined)));
+            due.extend(
+                due_join(&segments, weigh)
+                    .filter(fits)
+                    .filter(is_readable)
+                    .inspect(|_| probe::reach(Probe::RunsJoined)),
+            );
         }
         let mut whole = None;
         self.note_pause(run_set, &due, &settings, space);

@@ -1,6 +1,7 @@
 //! The view of a run's file that a get on the shard's own thread needs.
 
 use crate::runs::DictionaryTable;
+use rondo_protocol::ring::Token;
 use std::io;
 use std::os::fd::BorrowedFd;
 
@@ -12,5 +13,7 @@ pub(crate) trait RunHandle: Send + Sync {
     fn decrypt(&self, offset: u64, pages: &mut [u8]);
     /// True if the record of this stored key counts as a removal, because its keyspace was dropped.
     fn hides(&self, key: &[u8]) -> bool;
+    /// True if the block of this token is marked as unreadable.
+    fn is_unreadable_at(&self, token: Token) -> bool;
     fn dictionaries(&self) -> &DictionaryTable;
 }

@@ -56,6 +56,11 @@ impl ReadAhead {
         self.bytes.len()
     }
 
+    /// Makes the next read go to the disk.
+    pub(in crate::runs) fn clear(&mut self) {
+        self.bytes = Bytes::new();
+    }
+
     /// Reads `bytes` bytes at `offset`; fewer only at the end of the file. Reads ahead up to the offset `end`.
     pub(in crate::runs) fn read(
         &mut self,

@@ -19,6 +19,7 @@ use crate::runs::indexes::expiry::Expiry;
 use crate::runs::indexes::fences::FENCE_BYTES;
 use crate::runs::indexes::outline::Outline;
 use crate::runs::name::{RunName, Shared};
+use crate::runs::unreadable::UnreadableBlocks;
 use crate::runs::{RunDisk, RunHandle};
 use crate::set_aside::unix_seconds;
 use crate::wounds::Wound;
@@ -61,6 +62,7 @@ pub(crate) struct Run<D: RunDisk> {
     pub(in crate::runs) survey: RunSurvey,
     /// Set if the run may have records of dropped keyspaces.
     pub(in crate::runs) drop_marks: OnceLock<SharedDropMarks>,
+    pub(in crate::runs) unreadable: UnreadableBlocks,
 }
 
 /// An open run of which only the footer has been read. Unlike the directory, the footer does not grow with the keys.
@@ -125,6 +127,7 @@ impl<D: RunDisk> Run<D> {
             table,
             survey: RunSurvey::default(),
             drop_marks: OnceLock::new(),
+            unreadable: UnreadableBlocks::default(),
         }
     }
 
@@ -280,9 +283,17 @@ impl<D: RunDisk> Run<D> {
     /// Reads block number `at` of the file's key index. Unlike `summary`, does not filter out the entries of other
     /// shards that share the file.
     pub(in crate::runs) fn whole_summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
-        self.written_summary(at, buffer).or_else(|error| {
+        if self.is_marked(at) {
+            return Err(damaged(format!("{}: an earlier read of this block has failed", self.label)));
+        }
+        let summary = self.written_summary(at, buffer).or_else(|error| {
             tracing::warn!(run = %self.label, stretch = at, %error, "cannot read an index block; rebuilding it");
             self.summary_of_records(&self.stretches[at]).map_err(as_damage)
+        });
+        summary.inspect_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData {
+                self.mark_unreadable(at, error);
+            }
         })
     }
 
@@ -367,6 +378,10 @@ impl<D: RunDisk> RunHandle for Run<D> {
 
     fn hides(&self, key: &[u8]) -> bool {
         self.is_dropped(key)
+    }
+
+    fn is_unreadable_at(&self, token: Token) -> bool {
+        self.has_marks() && self.stretch_of(token).is_some_and(|stretch| self.is_marked(stretch))
     }
 
     fn dictionaries(&self) -> &DictionaryTable {

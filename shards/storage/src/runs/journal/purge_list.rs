@@ -28,8 +28,6 @@ pub(in crate::runs) struct PurgeList<D: RunDisk> {
     /// The highest LSN of the purged records that are listed, and of the others.
     listed_upto: Option<Lsn>,
     unlisted_upto: Option<Lsn>,
-    /// True if the merge has skipped unreadable keys.
-    has_gaps: bool,
 }
 
 impl<D: RunDisk> PurgeList<D> {
@@ -37,8 +35,8 @@ impl<D: RunDisk> PurgeList<D> {
     pub(in crate::runs) fn new(disk: &D, upto: Lsn, is_full: bool) -> PurgeList<D> {
         // Without the bookmarks all purges count as unlisted, which is always correct.
         let after = Bookmark::all(disk).ok().and_then(|all| Some(all.first()?.upto)).filter(|_| !is_full);
-        let (writer, finished, has_file, listed_upto, unlisted_upto, has_gaps) = Default::default();
-        PurgeList { disk: disk.clone(), after, upto, writer, finished, has_file, listed_upto, unlisted_upto, has_gaps }
+        let (writer, finished, has_file, listed_upto, unlisted_upto) = Default::default();
+        PurgeList { disk: disk.clone(), after, upto, writer, finished, has_file, listed_upto, unlisted_upto }
     }
 
     /// Notes that the merge drops the last record of `key`. Keys must ascend.
@@ -57,11 +55,6 @@ impl<D: RunDisk> PurgeList<D> {
     /// True if the merge drops the last record of any key.
     pub(in crate::runs) fn has_keys(&self) -> bool {
         self.listed_upto.or(self.unlisted_upto).is_some()
-    }
-
-    /// Notes that the merge drops keys whose names are unreadable.
-    pub(in crate::runs) fn add_gap(&mut self) {
-        self.has_gaps = true;
     }
 
     /// Makes the list durable, still under its temporary name. `tokens` is the range of the merge's output.
@@ -89,7 +82,7 @@ impl<D: RunDisk> PurgeList<D> {
             renamed.inspect_err(|error| self.abandon(error)).is_ok()
         });
         let purges = |upto: Lsn| Unlisted { purged_upto: Some(upto.0), ..Unlisted::any(tokens) };
-        (file, if self.has_gaps { Some(Unlisted::any(tokens)) } else { self.unlisted_upto.map(purges) })
+        (file, self.unlisted_upto.map(purges))
     }
 
     fn append(&mut self, key: &[u8], lsn: Lsn) -> io::Result<()> {
