@@ -15,6 +15,8 @@ pub struct CommandError {
     aborts_transaction: bool,
 }
 
+const LIVES_TOO_LONG: &str = "ERR invalid expire time: this keyspace keeps values for at most";
+
 const fn fixed(text: &'static str) -> CommandError {
     CommandError { text: Cow::Borrowed(text), aborts_transaction: false }
 }
@@ -71,6 +73,27 @@ impl CommandError {
         self.aborts_transaction
     }
 
+    /// True if the error `text` says that a command has exceeded a limit that Redis does not have.
+    ///
+    /// Programs expect such a command to succeed, so its transaction must not be applied without it. The function takes
+    /// text because the error may have passed through a script.
+    pub fn is_limit(text: &str) -> bool {
+        let limits = [CommandError::TOO_LONG, CommandError::HASH_TOO_LONG, CommandError::REPLY_TOO_LONG];
+        text.starts_with(LIVES_TOO_LONG) || limits.iter().any(|limit| text.starts_with(&*limit.text))
+    }
+
+    /// Returns the error in the encoded `reply` of one command, if [`CommandError::is_limit`] holds for it.
+    pub fn limit_in(reply: &[u8]) -> Option<&str> {
+        let text = core::str::from_utf8(reply.strip_prefix(b"-")?).ok()?;
+        CommandError::is_limit(text).then_some(text.trim_end())
+    }
+
+    /// Returns the reply to an `EXEC` that has changed nothing because of the error `cause`.
+    pub fn discarded(cause: &str) -> CommandError {
+        let cause = cause.strip_prefix("ERR ").unwrap_or(cause);
+        CommandError::new(format!("EXECABORT Transaction discarded because of: {cause}"))
+    }
+
     /// Returns the error for a user who lacks the permission `need` in the selected keyspace.
     pub fn no_right(need: KeyAccess) -> CommandError {
         CommandError::aborting(match need {
@@ -89,7 +112,7 @@ impl CommandError {
 
     pub(crate) fn lives_too_long(longest: u64) -> CommandError {
         let seconds = longest / 1000;
-        CommandError::aborting(format!("ERR invalid expire time: this keyspace keeps values for at most {seconds} s"))
+        CommandError::aborting(format!("{LIVES_TOO_LONG} {seconds} s"))
     }
 
     pub(crate) fn no_eternity(longest: Option<u64>) -> CommandError {

@@ -87,6 +87,17 @@ impl HashCommand {
         }
     }
 
+    /// True for an `HSET` whose own fields exceed the size of a hash, whatever the key holds.
+    pub(crate) fn never_fits(&self) -> bool {
+        let HashCommand::Set { fields, .. } = self else { return false };
+        let distinct = || {
+            let mut distinct = Fields(Vec::new());
+            distinct.set_many(fields);
+            distinct.0
+        };
+        encoded_length(fields).is_none() && encoded_length(&distinct()).is_none()
+    }
+
     pub(crate) fn apply(
         &self,
         moment: &Moment,
@@ -169,6 +180,30 @@ impl HashCommand {
         }
         Ok(())
     }
+}
+
+/// Applies several `HSET` or `HMSET`, given as their fields and `says_ok`. It decodes and encodes the hash only once, so
+/// that filling a hash field by field takes no quadratic time. After an error nothing is changed or appended.
+pub(crate) fn set_together(
+    sets: &[(&[(Bytes, Bytes)], bool)],
+    moment: &Moment,
+    state: &mut KeyState,
+    reply: &mut Reply<'_>,
+) -> Result<(), CommandError> {
+    let mut fields = Fields::of(state)?;
+    let known = fields.0.len();
+    fields.set_many(&sets.iter().flat_map(|(new, _)| *new).cloned().collect::<Vec<_>>());
+    // The created fields are in the order in which the commands first name them.
+    let mut created = fields.0[known..].iter().map(|(name, _)| name).peekable();
+    let count_created = |(new, _): &(&[(Bytes, Bytes)], bool)| {
+        new.iter().filter(|(name, _)| created.next_if_eq(&name).is_some()).count()
+    };
+    let counts: Vec<usize> = sets.iter().map(count_created).collect();
+    fields.store(moment, state)?;
+    for ((_, says_ok), count) in sets.iter().zip(counts) {
+        if *says_ok { reply.ok() } else { reply.integer(count as i64) }
+    }
+    Ok(())
 }
 
 /// The field names and values of a hash. They are slices of the stored value, not copies.
@@ -260,14 +295,15 @@ pub fn hash_of(value: &Bytes) -> Option<Vec<(Bytes, Bytes)>> {
     decode_fields(value.slice_ref(stored::fields_of(value)?))
 }
 
+/// The bytes of the encoded fields; `None` if they exceed the maximum value size.
+fn encoded_length(fields: &[(Bytes, Bytes)]) -> Option<usize> {
+    let length = fields.iter().map(|(name, value)| name.len() + value.len() + 2 * size_of::<u32>()).sum();
+    (length <= VALUE_BYTES_MAX - stored::HEADER_BYTES).then_some(length)
+}
+
 fn encode_fields(fields: &[(Bytes, Bytes)]) -> Option<BytesMut> {
-    let runs = || fields.iter().flat_map(|(name, value)| [name, value]);
-    let length = runs().map(|run| run.len() + size_of::<u32>()).sum();
-    if VALUE_BYTES_MAX - stored::HEADER_BYTES < length {
-        return None;
-    }
-    let mut encoded = BytesMut::with_capacity(length);
-    for run in runs() {
+    let mut encoded = BytesMut::with_capacity(encoded_length(fields)?);
+    for run in fields.iter().flat_map(|(name, value)| [name, value]) {
         encoded.put_u32_le(run.len() as u32);
         encoded.put_slice(run);
     }

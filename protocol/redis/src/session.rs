@@ -131,8 +131,7 @@ impl RespSession {
             }
             Err(error) if arguments.is(0, "EXEC") => {
                 (self.transaction, self.watch) = (None, WatchState::Nothing);
-                let why = error.to_string().replacen("ERR ", "", 1);
-                Err(CommandError::new(format!("EXECABORT Transaction discarded because of: {why}")))
+                Err(CommandError::discarded(&error.to_string()))
             }
             parsed => match &mut self.transaction {
                 Some(transaction) if !parsed.as_ref().is_ok_and(ends_transaction) => {

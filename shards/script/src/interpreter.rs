@@ -7,6 +7,7 @@ use rondo_redis::{
     CommandError, Protocol, Queued, Reply, Script, ScriptKey, ScriptSource, ScriptTask, ScriptTransaction,
 };
 
+use crate::failure::is_limit;
 use crate::limits::{
     MACHINES_MAX, SCRIPTS_BYTES_MAX, SCRIPTS_MAX, TRANSACTION_CPU_TIME_MAX, TRANSACTION_REPLY_BYTES_MAX,
 };
@@ -41,20 +42,12 @@ impl Interpreter {
         let mut out = Vec::new();
         let mut reply = Reply::new(&mut out, protocol);
         match task {
-            ScriptTask::Run(script) => {
-                let before = (key.state.clone(), key.is_written);
-                if let Err(error) = self.run(script, key, protocol, &mut out) {
-                    (key.state, key.is_written) = before;
-                    out.clear();
-                    Reply::new(&mut out, protocol).error(&error);
-                }
-            }
+            ScriptTask::Run(script) => _ = self.run_or_undo(script, key, protocol, &mut out),
             ScriptTask::Transaction(ScriptTransaction { queued, .. }) => {
                 let before = (key.state.clone(), key.is_written);
-                if let Err(limit) = self.run_all(queued, key, protocol, &mut out) {
+                if let Err(error) = self.run_all(queued, key, protocol, &mut out) {
                     (key.state, key.is_written) = before;
                     out.clear();
-                    let error = format!("EXECABORT the transaction was rolled back: it exceeds {limit}; split it");
                     Reply::new(&mut out, protocol).error(&error);
                 }
             }
@@ -77,7 +70,8 @@ impl Interpreter {
         out
     }
 
-    /// Runs the commands of a transaction. Fails only if a limit is exceeded; the error names that limit.
+    /// Runs the commands of a transaction. Fails only if it or one of its commands exceeds a limit, with the reply to
+    /// `EXEC`.
     fn run_all(
         &mut self,
         commands: &[Queued],
@@ -87,24 +81,56 @@ impl Interpreter {
     ) -> Result<(), String> {
         let began = cpu_time();
         Reply::new(out, protocol).array(commands.len());
+        let exceeds = |limit| Err(format!("EXECABORT the transaction was rolled back: it exceeds {limit}; split it"));
         for queued in commands {
+            let start = out.len();
             match queued {
                 Queued::Answered(reply) => out.extend_from_slice(reply),
                 Queued::Keys(request) => key.apply(request, protocol, out),
                 Queued::Script(task) => {
                     key.key = task.key().cloned();
                     key.write_error = task.is_read_only().then_some(CommandError::READ_ONLY_SCRIPT);
-                    out.extend(self.perform(task, key, protocol));
+                    match &**task {
+                        ScriptTask::Run(script) => {
+                            let error = self.run_or_undo(script, key, protocol, out);
+                            if let Some(error) = error.filter(|error| is_limit(error)) {
+                                return Err(CommandError::discarded(&error).to_string());
+                            }
+                        }
+                        other => out.extend(self.perform(other, key, protocol)),
+                    }
                 }
             }
+            if let Some(limit) = CommandError::limit_in(&out[start..]) {
+                return Err(CommandError::discarded(limit).to_string());
+            }
             if TRANSACTION_REPLY_BYTES_MAX < out.len() {
-                return Err(format!("{TRANSACTION_REPLY_BYTES_MAX} bytes of replies"));
+                return exceeds(format!("{TRANSACTION_REPLY_BYTES_MAX} bytes of replies"));
             }
             if TRANSACTION_CPU_TIME_MAX < cpu_time().saturating_sub(began) {
-                return Err(format!("{} ms of CPU time", TRANSACTION_CPU_TIME_MAX.as_millis()));
+                return exceeds(format!("{} ms of CPU time", TRANSACTION_CPU_TIME_MAX.as_millis()));
             }
         }
         Ok(())
+    }
+
+    /// Runs a script, and appends its reply. If it ends with an error, undoes its changes and also returns the error.
+    fn run_or_undo(
+        &mut self,
+        script: &Script,
+        key: &mut ScriptKey,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Option<String> {
+        // The limit on a script's reply counts all bytes of its buffer.
+        let (before, mut reply) = ((key.state.clone(), key.is_written), Vec::new());
+        let Err(error) = self.run(script, key, protocol, &mut reply) else {
+            out.append(&mut reply);
+            return None;
+        };
+        (key.state, key.is_written) = before;
+        Reply::new(out, protocol).error(&error);
+        Some(error)
     }
 
     fn run(

@@ -8,6 +8,7 @@
 
 mod command;
 mod convert;
+mod failure;
 mod interpreter;
 mod library;
 pub mod limits;

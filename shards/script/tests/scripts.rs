@@ -247,9 +247,10 @@ fn a_transaction_that_exceeds_its_limits_changes_nothing() {
     };
     for (text, limit) in [
         ("return string.rep('x', 200000)", "4194304 bytes of replies"),
-        ("local s = string.rep('\\0', 200000) while s <= s do end", "1000 ms of CPU time"),
+        ("local s = string.rep('\\0', 100000) return s <= s", "1000 ms of CPU time"),
+        ("local s = string.rep('\\0', 200000) while s <= s do end", "its limit of 100 ms"),
     ] {
-        let mut commands = vec![queued(text); 99];
+        let mut commands = vec![queued(text); 100_000];
         commands.insert(0, queued("redis.call('set', KEYS[1], 'after')"));
         let transaction = ScriptTransaction { key: "k".into(), queued: commands, watched: None };
         let said = world.perform(&ScriptTask::Transaction(transaction));

@@ -3,6 +3,8 @@
 //! They are stored as they were sent, and parsed again on execution. So effects, errors and TTLs are evaluated at
 //! `EXEC`, as in Redis, and each command sees the database that an earlier `SELECT` has chosen.
 
+mod runs;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +15,8 @@ use crate::arguments::Arguments;
 use crate::commands::{ClientCommand, ConnectionCommand, Request};
 use crate::error::CommandError;
 use crate::facts::RedisRules;
+use crate::key_command::KeyCommand;
+use crate::key_request::KeyRequest;
 use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::parser::Parser;
 use crate::reply::{Protocol, Reply};
@@ -33,6 +37,10 @@ pub struct Transaction {
     watch: WatchState,
     /// Whether a command was refused while being queued, which makes `EXEC` fail the whole transaction.
     is_aborted: bool,
+    /// True for the result of [`Transaction::next_run`].
+    is_run: bool,
+    /// The number of commands at the iterator's position that are known not to begin a run.
+    singles: usize,
 }
 
 /// How many keys a `MULTI` transaction names or watches: none, exactly one, or several.
@@ -59,6 +67,8 @@ impl Transaction {
             has_scripts: false,
             watch: WatchState::Nothing,
             is_aborted: false,
+            is_run: false,
+            singles: 0,
         }
     }
 
@@ -134,6 +144,9 @@ impl Transaction {
         is_allowed: impl Fn(&str, KeyAccess) -> bool,
     ) -> Result<(), CommandError> {
         let access = match request {
+            Request::Keys(KeyRequest::One(_, KeyCommand::Hash(command))) if command.never_fits() => {
+                return Err(CommandError::HASH_TOO_LONG.into_aborting());
+            }
             Request::Keys(request) => {
                 request.items().for_each(|(key, _)| self.scope.add(&self.keyspace, key));
                 Some(request.access())
@@ -207,6 +220,7 @@ impl Iterator for Transaction {
         let (mut parser, rest) = (Parser::default(), &self.commands[self.taken..]);
         let length = parser.next(rest).expect("it was encoded within the limits of a command")?;
         (self.taken, self.count) = (self.taken + length, self.count - 1);
+        self.singles = self.singles.saturating_sub(1);
         Some(parser.take(Bytes::copy_from_slice(&rest[..length])))
     }
 

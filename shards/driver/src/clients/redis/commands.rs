@@ -111,6 +111,10 @@ impl RedisClient<'_> {
     fn next_arguments(&mut self, now: Now, own: &mut impl LocalReads) -> NextCommand {
         self.state.is_exclusive = false;
         if let Some(transaction) = &mut self.state.transaction {
+            if let Some(run) = transaction.next_run(self.state.session.keyspace()) {
+                (self.state.held, self.state.is_woken) = (Some(Held::Step(Step::Execute(run))), true);
+                return NextCommand::Handled;
+            }
             match transaction.next() {
                 Some(arguments) => return NextCommand::Arguments(arguments),
                 None => self.state.transaction = None,
@@ -225,8 +229,8 @@ impl RedisClient<'_> {
             Step::Script(_) => state.task.is_some() || state.transaction.is_some() && !state.lanes.is_empty(),
             Step::List(_) | Step::Flush(_) | Step::Rename(_) | Step::Inquire(_) => !state.replies.is_empty(),
             // The transaction may contain scripts. So, like a script, it waits for any running script, key listing or
-            // flush.
-            Step::Execute(_) => state.task.is_some(),
+            // flush. A run also waits for the earlier commands of its transaction.
+            Step::Execute(transaction) => state.task.is_some() || transaction.is_run() && !state.lanes.is_empty(),
             _ => false,
         }
     }

@@ -6,7 +6,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::register::{Edit, Held, RegisterRecord};
 use rondo_protocol::wire::reply::DataReply;
-use rondo_redis::{KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Reply};
+use rondo_redis::{CommandError, KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Reply};
 
 use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRANSACTION_WORK_BYTES_MAX};
 
@@ -14,8 +14,7 @@ use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRAN
 /// answer.
 pub(super) const MADE: &[u8] = b"made";
 
-const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: it exceeds the limits for one key (8 \
-    MiB of replies, 1 GiB of values processed)";
+const TRANSACTION_TOO_LARGE: &str = "it exceeds the limits for one key (8 MiB of replies, 1 GiB of values processed)";
 
 /// One Redis command, wrapped as a function that atomically updates a register.
 #[derive(Debug)]
@@ -103,6 +102,41 @@ impl TransactionEdit {
     pub(super) fn operations(&self) -> usize {
         operations_in(&self.queued)
     }
+
+    /// Applies the commands, and appends the reply to `EXEC`. Returns whether the key was written, or else the limit
+    /// that the transaction or one of its commands exceeds. The caller then discards `state` and `out`.
+    fn apply_all(&self, moment: &Moment, state: &mut KeyState, out: &mut Vec<u8>) -> Result<bool, String> {
+        let (mut rest, mut is_written, mut work) = (&self.queued[..], false, 0);
+        Reply::new(out, self.protocol).array(rest.len());
+        while let Some(queued) = rest.first() {
+            let (start, held_bytes) = (out.len(), value_bytes(state));
+            let sets = Queued::apply_hash_sets(rest, moment, state, &mut Reply::new(out, self.protocol))
+                .map_err(|error| error.to_string())?;
+            rest = &rest[sets.max(1)..];
+            match queued {
+                _ if sets != 0 => (is_written, work) = (true, work + held_bytes),
+                Queued::Answered(reply) => out.extend_from_slice(reply),
+                Queued::Keys(request) => {
+                    // A command may name the same key many times, so count the value once per mention.
+                    let bytes = request.items().len() * held_bytes;
+                    if FRAME_BODY_BYTES_MAX < bytes {
+                        return Err(TRANSACTION_TOO_LARGE.to_owned());
+                    }
+                    work += bytes;
+                    is_written |= request.apply(moment, state, self.protocol, out);
+                }
+                // Nothing to do here: a transaction that contains scripts is run by the script interpreter instead.
+                Queued::Script(_) => {}
+            }
+            if let Some(limit) = CommandError::limit_in(&out[start..]) {
+                return Err(limit.to_owned());
+            }
+            if FRAME_BODY_BYTES_MAX < out.len() || TRANSACTION_WORK_BYTES_MAX < work {
+                return Err(TRANSACTION_TOO_LARGE.to_owned());
+            }
+        }
+        Ok(is_written)
+    }
 }
 
 /// The number of requests that a transaction on one key counts as.
@@ -122,31 +156,14 @@ impl Edit for TransactionEdit {
             Reply::new(&mut out, self.protocol).null_array();
             return (held, out.into());
         }
-        let (moment, mut is_written, mut work) = (moment_at(now, self.lifetimes), false, 0);
-        Reply::new(&mut out, self.protocol).array(self.queued.len());
-        for queued in &self.queued {
-            match queued {
-                Queued::Answered(reply) => out.extend_from_slice(reply),
-                Queued::Keys(request) => {
-                    // A command may name the same key many times, so count the value once per mention.
-                    let bytes = request.items().len() * value_bytes(&state);
-                    work += bytes;
-                    if FRAME_BODY_BYTES_MAX < bytes {
-                        work = usize::MAX;
-                    } else {
-                        is_written |= request.apply(&moment, &mut state, self.protocol, &mut out);
-                    }
-                }
-                // Nothing to do here: a transaction that contains scripts is run by the script interpreter instead.
-                Queued::Script(_) => {}
-            }
-            if FRAME_BODY_BYTES_MAX < out.len() || TRANSACTION_WORK_BYTES_MAX < work {
+        match self.apply_all(&moment_at(now, self.lifetimes), &mut state, &mut out) {
+            Ok(is_written) => (held_of(state, is_written, held), out.into()),
+            Err(limit) => {
                 let mut out = Vec::new();
-                Reply::new(&mut out, self.protocol).error(TRANSACTION_TOO_LARGE);
-                return (held, out.into());
+                Reply::new(&mut out, self.protocol).error(&CommandError::discarded(&limit).to_string());
+                (held, out.into())
             }
         }
-        (held_of(state, is_written, held), out.into())
     }
 
     fn bytes(&self) -> usize {

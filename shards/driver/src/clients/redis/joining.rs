@@ -320,16 +320,12 @@ impl RedisConnection {
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> usize {
         let protocol = self.session.protocol();
-        let Some((_, before)) = self.rollback.take_if(|(number, _)| *number == address.number) else {
+        let Some((_, ending)) = self.ending.take_if(|(number, _)| *number == address.number) else {
             return self.replies.complete(address, protocol, out, encode);
         };
-        self.replies.complete(address, protocol, out, |out| {
-            let start = out.len();
-            encode(out);
-            let is_made = out[start..].starts_with(b"*") && !out[start..].starts_with(b"*-");
-            if !is_made {
-                self.session = *before;
-            }
-        })
+        let mut reply = Vec::new();
+        encode(&mut reply);
+        self.end_transaction(*ending, &mut reply);
+        self.replies.complete(address, protocol, out, |out| out.extend_from_slice(&reply))
     }
 }

@@ -57,6 +57,10 @@ impl Sequence {
         *self = Sequence { number: self.number.wrapping_add(1), has_failed: false };
     }
 
+    pub(super) fn fail_latest(&mut self) {
+        self.has_failed = true;
+    }
+
     /// Marks this multi-key transaction or `MSET` as failed. Does nothing unless `number` is its ID.
     pub(super) fn fail(&mut self, number: u32) {
         self.has_failed |= self.number == number;

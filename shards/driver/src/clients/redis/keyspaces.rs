@@ -98,7 +98,10 @@ impl RedisClient<'_> {
             *self.state.session.watch() = WatchState::Failed;
         }
         self.fail_running_transaction();
-        self.fail(error);
+        match step {
+            Step::Execute(transaction) => self.fail_transaction(transaction.is_run().then(|| transaction.len()), error),
+            _ => self.fail(error),
+        }
         Resolved::Refused
     }
 

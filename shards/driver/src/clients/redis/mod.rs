@@ -21,7 +21,8 @@
 //! 2. The commands that wait in a lane are combined into one request (`joining`). All commands of a turn are parsed
 //!    before a lane is sent, so a read that follows a write is part of the same change.
 //! 3. A command of a *sequence* (a multi-key transaction or an `MSET`) enters its lane only when all other lanes are
-//!    empty. If the cluster fails on one command, the remaining ones are refused (`keys`).
+//!    empty. If the cluster fails on one command, the remaining ones are refused (`keys`). A transaction's consecutive
+//!    commands on one key enter their lane as one operation (`transaction`).
 //! 4. An operation carries all the connection state that it needs: its keyspace and its read options. Commands that
 //!    change the user or the protocol wait for all replies.
 //! 5. Nothing depends on the socket. If the client disconnects, the connection's state is kept until its commands have
@@ -79,6 +80,7 @@ pub use login::{RedisGreeting, RefusedLogin};
 use replies::ReplyQueue;
 pub use script_call::ScriptCall;
 use tasks::{FollowUp, Task};
+use transaction::TransactionEnding;
 
 /// The state of a connection that speaks the Redis protocol.
 #[derive(Debug)]
@@ -88,7 +90,7 @@ struct RedisConnection {
     input: Input,
     /// The next command, which cannot begin yet.
     held: Option<Held>,
-    /// The remaining commands of a transaction that runs one command at a time, not as one atomic change.
+    /// The remaining commands of a transaction that runs key by key, not as one atomic change.
     transaction: Option<Box<Transaction>>,
     sequence: Sequence,
     lanes: Lanes,
@@ -96,9 +98,8 @@ struct RedisConnection {
     replies: ReplyQueue,
     /// True while parsing of new commands is paused until all earlier commands are answered.
     is_exclusive: bool,
-    /// The command number of a pending `EXEC`, and a copy of the Redis session from before it. The copy is restored if
-    /// the transaction is not applied.
-    rollback: Option<(u32, Box<RespSession>)>,
+    /// The command number of an atomic transaction in progress, and what remains to be done when it has its reply.
+    ending: Option<(u32, Box<TransactionEnding>)>,
     /// The epoch at the time when the Redis command `WATCH` read its key.
     watch_epoch: u64,
     /// When the connection's next command stops waiting for its keyspace to be created.
@@ -152,7 +153,7 @@ impl RedisConnection {
             task: None,
             replies: ReplyQueue::default(),
             is_exclusive: false,
-            rollback: None,
+            ending: None,
             watch_epoch: 0,
             keyspace_until: None,
             room_until: None,

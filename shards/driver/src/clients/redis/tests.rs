@@ -7,6 +7,7 @@ mod order;
 mod pipelines;
 mod quotas;
 mod rename;
+mod runs;
 mod scripts;
 mod transactions;
 mod turns;

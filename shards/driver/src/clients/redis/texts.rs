@@ -11,6 +11,9 @@ pub(super) const NO_PASSWORD: &str = "ERR AUTH <password> called without any pas
 /// unknown outcome.
 pub(super) const SEQUENCE_FAILED: &str = "TRYAGAIN not executed, because an earlier command of the transaction failed";
 
+/// The error for all but the first of a transaction's consecutive commands on a key, if their outcome is unknown.
+pub(super) const RUN_UNKNOWN: &str = "UNKNOWN it takes effect together with the previous command, or not at all";
+
 /// The error for a read that was combined into one request with a write whose outcome is unknown. The read is not
 /// retried, because it could then see the writes of later commands.
 pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN the read failed: too few replicas have answered in time";

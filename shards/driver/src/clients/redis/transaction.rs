@@ -1,5 +1,11 @@
 //! Implements `EXEC`. A transaction on one key of a register keyspace is applied as one atomic change. Any other
-//! transaction runs its commands one after the other.
+//! transaction is carried out in order, and each *run* of consecutive commands on one register is one such change.
+//!
+//! ```text
+//! MULTI   DEL h, HSET h a 1, HSET h b 2   GET x     SET done 1   EXEC
+//!         ╰────── run: one edit ──────╯   one get   run: one edit
+//! ```
+//! A change that exceeds a limit is not made. If it is a run, the later commands on keys are refused too.
 
 use std::sync::Arc;
 
@@ -7,7 +13,8 @@ use bytes::Bytes;
 use rondo_protocol::now::Now;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_redis::{
-    CommandError, KeyAccess, Queued, ScriptTask, ScriptTransaction, Step, Transaction, TransactionScope, WatchState,
+    CommandError, KeyAccess, Queued, RespSession, ScriptTask, ScriptTransaction, Step, Transaction, TransactionScope,
+    WatchState,
 };
 
 use super::commands::{BEGUN, Progress};
@@ -15,8 +22,18 @@ use super::edit::{TransactionEdit, is_of_absent_key};
 use super::keys::object_key;
 use super::keyspaces::{is_allowed, lifetimes_of};
 use super::lanes::{KeyAction, KeyOperation};
-use super::{Held, RedisClient};
+use super::texts::{RUN_UNKNOWN, SEQUENCE_FAILED, append_error};
+use super::{Held, RedisClient, RedisConnection};
 use crate::clients::limits::{SCRIPT_TRANSACTION_COMMANDS_MAX, SCRIPTS_TOGETHER_MAX};
+
+/// What remains to be done when an atomic transaction has its reply.
+#[derive(Debug)]
+pub(super) enum TransactionEnding {
+    /// Restore this copy of the session from before the transaction, unless the transaction is applied.
+    Rollback(Box<RespSession>),
+    /// Turn the reply into this many items of the reply to the enclosing transaction.
+    Run { commands: usize },
+}
 
 impl RedisClient<'_> {
     /// Starts a transaction, or defers it if it must wait for earlier commands. `keyspace` is set for a single-key
@@ -58,6 +75,7 @@ impl RedisClient<'_> {
                 let key = key.clone();
                 return self.begin_atomic(transaction, (keyspace, key), now, view);
             }
+            _ if transaction.is_run() => self.state.transaction.iter_mut().for_each(|rest| rest.put_back(&transaction)),
             _ => {
                 let count = transaction.len();
                 self.reply(|reply| reply.array(count));
@@ -81,19 +99,20 @@ impl RedisClient<'_> {
         }
         let watched = if let WatchState::Key { version, .. } = transaction.watch() { Some(*version) } else { None };
         let before = transaction.changes_session().then(|| Box::new(self.state.session.clone()));
-        let has_scripts = transaction.has_scripts();
+        let (has_scripts, run) = (transaction.has_scripts(), transaction.is_run().then(|| transaction.len()));
         let queued = match self.parse_all(*transaction, now, view) {
             Ok(queued) => queued,
             Err(error) => {
                 before.into_iter().for_each(|before| self.state.session = *before);
-                self.fail(&error);
+                self.fail_transaction(run, &error);
                 return BEGUN;
             }
         };
-        // If the transaction changes the session state, block later commands. The state that they must see depends on
-        // whether the transaction is applied.
-        self.state.is_exclusive = before.is_some();
-        self.state.rollback = before.map(|before| (self.state.replies.next_number(), before));
+        let ending =
+            run.map(|commands| TransactionEnding::Run { commands }).or(before.map(TransactionEnding::Rollback));
+        // Later commands wait if they depend on whether this transaction is applied.
+        self.state.is_exclusive = ending.is_some();
+        self.state.ending = ending.map(|ending| (self.state.replies.next_number(), Box::new(ending)));
         if has_scripts {
             let task = ScriptTask::Transaction(ScriptTransaction { key, queued, watched });
             return self.begin_script(Arc::new(task), Some(keyspace));
@@ -107,6 +126,13 @@ impl RedisClient<'_> {
         let address = self.state.replies.push();
         self.enqueue(KeyOperation::new(address, object_key, KeyAction::Transaction(Arc::new(edit)), None));
         BEGUN
+    }
+
+    /// Answers an atomic transaction that has not begun with `error`. `run` is its number of commands if it is a run.
+    pub(super) fn fail_transaction(&mut self, run: Option<usize>, error: &str) {
+        let Some(commands) = run else { return self.fail(error) };
+        self.state.sequence.fail_latest();
+        self.reply(|reply| reply.encoded(&errors_of_run(commands, error)));
     }
 
     /// Parses the commands of a single-key transaction. Commands that use no key, such as `SELECT`, take effect on the
@@ -124,6 +150,9 @@ impl RedisClient<'_> {
                 }
                 step => {
                     debug_assert!(matches!(step, Step::Replied), "{step:?} is not part of a transaction on one key");
+                    if let Some(limit) = CommandError::limit_in(&reply) {
+                        return Err(CommandError::discarded(limit).to_string());
+                    }
                     Queued::Answered(reply.into())
                 }
             };
@@ -147,4 +176,37 @@ impl RedisClient<'_> {
         }
         Ok(all)
     }
+}
+
+impl RedisConnection {
+    /// Finishes an atomic transaction. `reply` is its encoded reply, which is an array if it is applied.
+    #[cold]
+    pub(super) fn end_transaction(&mut self, ending: TransactionEnding, reply: &mut Vec<u8>) {
+        let is_made = reply.starts_with(b"*") && !reply.starts_with(b"*-");
+        match ending {
+            TransactionEnding::Rollback(_) if is_made => {}
+            TransactionEnding::Rollback(before) => self.session = *before,
+            TransactionEnding::Run { .. } if is_made => {
+                let header = reply.iter().position(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+                reply.drain(..header);
+            }
+            TransactionEnding::Run { commands } => {
+                debug_assert!(reply.starts_with(b"-"), "a run watches no key");
+                self.sequence.fail_latest();
+                *reply = errors_of_run(commands, String::from_utf8_lossy(&reply[1..]).trim_end());
+            }
+        }
+    }
+}
+
+/// Encodes an error for each command of a run that has failed with `error`.
+fn errors_of_run(commands: usize, error: &str) -> Vec<u8> {
+    // `EXECABORT` would promise that the earlier commands of the transaction have changed nothing.
+    let limit = error.strip_prefix("EXECABORT").and_then(|rest| rest.split_once(": "));
+    let limit = limit.map(|(_, limit)| format!("ERR the consecutive commands on this key were not executed: {limit}"));
+    let later = if error.starts_with("UNKNOWN") { RUN_UNKNOWN } else { SEQUENCE_FAILED };
+    let mut out = Vec::new();
+    append_error(limit.as_deref().unwrap_or(error), &mut out);
+    (1..commands).for_each(|_| append_error(later, &mut out));
+    out
 }
