@@ -8,7 +8,7 @@ use crate::causality::hlc::Hlc;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::object::EncodedObject;
-use crate::repair::RecordChunk;
+use crate::repair::{FailedCheck, RecordChunk};
 use crate::ring::{ObjectKey, TokenRange};
 use crate::standby::StandbyOutcome;
 use crate::ticket::{Lsn, Origin, Ticket};
@@ -95,6 +95,9 @@ pub enum Effect {
     /// nodes have. If `votes` is false, also record on disk that this replica must still abstain from Paxos votes on
     /// some keys.
     Healed { votes: bool },
+    /// Log a failed self-check. For [`crate::repair::SelfCheck::Digest`], also record its tokens on disk as lost, before
+    /// a later [`Effect::Healed`].
+    CheckFailed(FailedCheck),
     /// Append a record to the log, and insert it into the memtable at once so that later loads see it.
     Append { lsn: Lsn, record: Record },
     /// Close the links to a node that sends invalid messages.

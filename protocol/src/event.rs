@@ -5,8 +5,8 @@ use crate::causality::Hlc;
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::object::EncodedObject;
-use crate::repair::RepairCommand;
 use crate::repair::messages::StoredRecords;
+use crate::repair::{FailedCheck, RepairCommand};
 use crate::ring::{ObjectKey, Token, TokenRange};
 use crate::standby::StandbyTask;
 use crate::ticket::{Lsn, Origin, Ticket};
@@ -89,6 +89,8 @@ pub enum Event {
         /// The keys of the corrupt objects. The list may be incomplete.
         keys: Vec<ObjectKey>,
     },
+    /// A self-check of the local store has failed. The store reports the wound separately.
+    CheckFailed(FailedCheck),
     /// An operator has issued a repair command.
     Ordered {
         order: RepairCommand,

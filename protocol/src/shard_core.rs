@@ -35,7 +35,7 @@ use crate::repair::state::RepairState;
 use crate::repair::trims::state::Trims;
 use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
-use crate::repair::{DroppedKeyspaces, Wounded, read_repair, store_scan};
+use crate::repair::{DroppedKeyspaces, Wounded, read_repair, self_checks, store_scan};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use crate::shard_state::clock_skew::ClockSkew;
@@ -122,6 +122,11 @@ impl ShardCore {
         self.state.first_contact = FirstContact::awaited();
     }
 
+    /// Restores [`ShardCore::suspected`] after a restart. Must precede the first event.
+    pub fn resume_suspicion(&mut self, tokens: TokenRange) {
+        self.state.repair.suspect(tokens, Instant(0));
+    }
+
     /// Handles one event and appends the resulting effects to `effects`. Never blocks, and never panics on input from
     /// clients or peers.
     pub fn handle(&mut self, now: Now, event: Event, effects: &mut Effects) {
@@ -154,6 +159,7 @@ impl ShardCore {
             }
             Event::Ordered { order } => repair::execute(&order, operations, cx),
             Event::Damaged { ranges, keys } => losses::on_damage(&ranges, keys, operations, cx),
+            Event::CheckFailed(failed) => self_checks::on_failed(failed, operations, cx),
             Event::Durable { upto } => {
                 cx.state.durability.advance(upto);
                 cx.state.feeds.on_durable(now.wall, upto);
@@ -414,6 +420,11 @@ impl ShardCore {
     /// the repairs since startup.
     pub fn healed_uncertainly(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
         self.state.repair.uncertain_ranges()
+    }
+
+    /// A range that spans the failed self-checks since the last clean recheck, if there are any.
+    pub fn suspected(&self) -> Option<TokenRange> {
+        self.state.repair.suspected()
     }
 
     /// True if the node may reuse its actor ID after a restart. The actor ID identifies this node as the writer in the

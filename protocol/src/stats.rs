@@ -2,6 +2,8 @@
 //!
 //! Each job keeps its own counters. `ShardCore::stats` adds them up.
 
+use crate::repair::self_checks::kinds::SelfCheck;
+
 /// The counters of a shard's protocol state machine since startup, and a few gauges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stats {
@@ -104,6 +106,8 @@ pub struct Stats {
     /// Objects that a full Merkle tree comparison found although incremental repair should have delivered them.
     /// Anything but 0 means a bug or undetected corruption.
     pub cursor_misses: u64,
+    /// Failed self-checks, indexed by [`SelfCheck`].
+    pub self_checks_failed: [u64; SelfCheck::COUNT],
     /// Keys that scans for repair have listed or read.
     pub repair_scanned_keys: u64,
     /// The number of sweeps. A deleted object is purged by the third sweep after the delete.

@@ -136,6 +136,7 @@ impl World {
                 Effect::Export { .. } => unreachable!("no peer here asks for records"),
                 Effect::Disconnect { .. }
                 | Effect::Healed { .. }
+                | Effect::CheckFailed(_)
                 | Effect::KeyInspected { .. }
                 | Effect::Changes { .. }
                 | Effect::Standby { .. } => {}

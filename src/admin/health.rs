@@ -188,6 +188,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::KeyspaceFull
         | Trouble::RequestsFail
         | Trouble::Throttled
+        | Trouble::SelfCheckFailed
         | Trouble::Unknown => false,
     }
 }

@@ -9,6 +9,7 @@ use rondo_common::admin_api::jobs::{JobResult, RepairParams, RepairResult};
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::Copies;
 use rondo_protocol::stats::Stats;
+use rondo_protocol::trouble::Trouble;
 use rondo_shards::{Node, RepairView};
 use rondo_storage::JobProgress;
 
@@ -32,7 +33,13 @@ fn plan_at(node: &Node, RepairParams { keyspace, node: other }: &RepairParams) -
             Some(view.keyspace(name.as_bytes()).ok_or_else(unknown)?.replicas)
         }
     };
-    if copies.or(view.copies().map(Copies::most).max()).is_none_or(|copies| copies.min(view.ring.copies_max()) == 1) {
+    let most = copies.or(view.copies().map(Copies::most).max());
+    let has_others = most.is_some_and(|copies| copies.min(view.ring.copies_max()) != 1);
+    // A node without other replicas must be able to end its trouble too.
+    if keyspace.is_none() && other.is_none() && (has_others || status.troubles.contains(Trouble::SelfCheckFailed)) {
+        return Ok(RepairCommand::Recheck);
+    }
+    if !has_others {
         return Err(NotBegun::Bad("repair has nothing to compare: each key has one replica".to_owned()));
     }
     let Some(name) = other else { return Ok(RepairCommand::Compare { copies, source: None }) };
@@ -101,6 +108,11 @@ fn conclude(before: &[RepairView], first: &[RepairView], now: &[RepairView], job
                 the future, or they would have too many siblings; `rondo status` says what to do";
             (JobState::Failed, message.to_owned())
         }
+        _ if 0 < grown(|stats| stats.self_checks_failed.iter().sum()) => {
+            let message = "a self-check has failed during the repair: data on this node was wrong or missing, and its \
+                log says where; repeat the repair to see whether the fault persists";
+            (JobState::Damaged, message.to_owned())
+        }
         0 => (JobState::Done, String::new()),
         missed => {
             let message = format!(
@@ -112,7 +124,7 @@ fn conclude(before: &[RepairView], first: &[RepairView], now: &[RepairView], job
         }
     };
     let result = RepairResult {
-        comparisons: (state == JobState::Done).then(|| asked - missed),
+        comparisons: matches!(state, JobState::Done | JobState::Damaged).then(|| asked.saturating_sub(missed)),
         out_of_reach: missed,
         objects: grown(|stats| stats.repair_objects),
         bytes: grown(|stats| stats.repair_moved_bytes),

@@ -15,6 +15,9 @@ pub enum RepairCommand {
         /// If set, the only node to compare with.
         source: Option<NodeId>,
     },
+    /// Compares everything with all other replicas. If that is complete and no self-check fails meanwhile, it ends the
+    /// trouble of earlier failures.
+    Recheck,
     /// Cancels the comparisons that an operator has requested.
     StopComparing,
     /// Sets the ceilings of repair and of fills, in bytes per second.

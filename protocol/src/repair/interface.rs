@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::behind_cause::BehindCause;
 use super::scheduler::Tally;
+use super::self_checks::kinds::{FailedCheck, SelfCheck};
 use super::stalls::Stall;
 use super::state::RepairState;
 use crate::membership::Membership;
@@ -36,9 +37,10 @@ impl Context<'_> {
         self.state.repair.scheduler.missed(group, holder, self.now.instant);
     }
 
-    /// Discards a cursor that has proved wrong, and schedules a comparison of the whole group.
-    pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId) {
-        self.state.repair.scheduler.distrust_cursor(group, source, self.now.instant);
+    /// Queues a failed self-check, to which repair responds at the end of the event.
+    #[cold]
+    pub(crate) fn report_failed_check(&mut self, check: SelfCheck, tokens: TokenRange) {
+        self.state.repair.failed_checks.queued.push(FailedCheck { check, tokens });
     }
 
     /// Records that `peer` coordinates changes of a register of which it is not a replica.
@@ -140,10 +142,11 @@ impl RepairState {
         self.stalls.at(now)
     }
 
-    /// The troubles of background work that makes no progress.
+    /// The troubles of background work that makes no progress, and that of failed self-checks.
     pub(crate) fn troubles(&self, members: &Membership, now: Instant) -> Troubles {
         let are_overdue = self.hints.are_overdue(|node, vnode| members.is_reachable(node, vnode), now);
-        self.stalls(now).map(|stall| stall.trouble).chain(are_overdue.then_some(Trouble::HintsOverdue)).collect()
+        let others = [are_overdue.then_some(Trouble::HintsOverdue), self.suspected().map(|_| Trouble::SelfCheckFailed)];
+        self.stalls(now).map(|stall| stall.trouble).chain(others.into_iter().flatten()).collect()
     }
 
     pub(crate) fn take_ended_fills(&mut self) -> Vec<(ReplicaGroup, NodeId)> {
@@ -173,6 +176,7 @@ impl RepairState {
         let Tally { pairs, behind, put_off, asked, cursors, .. } = self.scheduler.tally();
         Stats {
             pulls_done: self.pulls_done,
+            self_checks_failed: self.failed_checks.counts,
             fingerprint_bytes: self.fingerprints.bytes() as u64,
             fill_bytes_a_second: self.rate_limiter.fill_rate(),
             hint_bytes: self.hints.bytes(),

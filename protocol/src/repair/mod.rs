@@ -40,6 +40,7 @@ mod record_check;
 mod repair_limits;
 mod saved;
 pub mod scheduler;
+pub(crate) mod self_checks;
 mod sources;
 mod stalls;
 pub(crate) mod state;
@@ -66,6 +67,7 @@ pub use messages::CursorBase;
 pub use record_check::{RecordCheck, RecordChunk, RecordVerdict};
 pub use repair_limits::RepairLimits;
 pub(crate) use saved::saved_timeline;
+pub use self_checks::kinds::{FailedCheck, SelfCheck};
 pub use stalls::Stall;
 pub use tree_node::{NodeDigest, TreeNode};
 pub use wounds::state::Wounded;
@@ -101,21 +103,34 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Executes an operator's repair command. A comparison is only scheduled here and runs in the background.
 pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let audits = cx.state.repair.audits();
     match order {
+        RepairCommand::Recheck => {
+            cx.state.repair.failed_checks.begin_recheck(audits);
+            cx.state.repair.scheduler.ask(None, None, cx.now.instant);
+            proceed(operations, cx);
+        }
         RepairCommand::Compare { copies, source } => {
+            cx.state.repair.failed_checks.settle_recheck(audits);
             cx.state.repair.scheduler.ask(*copies, *source, cx.now.instant);
             proceed(operations, cx);
         }
         RepairCommand::SetRates { repair, fill } => cx.state.repair.rate_limiter.set_rates([*repair, *fill]),
-        RepairCommand::StopComparing => cx.state.repair.scheduler.stop_asked(),
+        RepairCommand::StopComparing => {
+            cx.state.repair.failed_checks.cancel_recheck(audits);
+            cx.state.repair.scheduler.stop_asked();
+        }
         RepairCommand::AcceptLoss { vnodes } => vnodes.iter().for_each(|vnode| wounds::accept(*vnode, cx)),
     }
 }
 
-/// Runs the repair work queued during the current event: delivers merge results to their repair sessions, and starts
-/// read repairs.
+/// Runs the repair work queued during the current event: responds to failed self-checks, delivers merge results to
+/// their repair sessions, and starts read repairs.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
+    if !cx.state.repair.failed_checks.queued.is_empty() {
+        self_checks::finish_event(operations, cx);
+    }
     if !cx.state.repair.merged.is_empty() {
         pull::merged(operations, cx);
         proceed(operations, cx);
@@ -210,13 +225,19 @@ fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut C
 
 /// Aborts the pulls of all replica groups for which `concerns` returns true, and moves the others to the current epoch.
 fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns: impl Fn(ReplicaGroup) -> bool) {
+    fail_pulls(operations, cx, concerns);
+    for index in 0..operations.places() {
+        if let Some(Operation::Pull(pull)) = operations.ticket_at(index).and_then(|ticket| operations.get_mut(ticket)) {
+            pull.enter_epoch(cx.members.epoch());
+        }
+    }
+}
+
+fn fail_pulls(operations: &mut InFlight, cx: &mut Context<'_>, concerns: impl Fn(ReplicaGroup) -> bool) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
-        let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { continue };
-        if concerns(pull.group()) {
+        if matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if concerns(pull.group())) {
             pull::fail(ticket, operations, cx);
-        } else {
-            pull.enter_epoch(cx.members.epoch());
         }
     }
 }

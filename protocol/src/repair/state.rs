@@ -14,6 +14,7 @@ use super::ingest::state::Ingest;
 use super::messages::RepairCursor;
 use super::rate_limiter::RepairRateLimiter;
 use super::scheduler::{PullTask, RepairScheduler};
+use super::self_checks::state::{AuditTally, FailedChecks};
 use super::sources::Sources;
 use super::stalls::Stalls;
 use super::store_scan::peer_scan::PeerScan;
@@ -42,6 +43,7 @@ pub(crate) struct RepairState {
     pub(super) incomplete: Incomplete,
     pub(super) sources: Sources,
     pub(super) stalls: Stalls,
+    pub(super) failed_checks: FailedChecks,
     /// The results of merging objects fetched by repair, each with the ticket of its pull and the index of its object.
     /// They are delivered once the current event has been handled.
     pub(super) merged: Vec<(Ticket, Option<u16>, Result<(), Refusal>)>,
@@ -83,6 +85,7 @@ impl RepairState {
             incomplete: Incomplete::default(),
             sources: Sources::default(),
             stalls: Stalls::default(),
+            failed_checks: FailedChecks::default(),
             merged: Vec::new(),
             begun_before: Vec::new(),
             pulls: 0,
@@ -164,6 +167,31 @@ impl RepairState {
                 }
             }
         }
+    }
+}
+
+/// Failed self-checks.
+impl RepairState {
+    /// Drops the cursors and cached leaves of the virtual nodes of `tokens`, and queues their comparison. None of their
+    /// pulls may be running.
+    pub(crate) fn suspect(&mut self, tokens: TokenRange, now: Instant) {
+        self.failed_checks.suspect(tokens, self.audits());
+        let bits = self.scheduler.bits();
+        for vnode in bits.vnodes_in(&[tokens]) {
+            self.fingerprints.forget(vnode, bits.tokens(vnode));
+            self.ingest.distrust(vnode);
+            self.scheduler.distrust(vnode, now);
+        }
+    }
+
+    /// The tokens in which self-checks have failed since the last clean recheck.
+    pub(crate) fn suspected(&self) -> Option<TokenRange> {
+        self.failed_checks.suspected(self.audits())
+    }
+
+    pub(super) fn audits(&self) -> AuditTally {
+        let incomplete = self.counters.comparisons_missed + self.counters.comparisons_refused;
+        AuditTally { pending: self.scheduler.tally().asked, incomplete }
     }
 }
 

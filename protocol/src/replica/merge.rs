@@ -9,7 +9,8 @@ use crate::object::EncodedObject;
 use crate::operations::progress::Progress;
 use crate::planted::{Planted, is_planted};
 use crate::register::RegisterRecord;
-use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::repair::SelfCheck;
+use crate::ring::{ObjectKey, ReplicaGroup, TokenRange};
 use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::view::ConflictPolicy;
@@ -34,8 +35,8 @@ pub(super) enum MergeSource {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PulledBy {
     pub(crate) ticket: Ticket,
-    /// True if incremental repair should already have delivered this object. If the merge still changes the store, the
-    /// `cursor_misses` counter is incremented.
+    /// True if incremental repair should already have delivered this object. If the merge still changes the store, a
+    /// self-check has failed.
     pub(crate) is_covered: bool,
     /// The index of the object among those that the pull merges at once.
     pub(crate) index: u16,
@@ -184,7 +185,10 @@ impl Merge {
             // A copy that the disk has lost since is no fault of the cursor, also if an older one has taken its place.
             let is_lost = matches!(current.as_deref(), Some(LoadResult::Lost))
                 || cx.state.local_replica().is_recovering(self.group, self.key.token());
-            cx.state.replica_counters.cursor_misses += u64::from(!is_lost);
+            if !is_lost {
+                cx.state.replica_counters.cursor_misses += 1;
+                cx.report_failed_check(SelfCheck::Cursor, TokenRange::single(self.key.token()));
+            }
         }
         let lsn = cx.append(self.group, &self.key, &merged);
         note_hint(self.group, current.as_deref(), (&merged, lsn), cx);

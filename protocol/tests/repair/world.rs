@@ -17,7 +17,7 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, KeyedObject, SiblingKind};
 use rondo_protocol::repair::messages::{SourceState, StoredRecords};
-use rondo_protocol::repair::{RecordCheck, RecordVerdict};
+use rondo_protocol::repair::{RecordCheck, RecordVerdict, SelfCheck};
 use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBits};
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::stats::Stats;
@@ -70,6 +70,7 @@ pub(crate) struct TestNode {
     paused: Option<Vec<Transit>>,
     disk: DiskState,
     pub(crate) appended: Lsn,
+    pub(crate) failed_checks: Vec<SelfCheck>,
 }
 
 struct Transit {
@@ -181,6 +182,7 @@ impl Shape {
                 paused: None,
                 disk: DiskState::Writable,
                 appended: Lsn(0),
+                failed_checks: Vec::new(),
             }
         });
         World {
@@ -373,6 +375,7 @@ impl World {
                         self.send(from, to.node, epoch, &message);
                     }
                     Effect::Disconnect { peer } => self.disconnected.push(peer.node),
+                    Effect::CheckFailed(failed) => self.nodes[node].failed_checks.push(failed.check),
                     Effect::Reply { reply, .. } => self.replies.push(reply),
                     Effect::KeyInspected { .. } | Effect::Changes { .. } | Effect::Standby { .. } => {}
                     Effect::Load { .. }

@@ -360,6 +360,7 @@ impl Stage {
                 | Effect::Import { .. }
                 | Effect::DropRanges { .. }
                 | Effect::Export { .. }
+                | Effect::CheckFailed(_)
                 | Effect::Healed { .. } => {}
             }
         }

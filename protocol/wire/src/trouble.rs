@@ -71,6 +71,8 @@ numbered! {
         ObjectsRefused = 30,
         /// The node holds hints that a reachable replica has not fetched in time.
         HintsOverdue = 31,
+        /// The node has found its data, its caches or a repair cursor wrong, and no requested repair has been clean since.
+        SelfCheckFailed = 32,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -108,6 +110,7 @@ impl Trouble {
             Trouble::RepairNotStored => "repair-not-stored",
             Trouble::ObjectsRefused => "objects-refused",
             Trouble::HintsOverdue => "hints-overdue",
+            Trouble::SelfCheckFailed => "self-check-failed",
             Trouble::Unknown => "unknown",
         }
     }
@@ -140,6 +143,7 @@ impl Trouble {
             | Trouble::RepairNotStored
             | Trouble::ObjectsRefused
             | Trouble::HintsOverdue
+            | Trouble::SelfCheckFailed
             | Trouble::KeyspaceFull
             | Trouble::RequestsFail
             | Trouble::Throttled

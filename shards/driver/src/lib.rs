@@ -32,6 +32,7 @@ mod output;
 mod phase;
 mod shard;
 mod store;
+mod suspected_range;
 
 pub use buffers::link_queue::LinkQueue;
 pub use buffers::receive_buffer::ReceiveBuffer;

@@ -109,6 +109,7 @@ impl Summary {
         }
         troubles.retain(|_, ids| !ids.is_empty());
         let (failing, throttled) = (troubles.remove(&Trouble::RequestsFail), troubles.remove(&Trouble::Throttled));
+        let suspected = troubles.remove(&Trouble::SelfCheckFailed);
         let mut refusing = troubles.remove(&Trouble::NoQuorum);
         // A member does not count replicas with a far clock, so a wrong clock is the cause to name.
         if ring.vnodes_below_quorum == 0 && refusing.is_some() {
@@ -153,6 +154,8 @@ impl Summary {
         said.extend(
             failing.filter(|_| said.is_empty()).map(|ids| describe(Trouble::RequestsFail, &names(&ids), &facts)),
         );
+        // It lasts until an operator ends it, so it must not hide a current problem.
+        said.extend(suspected.map(|ids| describe(Trouble::SelfCheckFailed, &names(&ids), &facts)));
         let count = match said.len() {
             0 | 1 => String::new(),
             2 => " There is 1 other problem.".to_owned(),

@@ -1,5 +1,6 @@
 //! The metrics of peers, replication, repair and watches.
 
+use rondo_protocol::repair::SelfCheck;
 use rondo_protocol::repair::scheduler::Urgency;
 
 use super::{counter, gauge};
@@ -228,6 +229,22 @@ pub(super) const REPAIR: &[Family] = &[
         "rondo_cover_misses_total",
         "Samples in which the replica had a write that this node lacked; should be 0",
         Shard(|s| s.stats.cover_misses),
+    ),
+    counter(
+        "rondo_self_checks_failed_total",
+        "Self-checks that found this node's data, caches or repair cursors wrong, by check; should be 0",
+        Words(
+            "check",
+            &[
+                (SelfCheck::Merge.word(), |s| s.stats.self_checks_failed[SelfCheck::Merge as usize]),
+                (SelfCheck::Fill.word(), |s| s.stats.self_checks_failed[SelfCheck::Fill as usize]),
+                (SelfCheck::Cache.word(), |s| s.stats.self_checks_failed[SelfCheck::Cache as usize]),
+                (SelfCheck::RunOrder.word(), |s| s.stats.self_checks_failed[SelfCheck::RunOrder as usize]),
+                (SelfCheck::Digest.word(), |s| s.stats.self_checks_failed[SelfCheck::Digest as usize]),
+                (SelfCheck::Cursor.word(), |s| s.stats.self_checks_failed[SelfCheck::Cursor as usize]),
+                (SelfCheck::Cover.word(), |s| s.stats.self_checks_failed[SelfCheck::Cover as usize]),
+            ],
+        ),
     ),
     counter(
         "rondo_blind_overwrites_total",

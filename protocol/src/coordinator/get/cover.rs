@@ -20,6 +20,8 @@ use crate::coordinator::counted_cover::CountedCover;
 use crate::limits::COVERS_PER_CHECK;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::SelfCheck;
+use crate::ring::TokenRange;
 use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -100,7 +102,7 @@ impl Get {
     }
 
     /// Counts a miss if the checked object of the replica at `place` would change the local copy. The cursor is then
-    /// wrong, and the two replicas compare the whole group.
+    /// wrong, which is a failed self-check.
     fn judge(&self, place: usize, cx: &mut Context<'_>) {
         let Some(me) = self.plan.me.map(usize::from).filter(|me| self.whole.has(*me)) else { return };
         cx.state.read_counters.covers_checked += 1;
@@ -109,8 +111,7 @@ impl Get {
         let Some(theirs) = held_by(place) else { return };
         if held_by(me).is_none_or(|own| own.merge(theirs, self.plan.policy, &mut cx.state.arena) != *own) {
             cx.state.read_counters.cover_misses += 1;
-            let source = self.plan.nodes(cx.members.view())[place];
-            cx.distrust_cursor(self.plan.group, source);
+            cx.report_failed_check(SelfCheck::Cover, TokenRange::single(self.key.token()));
         }
     }
 }

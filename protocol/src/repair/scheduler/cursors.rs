@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::{FRONT_OF_QUEUE, Pair, PullTask, RepairScheduler, Urgency};
+use super::{BehindCause, FRONT_OF_QUEUE, Pair, PullTask, RepairScheduler, Urgency};
 use crate::limits::{CURSOR_INTERVAL, HEAR_WHOLE_AFTER, SAVED_PAIRS_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -135,12 +135,22 @@ impl RepairScheduler {
         Some(self.pairs[self.place(group, source)?].position?.cursor)
     }
 
-    /// Discards a cursor that has proved wrong, and queues a full comparison with its source.
-    pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId, now: Instant) {
-        if let Some(place) = self.place(group, source) {
-            self.change(place, |pair| (pair.position, pair.must_compare) = (None, true));
+    /// Discards all positions of `vnode` after a failed self-check. The replica is behind until it has compared it with
+    /// each source.
+    pub(crate) fn distrust(&mut self, vnode: VNode, now: Instant) {
+        self.note_cause(BehindCause::MissedWrites);
+        self.forget_progress(|_, _| true, vnode);
+        for place in self.places_of(vnode) {
+            self.change(place, |pair| (pair.position, pair.older, pair.must_compare) = (None, None, true));
             self.ask_pair(place, now);
+            self.fall_behind(place, now);
         }
+    }
+
+    /// True if no comparison of `vnode` has succeeded since [`RepairScheduler::distrust`].
+    pub(crate) fn is_distrusted(&self, vnode: VNode) -> bool {
+        let pairs = &self.pairs[self.places_of(vnode)];
+        !pairs.is_empty() && pairs.iter().all(|pair| pair.must_compare)
     }
 
     /// Queues a periodic pull of `group` from each other replica, ahead of its time.

@@ -41,7 +41,7 @@ pub(super) struct Pair {
     /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
     /// by one.
     pub(super) is_filled: bool,
-    /// True if the cursor has proved wrong, so that the next one must compare.
+    /// True if a self-check has failed, so that the next pull must compare.
     pub(super) must_compare: bool,
     /// True if a pull has waited once for a pull from the origin of the source's base.
     pub(super) has_deferred: bool,

@@ -136,6 +136,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::RepairNotStored
         | Trouble::ObjectsRefused
         | Trouble::HintsOverdue
+        | Trouble::SelfCheckFailed
         | Trouble::KeyspaceFull
         | Trouble::RequestsFail
         | Trouble::Throttled

@@ -37,6 +37,7 @@ mod peer_messages;
 mod peers;
 mod reads;
 mod reports;
+mod self_checks;
 mod standby;
 mod store_thread;
 mod turn;
@@ -91,6 +92,7 @@ use crate::store::shortcuts::{Shortcut, ShortcutRecorder};
 use crate::store::sibling_keys::SiblingKeys;
 use crate::store::thread::StoreThread;
 use crate::store::wounds::{losses_of, ranges_of};
+use crate::suspected_range::SuspectedRange;
 
 /// All state of one shard, the part of a node that runs on one CPU core. Sockets, threads and files are owned by the
 /// caller.
@@ -138,6 +140,7 @@ pub struct Shard {
     calls: Calls,
     quotas: QuotaExchange,
     request_troubles: Troubles,
+    suspected: SuspectedRange,
     rate: Rate,
     status: NodeStatus,
 
@@ -168,6 +171,7 @@ impl Shard {
         let cursor_saver = CursorSaver::new(&recovered.manifest, now);
         let cursors = cursor_saver.find(&recovered.values);
         let sibling_keys = SiblingKeys::load(&recovered.values);
+        let suspected = SuspectedRange::load(&recovered.values);
         let Recovered { store, manifest, .. } = recovered;
         let mut store = store;
         store.check_objects(is_object);
@@ -188,6 +192,7 @@ impl Shard {
             view,
         });
         core.set_recorded_losses(losses_of(store.wounds()));
+        suspected.saved().into_iter().for_each(|tokens| core.resume_suspicion(tokens));
         if !recovered.report.is_fresh {
             core.await_first_contact();
         }
@@ -216,6 +221,7 @@ impl Shard {
             calls: Calls::new(introduction.life),
             quotas: QuotaExchange::default(),
             request_troubles: Troubles::default(),
+            suspected,
             sibling_keys,
             link_delays: LinkDelays::default(),
             introduction,

@@ -151,6 +151,12 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
              `repair-mib-per-second`. Do not restart that node with an empty data directory."
                 .into(),
         ),
+        Trouble::SelfCheckFailed => (
+            format!("A self-check has failed on {list}: data there was wrong or missing, and gets may have missed writes."),
+            "Keys with other replicas are repaired automatically. Keep the log of that node, check its disk and memory, \
+             and report a bug if they are sound. Then run `rondo repair` there: this message ends when that finds nothing."
+                .into(),
+        ),
         Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), 0, absent, None),
         Trouble::DiskSlow => (
             format!("The disk of {list} is slow: its writes take {DISK_SLOW_LAG:?} or longer."),

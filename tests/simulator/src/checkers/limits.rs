@@ -19,6 +19,9 @@ pub fn check(shard: &SimShard) -> Result<(), Violation> {
     if 0 < core.stats().cover_misses {
         return Err(Violation::new("shortcuts", format!("{place:?} has checked a covered answer, and found it wrong")));
     }
+    if let Some(tokens) = core.suspected() {
+        return Err(Violation::new("self-checks", format!("a self-check of {place:?} has failed in {tokens:?}")));
+    }
     if core.stats().in_flight != core.in_flight() as u64 {
         return Err(broken(format!(
             "{place:?} counts {} requests in flight and has {}",
