@@ -182,13 +182,7 @@ impl Merge {
             cx.state.write_counters.siblings_warned += u64::from(is_crowded);
         }
         if matches!(self.merge_source, MergeSource::Pull(PulledBy { is_covered: true, .. })) {
-            // A copy that the disk has lost since is no fault of the cursor, also if an older one has taken its place.
-            let is_lost = matches!(current.as_deref(), Some(LoadResult::Lost))
-                || cx.state.local_replica().is_recovering(self.group, self.key.token());
-            if !is_lost {
-                cx.state.replica_counters.cursor_misses += 1;
-                cx.report_failed_check(SelfCheck::Cursor, TokenRange::single(self.key.token()));
-            }
+            self.judge_cursor(current.as_deref(), cx);
         }
         let lsn = cx.append(self.group, &self.key, &merged);
         note_hint(self.group, current.as_deref(), (&merged, lsn), cx);
@@ -196,6 +190,21 @@ impl Merge {
             *current = LoadResult::Object { object: merged, lsn };
         }
         lsn
+    }
+
+    /// Reports a wrong cursor, because an object that it has covered changes the store.
+    fn judge_cursor(&self, current: Option<&LoadResult>, cx: &mut Context<'_>) {
+        // A copy that the disk has lost since is no fault of the cursor, also if an older one has taken its place.
+        let (replica, token) = (cx.state.local_replica(), self.key.token());
+        let is_lost = matches!(current, Some(LoadResult::Lost))
+            || replica.is_recovering(self.group, token)
+            || replica.is_damaged(&self.key);
+        // Neither is one that a sweep has purged since the source sent its own.
+        let is_purged = self.object.purge_at().is_some_and(|purge_at| cx.members.view().is_gone(purge_at));
+        if !is_lost && !is_purged {
+            cx.state.replica_counters.cursor_misses += 1;
+            cx.report_failed_check(SelfCheck::Cursor, TokenRange::single(token));
+        }
     }
 
     /// Acknowledges the merge, once its result is durable.
