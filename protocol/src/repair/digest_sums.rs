@@ -4,6 +4,8 @@
 //! reads those ranges from the store and passes their objects to this module before the next step. The tree may get
 //! leaves of a different size between two steps. So progress is kept as a position in the virtual node's token range,
 //! not as a leaf index.
+//!
+//! A computation that *reads the store* treats all leaves as unknown, and so checks the cached ones.
 
 use std::collections::VecDeque;
 
@@ -37,10 +39,16 @@ pub(crate) struct DigestSums {
     estimate: u64,
     /// If set, the computation stops once the estimate is higher.
     estimate_max: Option<u64>,
+    reads_store: bool,
 }
 
 impl DigestSums {
-    pub(super) fn new(group: ReplicaGroup, parts: Vec<TreeNode>, estimate_max: Option<u64>) -> DigestSums {
+    pub(super) fn new(
+        group: ReplicaGroup,
+        parts: Vec<TreeNode>,
+        estimate_max: Option<u64>,
+        reads_store: bool,
+    ) -> DigestSums {
         DigestSums {
             group,
             digests: vec![NodeDigest::default(); parts.len()],
@@ -52,6 +60,7 @@ impl DigestSums {
             read: (0, 0),
             estimate: 0,
             estimate_max,
+            reads_store,
         }
     }
 
@@ -84,6 +93,10 @@ impl DigestSums {
         self.group
     }
 
+    pub(super) fn reads_store(&self) -> bool {
+        self.reads_store
+    }
+
     /// True if the digest computation has reached the end of the requested Merkle tree nodes, so it needs no further
     /// step.
     pub(super) fn is_covered(&self) -> bool {
@@ -93,7 +106,7 @@ impl DigestSums {
     /// Performs one step of the digest computation, over the next Merkle tree leaves. Leaves with cached hashes are
     /// added to the digests directly. For the others, returns the token ranges to read from the store, sorted and with
     /// adjacent ranges joined.
-    pub(super) fn step(&mut self, tree: &Tree, view: &ClusterView) -> Vec<TokenRange> {
+    pub(super) fn step(&mut self, tree: &mut Tree, view: &ClusterView) -> Vec<TokenRange> {
         let (vnode, bits) = (self.group.vnode, view.ring.bits());
         self.planned_in = (view.epoch, tree.generation);
         let leaf_span = TreeNode::at(tree.level, 0).span().1;
@@ -115,11 +128,15 @@ impl DigestSums {
                 let from = self.covered.max(first);
                 let place = from >> leaf_span.ilog2();
                 self.covered = end.min((place + 1) * leaf_span);
-                let leaf = tree.leaves[place as usize];
+                let leaf = &mut tree.leaves[place as usize];
                 // Use a cached leaf only if it is empty or lies within one child of the requested tree node. The hash
                 // of a larger leaf cannot be split among the children.
                 let is_summand = leaf_span <= child_span && self.covered - from == leaf_span;
-                if leaf.is_known(view) && (is_summand || leaf.objects == 0) {
+                if self.reads_store && !is_summand {
+                    // This read does not renew the leaf, and the descent must not use it unchecked.
+                    leaf.change();
+                }
+                if !self.reads_store && leaf.is_known(view) && (is_summand || leaf.objects == 0) {
                     digest.parts[((from - first) >> child_span.ilog2()) as usize] ^= leaf.fingerprint;
                     digest.objects = digest.objects.saturating_add(leaf.objects);
                     continue;
@@ -160,8 +177,10 @@ impl DigestSums {
         let asked = tokens(self.parts.first()).zip(tokens(self.parts.last()));
         let asked = asked.map(|(first, last)| TokenRange { first: first.first, last: last.last });
         let Some(asked) = asked.filter(|asked| is_first && unread == Some(asked)) else { return false };
-        // A slice sizes only a tree that has no size yet, and only if it has a page full of keys.
-        if self.parts != [TreeNode::WHOLE] && (page.upto.is_none() || fingerprints.is_fitted(self.group)) {
+        // A slice sizes only a tree that has no size yet, and only if it has a page full of keys. A read of the store
+        // keeps the size too, because new leaves would leave the old ones unchecked.
+        let (is_slice, is_fitted) = (self.parts != [TreeNode::WHOLE], fingerprints.is_fitted(self.group));
+        if is_slice && page.upto.is_none() || (is_slice || self.reads_store) && is_fitted {
             return false;
         }
         let whole = bits.tokens(self.group.vnode);
@@ -202,14 +221,16 @@ impl DigestSums {
     }
 
     /// Caches the hashes of the Merkle tree leaves that the scan has read completely. `unread` is the next token to be
-    /// read, or `None` if nothing is left.
-    pub(super) fn finish_leaves(&mut self, unread: Option<Token>, fingerprints: &mut Fingerprints) {
+    /// read, or `None` if nothing is left. Returns true if a cached leaf has proved wrong.
+    pub(super) fn finish_leaves(&mut self, unread: Option<Token>, fingerprints: &mut Fingerprints) -> bool {
+        let mut was_wrong = false;
         while let Some(reading) = self.readings.front()
             && unread.is_none_or(|unread| reading.tokens.last < unread)
         {
-            fingerprints.read(self.group, reading);
+            was_wrong |= fingerprints.read(self.group, reading);
             self.readings.pop_front();
         }
+        was_wrong
     }
 
     pub(super) fn into_digests(self) -> Vec<NodeDigest> {
@@ -238,7 +259,7 @@ mod tests {
         let (view, now) = (view_of(epoch), Instant(0));
         let mut fingerprints = Fingerprints::new(view.ring.bits(), ShardIndex(0), NonZeroU16::MIN);
         assert!(fingerprints.fit(GROUP, 64 * crate::limits::LEAF_OBJECTS, now));
-        let [mut sums, mut next] = [(); 2].map(|()| DigestSums::new(GROUP, vec![TreeNode::WHOLE], None));
+        let [mut sums, mut next] = [(); 2].map(|()| DigestSums::new(GROUP, vec![TreeNode::WHOLE], None, false));
         let unread = fingerprints.sum(&mut sums, &view_of(1), now);
         meanwhile(&mut fingerprints);
         if sums.fit_leaves((&ScannedPage::default(), &view), unread.first(), &mut fingerprints, now) {
@@ -269,7 +290,7 @@ mod tests {
 
         // Returns the number of steps and of objects read. The leaves are dropped before the step `dropped_at`.
         let compute = |fingerprints: &mut Fingerprints, dropped_at: usize| {
-            let (mut sums, mut steps, mut read) = (DigestSums::new(group, vec![TreeNode::WHOLE], None), 0, 0);
+            let (mut sums, mut steps, mut read) = (DigestSums::new(group, vec![TreeNode::WHOLE], None, false), 0, 0);
             while !sums.is_covered() {
                 if steps == dropped_at {
                     fingerprints.forget_all(bits);

@@ -4,6 +4,9 @@
 //! unknown. That costs one memory write, and no read of the old object. Reading the objects of the leaf restores the
 //! fingerprint, unless another write has arrived meanwhile.
 //!
+//! A known leaf equals what a read finds, so a difference is a failed self-check. The exceptions make a tree *excused*:
+//! objects may appear or vanish without a write when the epoch changes, during a bulk change, and while data is damaged.
+//!
 //! All leaves of a shard take at most [`FINGERPRINT_BYTES_MAX`]. If a replica group needs more, unused trees are
 //! evicted first. If that is not enough, the group gets larger leaves, which only cause more reads.
 
@@ -15,6 +18,7 @@ use crate::causality::Hlc;
 use crate::limits::{FINGERPRINT_BYTES_MAX, LEAF_LEVEL_MAX, LEAF_OBJECTS, LEAVES_UNUSED_AFTER};
 use crate::node::ShardIndex;
 use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
 use crate::view::ClusterView;
 
@@ -48,6 +52,8 @@ pub(super) struct Tree {
     pub(super) generation: u32,
     pub(super) leaves: Vec<Leaf>,
     used_at: Instant,
+    /// True if a leaf may differ from the store without any fault.
+    is_excused: bool,
 }
 
 /// The cached Merkle tree leaves of all replica groups of a shard.
@@ -82,7 +88,7 @@ impl Fingerprints {
     pub(crate) fn write(&mut self, group: ReplicaGroup, token: Token) {
         let bits = self.bits;
         let Some(tree) = self.tree(group) else { return };
-        if !tree.leaves.is_empty() {
+        if !tree.leaves.is_empty() && !is_planted(Planted::WriteKeepsLeaf) {
             tree.leaves[place_of(token, bits, tree.level) as usize].change();
         }
     }
@@ -123,6 +129,24 @@ impl Fingerprints {
         self.clear_where(|_| true);
     }
 
+    /// Excuses all trees, because the epoch has changed.
+    pub(super) fn excuse_all(&mut self) {
+        let trees = self.trees.iter_mut().flat_map(|(_, trees)| trees);
+        trees.for_each(|tree| tree.is_excused = true);
+    }
+
+    pub(super) fn excuse(&mut self, group: ReplicaGroup) {
+        self.tree(group).into_iter().for_each(|tree| tree.is_excused = true);
+    }
+
+    /// Invalidates the leaves of an excused tree, so that those which are read from here on can be checked.
+    pub(super) fn renew_if_excused(&mut self, group: ReplicaGroup) {
+        if let Some(tree) = self.tree(group).filter(|tree| tree.is_excused) {
+            tree.leaves.iter_mut().for_each(Leaf::change);
+            tree.is_excused = false;
+        }
+    }
+
     /// Drops the cached Merkle tree leaves of a replica group if no comparison has used them for a while.
     pub(super) fn release(&mut self, group: ReplicaGroup, now: Instant) {
         self.bytes -= self.tree(group).filter(|tree| tree.is_unused(now)).map_or(0, Tree::clear);
@@ -140,14 +164,13 @@ impl Fingerprints {
     }
 
     /// Caches the fingerprint of a leaf whose objects have all been read, unless the leaf was written to during the
-    /// read.
-    pub(super) fn read(&mut self, group: ReplicaGroup, reading: &Reading) {
-        let tree = self.tree(group).filter(|tree| tree.generation == reading.generation);
-        if let Some(leaf) = tree.and_then(|tree| tree.leaves.get_mut(reading.place as usize))
-            && leaf.writes == reading.leaf.writes
-        {
-            *leaf = reading.leaf;
-        }
+    /// read. Returns true if that replaces a wrong one.
+    pub(super) fn read(&mut self, group: ReplicaGroup, reading: &Reading) -> bool {
+        let Some(tree) = self.tree(group).filter(|tree| tree.generation == reading.generation) else { return false };
+        let leaf = tree.leaves.get_mut(reading.place as usize).filter(|leaf| leaf.writes == reading.leaf.writes);
+        let Some(cached) = leaf.map(|leaf| core::mem::replace(leaf, reading.leaf)) else { return false };
+        let differs = (cached.fingerprint, cached.objects) != (reading.leaf.fingerprint, reading.leaf.objects);
+        differs && cached.objects != UNKNOWN && !tree.is_excused
     }
 
     /// Resizes the replica group's Merkle tree to suit an estimated count of `objects`, as far as memory allows.
@@ -221,7 +244,7 @@ impl Fingerprints {
 
 impl Leaf {
     #[inline]
-    fn change(&mut self) {
+    pub(super) fn change(&mut self) {
         (self.objects, self.writes) = (UNKNOWN, self.writes.wrapping_add(1));
     }
 

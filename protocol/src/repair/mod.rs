@@ -175,6 +175,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
     repair.ingest.unfinished.retain(|group, _| change.keeps_replicas(*group));
     repair.sources.keep(|node| view.ring.node(node).is_some());
     repair.keyspaces.clear();
+    repair.fingerprints.excuse_all();
     cx.state.dropped_keyspaces.adopt(before, view);
     if view.has_regrouped(before) || !view.keeps_as(before) {
         adopt_ring(change, &fills, cx);

@@ -18,8 +18,8 @@ pub(crate) fn deliver(
     let question = |ticket| PeerRequest { peer, ticket, epoch };
     let from = (peer, epoch);
     match message {
-        PeerMessage::Compare { ticket, group, parts } => {
-            store_scan::asked(question(ticket), group, PeerAsk::Compare(parts), operations, cx);
+        PeerMessage::Compare { ticket, group, parts, reads_store } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Compare { parts, reads_store }, operations, cx);
         }
         PeerMessage::Want { ticket, group, wanted, objects_max } => {
             store_scan::asked(question(ticket), group, PeerAsk::Want(wanted, objects_max), operations, cx);

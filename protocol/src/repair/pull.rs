@@ -12,7 +12,8 @@
 //!
 //! A successful pull has merged everything that the source had when it first answered. It saves the cursor from that
 //! answer for the next pull, and inherits the source's cursors for the other replicas. If an operator has requested a
-//! comparison, that *audit* runs after the pass by cursor, and counts the objects which the pass has missed.
+//! comparison, that *audit* runs after the pass by cursor. Both sides then read their stores, and trust no cached digest.
+//! An object that the pass has missed is a failed self-check.
 //!
 //! No step grows with the virtual node. [`phases`] orders the steps and keeps their progress, [`waiting`] decides when the
 //! source has failed, and [`ending`] reports the outcome. Merging never overwrites, so neither the order of objects nor
@@ -209,11 +210,17 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
         Step::Compare { parts, is_slice } => {
             let own = pull.blind_max.map(|_| vec![NodeDigest::default(); parts.len()]);
             pull.stage = PullStage::Comparing { parts: parts.clone(), is_slice, own, theirs: None };
-            pull.send_request(PeerMessage::Compare { ticket, group, parts: parts.clone() }, cx);
+            let reads_store = pull.reads_store(is_slice);
+            // The source would read in vain a slice that proves too large, so without an estimate this side reads first.
+            let has_estimate = pull.walk().is_some_and(|walk| walk.pace().estimate != 0);
+            if !reads_store || has_estimate || pull.blind_max.is_some() {
+                pull.request_digests(cx);
+            }
             if pull.blind_max.is_some() {
                 return;
             }
-            Task::compare(group, parts, pull.walk().filter(|_| is_slice).and_then(|walk| walk.estimate_max()))
+            let estimate_max = pull.walk().filter(|_| is_slice).and_then(|walk| walk.estimate_max());
+            Task::compare(group, parts, estimate_max, reads_store)
         }
         Step::Fetch(wanted_nodes) => {
             let named: Vec<_> = wanted_nodes.iter().filter(|node| node.names_own).map(|node| node.part).collect();

@@ -228,7 +228,7 @@ impl RepairScheduler {
     pub(super) fn ended(&mut self, task: PullTask, is_pulled: bool, now: Instant) {
         let Some(place) = self.place_of_task(task) else { return self.hints_ended(task, is_pulled, now) };
         let is_audited = is_pulled && self.is_still_asked(task);
-        // After an audit the local digests are still cached.
+        // The audit from the next source then checks the leaves that this one has cached.
         let others_at = if is_audited || is_pulled && self.pairs[place].is_filled { FRONT_OF_QUEUE } else { now };
         let is_wanted = self.change(place, |pair| {
             pair.stop();

@@ -189,6 +189,11 @@ impl RepairState {
         self.failed_checks.suspected(self.audits())
     }
 
+    /// True if the stored objects of `vnode` are all readable, and no bulk change is in progress.
+    pub(super) fn changes_only_by_writes(&self, vnode: VNode) -> bool {
+        !self.wounds.touch(vnode) && !self.ingest.is_under_way()
+    }
+
     pub(super) fn audits(&self) -> AuditTally {
         let incomplete = self.counters.comparisons_missed + self.counters.comparisons_refused;
         AuditTally { pending: self.scheduler.tally().asked, incomplete }

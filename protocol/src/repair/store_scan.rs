@@ -20,7 +20,7 @@ use super::change_scan::ChangeScan;
 use super::messages::SourceState;
 use super::rate_limiter::RepairTraffic;
 use super::tree_node::{mark_of, part_of};
-use super::{dropped_keyspaces, hints, pull, trims};
+use super::{SelfCheck, dropped_keyspaces, hints, pull, trims};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, TRIM_PAUSE};
@@ -257,7 +257,13 @@ impl StoreScan {
     fn plan(&mut self, cx: &mut Context<'_>) {
         let (vnode, bits) = (self.group.vnode, cx.members.view().ring.bits());
         self.rest = match &mut self.task {
-            Task::Compare(sums) => cx.state.repair.fingerprints.sum(sums, cx.members.view(), cx.now.instant).into(),
+            Task::Compare(sums) => {
+                let repair = &mut cx.state.repair;
+                if sums.reads_store() && repair.changes_only_by_writes(vnode) {
+                    repair.fingerprints.renew_if_excused(self.group);
+                }
+                repair.fingerprints.sum(sums, cx.members.view(), cx.now.instant).into()
+            }
             Task::List { parts, .. } | Task::Doubt { parts, .. } => {
                 parts.iter().map(|part| part.tokens(vnode, bits)).collect()
             }
@@ -289,6 +295,9 @@ impl StoreScan {
             if sums.fit_leaves((&page, view), self.rest.front(), &mut cx.state.repair.fingerprints, cx.now.instant) {
                 self.plan(cx);
             }
+            if page.has_loss || !cx.state.repair.changes_only_by_writes(self.group.vnode) {
+                cx.state.repair.fingerprints.excuse(self.group);
+            }
         }
         if matches!(&self.task, Task::Compare(sums) if sums.is_oversized()) {
             return self.rest.clear();
@@ -305,8 +314,11 @@ impl StoreScan {
             }
         }
         self.skip_read(page.upto);
-        if let Task::Compare(sums) = &mut self.task {
-            sums.finish_leaves(self.rest.front().map(|range| range.first), &mut cx.state.repair.fingerprints);
+        if let Task::Compare(sums) = &mut self.task
+            && sums.finish_leaves(self.rest.front().map(|range| range.first), &mut cx.state.repair.fingerprints)
+        {
+            // The leaves that are not read yet may be wrong too.
+            cx.report_failed_check(SelfCheck::Digest, bits.tokens(self.group.vnode));
         }
     }
 

@@ -120,6 +120,8 @@ pub enum PeerMessage {
         group: ReplicaGroup,
         /// The hash tree nodes to compare, at most [`crate::limits::COMPARE_PARTS_MAX`].
         parts: Vec<TreeNode>,
+        /// True if the replica must use no cached digest. Links before version 8 omit it.
+        reads_store: bool,
     },
     Compared {
         /// The ID from the repair request that this message answers.

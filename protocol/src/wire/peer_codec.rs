@@ -116,6 +116,7 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
         PeerMessage::Alive { echo } if PeerVersion::Seven <= version => echo.append(out),
         PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
         PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
+        PeerMessage::Compare { reads_store, .. } if PeerVersion::Eight <= version => reads_store.append(out),
         _ if version < PeerVersion::Four => {}
         PeerMessage::Compared { source_state, .. }
         | PeerMessage::Start { source_state, .. }
@@ -146,6 +147,9 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
         PeerMessage::Alive { echo } if PeerVersion::Seven <= version => *echo = reader.read("echo")?,
         PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
         PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
+        PeerMessage::Compare { reads_store, .. } if PeerVersion::Eight <= version => {
+            *reads_store = reader.read("flag")?
+        }
         _ if version < PeerVersion::Four => {}
         PeerMessage::Compared { source_state, .. }
         | PeerMessage::Start { source_state, .. }
@@ -220,7 +224,7 @@ messages! {
     RegVote { ticket, vote }
     ListKeys { ticket, ask }
     KeysListed { ticket, answer }
-    Compare { ticket, group, parts }
+    Compare { ticket, group, parts; reads_store }
     Compared { ticket, source_state, summaries }
     Want { ticket, group, wanted, objects_max }
     Objects { ticket, source_state, left, objects, unknown; lsns }

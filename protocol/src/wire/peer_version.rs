@@ -22,6 +22,8 @@ numbered! {
         /// Adds the status of a scan for repair, a requested size and a preview for its answers, the echo in
         /// heartbeats, named features, and topologies with options.
         Seven = 7,
+        /// Adds to a comparison whether the source must read its store.
+        Eight = 8,
     }
 }
 
@@ -44,7 +46,7 @@ newtypes!(NamedFeatures);
 impl PeerVersion {
     /// The lowest version that this code supports.
     pub const LOWEST: PeerVersion = PeerVersion::One;
-    pub const HIGHEST: PeerVersion = PeerVersion::Seven;
+    pub const HIGHEST: PeerVersion = PeerVersion::Eight;
 
     /// The highest supported version between `lowest` and `highest`, if there is one.
     pub fn common(lowest: u8, highest: u8) -> Option<PeerVersion> {

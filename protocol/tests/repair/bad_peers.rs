@@ -60,7 +60,7 @@ fn check_served(world: &mut World) {
 }
 
 fn compare(group: ReplicaGroup, parts: Vec<TreeNode>) -> PeerMessage {
-    PeerMessage::Compare { ticket: TICKET, group, parts }
+    PeerMessage::Compare { ticket: TICKET, group, parts, reads_store: false }
 }
 
 fn want(group: ReplicaGroup, wanted: Vec<Wanted>) -> PeerMessage {
@@ -362,10 +362,9 @@ fn a_flood_of_questions_leaves_room_for_others() {
         world.told.drain(..).partition(|message| matches!(message, PeerMessage::PullRefused { .. }));
     assert!(5000 < refusals.len() && answers.len() < 100, "{} refusals, {} answers", refusals.len(), answers.len());
     // Another node is answered at once.
-    let order = RepairCommand::Compare { copies: None, source: Some(NodeId::of_name("n1")) };
-    world.deliver(1, Event::Ordered { order });
+    world.say("another", 0, compare(GROUP, vec![TreeNode::WHOLE]));
     world.pass(Duration::from_millis(10));
-    assert_eq!(world.stats(1).pairs_asked, 0);
+    assert!(world.told.iter().any(|message| matches!(message, PeerMessage::Compared { .. })), "{:?}", world.told);
     world.pass(Duration::from_secs(30));
     check_served(&mut world);
 }

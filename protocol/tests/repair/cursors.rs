@@ -13,10 +13,10 @@ use rondo_protocol::wire::PeerVersion;
 
 use super::world::{START_MILLIS, Shape, World, key, version};
 
-const OLD: usize = 5000;
+pub(super) const OLD: usize = 5000;
 
 /// Both nodes hold [`OLD`] objects, and have compared them.
-fn compared_world(links: PeerVersion) -> World {
+pub(super) fn compared_world(links: PeerVersion) -> World {
     let mut world = Shape { repair_rate: 1 << 30, ..Shape::default() }.build();
     world.version = links;
     let object = version(1, -10_000, 20);
@@ -30,22 +30,22 @@ fn compared_world(links: PeerVersion) -> World {
 }
 
 /// Writes a version of these keys at these nodes.
-fn write(world: &mut World, nodes: Range<usize>, numbers: Range<usize>, millis: i64) {
+pub(super) fn write(world: &mut World, nodes: Range<usize>, numbers: Range<usize>, millis: i64) {
     let object = version(2, millis, 20);
     for (node, number) in nodes.flat_map(|node| numbers.clone().map(move |number| (node, number))) {
         world.write(node, key("lww", number), object.clone());
     }
 }
 
-fn has_compared(world: &World) -> bool {
+pub(super) fn has_compared(world: &World) -> bool {
     world.message_counts.contains_key("Compare")
 }
 
-fn assert_equal(world: &World) {
+pub(super) fn assert_equal(world: &World) {
     assert!(world.nodes[0].store == world.nodes[1].store, "the replicas differ");
 }
 
-fn compare_all(world: &mut World, node: usize) {
+pub(super) fn compare_all(world: &mut World, node: usize) {
     world.deliver(node, Event::Ordered { order: RepairCommand::Compare { copies: None, source: None } });
     world.pass(Duration::from_secs(1));
     assert_eq!(world.stats(node).pairs_asked, 0);

@@ -121,7 +121,8 @@ fn a_scan_that_has_read_much_is_answered_when_the_rate_limiter_allows_it() {
     let (mut core, mut effects) = (ShardCore::new(boot), Effects::new());
     let at = |millis| Now { instant: Instant::from_millis(millis), wall: Hlc::from_millis(1_000_000 + millis) };
     let group = ReplicaGroup { vnode: VNode(5), copies: Copies::steady(2) };
-    let message = PeerMessage::Compare { ticket: Ticket::from_u64(7), group, parts: vec![TreeNode::WHOLE] };
+    let message =
+        PeerMessage::Compare { ticket: Ticket::from_u64(7), group, parts: vec![TreeNode::WHOLE], reads_store: false };
     let (from, stamp) = (support::peer(NodeId::of_name("b")), Stamp::new(1, at(1000)));
     core.handle(at(1000), Event::Message { from, stamp, message }, &mut effects);
     let scan = effects.drain(..).find_map(|effect| match effect {

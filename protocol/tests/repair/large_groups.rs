@@ -89,12 +89,21 @@ fn assert_read_once(world: &World, node: usize) {
 #[test]
 fn a_requested_comparison_ends_beside_writes_and_reads_each_name_about_once() {
     let mut world = compared_world();
+    compare(&mut world);
+    write_until(&mut world, |world, _| world.stats(1).pairs_asked == 0);
+    assert_eq!(world.stats(1).pulls_failed, 0);
+    (0..2).for_each(|node| assert_read_once(&world, node));
+}
+
+#[test]
+fn a_requested_comparison_finds_the_last_key_beside_writes() {
+    let mut world = compared_world();
     let vanished = world.nodes[1].store.pop_last().expect("there are many");
     compare(&mut world);
     write_until(&mut world, |world, _| world.stats(1).pairs_asked == 0);
     assert!(world.nodes[1].store.contains_key(&vanished.0));
-    assert_eq!(world.stats(1).pulls_failed, 0);
-    (0..2).for_each(|node| assert_read_once(&world, node));
+    // The failed self-check ends one pull.
+    assert_eq!((world.stats(1).pulls_failed, world.stats(1).cursor_misses), (1, 1));
 }
 
 #[test]

@@ -11,5 +11,6 @@ mod hints;
 mod large_groups;
 mod losses;
 mod outdated_scans;
+mod self_checks;
 mod slow_sources;
 mod world;

@@ -658,6 +658,13 @@ pub fn peer_samples() -> Vec<Sample> {
     let latest = latest.chain(peer_messages_5().into_iter().map(|message| (PeerVersion::Five, message)));
     let latest = latest.chain(peer_messages_6().into_iter().map(|message| (PeerVersion::Six, message)));
     let latest = latest.chain(peer_messages_7().into_iter().map(|message| (PeerVersion::Seven, message)));
+    let compare_8 = PeerMessage::Compare {
+        ticket: Ticket { index: 3, generation: 9 },
+        group: GROUP,
+        parts: vec![TreeNode::WHOLE],
+        reads_store: true,
+    };
+    let latest = latest.chain([(PeerVersion::Eight, ("compare_8", "COMPARE in version 8, from the store", compare_8))]);
     for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));
@@ -1000,7 +1007,7 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
             PeerMessage::RegVote { ticket, vote: Vote::Promised(ballot(HLC_2)) }
         }),
         ("compare", "COMPARE virtual node 5 (N = 3): all of it, in eight parts", {
-            PeerMessage::Compare { ticket, group: GROUP, parts: vec![TreeNode::WHOLE] }
+            PeerMessage::Compare { ticket, group: GROUP, parts: vec![TreeNode::WHOLE], reads_store: false }
         }),
         ("compared", "COMPARED: 9 objects, in the first and the last part", {
             let summary = NodeDigest { objects: 9, parts: [0x1111, 0, 0, 0, 0, 0, 0, 0x8888] };

@@ -341,14 +341,22 @@ pub enum Planted {
     ExpiredValuesKept,
     /// Planted bug: a primary drops the values that have expired by its clocks of one moment.
     TrimTrustsOneMoment,
+    /// Planted bug: a write does not invalidate its cached Merkle tree leaf.
+    WriteKeepsLeaf,
+    /// Planted bug: a pull by cursor discards the objects that it has fetched.
+    ChangesDiscarded,
 }
 
 #[cfg(feature = "planted")]
 mod switch {
     use super::Planted;
     use core::cell::Cell;
+    use std::sync::LazyLock;
 
     std::thread_local!(static ACTIVE: Cell<Option<Planted>> = const { Cell::new(None) });
+
+    /// The name of the bug that an end-to-end test has planted in a whole node.
+    static OF_PROCESS: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("RONDO_PLANTED").ok());
 
     /// Activates `bug` for the current thread. `None` deactivates the planted bug.
     pub fn plant(bug: Option<Planted>) {
@@ -356,13 +364,13 @@ mod switch {
     }
 
     pub fn is_planted(bug: Planted) -> bool {
-        ACTIVE.get() == Some(bug)
+        ACTIVE.get() == Some(bug) || OF_PROCESS.as_ref().is_some_and(|name| *name == format!("{bug:?}"))
     }
 
     /// True if a bug is planted on the current thread. Assertions that a planted bug can trip use this to disable
     /// themselves. Otherwise their panic would end the simulation before a checker has found the bug.
     pub fn is_any_planted() -> bool {
-        ACTIVE.get().is_some()
+        ACTIVE.get().is_some() || OF_PROCESS.is_some()
     }
 }
 

@@ -96,7 +96,8 @@ fn requests_to_a_store_thread_that_has_ended_are_not_repeated() {
     let mut out = Outputs::new();
     shard.store_answered(NOW, StoreAnswer::Failed("it panicked".to_owned()), &mut out);
     let group = ReplicaGroup { vnode: VNode(5), copies: Copies::steady(2) };
-    let compare = PeerMessage::Compare { ticket: Ticket::from_u64(7), group, parts: vec![TreeNode::WHOLE] };
+    let compare =
+        PeerMessage::Compare { ticket: Ticket::from_u64(7), group, parts: vec![TreeNode::WHOLE], reads_store: false };
     shard.handle(NOW, message(compare), &mut out);
     shard.handle(NOW, replicate("new"), &mut out);
     shard.run(ShardJob::new(Arc::default(), |_| {}).after_checkpoint());

@@ -39,6 +39,9 @@ The node fetches the data it is missing from the other replicas and sends none: 
 This is optional; each node compares all data with every other replica once an hour, and right after an outage. Keyspaces with
 the same number of replicas are compared together.
 
+Both sides read their disks. Exits with 5 if a self-check of the node fails meanwhile. A repair without --keyspace and --node
+that finds nothing ends the trouble self-check-failed.
+
 Ctrl-C cancels the repair; data that was already fetched is kept.";
 
 /// The number of steps into which a job's progress bar is divided.

@@ -10,6 +10,7 @@ use crate::effect::Effect;
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::operations::in_flight::InFlight;
+use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::messages::{ChangeAnswer, SourceState};
 use crate::shard_state::context::Context;
@@ -48,6 +49,9 @@ pub(crate) fn on_changes(
         return fail(ticket, operations, cx);
     }
     pull.drop_untrusted(&mut objects, cx);
+    if is_planted(Planted::ChangesDiscarded) {
+        objects.clear();
+    }
     let view = cx.members.view();
     let for_us = cursors.iter().chain(&pull.relayed).find(|(node, _)| *node == view.me);
     let fetched = for_us.and_then(|(_, cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, *cursor));

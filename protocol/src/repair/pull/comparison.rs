@@ -14,6 +14,7 @@ use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::repair::{ingest, wounds};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
+use crate::wire::peer::PeerMessage;
 
 /// Repair imports a token range in bulk, without merging, if the source replica has at least this many times as many
 /// objects there. Requiring an empty local range would not work, because a new replica accepts writes before it
@@ -33,8 +34,11 @@ pub(in crate::repair) fn on_scan_ended(step: Ticket, task: Task, operations: &mu
         (PullStage::Comparing { .. }, Task::Compare(sums)) if sums.is_oversized() => {
             divide_if_large(ticket, sums.estimate(), operations, cx);
         }
-        (PullStage::Comparing { own, .. }, Task::Compare(sums)) => {
+        (PullStage::Comparing { own, theirs, .. }, Task::Compare(sums)) => {
             *own = Some(sums.into_digests());
+            if theirs.is_none() && pull.request.is_none() {
+                pull.request_digests(cx);
+            }
             compare(ticket, operations, cx);
         }
         (PullStage::Listing { wanted_nodes }, Task::List { marks, .. }) => {
@@ -111,6 +115,18 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
+    /// True if neither side may use cached digests. The descent into a slice uses those that the slice has just read.
+    pub(super) fn reads_store(&self, is_slice: bool) -> bool {
+        is_slice && (self.task.is_asked || self.task.must_compare)
+    }
+
+    /// Asks the source for its digests of the tree nodes that are being compared.
+    pub(super) fn request_digests(&mut self, cx: &mut Context<'_>) {
+        let PullStage::Comparing { parts, is_slice, .. } = &self.stage else { return };
+        let (ticket, group, reads_store) = (self.step, self.task.group, self.reads_store(*is_slice));
+        self.send_request(PeerMessage::Compare { ticket, group, parts: parts.clone(), reads_store }, cx);
+    }
+
     /// Counts the keys of a slice. Returns false if the pull has not read its own digests, and the source has so many
     /// objects that it must repeat the slice with them.
     fn size_next_slice(&mut self, own: &[NodeDigest], theirs: &[NodeDigest], cx: &Context<'_>) -> bool {

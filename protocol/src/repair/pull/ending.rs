@@ -170,6 +170,7 @@ pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
 impl Pull {
     fn waits_for_store(&self) -> bool {
         match self.stage {
+            PullStage::Comparing { own: None, .. } if self.request.is_none() => true,
             PullStage::Surveying
             | PullStage::Naming
             | PullStage::Comparing { theirs: Some(_), .. }

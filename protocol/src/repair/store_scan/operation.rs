@@ -92,8 +92,13 @@ pub(crate) struct StoreScan {
 }
 
 impl Task {
-    pub(crate) fn compare(group: ReplicaGroup, parts: Vec<TreeNode>, estimate_max: Option<u64>) -> Task {
-        Task::Compare(DigestSums::new(group, parts, estimate_max))
+    pub(crate) fn compare(
+        group: ReplicaGroup,
+        parts: Vec<TreeNode>,
+        estimate_max: Option<u64>,
+        reads_store: bool,
+    ) -> Task {
+        Task::Compare(DigestSums::new(group, parts, estimate_max, reads_store))
     }
 
     pub(crate) fn survey(doubted_until: Option<Hlc>) -> Task {

@@ -30,7 +30,9 @@ pub(crate) fn asked(
         return cx.send_back(question.peer, PeerMessage::PullRefused { ticket, refusal });
     }
     let task = match ask {
-        PeerAsk::Compare(parts) => Task::compare(group, in_order(parts, |part| *part), None),
+        PeerAsk::Compare { parts, reads_store } => {
+            Task::compare(group, in_order(parts, |part| *part), None, reads_store)
+        }
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
         PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens, None, None)),
         PeerAsk::Page(PageAsk { tokens, dictionaries, bytes_max }) => {
@@ -85,7 +87,10 @@ fn admit(
 #[derive(Debug)]
 pub(crate) enum PeerAsk {
     /// A request for the digests of Merkle tree nodes, from [`PeerMessage::Compare`].
-    Compare(Vec<TreeNode>),
+    Compare {
+        parts: Vec<TreeNode>,
+        reads_store: bool,
+    },
     /// A request for objects, from [`PeerMessage::Want`], with the maximum number of objects in the answer.
     Want(Vec<Wanted>, u16),
     /// A request for the objects written after a cursor, from [`PeerMessage::WantChanges`].

@@ -43,10 +43,10 @@ const COSTS_STORE_LIMITS: StoreLimits = StoreLimits {
 const LARGE_SLICE_OBJECTS: u32 = 16;
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
 /// Half of the starts have the current version, so that most clusters are mixed, and nodes are upgraded and downgraded.
-const PEER_VERSIONS: [PeerVersion; 10] = {
-    use PeerVersion::{Five, Four, One, Three, Two};
-    const HIGHEST: PeerVersion = PeerVersion::HIGHEST;
-    [One, Two, Three, Four, Five, HIGHEST, HIGHEST, HIGHEST, HIGHEST, HIGHEST]
+const PEER_VERSIONS: [PeerVersion; 2 * (PeerVersion::ALL.len() - 1)] = {
+    let mut versions = [PeerVersion::HIGHEST; _];
+    versions.split_at_mut(PeerVersion::ALL.len()).0.copy_from_slice(&PeerVersion::ALL);
+    versions
 };
 /// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
