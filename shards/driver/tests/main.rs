@@ -4,5 +4,6 @@
 extern crate rondo_time_limit;
 
 mod own_copies;
+mod self_checks;
 mod shard;
 mod support;

@@ -452,6 +452,14 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_self_check_hides_no_current_problem() {
+        let text = "A self-check has failed on n2: data there was wrong or missing, and gets may have missed writes.";
+        check_one(Trouble::SelfCheckFailed, text, "Keys with other replicas are repaired");
+        let both = [(&[Trouble::SelfCheckFailed, Trouble::RequestsFail][..], IN_SYNC)];
+        check(both, 0, &format!("{} n1. There is 1 other problem.", site::REQUESTS_FAIL), "`rondo slow`");
+    }
+
+    #[test]
     fn of_several_troubles_the_worst_is_named_and_the_others_are_counted() {
         use Trouble::*;
         let text = "The disk of n2 is full and accepts only deletes. There is 1 other problem.";

@@ -9,5 +9,6 @@ mod listings;
 mod partition;
 mod registers;
 mod restart;
+pub mod self_checks;
 mod single_faults;
 mod size;

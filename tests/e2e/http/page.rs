@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use rondo_client::Operation;
 use rondo_test_common::repeat_on_failure;
 
+use crate::clusters::self_checks::outdate_digests;
 use crate::support;
 use crate::support::account::{Account, Load, patient};
 use crate::support::browser::Browser;
@@ -125,6 +126,22 @@ fn a_node_without_a_cluster_names_the_next_command_and_commands_become_sentences
     browser.wait_for(&reads("event-rows", "The cluster was created by "));
     browser.wait_for(&reads("event-rows", r"The quota of the keyspace default was changed \(bytes max: unlimited\)"));
     browser.wait_for(&reads("event-rows", r"A rebalance was started \(weights: n1 2\)"));
+}
+
+#[test]
+#[ignore = "second tier: needs Chromium"]
+fn a_failed_self_check_is_shown_until_a_repair_finds_nothing() {
+    let Some(browser) = Browser::start() else { return };
+    let mut cluster = TestCluster::start(3, 1);
+    open(&browser, &mut cluster);
+    outdate_digests(&mut cluster, 2);
+    assert_eq!(cluster.node(2).order(&["repair"]).status.code(), Some(5));
+    browser.wait_for(&reads("summary", "^A self-check has failed on n.*rondo repair"));
+    cluster.node(2).stop();
+    cluster.node(2).restart();
+    cluster.wait_until_in_sync();
+    assert!(cluster.node(2).order(&["repair"]).status.success());
+    browser.wait_for(&reads("sentence", HEALTHY));
 }
 
 #[test]

@@ -33,6 +33,7 @@ const SECOND: &str = "3fa44d23";
 const THIRD: &str = "a295e246";
 const FOURTH: &str = "0b0f17cd";
 const FIFTH: &str = "ed1d7901";
+const SIXTH: &str = "75cc1762";
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;

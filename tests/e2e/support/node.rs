@@ -5,6 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Output, Stdio};
 
+use rondo_protocol::planted::Planted;
 use rondo_test_common::launcher::{Log, Process};
 use rondo_test_common::{eventually, http_get};
 use rustix::process::Signal;
@@ -100,6 +101,12 @@ impl TestNode {
     /// Starts the stopped node again, and waits until it is ready.
     pub fn restart(&mut self) {
         self.launch();
+        self.wait_until_ready();
+    }
+
+    /// Like `restart`, with a bug planted in the process.
+    pub fn restart_with(&mut self, bug: Planted) {
+        self.launch_under(&["env", &format!("RONDO_PLANTED={bug:?}")]);
         self.wait_until_ready();
     }
 

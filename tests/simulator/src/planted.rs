@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 164] = [
+    pub const ALL: [Bug; 166] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -171,6 +171,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::RejectedRecordsIgnored),
         Bug::Protocol(ProtocolBug::MemtableHidesFill),
         Bug::Protocol(ProtocolBug::InheritedCursorsLate),
+        Bug::Protocol(ProtocolBug::WriteKeepsLeaf),
+        Bug::Protocol(ProtocolBug::ChangesDiscarded),
         Bug::Protocol(ProtocolBug::BaseTakenUnmerged),
         Bug::Protocol(ProtocolBug::SplitForgetsHalf),
         Bug::Protocol(ProtocolBug::OldEpochServedAfterSplit),
@@ -287,6 +289,7 @@ impl Bug {
         match self {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => violation.checker == "shown",
             Bug::Protocol(ProtocolBug::RejoinTrustsAbsence) => violation.checker == "rejoin",
+            Bug::Protocol(ProtocolBug::WriteKeepsLeaf) => violation.checker == "self-checks",
             Bug::Protocol(ProtocolBug::TermUnreported) => violation.checker == "following",
             Bug::Protocol(ProtocolBug::IncompleteCopyBackedUp) => violation.checker == "standby-backup",
             Bug::Protocol(ProtocolBug::ExpiredValuesKept | ProtocolBug::TrimTrustsOneMoment) => {
