@@ -1,4 +1,4 @@
-//! The scrub job: verifies the checksums of this node's files, with one thread per shard.
+//! The scrub job: verifies the checksums of this node's files and compares its caches, with one thread per shard.
 
 use std::path::PathBuf;
 use std::{fs, io};
@@ -6,14 +6,15 @@ use std::{fs, io};
 use rondo_common::admin_api::damage::DamagedKey;
 use rondo_common::admin_api::jobs::{DamagedPlace, JobResult, ScrubParams, ScrubResult};
 use rondo_common::text::counted;
+use rondo_protocol::node::ShardIndex;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
 use rondo_storage::scrub::{
-    Damage, ScrubOptions, Scrubbed, check_shard_files, check_shard_log, check_shard_store, forget_scrub_position,
+    Damage, ScrubOptions, Scrubbed, ScrubbedCache, check_shard_cache, check_shard_files, check_shard_log, check_shard_store, forget_scrub_position,
     rest_times,
 };
-use rondo_storage::{Keyring, Wound, damaged_parts};
+use rondo_storage::{CacheProbe, CachedKey, Keyring, Wound, damaged_parts};
 
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard};
 use crate::limits::SCRUB_SHARE_PERCENT;
@@ -72,7 +73,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         if found.damaged != 0 {
             lifecycle.with_node(|node| node.check_dictionaries(shard));
         }
-        found.add(check_shard_files(&directory, &plan.keyring));
+        found.add(check_shard_cache(&ShardCache { lifecycle, shard }, plan.rest_times, &job.stop));
+found.add(check_shard_files(&directory, &plan.keyring));
         let of_log = check_shard_log(&directory, &plan.keyring, plan.rest_times, &job.stop);
         if of_log.damaged > 0 {
             // Repair the damaged write-ahead log segment with a checkpoint. Its records are still in memory, so the
@@ -102,6 +104,22 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         return Ended { state: JobState::Failed, message, ..ended };
     }
     ended
+}
+
+struct ShardCache<'a> {
+    lifecycle: &'a Lifecycle,
+    shard: ShardIndex,
+}
+
+impl ScrubbedCache for ShardCache<'_> {
+    fn keys(&self, segment: usize) -> flume::Receiver<Option<Vec<CachedKey>>> {
+        let closed = || flume::bounded(0).1;
+        self.lifecycle.with_node(|node| node.cached_keys(self.shard, segment)).unwrap_or_else(closed)
+    }
+
+    fn compare(&self, probe: CacheProbe) {
+        self.lifecycle.with_node(|node| node.compare_cache(self.shard, probe));
+    }
 }
 
 /// Removes the saved positions of the `shards`, unless this scrub continues there.

@@ -16,6 +16,8 @@ pub const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time without a checkpoint while the memtable holds deletes. It bounds how long an idle shard keeps the
 /// space of deleted values, and costs at most one small run in this time.
 pub const DELETES_FLUSHED_AFTER: Duration = Duration::from_secs(600);
+/// Time between two cache hits that are compared with the runs. Each takes about one device read.
+pub const CACHE_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two maintenance steps of the catalogue. A step takes about a tenth of this time.
 pub const CATALOGUE_STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two counts of the keys in each keyspace of a shard.

@@ -28,6 +28,7 @@ pub(crate) mod threads;
 pub(crate) mod topology;
 pub(crate) mod tuning;
 
+use rondo_storage::{CacheProbe, CachedKey};
 use core::time::Duration;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -186,6 +187,18 @@ impl Node {
     /// Makes a shard verify the compression dictionaries in its files, and rewrite the files with damaged ones.
     pub fn check_dictionaries(&self, shard: ShardIndex) {
         self.mesh.run(shard, WaitForRoom::Always, |reactor| reactor.drive(|driver, _, _| driver.check_dictionaries()));
+    }
+
+    /// Asks for the keys in one segment of a shard's cache. There are none beyond the last segment.
+    pub fn cached_keys(&self, shard: ShardIndex, segment: usize) -> flume::Receiver<Option<Vec<CachedKey>>> {
+        let (sender, keys) = flume::bounded(1);
+        self.mesh.run(shard, WaitForRoom::Always, move |reactor| drop(sender.try_send(reactor.cached_keys(segment))));
+        keys
+    }
+
+    /// Makes a shard compare these cache entries with its runs.
+    pub fn compare_cache(&self, shard: ShardIndex, probe: CacheProbe) {
+        self.mesh.run(shard, WaitForRoom::Always, |reactor| reactor.drive(|driver, _, _| driver.compare_cache(probe)));
     }
 
     /// The channel that reports shards that end unexpectedly.

@@ -19,7 +19,7 @@ use rondo_protocol::standby::{StandbyOutcome, StandbyTask};
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SiteSummary;
-use rondo_storage::StoreJob;
+use rondo_storage::{CachedKey, StoreJob};
 
 use crate::config::Tuning;
 use crate::node::activity::ShardPast;
@@ -101,7 +101,9 @@ impl Reactor {
         self.driver.run_on_store(job);
     }
 
-    pub(crate) fn finish_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>) {
+    pub(crate) fn cached_keys(&self, segment: usize) -> Option<Vec<CachedKey>> { self.driver.store().cached_keys(segment) }
+
+pub(crate) fn finish_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>) {
         self.clients.answer_script(call, reply, self.now.instant);
     }
 

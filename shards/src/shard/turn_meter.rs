@@ -56,7 +56,9 @@ impl TurnWork {
             StoreAnswer::Exported(_) | StoreAnswer::Ingested { .. } => TurnWork::Fill,
             StoreAnswer::Filter(_)
             | StoreAnswer::Applied(_)
-            | StoreAnswer::Lost(_)
+            | StoreAnswer::Found(_)
+            | StoreAnswer::Digests(..)
+            | StoreAnswer::UnreadableRemoved { .. }
             | StoreAnswer::Down(_)
             | StoreAnswer::Up
             | StoreAnswer::Failed(_)

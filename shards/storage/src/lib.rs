@@ -20,6 +20,7 @@ mod background_thread;
 pub mod backup;
 pub mod bulk;
 mod bytes_at;
+mod cache_probe;
 pub mod catalogue;
 mod checked_json;
 mod checkpoint;
@@ -56,6 +57,7 @@ pub mod testing;
 pub mod wal;
 mod wounds;
 
+pub use cache_probe::{CacheProbe, CachedKey, StoredDigest};
 pub use checkpoint::{finish_checkpoint, seal_log, write_checkpoint};
 pub use cluster_keys::{ClusterKey, ClusterKeys, KeyFileError, Keyring};
 pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_ready, use_direct_io};

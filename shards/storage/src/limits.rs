@@ -261,6 +261,10 @@ pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub const BACKUP_LOSSES_MAX: usize = 1000;
 /// The bytes that a scheduled scrub reads between two saves of its position. A restart repeats at most this much.
 pub const SCRUB_SAVE_BYTES: u64 = 256 << 20;
+/// The cache entries that a scrub has compared at once. Each may take the store thread a device read.
+pub const CACHE_PROBE_KEYS: usize = 64;
+/// How long a scrub waits for a shard before it checks whether it was cancelled.
+pub const CACHE_PROBE_WAIT: Duration = Duration::from_millis(100);
 /// The size of the largest log segment that a scrub reads into memory, in bytes. rondo never writes a larger one.
 pub const SCRUB_SEGMENT_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
 /// The most files that one walk of a data directory visits; a shard has a few hundred.

@@ -120,13 +120,22 @@ pub enum StorageBug {
     FillOmitsUnreadKeys,
     /// Planted bug: the catalogue stays as it is when the horizon goes back, and lacks the tombstones that count again.
     SetBackKeepsCatalogue,
+    /// Planted bug: a merge does not write its first record.
+    MergeSkipsRecord,
+    /// Planted bug: a fill does not write the first record of each page.
+    FillSkipsRecord,
+    /// Planted bug: a write leaves the former object of its key in the cache.
+    WriteKeepsCacheEntry,
+    /// Planted bug: a start swaps the positions of the two newest runs.
+    RunsOpenedOutOfOrder,
 }
 
 #[cfg(feature = "planted")]
 mod switch {
     use super::StorageBug;
     use core::cell::Cell;
-    use std::sync::{PoisonError, RwLock};
+    use core::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::{LazyLock, PoisonError, RwLock};
 
     std::thread_local!(static ACTIVE: Cell<Option<StorageBug>> = const { Cell::new(None) });
 
@@ -136,17 +145,23 @@ mod switch {
     }
 
     static EVERYWHERE: RwLock<Option<StorageBug>> = RwLock::new(None);
+    static IS_EVERYWHERE: AtomicBool = AtomicBool::new(false);
+    /// The name of the bug that an end-to-end test has planted in a whole node.
+    static OF_PROCESS: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("RONDO_PLANTED").ok());
 
     /// Enables the planted bug `bug` on all threads; `None` disables it. Use this only in a process that does nothing
     /// else.
     pub fn plant_everywhere(bug: Option<StorageBug>) {
         *EVERYWHERE.write().unwrap_or_else(PoisonError::into_inner) = bug;
+        IS_EVERYWHERE.store(bug.is_some(), Ordering::Release);
     }
 
     /// True if `bug` is planted.
     pub fn is_planted(bug: StorageBug) -> bool {
         let everywhere = || *EVERYWHERE.read().unwrap_or_else(PoisonError::into_inner);
-        ACTIVE.get() == Some(bug) || everywhere() == Some(bug)
+        ACTIVE.get() == Some(bug)
+            || IS_EVERYWHERE.load(Ordering::Acquire) && everywhere() == Some(bug)
+            || OF_PROCESS.as_ref().is_some_and(|name| *name == format!("{bug:?}"))
     }
 }
 

@@ -12,6 +12,7 @@
 //! the sorted store if the filter excludes the key. The cache holds only keys that are in neither memtable.
 
 mod bulk;
+mod cache_check;
 mod checkpoint;
 mod damage;
 mod deletes;
@@ -26,6 +27,7 @@ use crate::memory::cache::ObjectCache;
 use crate::memory::frozen::FrozenMemtable;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::Memtable;
+use crate::planted::{StorageBug, is_planted};
 use crate::record::{LogRecord, Lsn};
 use crate::stats::StoreStats;
 use crate::wal::{Batch, PendingRecord};
@@ -33,6 +35,7 @@ use crate::wounds::Wounds;
 use ahash::RandomState;
 use bulk::WaitingChange;
 use bytes::Bytes;
+use cache_check::HitSample;
 use checkpoint::Frozen;
 use damage::{ReportedBlocks, WoundRecord};
 pub use drop_marks::DropMarking;
@@ -54,6 +57,7 @@ pub struct ShardStore {
     /// An emptied memtable, kept so that the next memtable can reuse its allocations.
     room: Option<Memtable>,
     cache: ObjectCache,
+    hit_sample: HitSample,
     /// The filter of the keys that the sorted store may have. It does not cover keys that are only in the memtables.
     filter: KeyFilter,
     vnode_bits: u8,
@@ -102,6 +106,7 @@ impl ShardStore {
             written: None,
             room: None,
             cache: ObjectCache::new(limits.cache_bytes_max, &seeds),
+            hit_sample: HitSample::default(),
             seeds,
             filter: KeyFilter::unknown(),
             vnode_bits,
@@ -197,7 +202,7 @@ impl ShardStore {
     fn put(&mut self, token: Token, routed: &[u8], object: Option<&[u8]>, lsn: Lsn) -> Arc<[u8]> {
         let key = HashedKey::new(&self.seeds, token, routed);
         let (routed, is_new) = self.active.put(&key, object, lsn);
-        if is_new {
+        if is_new && !is_planted(StorageBug::WriteKeepsCacheEntry) {
             self.cache.remove(&key);
         }
         routed

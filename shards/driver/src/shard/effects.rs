@@ -113,7 +113,7 @@ impl Shard {
                 }
             }
             Effect::Export { ticket, ask } => self.bulk.export(ticket, &ask, &self.store),
-Effect::Healed { votes } => wounds::clear(self.index, votes, &mut self.store, &mut self.core),
+            Effect::Healed { votes } => wounds::clear(self.index, votes, &mut self.store, &mut self.core),
             Effect::CheckFailed(failed) => self.record_failed_check(now, failed),
             Effect::Append { lsn, record } => self.append(lsn, record),
             Effect::Disconnect { peer } => {

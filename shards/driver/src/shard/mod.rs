@@ -79,6 +79,7 @@ use crate::log::tasks::LogState;
 use crate::log::write_throttle::WriteThrottle;
 use crate::phase::ShardPhase;
 use crate::store::bulk::BulkRequests;
+use crate::store::cache_checks::CacheChecks;
 use crate::store::catalogue::CatalogueJobs;
 use crate::store::checkpoint::Checkpoint;
 use crate::store::cold_reads::ColdReads;
@@ -118,6 +119,7 @@ pub struct Shard {
     store: ShardStore,
     store_thread: StoreThread,
     cold_reads: ColdReads,
+    cache_checks: CacheChecks,
     bulk: BulkRequests,
     checkpoint: Checkpoint,
     floor: Floor,
@@ -203,6 +205,7 @@ impl Shard {
             device_reads: DeviceReads::default(),
             device: DeviceShare::default(),
             cold_reads: ColdReads::default(),
+            cache_checks: CacheChecks::default(),
             bulk: BulkRequests::default(),
             log: LogState::default(),
             throttle: WriteThrottle::default(),

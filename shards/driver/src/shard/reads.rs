@@ -164,12 +164,15 @@ impl Shard {
         self.handle(now, Event::Wounded { ranges }, out);
     }
 
-    /// Handles the damage that the store thread reports.
-    pub(super) fn take_findings(&mut self, now: Now, findings: &Findings, report: u64, out: &mut Outputs) {
-        self.store.take_findings(findings, report);
+    /// Handles the damage and the failed self-checks that the store reports.
+    pub(super) fn take_findings(&mut self, now: Now, findings: &Findings, out: &mut Outputs) {
+        self.store.take_findings(findings);
         if !findings.wounds.is_empty() {
             notify_loss(self.index, findings.wounds.len(), &self.store, &mut self.core);
             self.handle(now, Event::Wounded { ranges: ranges_of(findings.wounds.iter()) }, out);
+        }
+        for failed in &findings.failed_checks {
+            self.on_check_failed(now, failed.check, failed.tokens, out);
         }
     }
 

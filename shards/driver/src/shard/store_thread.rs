@@ -3,6 +3,7 @@
 use crate::store::wounds;
 use rondo_protocol::now::Now;
 use rondo_protocol::ticket::Ticket;
+use rondo_storage::CacheProbe;
 use rondo_storage::{StoreAnswer, StoreJob, StoreRequest};
 
 use super::Shard;
@@ -34,6 +35,13 @@ impl Shard {
         self.store_thread.run(StoreJob::new(|store| store.check_dictionaries()));
     }
 
+    /// Compares these cache entries with the runs. The probe is dropped if the shard is stopping.
+    pub fn compare_cache(&mut self, probe: CacheProbe) {
+        if self.phase != ShardPhase::Stopping && !self.store_thread.has_ended() {
+            self.cache_checks.add(probe);
+        }
+    }
+
     /// True if a sweep may pass, and the names of dropped keyspaces may become free. A full disk needs sweeps, and may
     /// have no space for the marks, so it does not wait for them.
     pub(super) fn is_settled(&self) -> bool {
@@ -63,6 +71,7 @@ impl Shard {
             StoreRequest::Get(reads) => self.cold_reads.take_back(reads, &self.core),
             StoreRequest::Scan(scan) if self.core.awaits(Ticket::from_u64(scan.tag)) => self.cold_reads.scan(scan),
             StoreRequest::Scan(_) => {}
+            StoreRequest::Digests(probe) => self.cache_checks.add(probe),
             StoreRequest::Filter => self.store_thread.end_filter_request(),
             StoreRequest::Export(export) if !self.core.awaits(Ticket::from_u64(export.tag)) => {}
             request @ (StoreRequest::Export(_) | StoreRequest::Ingest(_) | StoreRequest::RemoveUnreadable { .. }) => {
@@ -92,7 +101,10 @@ impl Shard {
             StoreAnswer::Exported(page) => self.handle(now, bulk::exported(page), out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
             StoreAnswer::Applied(_) => self.store.checkpoint_written(),
-            StoreAnswer::Found { findings, report } => self.take_findings(now, &findings, report, out),
+            StoreAnswer::Found(findings) => self.take_findings(now, &findings, out),
+            StoreAnswer::Digests(probe, stored) => {
+                self.take_findings(now, &self.store.compare_cache(probe, &stored), out)
+            }
             StoreAnswer::UnreadableRemoved { report } => {
                 if self.store.unreadable_removed(report) {
                     wounds::notify_repair(self.index, &self.store, &mut self.core);

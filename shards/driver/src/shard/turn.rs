@@ -52,6 +52,7 @@ impl Shard {
         store_thread.refresh_filter(*phase, store, out);
         if *phase == ShardPhase::Serving && store_thread.trouble().is_none() {
             self.maintenance.measure_if_due(now.instant, self.throttle.limits_rate(), out);
+            self.cache_checks.sample_if_due(now.instant, store);
         }
         self.cursor_saver.save_if_due(now.instant, core, store_thread);
         self.sibling_keys.save(now.instant, false, core.view(), store_thread);
@@ -94,6 +95,7 @@ impl Shard {
         self.notify_overload(now, out);
         self.begin_gets(now, out);
         self.cold_reads.flush(out);
+        self.cache_checks.flush(out);
         self.bulk.flush(&mut self.store, out);
         self.relieve_disk(now);
         self.begin_checkpoint_if_due(now, out);

@@ -1,6 +1,7 @@
 //! The parts of a shard that schedule the work of its store and track the results.
 
 pub(crate) mod bulk;
+pub(crate) mod cache_checks;
 pub(crate) mod catalogue;
 pub(crate) mod checkpoint;
 pub(crate) mod cold_reads;

@@ -1,6 +1,7 @@
 //! Forwards calls to the sorted store, and notifies the catalogue of each change.
 
 use super::CataloguedStore;
+use crate::cache_probe::{CachedKey, StoredDigest};
 use crate::runs::Findings;
 
 use crate::bulk::{ExportedPage, Import, RangeExport};
@@ -37,6 +38,10 @@ impl CataloguedStore {
 impl SortedStore for CataloguedStore {
     fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.store.get(token, routed)
+    }
+
+    fn digests(&self, keys: &[CachedKey]) -> Vec<StoredDigest> {
+        self.store.digests(keys)
     }
 
     fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {

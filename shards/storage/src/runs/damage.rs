@@ -99,7 +99,7 @@ impl<D: RunDisk> StoreState<D> {
     pub(super) fn forget_losses(&self) -> io::Result<()> {
         self.run_set().gaps().into_iter().try_for_each(|(area, upto)| self.place_empty_run(area, (upto, upto)))?;
         self.signal.wake();
-        Ok(())
+        self.forget_disorder()
     }
 
     pub(super) fn replace_by_empty_run(&self, area: Area) -> io::Result<()> {

@@ -9,6 +9,7 @@ use super::merged::Source;
 use super::name::{NEW, RunName};
 use super::run_set::{RunIndex, RunSet};
 use crate::disk::{StdDisk, run_ready};
+use crate::planted::{StorageBug, is_planted};
 use crate::set_aside::{set_aside, unix_seconds};
 use rondo_protocol::ring::TokenRange;
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,6 +101,12 @@ pub(super) fn open_runs<D: RunDisk>(disk: &D, inventory: &RunInventory) -> io::R
         if file.starts_with(NEW) || run.is_some_and(|run| !live.contains(&run.to_string())) {
             run_ready(disk.remove(&file))?;
         }
+    }
+    if is_planted(StorageBug::RunsOpenedOutOfOrder)
+        && let [.., (older, _), (newer, _)] = &mut runs[..]
+    {
+        let [older, newer] = [older, newer].map(|run| Arc::get_mut(run).expect("it was just opened"));
+        core::mem::swap(&mut older.name.area, &mut newer.name.area);
     }
     Ok((RunSet::new(runs, lost, 0), newest))
 }

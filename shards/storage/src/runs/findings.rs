@@ -3,15 +3,32 @@
 use crate::panics::lock;
 use crate::wounds::{Wound, Wounds};
 use core::sync::atomic::{AtomicBool, Ordering};
+use rondo_protocol::repair::FailedCheck;
 use std::sync::Mutex;
 
 /// What a sorted store has found since its last report.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Findings {
     pub wounds: Wounds,
-    /// True if some wounds are those of unreadable blocks. These stay in the runs until
-    /// [`crate::SortedStore::remove_unreadable`].
+    /// True if some wounds are those of unreadable blocks, which stay in the runs until they are repaired and removed.
     pub has_blocks: bool,
+    /// The store worker's number for a report that has blocks.
+    pub report: u64,
+    /// Each kind of self-check that has failed, with a range that spans its failures.
+    pub failed_checks: Vec<FailedCheck>,
+}
+
+impl Findings {
+    pub(crate) fn add_failed_check(&mut self, failed: FailedCheck, wound: Option<Wound>) {
+        self.wounds.extend(wound);
+        match self.failed_checks.iter_mut().find(|known| known.check == failed.check) {
+            Some(FailedCheck { tokens, .. }) => {
+                (tokens.first, tokens.last) =
+                    (tokens.first.min(failed.tokens.first), tokens.last.max(failed.tokens.last));
+            }
+            None => self.failed_checks.push(failed),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +50,10 @@ impl FindingQueue {
             findings.wounds.add(wound);
             findings.has_blocks = true;
         })
+    }
+
+    pub(super) fn add_failed_check(&self, failed: FailedCheck, wound: Option<Wound>) {
+        self.add(|findings| findings.add_failed_check(failed, wound));
     }
 
     fn add(&self, add: impl FnOnce(&mut Findings)) -> u64 {

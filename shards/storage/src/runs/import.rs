@@ -49,7 +49,7 @@ use super::run_set::RunSet;
 use super::side_file::remove_file;
 use super::state::{Placement, StoreState};
 use super::transfer::{NEW_RANGE, REWRITE_ATTEMPTS_MAX, has_records, stored_bytes, too_many_attempts};
-use crate::bulk::{Accept, Import, ImportOutcome, ImportedPage, Offered};
+use crate::bulk::{Import, ImportOutcome, ImportedPage, Offered};
 use crate::keys::token_at;
 use crate::limits::{FILL_SUMMARY_BYTES_MAX, HIDDEN_KEYS_MAX, MERGE_AHEAD_BYTES, PIECE_BYTES_BEHIND};
 use crate::panics::lock;
@@ -57,6 +57,7 @@ use crate::planted::{StorageBug, is_planted};
 use crate::purge::purge_at;
 use crate::record::Lsn;
 use rondo_protocol::probe::{self, Probe};
+use rondo_protocol::repair::SelfCheck;
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::sync::Arc;
@@ -102,9 +103,19 @@ impl<D: RunDisk> StoreState<D> {
             None if is_first => self.begin_piece(slot)?,
             None => return Err(io::Error::other("cannot continue a data file whose last write has failed")),
         };
+        let (mut owed, mut accepted) = (writer.tally(), None::<TokenRange>);
+        let mut accept = |offered: Offered<'_>| {
+            let is_accepted = accept(offered);
+            if is_accepted {
+                owed.add(offered.token, Lsn(0));
+                accepted.get_or_insert(TokenRange::single(offered.token)).last = offered.token;
+            }
+            is_accepted
+        };
         for (index, page) in pages.iter().enumerate() {
             append_page(&mut writer, index, page, &mut accept)?;
         }
+        accepted.map_or(Ok(()), |tokens| self.require(SelfCheck::Fill, tokens, owed, writer.tally()))?;
         match placed_at {
             Some(tokens) => outcome.set(self.place_piece(&file_of(slot), writer, tokens)?),
             None => outcome.set(self.keep_open(slot, writer)),
@@ -198,14 +209,7 @@ impl<D: RunDisk> StoreState<D> {
         // The piece is the first source, that is, the oldest.
         let mut merged = Merged::new([piece].into_iter().chain(stored), MERGE_AHEAD_BYTES);
         self.write_run(NEW_RANGE, |mut writer| {
-            writer.set_oldest();
-            while let Some(newest) = merged.next()? {
-                // No run is below the result, so a removal has nothing left to hide.
-                if newest.entry.spot.kind != Kind::Removed {
-                    copy_record(&mut merged, &newest, &mut writer)?;
-                }
-            }
-            merged.none_missing()?;
+            self.copy_live(SelfCheck::Fill, area.tokens, &mut merged, &mut writer)?;
             let (since, upto) = records_of(run_set, area);
             self.replace(NEW_RANGE, writer.finish(since, upto)?, area, run_set)
         })
@@ -215,15 +219,19 @@ impl<D: RunDisk> StoreState<D> {
     /// leaves out a key also reports it, because a second one could have another result.
     fn copy_to_newest(&self, piece: Source<D>, run_set: &RunSet<D>) -> io::Result<ImportOutcome> {
         probe::reach(Probe::PieceCopied);
+        let tokens = piece.run.name.area.tokens;
         let mut merged = Merged::new([piece], MERGE_AHEAD_BYTES);
         let (mut lookup, mut outcome) = (Lookup::new(run_set), ImportOutcome::default());
         self.write_run(NEW_RANGE, |mut writer| {
             while let Some(newest) = merged.next()? {
-                if !note_stored(&mut outcome, &mut lookup, &newest.key, &newest.entry)? {
+                if note_stored(&mut outcome, &mut lookup, &newest.key, &newest.entry)? {
+                    merged.leave_out(&newest);
+                } else {
                     copy_record(&mut merged, &newest, &mut writer)?;
                 }
             }
             merged.none_missing()?;
+            self.balance(SelfCheck::Fill, tokens, &merged, &writer)?;
             self.add(NEW_RANGE, writer, Lsn(0))
         })?;
         Ok(outcome)
@@ -235,9 +243,10 @@ fn append_page<D: RunDisk>(
     writer: &mut RunWriter<D>,
     index: usize,
     page: &ImportedPage,
-    accept: &mut Accept,
+    accept: &mut impl FnMut(Offered<'_>) -> bool,
 ) -> io::Result<()> {
     let reader = PageReader::new(&page.records).map_err(bad_page)?;
+    let mut skips_record = is_planted(StorageBug::FillSkipsRecord);
     for record in reader.records() {
         let record = record.map_err(bad_page)?;
         let PageRecord { key, payload, .. } = record;
@@ -249,7 +258,9 @@ fn append_page<D: RunDisk>(
             (None, object) => object.as_deref().map_or(0, purge_at),
         };
         let routed = &key[size_of::<Token>()..];
-        if !accept(Offered { page: index, token: token_at(key), routed, object: object.as_ref(), purge_at }) {
+        if !accept(Offered { page: index, token: token_at(key), routed, object: object.as_ref(), purge_at })
+            || core::mem::take(&mut skips_record)
+        {
             continue;
         }
         if !writer.is_before(key) {

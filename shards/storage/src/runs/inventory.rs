@@ -39,6 +39,9 @@ pub(crate) struct RunInventory {
     pub(super) runs: BTreeMap<String, Option<u64>>,
     #[serde(default, skip_serializing_if = "DropMarks::is_empty")]
     pub(super) dropped: DropMarks,
+    /// The number of the last run at the time when runs out of order were recorded as a wound; see [`super::order`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) disorder: Option<u32>,
 }
 
 /// The file names of missing runs, each with the reason.
@@ -77,7 +80,7 @@ impl RunInventory {
     pub(crate) fn sample() -> RunInventory {
         let label = Label { cluster_id: 7, node_name: "n1".to_owned(), path: "layout-0001/shard-000/runs".to_owned() };
         let runs = [(RunName::at(1).to_string(), Some(9)), (RunName::at(2).to_string(), None)];
-        RunInventory { label: Some(label), runs: runs.into(), dropped: DropMarks::new() }
+        RunInventory { label: Some(label), runs: runs.into(), ..RunInventory::default() }
     }
 
     /// Returns the listed runs that are not among `present`, whether or not other runs have replaced them.

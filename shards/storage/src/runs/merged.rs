@@ -5,6 +5,7 @@ use super::file::format::{entries, read_entry};
 use super::file::read_ahead::ReadAhead;
 use super::file::record::{Entry, Record};
 use super::file::run::Run;
+use super::tally::Tally;
 use crate::keys::token_at;
 use crate::limits::SCAN_AHEAD_BYTES_MIN;
 use crate::wounds::Wound;
@@ -140,6 +141,8 @@ pub(crate) struct Merged<D: RunDisk> {
     pub(crate) gaps: Vec<Wound>,
     /// The total size in bytes of the records that the merge skipped because their keys have newer records.
     pub(super) replaced_bytes: u64,
+    /// The entries that were read, less those that were replaced or left out.
+    owed: Tally,
 }
 
 impl<D: RunDisk> Reader<D> {
@@ -198,6 +201,7 @@ impl<D: RunDisk> Merged<D> {
             is_paged: ahead.is_paged,
             gaps: Vec::new(),
             replaced_bytes: 0,
+            owed: Tally::default(),
         }
     }
 
@@ -222,6 +226,7 @@ impl<D: RunDisk> Merged<D> {
         while self.heads.peek().is_some_and(|(Reverse((next, other)), ..)| *next == token && *other == key) {
             let Some((_, older, replaced)) = self.heads.pop() else { break };
             self.replaced_bytes += u64::from(replaced.spot.bytes);
+            self.owed.remove(token, replaced.lsn);
             self.advance(older)?;
         }
         let entry = self.readers[source].run.unless_dropped(&key, entry);
@@ -236,6 +241,7 @@ impl<D: RunDisk> Merged<D> {
                 reader.at += bytes;
                 let token = token_at(key);
                 if range.contains(token) {
+                    self.owed.add(token, entry.lsn);
                     self.heads.push((Reverse((token, reader.summary.slice_ref(key))), index, entry));
                     return Ok(());
                 }
@@ -255,6 +261,20 @@ impl<D: RunDisk> Merged<D> {
         }
         self.ended.extend((!self.is_paged).then_some(index));
         Ok(())
+    }
+
+    /// Records that the caller does not write `newest`, on purpose.
+    pub(super) fn leave_out(&mut self, newest: &Newest) {
+        self.owed.remove(newest.token, newest.entry.lsn);
+    }
+
+    /// The records that the caller must have written if its output ends at the token `last`.
+    pub(super) fn owed_upto(&self, last: Token) -> Tally {
+        let mut owed = self.owed;
+        for (Reverse((token, _)), _, entry) in self.heads.iter().filter(|(Reverse((token, _)), ..)| last < *token) {
+            owed.remove(*token, entry.lsn);
+        }
+        owed
     }
 
     pub(crate) fn run_of(&self, newest: &Newest) -> &Run<D> {

@@ -15,6 +15,7 @@
 //! | interface | [`store`], [`pages`], [`import`], [`fill_page`], [`transfer`] |
 //! | damage | [`unreadable`], [`findings`], [`damage`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`publication`], [`share`] |
+//! | self-checks | [`ledger`], [`tally`], [`order`] |
 //! | which records count | [`dropped`] |
 //! | compaction | [`compaction`] |
 //! | what has changed since a backup | [`journal`] |
@@ -37,9 +38,11 @@ mod indexes;
 mod inventory;
 mod journal;
 mod layout;
+mod ledger;
 mod lookup;
 mod merged;
 mod name;
+mod order;
 mod pages;
 mod publication;
 mod rate_limit;
@@ -51,6 +54,7 @@ mod share;
 mod side_file;
 mod state;
 mod store;
+mod tally;
 mod transfer;
 mod unreadable;
 

@@ -14,7 +14,7 @@
 
 use super::RunDisk;
 use super::compaction::replaced::Replaced;
-use super::dropped::{DropMarks, forget_oldest};
+use super::dropped::forget_oldest;
 use super::indexes::index_files::index_files;
 use super::inventory::{FORMAT, RunInventory};
 use super::name::RunName;
@@ -25,6 +25,7 @@ use crate::disk::run_ready;
 use crate::label::Label;
 use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
+use crate::wounds::Wound;
 use core::sync::atomic::Ordering;
 use rondo_protocol::ring::TokenRange;
 use std::io;
@@ -69,9 +70,9 @@ impl<D: RunDisk> InventoryFile<D> {
         };
         let is_piece = |name: &&String| RunName::parse(name).is_some_and(|name| name.area.tokens != TokenRange::ALL);
         let pieces = || replaced.keys().filter(is_piece).map(|name| (name.clone(), None)).collect();
-        let (runs, dropped) = found.map_or_else(|| (pieces(), DropMarks::new()), |found| (found.runs, found.dropped));
+        let found = found.unwrap_or_else(|| RunInventory { runs: pieces(), ..RunInventory::default() });
         let saved = if is_saved { Saved::Content } else { Saved::Outdated };
-        Ok(InventoryFile { home, content: RunInventory { label, runs, dropped }, saved, unpublished: None })
+        Ok(InventoryFile { home, content: RunInventory { label, ..found }, saved, unpublished: None })
     }
 
     pub(super) fn content(&self) -> &RunInventory {
@@ -83,8 +84,13 @@ impl<D: RunDisk> InventoryFile<D> {
         let present = run_set.parts.iter().map(|part| (part.run.name.to_string(), Some(part.run.identity)));
         let identity_of = |name: &RunName| self.content.runs.get(&name.to_string()).copied().flatten();
         let lost = run_set.lost.iter().map(|name| (name.to_string(), identity_of(name)));
-        let RunInventory { label, dropped, .. } = &self.content;
-        RunInventory { label: label.clone(), runs: present.chain(lost).collect(), dropped: dropped.clone() }
+        let RunInventory { label, dropped, disorder, .. } = &self.content;
+        RunInventory {
+            label: label.clone(),
+            runs: present.chain(lost).collect(),
+            dropped: dropped.clone(),
+            disorder: *disorder,
+        }
     }
 
     /// Makes `content` durable, unless it is.
@@ -142,6 +148,21 @@ impl<D: RunDisk> StoreState<D> {
             Err(error) if crate::DiskTrouble::of(&error) == crate::DiskTrouble::NoSpace => Ok(()),
             updated => updated,
         }
+    }
+
+    /// The columns whose runs are out of order, unless the shard has recorded that.
+    pub(super) fn disorder(&self) -> Vec<Wound> {
+        let recorded = lock(&self.inventory).content.disorder;
+        self.run_set().disorder(recorded.unwrap_or(0))
+    }
+
+    /// Notes that the shard has recorded the wounds of [`StoreState::disorder`].
+    pub(super) fn forget_disorder(&self) -> io::Result<()> {
+        if self.disorder().is_empty() {
+            return Ok(());
+        }
+        let (last, file) = (self.change(), &mut *lock(&self.inventory));
+        file.save(RunInventory { disorder: Some(*last), ..file.listing(&self.run_set()) })
     }
 
     /// The disk space that a publication needs for the inventory, in bytes.

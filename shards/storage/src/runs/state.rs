@@ -31,6 +31,7 @@ use super::publication::InventoryFile;
 use super::rate_limit::device::SharedDevice;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
+use rondo_protocol::repair::{FailedCheck, SelfCheck};
 use rondo_protocol::ring::TokenRange;
 
 use crate::keys::token_at;
@@ -169,6 +170,10 @@ impl<D: RunDisk> StoreState<D> {
             pieces: Mutex::default(),
         };
         state.update_inventory()?;
+        for wound in state.disorder() {
+            // Recovery records the wound, before the shard serves.
+            state.findings.add_failed_check(FailedCheck { check: SelfCheck::RunOrder, tokens: wound.tokens() }, None);
+        }
         state.fit_indexes(false)?;
         Ok(state)
     }

@@ -8,6 +8,7 @@ use super::directory::remove_old_index;
 use super::file::record::Kind;
 use super::file::writer::RunWriter;
 use super::findings::Findings;
+use super::lookup::Lookup;
 use super::name::Area;
 use super::name::RunName;
 use super::pages::PageBuffers;
@@ -17,6 +18,7 @@ use super::run_set::Part;
 use super::state::StoreState;
 use crate::background_thread;
 use crate::bulk::{ExportedPage, Import, RangeExport};
+use crate::cache_probe::{CachedKey, StoredDigest};
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
 use crate::keys::stored_key;
@@ -264,6 +266,19 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         Ok(record.map(|record| Stored { object: Bytes::copy_from_slice(&record.object()), lsn: record.lsn() }))
     }
 
+    fn digests(&self, keys: &[CachedKey]) -> Vec<StoredDigest> {
+        let run_set = self.state.run_set();
+        let mut lookup = Lookup::new(&run_set);
+        let digest = |(token, routed): &CachedKey| {
+            let found = lookup.find(&stored_key(*token, routed), |_| true);
+            match found.and_then(|found| found.map_or(Ok(None), |(_, entry)| entry.digest())) {
+                Ok(digest) => digest.map_or(StoredDigest::Absent, StoredDigest::Object),
+                Err(_) => StoredDigest::Unknown,
+            }
+        };
+        keys.iter().map(digest).collect()
+    }
+
     fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         self.page(tokens, limits, whole, None)
     }
@@ -349,7 +364,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is missing, was replaced, or has a damaged header and footer";
         let wound = |(area, upto): (Area, Lsn)| Wound::of_store(area.tokens, upto, None, what, unix_seconds());
-        self.state.run_set().gaps().into_iter().map(wound).collect()
+        self.state.run_set().gaps().into_iter().map(wound).chain(self.state.disorder()).collect()
     }
 
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {

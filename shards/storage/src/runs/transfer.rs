@@ -6,11 +6,13 @@ use super::RunDisk;
 use super::compaction::copy::copy_record;
 use super::compaction::merge::records_of;
 use super::file::record::Kind;
+use super::file::writer::RunWriter;
 use super::merged::Merged;
 use super::name::Area;
 use super::run_set::{Part, RunSet};
 use super::state::{Placement, StoreState};
 use crate::limits::MERGE_AHEAD_BYTES;
+use rondo_protocol::repair::SelfCheck;
 use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::sync::Arc;
@@ -54,13 +56,7 @@ impl<D: RunDisk> StoreState<D> {
             let area = Area { first: 1, last: run_set.last_position(), tokens };
             let mut merged = Merged::new(run_set.within(area).map(|part| part.source(kept)), MERGE_AHEAD_BYTES);
             let placed = self.write_run(NEW_RANGE, |mut writer| {
-                writer.set_oldest();
-                while let Some(newest) = merged.next()? {
-                    if newest.entry.spot.kind != Kind::Removed {
-                        copy_record(&mut merged, &newest, &mut writer)?;
-                    }
-                }
-                merged.none_missing()?;
+                self.copy_live(SelfCheck::Merge, tokens, &mut merged, &mut writer)?;
                 let (since, upto) = records_of(&run_set, area);
                 self.place(NEW_RANGE, writer.finish(since, upto)?, Placement::Rewritten(area, kept.to_vec()), &run_set)
             })?;
@@ -69,6 +65,25 @@ impl<D: RunDisk> StoreState<D> {
             }
         }
         Err(too_many_attempts())
+    }
+
+    /// Writes the records of `merged` as the oldest run of `tokens`. No run is below it, so removals are left out.
+    pub(super) fn copy_live(
+        &self,
+        check: SelfCheck,
+        tokens: TokenRange,
+        merged: &mut Merged<D>,
+        writer: &mut RunWriter<D>,
+    ) -> io::Result<()> {
+        writer.set_oldest();
+        while let Some(newest) = merged.next()? {
+            match newest.entry.spot.kind {
+                Kind::Removed => merged.leave_out(&newest),
+                Kind::Object | Kind::Lost => copy_record(merged, &newest, writer)?,
+            }
+        }
+        merged.none_missing()?;
+        self.balance(check, tokens, merged, writer)
     }
 
     /// Returns the current runs. Fails if one is missing, because a rewritten range would hide that loss.

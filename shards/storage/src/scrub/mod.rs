@@ -4,10 +4,12 @@
 //! scrub reads all files of a shard on a thread that may block, using a limited share of the time. A running node
 //! replaces and removes files meanwhile; a file that has disappeared is damage only if the shard still needs it.
 
+mod cache;
 mod files;
 mod position;
 mod store;
 
+pub use cache::{ScrubbedCache, check_shard_cache};
 pub use files::{check_shard_files, check_shard_log, missing_files};
 pub use position::forget_scrub_position;
 pub(crate) use store::StretchCheck;

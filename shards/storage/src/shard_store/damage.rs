@@ -72,9 +72,9 @@ impl ShardStore {
 
     /// Adds the wounds that the store thread reports. Their repair must begin again, even if they are known: it may have
     /// read a block that has failed since.
-    pub fn take_findings(&mut self, findings: &Findings, report: u64) {
+    pub fn take_findings(&mut self, findings: &Findings) {
         if findings.has_blocks {
-            self.blocks = Some(ReportedBlocks { report, stage: BlockStage::Reported });
+            self.blocks = Some(ReportedBlocks { report: findings.report, stage: BlockStage::Reported });
         }
         if !findings.wounds.is_empty() {
             self.add_wounds(findings.wounds.iter().cloned());

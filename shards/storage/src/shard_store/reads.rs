@@ -120,6 +120,7 @@ impl ShardStore {
         }
         if let Some(known) = self.cache.get(&key) {
             self.stats.cache_hits_total += 1;
+            self.hit_sample.on_hit(token, routed);
             // Pass `false` for `is_doubtful`: an object is never cached if a newer version of it may have been lost.
             return Some(MemoryHit {
                 found: ReadResult::of(known.object.clone(), Lsn(0), false),

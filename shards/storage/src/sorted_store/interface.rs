@@ -3,6 +3,7 @@
 use super::error::SortedStoreError;
 use super::page::{PageLimits, ScanPage, StoreSizes, Stored};
 use crate::bulk::{ExportedPage, Import, RangeExport};
+use crate::cache_probe::{CachedKey, StoredDigest};
 use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
 use crate::memory::frozen::FrozenMemtable;
@@ -22,6 +23,16 @@ pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
 pub trait SortedStore: Send {
     /// Reads the object of a key. Returns `None` if the key is absent or removed.
     fn get(&self, token: Token, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
+    /// Looks up the digests of the ascending `keys`.
+    fn digests(&self, keys: &[CachedKey]) -> Vec<StoredDigest> {
+        let digest = |(token, routed): &CachedKey| match self.get(*token, routed) {
+            Ok(Some(stored)) => StoredDigest::Object(xxhash_rust::xxh3::xxh3_64(&stored.object)),
+            Ok(None) => StoredDigest::Absent,
+            Err(_) => StoredDigest::Unknown,
+        };
+        keys.iter().map(digest).collect()
+    }
+
     /// Returns one page of the entries in `tokens`. Entries with the same token are never split
     /// across pages. If `whole` is true, the entries include their objects. If it is false, damaged objects may go
     /// unnoticed.

@@ -14,6 +14,7 @@
 //! its own loop.
 
 use crate::bulk::{BulkChange, ExportedPage, RangeExport};
+use crate::cache_probe::{CacheProbe, StoredDigest};
 use crate::filter::KeyFilter;
 use crate::limits::{CHECKPOINT_AGAIN_MAX, CHECKPOINT_AGAIN_MIN, COLD_BYTES_WANTED};
 use crate::memory::frozen::FrozenMemtable;
@@ -38,6 +39,8 @@ pub enum StoreRequest {
     Get(Vec<ColdRead>),
     /// Requests the sorted store's current key filter.
     Filter,
+    /// Reads the digests that the runs have of these cached keys.
+    Digests(CacheProbe),
     /// Scan one page of these token ranges.
     Scan(Scan),
     /// Writes this frozen memtable durably to the sorted store. Only one checkpoint may be in progress.
@@ -75,11 +78,10 @@ pub enum StoreAnswer {
         is_whole: bool,
     },
     /// Readers of the runs have found damage; pass it to [`crate::ShardStore::take_findings`]. It precedes all answers that
-    /// the damage has affected. `report` counts the answers that have had unreadable blocks.
-    Found {
-        findings: Findings,
-        report: u64,
-    },
+    /// the damage has affected.
+    Found(Findings),
+    /// The answer to `Digests`; pass it to [`crate::ShardStore::compare_cache`].
+    Digests(CacheProbe, Vec<StoredDigest>),
     /// The blocks up to this report are durably removed; pass it to [`crate::ShardStore::unreadable_removed`].
     UnreadableRemoved {
         report: u64,
@@ -274,12 +276,13 @@ impl StoreWorker {
         }
     }
 
-    fn report(&mut self, findings: Findings) {
+    fn report(&mut self, mut findings: Findings) {
         if findings.has_blocks {
             (self.reports, self.remove_at) = (self.reports + 1, None);
+            findings.report = self.reports;
             self.checkpoint.iter_mut().for_each(|checkpoint| checkpoint.blocks.extend(findings.wounds.iter().cloned()));
         }
-        self.answers.push_back(StoreAnswer::Found { findings, report: self.reports });
+        self.answers.push_back(StoreAnswer::Found(findings));
     }
 
     /// Performs the most urgent piece of work that is due, such as serving reads or reading a scan page. Takes at most
@@ -293,6 +296,10 @@ impl StoreWorker {
         match self.requests.pop_front() {
             Some(StoreRequest::Get(reads)) => self.serve(reads),
             Some(StoreRequest::Filter) => self.answers.push_back(StoreAnswer::Filter(self.filter.clone())),
+            Some(StoreRequest::Digests(probe)) => {
+                let stored = self.store.digests(&probe.keys);
+                self.answer(StoreAnswer::Digests(probe, stored));
+            }
             Some(StoreRequest::Scan(scan)) => self.scans.push_back(scan),
             Some(StoreRequest::Checkpoint(table)) => {
                 assert!(self.checkpoint.is_none(), "one checkpoint at a time");
@@ -423,7 +430,7 @@ impl StoreWorker {
             self.answers.extend((!wait.is_zero()).then_some(StoreAnswer::Up));
             self.answers.push_back(StoreAnswer::Applied(table));
             if !blocks.is_empty() {
-                self.report(Findings { wounds: blocks, has_blocks: true });
+                self.report(Findings { wounds: blocks, has_blocks: true, ..Findings::default() });
             }
             return;
         };

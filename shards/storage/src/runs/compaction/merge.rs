@@ -6,6 +6,7 @@ use super::copy::read_to_copy;
 use crate::error::is_unreadable;
 use crate::limits::{GROWTH_CHECK_BYTES, INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
 use crate::set_aside::unix_seconds;
+use rondo_protocol::repair::SelfCheck;
 
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
@@ -84,6 +85,7 @@ impl<D: RunDisk> StoreState<D> {
         let mut purges = Box::new(PurgeList::new(&self.disk, records_of(run_set, area).1, self.is_full()));
         // A merge that purges nothing does not depend on older runs, so a long fill cannot discard one after the other.
         let keeps_removals = is_repeated && 1 < area.first;
+        let mut skips_record = is_planted(StorageBug::MergeSkipsRecord);
         self.write_run_with(NEW_MERGE, expansion, |mut writer| {
             if area.first == 1 {
                 writer.set_oldest();
@@ -104,16 +106,21 @@ impl<D: RunDisk> StoreState<D> {
                 let fullness =
                     if is_short { f64::INFINITY } else { writer.fullness(newest.entry.spot.bytes, bytes_max) };
                 if cut.is_before(newest.token, writer.last_token(), fullness) {
+                    merged.leave_out(&newest);
                     break;
                 }
                 let mut is_replaced =
                     || matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_)));
                 if drops_replaced && is_replaced() {
+                    merged.leave_out(&newest);
+                    continue;
+                }
+                if core::mem::take(&mut skips_record) {
                     continue;
                 }
                 if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.purge_at) {
                     match read_to_copy(&mut merged, &newest, &mut writer) {
-                        Err(error) if is_unreadable(&error) && is_replaced() => {}
+                        Err(error) if is_unreadable(&error) && is_replaced() => merged.leave_out(&newest),
                         Err(error) => return Err(self.fail_at_record(&newest, error)),
                         Ok(copied) => copied.write(&newest, &mut writer)?,
                     }
@@ -126,12 +133,14 @@ impl<D: RunDisk> StoreState<D> {
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
                 } else {
                     purges.add(&newest.key, newest.entry.lsn);
+                    merged.leave_out(&newest);
                 }
             }
             merged.gaps.retain(|gap| gap.from <= cut.tokens.last);
             if !self.may_drop_blocks(run_set, area) {
                 merged.none_missing()?;
             }
+            self.balance(SelfCheck::Merge, cut.tokens, &merged, &writer)?;
             // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
             // even the part beyond its last record.
             let area =

@@ -18,6 +18,7 @@ use crate::runs::compression::{CompressedBytes, Compressor, DictionaryTable, For
 use crate::runs::indexes::outline::{Outline, OutlineBuilder};
 use crate::runs::indexes::stretch_lsns::StretchLsns;
 use crate::runs::side_file::remove_file;
+use crate::runs::tally::Tally;
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 
@@ -62,6 +63,7 @@ pub(crate) struct RunWriter<D: RunDisk> {
     lowest_lsn: Lsn,
     last_key: Vec<u8>,
     purgeable: Purgeable,
+    tally: Tally,
     filter: FilterBuilder,
     /// `None` if all records are plain.
     compressor: Option<Compressor>,
@@ -90,6 +92,7 @@ impl<D: RunDisk> RunWriter<D> {
             lowest_lsn: Lsn(u64::MAX),
             last_key,
             purgeable,
+            tally: Tally::default(),
             filter,
             compressor: None,
         })
@@ -141,6 +144,10 @@ impl<D: RunDisk> RunWriter<D> {
     /// The keys and index entries of the records so far.
     pub(in crate::runs) fn entries(&self) -> impl Iterator<Item = (&[u8], Entry)> {
         entries(&self.summary)
+    }
+
+    pub(in crate::runs) fn tally(&self) -> Tally {
+        self.tally
     }
 
     /// The memory that these entries take, in bytes.
@@ -216,6 +223,7 @@ impl<D: RunDisk> RunWriter<D> {
             (*highest, self.lowest_lsn) = (entry.lsn.max(*highest), entry.lsn.min(self.lowest_lsn));
         }
         write_entry(&mut self.summary, key, entry);
+        self.tally.add(token, entry.lsn);
         self.filter.add(token);
         self.purgeable.add(entry.purge_at, entry.spot.bytes);
         self.last_key.clear();
