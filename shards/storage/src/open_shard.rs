@@ -11,7 +11,7 @@
 use crate::catalogue::{CataloguedStore, DirectoryHome};
 use crate::checkpoint::write_checkpoint;
 use crate::cluster_keys::Keyring;
-use crate::disk::{StdDisk, run_ready};
+use crate::disk::{Disk, StdDisk, run_ready};
 use crate::error::StorageError;
 use crate::limits::{CatalogueLimits, RunLimits};
 use crate::manifest::Manifest;
@@ -63,12 +63,22 @@ pub(crate) fn found_shard(
     manifest: Manifest,
     wounds: &Wounds,
 ) -> Result<(), StorageError> {
+    found_shard_on(&open_disk(path, keyring)?, &mut open_runs(path, keyring)?, manifest, wounds)
+}
+
+/// Like [`found_shard`], for the shard in `disk` whose store is open.
+pub(crate) fn found_shard_on<D: Disk>(
+    disk: &D,
+    sorted: &mut dyn SortedStore,
+    manifest: Manifest,
+    wounds: &Wounds,
+) -> Result<(), StorageError> {
     // Checkpoint an empty memtable to advance the store's last LSN to `manifest.upto`. The existing files might not
     // record that LSN.
-    write_checkpoint(&mut open_runs(path, keyring)?, &FrozenMemtable::of_nothing(manifest.upto))?;
-    let (disk, is_wounded) = (open_disk(path, keyring)?, !wounds.is_empty());
+    write_checkpoint(sorted, &FrozenMemtable::of_nothing(manifest.upto))?;
+    let is_wounded = !wounds.is_empty();
     if is_wounded {
-        run_ready(wounds.write(&disk))?;
+        run_ready(wounds.write(disk))?;
     }
-    run_ready(Manifest { is_wounded, ..manifest }.write(&disk))
+    run_ready(Manifest { is_wounded, ..manifest }.write(disk))
 }

@@ -11,6 +11,7 @@ mod encrypted_text;
 mod encryption;
 mod hold;
 pub(crate) mod identity;
+pub(crate) mod inheritance;
 mod layouts;
 mod node_key;
 mod parts;

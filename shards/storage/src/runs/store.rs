@@ -123,7 +123,7 @@ impl<D: RunDisk> RunStore<D> {
     }
 
     /// Opens the store like `RunStore::with_limits`, but keeps its inventory in the shard's directory `home`.
-    pub(crate) fn in_shard(disk: D, home: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
+    pub fn in_shard(disk: D, home: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
         Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, home, limits, index_bytes, None)?), None))
     }
 
@@ -131,6 +131,12 @@ impl<D: RunDisk> RunStore<D> {
     #[cfg(feature = "testing")]
     pub fn forget_read_ahead(&mut self) {
         self.buffers = PageBuffers::default();
+    }
+
+    /// Another handle on the same runs, with read-ahead buffers of its own.
+    #[cfg(feature = "testing")]
+    pub fn handle(&self) -> RunStore<D> {
+        RunStore::new(self.path.clone(), self.state.clone(), None)
     }
 
     /// The names of the live runs, ordered by number.

@@ -30,12 +30,20 @@ impl<D: RunDisk> Default for BackupChain<D> {
 impl<D: RunDisk> BackupChain<D> {
     /// Writes the next backup into the empty directory `to`. Returns the ranges that were unreadable in the store.
     pub fn back_up(&mut self, store: &RunStore<D>, to: &D) -> io::Result<Wounds> {
-        let upto = store.durable_upto().map_err(io::Error::other)?;
-        let part = ShardPart { upto: upto.0, after: self.upto.0, ..ShardPart::default() };
-        let target = CopyTarget { disk: to, path: Path::new(""), run_bytes_max: u64::MAX, on_file: &|_| Ok(()) };
-        let (disk, bookmark, runs) = (store.disk(), Bookmark { upto, series: 0 }, store.sources());
+        let bookmark = Bookmark { upto: store.durable_upto().map_err(io::Error::other)?, series: 0 };
         // As in a node, a backup does without its bookmark if the store's disk fails.
-        let _ = bookmark.set(disk);
+        let _ = bookmark.set(store.disk());
+        let lost = self.copy(store, Wounds::default(), to)?;
+        let _ = bookmark.confirm(store.disk());
+        Ok(lost)
+    }
+
+    /// Like [`BackupChain::back_up`], for a shard with `wounds`. Sets no bookmark, and so leaves the store as it is.
+    pub fn copy(&mut self, store: &RunStore<D>, wounds: Wounds, to: &D) -> io::Result<Wounds> {
+        let upto = store.durable_upto().map_err(io::Error::other)?;
+        let part = ShardPart { upto: upto.0, after: self.upto.0, wounds, ..ShardPart::default() };
+        let target = CopyTarget { disk: to, path: Path::new(""), run_bytes_max: u64::MAX, on_file: &|_| Ok(()) };
+        let (disk, runs) = (store.disk(), store.sources());
         let mark = RunSetMark::of(runs.iter().map(|source| (source.run.name, source.run.footer())));
         let (changes, mut sources) = RunChanges::find(disk, self.mark, mark);
         let changed = runs.into_iter().filter(|source| changes.may_be_in(source.run.footer(), &source.tokens));
@@ -48,7 +56,7 @@ impl<D: RunDisk> BackupChain<D> {
         }
         (self.upto, self.mark) = (upto, part.wounds.is_empty().then_some(mark));
         self.compared_share = changes.compared_share();
-        let _ = bookmark.confirm(disk);
+
         Ok(part.wounds)
     }
 
@@ -71,4 +79,11 @@ pub fn locate<D: RunDisk>(store: &RunStore<D>, token: Token, routed: &[u8]) -> O
         store.sources().into_iter().rev().filter(|source| source.tokens.iter().any(|live| live.contains(token)));
     let (name, entry) = counting.find_map(|Source { run, .. }| Some((run.name, run.find(&key).ok()??)))?;
     (entry.spot.kind == crate::runs::Kind::Object).then(|| (name.to_string(), entry.spot.offset))
+}
+
+/// Returns the file name of the run with a key's newest record, and the offset of the index block that has the key.
+pub fn locate_block<D: RunDisk>(store: &RunStore<D>, token: Token, routed: &[u8]) -> Option<(String, u64)> {
+    let (name, _) = locate(store, token, routed)?;
+    let Source { run, .. } = store.sources().into_iter().find(|source| source.run.name.to_string() == name)?;
+    Some((name, run.block_offset(token)?))
 }

@@ -6,18 +6,21 @@ mod bucket;
 mod formats;
 mod memory_store;
 
-pub use backups::{BackupChain, locate};
+pub use backups::{BackupChain, locate, locate_block};
 pub use bucket::MemoryBucket;
 pub use formats::{Format, segment_around};
 pub use memory_store::MemorySortedStore;
 
+use crate::bulk::ExportedPage;
 use crate::bulk::{Import, ImportReport, ImportedPage, RangeExport};
 pub use crate::disk::RawFile;
 use crate::keys::stored_key;
 use crate::memory::frozen::FrozenMemtable;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::Memtable;
+pub use crate::node_dir::inheritance::{NewShard, OldShard};
 use crate::planted::{StorageBug, is_planted};
+use crate::reads::scan::{Scan, Scanned};
 use crate::record::Lsn;
 use crate::runs::{Kind, write_record};
 use crate::sorted_store::SortedEntry;
@@ -56,6 +59,27 @@ pub fn records_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>) -> Sto
         }
     }
     StoredRecords::plain(records.into())
+}
+
+/// Decodes a page of a fill into routed keys and objects.
+pub fn objects_of(records: &StoredRecords) -> std::io::Result<Vec<(Vec<u8>, bytes::Bytes)>> {
+    let reader = crate::runs::PageReader::new(records)?;
+    let object_of = |record: std::io::Result<_>| {
+        let record = record?;
+        let object = reader.object(&record)?;
+        Ok((record.key[size_of::<Token>()..].to_vec(), object))
+    };
+    reader.records().map(object_of).collect()
+}
+
+/// Reads the first page of `scan`, as the store thread does.
+pub fn read_page(store: &dyn SortedStore, scan: &Scan) -> Result<Scanned, SortedStoreError> {
+    crate::reads::scan::read_page(store, scan, store.durable_upto()?)
+}
+
+/// Reads a page of a fill, as the store thread does.
+pub fn read_export(store: &dyn SortedStore, export: RangeExport) -> ExportedPage {
+    export.read(store)
 }
 
 /// A fill that accepts all of `records`, and places them as one piece for `tokens`.

@@ -256,6 +256,12 @@ impl<D: RunDisk> Run<D> {
         self.stretches.partition_point(|stretch| stretch.token <= token).checked_sub(1)
     }
 
+    /// The file offset of the key index block that may contain `token`.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn block_offset(&self, token: Token) -> Option<u64> {
+        Some(self.stretches[self.stretch_of(token)?].summary_at)
+    }
+
     /// The indexes of the stretches that overlap `tokens`.
     pub(crate) fn stretches_in(&self, tokens: TokenRange) -> Range<usize> {
         self.stretch_of(tokens.first).unwrap_or(0)..self.stretch_of(tokens.last).map_or(0, |last| last + 1)
