@@ -562,6 +562,10 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     repair::finish_event(operations, cx);
     watch::finish_event(cx);
     feed::finish_event(operations, cx);
+    if let Some(failed) = cx.take_failed_check() {
+        self_checks::on_failed(failed, operations, cx);
+        finish_event(operations, cx);
+    }
 }
 
 fn on_message(

@@ -43,6 +43,22 @@ impl Context<'_> {
         self.state.repair.failed_checks.queued.push(FailedCheck { check, tokens });
     }
 
+    /// The next queued failure. The merges and gets that have relied on one wrong cursor count as one.
+    #[inline]
+    pub(crate) fn take_failed_check(&mut self) -> Option<FailedCheck> {
+        let RepairState { failed_checks, scheduler, .. } = &mut self.state.repair;
+        let is_known = |failed: &FailedCheck| {
+            failed.check.tests_cursor() && scheduler.is_distrusted(scheduler.bits().vnode(failed.tokens.first))
+        };
+        core::iter::from_fn(|| failed_checks.queued.pop()).find(|failed| !is_known(failed))
+    }
+
+    /// Counts a failure, and calls [`RepairState::suspect`].
+    pub(super) fn note_failed_check(&mut self, FailedCheck { check, tokens }: FailedCheck) {
+        self.state.repair.failed_checks.counts[check as usize] += 1;
+        self.state.repair.suspect(tokens, self.now.instant);
+    }
+
     /// Records that `peer` coordinates changes of a register of which it is not a replica.
     pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
         self.state.repair.scheduler.note_outside_coordinator(peer);

@@ -124,13 +124,10 @@ pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut
     }
 }
 
-/// Runs the repair work queued during the current event: responds to failed self-checks, delivers merge results to
-/// their repair sessions, and starts read repairs.
+/// Runs the repair work queued during the current event: delivers merge results to their repair sessions, and starts
+/// read repairs.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
-    if !cx.state.repair.failed_checks.queued.is_empty() {
-        self_checks::finish_event(operations, cx);
-    }
     if !cx.state.repair.merged.is_empty() {
         pull::merged(operations, cx);
         proceed(operations, cx);

@@ -17,26 +17,14 @@ use crate::operations::in_flight::InFlight;
 use crate::shard_state::context::Context;
 use kinds::{FailedCheck, SelfCheck};
 
-/// Handles the failures that operations have reported during the current event.
 #[cold]
-pub(super) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
-    while let Some(failed) = cx.state.repair.failed_checks.queued.pop() {
-        // The merges and gets that have relied on one wrong cursor report it one by one.
-        let vnode = cx.members.view().ring.vnode(failed.tokens.first);
-        if !(failed.check.tests_cursor() && cx.state.repair.scheduler.is_distrusted(vnode)) {
-            on_failed(failed, operations, cx);
-        }
-    }
-}
-
 pub(crate) fn on_failed(failed: FailedCheck, operations: &mut InFlight, cx: &mut Context<'_>) {
     let FailedCheck { check, tokens } = failed;
-    cx.state.repair.failed_checks.counts[check as usize] += 1;
     cx.effects.push(Effect::CheckFailed(failed));
     let bits = cx.members.view().ring.bits();
     let vnodes = bits.vnode(tokens.first)..=bits.vnode(tokens.last);
     super::fail_pulls(operations, cx, |group| vnodes.contains(&group.vnode));
-    cx.state.repair.suspect(tokens, cx.now.instant);
+    cx.note_failed_check(failed);
     match check == SelfCheck::Digest {
         true => losses::on_loss(&[tokens], operations, cx),
         false => super::proceed(operations, cx),
