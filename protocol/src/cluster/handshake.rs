@@ -128,8 +128,11 @@ mod tests {
         check(|_| {}, Ok(PeerVersion::HIGHEST));
         check(|hello| hello.version_max = 1, Ok(PeerVersion::One));
         check(|hello| hello.version_max = 2, Ok(PeerVersion::Two));
-        check(|hello| hello.version_max = 9, Ok(PeerVersion::HIGHEST));
-        check(|hello| (hello.version_min, hello.version_max) = (8, 9), Err(RejectReason::Version));
+        check(|hello| hello.version_max = 99, Ok(PeerVersion::HIGHEST));
+        check(
+            |hello| (hello.version_min, hello.version_max) = (PeerVersion::HIGHEST as u8 + 1, 99),
+            Err(RejectReason::Version),
+        );
         check(|hello| (hello.version_min, hello.version_max) = (0, 0), Err(RejectReason::Version));
         check(|hello| (hello.version_min, hello.version_max) = (2, 1), Err(RejectReason::Version));
     }
