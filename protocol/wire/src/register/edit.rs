@@ -58,6 +58,12 @@ pub trait Edit: Debug + Send + Sync {
     /// The edit may be applied again to another state, so it must not keep anything between calls.
     fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes);
 
+    /// Like [`Edit::apply`], for an edit that must know its own version: a value that it writes gets `ballot`. A later
+    /// write in the same Paxos round gets that version too, so only version and content together identify the write.
+    fn apply_under(&self, _ballot: &Ballot, now: Hlc, held: Held) -> (Held, Bytes) {
+        self.apply(now, held)
+    }
+
     /// Bytes that the edit holds in memory, such as new values.
     fn bytes(&self) -> usize;
 
@@ -131,7 +137,7 @@ impl RegisterRecord {
             write_trace: if self.value.is_none() { self.write_trace() } else { 0 },
             is_written: false,
         };
-        let (Held { value, expires_at, is_written, .. }, answer) = edit.apply(now, held);
+        let (Held { value, expires_at, is_written, .. }, answer) = edit.apply_under(&ballot, now, held);
         if value.as_ref().is_some_and(|value| VALUE_BYTES_MAX < value.len()) {
             return Err(Rejection::TooLong);
         }

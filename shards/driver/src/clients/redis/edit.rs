@@ -2,17 +2,13 @@
 //! of a register.
 
 use bytes::Bytes;
-use rondo_protocol::causality::Hlc;
+use rondo_protocol::causality::{Ballot, Hlc};
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::register::{Edit, Held, RegisterRecord};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_redis::{CommandError, KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Reply};
 
 use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRANSACTION_WORK_BYTES_MAX};
-
-/// The answer of a [`ReplaceEdit`] (a compare-and-set) that has succeeded. A failed compare-and-set returns an empty
-/// answer.
-pub(super) const MADE: &[u8] = b"made";
 
 const TRANSACTION_TOO_LARGE: &str = "it exceeds the limits for one key (8 MiB of replies, 1 GiB of values processed)";
 
@@ -44,7 +40,8 @@ pub(super) struct TransactionEdit {
     pub(super) protocol: Protocol,
 }
 
-/// Replaces the content of a register if it matches the expected content (compare-and-set).
+/// Replaces the content of a register if it matches the expected content (compare-and-set). [`replaced_as`] decodes its
+/// answer.
 #[derive(Debug)]
 pub(super) struct ReplaceEdit {
     pub(super) before: KeyState,
@@ -180,12 +177,17 @@ impl Edit for TransactionEdit {
 }
 
 impl Edit for ReplaceEdit {
-    fn apply(&self, _: Hlc, held: Held) -> (Held, Bytes) {
+    fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes) {
+        self.apply_under(&Ballot::default(), now, held)
+    }
+
+    fn apply_under(&self, ballot: &Ballot, _: Hlc, held: Held) -> (Held, Bytes) {
         let has_version = self.watched.is_none_or(|version| version == version_of(&held));
         if !has_version || state_of(&held) != self.before {
             return (held, Bytes::new());
         }
-        (held_of(self.after.clone(), true, held), Bytes::from_static(MADE))
+        let version = [ballot.dot.hlc.0, ballot.dot.actor.to_u64()].map(u64::to_le_bytes).concat();
+        (held_of(self.after.clone(), true, held), version.into())
     }
 
     fn bytes(&self) -> usize {
@@ -196,6 +198,13 @@ impl Edit for ReplaceEdit {
         let bytes = |state: &KeyState| state.value.as_ref().map(Bytes::len);
         bytes(&self.before) < bytes(&self.after)
     }
+}
+
+/// The version that a [`ReplaceEdit`] has given to the value it wrote; `None` if it has changed nothing.
+pub(super) fn replaced_as(answer: &DataReply) -> Option<[u64; 2]> {
+    let DataReply::Edited { answer, .. } = answer else { return None };
+    let ([time, actor], []) = answer.as_chunks() else { return None };
+    Some([*time, *actor].map(u64::from_le_bytes))
 }
 
 /// Applies Redis commands in order to the `state` of one key, and appends their replies to `out`. Stops early at the

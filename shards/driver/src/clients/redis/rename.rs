@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! read the target ─► read the source ─► copy to the target ─► delete the source ─► reply
-//!        ▲                                     │                      │
+//!        ▲                 │ gone after a copy │                      │
+//!        │                 ╰─► undo the copy   │                      │
 //!        ╰──────── the key was written since it was read ─────────────╯
 //! ```
 //! A get, a put and a delete would lose values beside other clients. These invariants prevent that:
@@ -12,7 +13,12 @@
 //!    `RENAME b a` would delete both keys if their values are equal.
 //! 3. The target is replaced only in a version from before the source was read. Otherwise a slow rename could overwrite
 //!    the newer value that a faster one has moved there.
-//! 4. A copy is never undone, because an equal rename of another client may have deleted the source.
+//! 4. Only the rename whose delete is applied succeeds. The others find the source gone, and answer "no such key".
+//! 5. They first restore their target, but only while it has the version of their own copy. Comparing values is not
+//!    enough: the equal copy of the rename that has succeeded would be removed. If that copy was made earlier, it is the
+//!    content that is restored.
+//!
+//! Deleting first would need no undo, but a crash before the copy would lose the value.
 
 use std::sync::Arc;
 
@@ -24,11 +30,13 @@ use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_redis::KeyState;
 
-use super::edit::{MADE, ReplaceEdit, version_in};
+use super::edit::{ReplaceEdit, replaced_as, version_in};
 use super::replies::state_of;
 use super::texts::error_of;
 
 const CONTENDED: &str = "TRYAGAIN other clients modified the keys during the rename";
+const EXPIRED: &str = "TRYAGAIN the key has expired or was deleted during the rename";
+const NO_SUCH_KEY: &[u8] = b"-ERR no such key\r\n";
 
 #[derive(Debug)]
 pub(super) struct RunningRename {
@@ -39,20 +47,28 @@ pub(super) struct RunningRename {
     /// No attempt begins after this time.
     until: Instant,
     stage: RenameStage,
-    /// The content that this command has last written to the target.
-    copied: Option<KeyState>,
+    copied: Option<CopiedValue>,
+}
+
+/// The last write of a rename to its target.
+#[derive(Debug)]
+struct CopiedValue {
+    written: ReadVersion,
+    /// The content of the target without the copies of this rename.
+    replaced: KeyState,
 }
 
 #[derive(Debug)]
 enum RenameStage {
     ReadingTarget,
     ReadingSource { target: ReadVersion },
-    Copying { source: ReadVersion },
+    Copying { source: ReadVersion, replaced: KeyState },
     Deleting,
+    Undoing,
 }
 
-/// The result of reading a register.
-#[derive(Debug)]
+/// The content of a register, with its version.
+#[derive(PartialEq, Debug)]
 struct ReadVersion {
     state: KeyState,
     version: [u64; 2],
@@ -83,22 +99,24 @@ impl RunningRename {
         if let Some(error) = error_of(answer, is_read) {
             return RenameProgress::Failed(error);
         }
-        let is_made = matches!(answer, DataReply::Edited { answer, .. } if answer == MADE);
-        match stage {
-            RenameStage::ReadingTarget => {
+        match (stage, replaced_as(answer)) {
+            (RenameStage::ReadingTarget, _) => {
                 self.stage = RenameStage::ReadingSource { target: ReadVersion::of(answer) };
                 RenameProgress::Next(read(&self.source))
             }
-            RenameStage::ReadingSource { target } => self.copy(ReadVersion::of(answer), target),
-            RenameStage::Copying { source } if is_made => {
-                (self.stage, self.copied) = (RenameStage::Deleting, Some(source.state.clone()));
+            (RenameStage::ReadingSource { target }, _) => self.copy(ReadVersion::of(answer), target),
+            (RenameStage::Copying { source, replaced }, Some(version)) => {
+                let written = ReadVersion { state: source.state.clone(), version };
+                (self.stage, self.copied) = (RenameStage::Deleting, Some(CopiedValue { written, replaced }));
                 RenameProgress::Next(replace(&self.source, source, KeyState::default()))
             }
-            RenameStage::Deleting if is_made => self.success(),
-            RenameStage::Copying { .. } | RenameStage::Deleting if now < self.until => {
+            (RenameStage::Deleting, Some(_)) => self.success(),
+            // If the undo has changed nothing, another client has overwritten the copy.
+            (RenameStage::Undoing, _) => RenameProgress::Reply(NO_SUCH_KEY),
+            (RenameStage::Copying { .. } | RenameStage::Deleting, None) if now < self.until => {
                 RenameProgress::Next(self.first_request())
             }
-            RenameStage::Copying { .. } | RenameStage::Deleting => RenameProgress::Failed(CONTENDED.to_owned()),
+            (RenameStage::Copying { .. } | RenameStage::Deleting, None) => RenameProgress::Failed(CONTENDED.to_owned()),
         }
     }
 
@@ -114,27 +132,41 @@ impl RunningRename {
     /// The bytes of the values that are kept between requests.
     pub(super) fn bytes(&self) -> usize {
         let read = match &self.stage {
-            RenameStage::ReadingSource { target: read } | RenameStage::Copying { source: read } => Some(&read.state),
-            RenameStage::ReadingTarget | RenameStage::Deleting => None,
+            RenameStage::ReadingSource { target } => [Some(&target.state), None],
+            RenameStage::Copying { source, replaced } => [Some(&source.state), Some(replaced)],
+            RenameStage::ReadingTarget | RenameStage::Deleting | RenameStage::Undoing => [None; 2],
         };
-        read.into_iter().chain(&self.copied).filter_map(|state| state.value.as_ref()).map(Bytes::len).sum()
+        let copied = self.copied.iter().flat_map(|copied| [&copied.written.state, &copied.replaced]);
+        read.into_iter().flatten().chain(copied).filter_map(|state| state.value.as_ref()).map(Bytes::len).sum()
     }
 
     fn copy(&mut self, source: ReadVersion, target: ReadVersion) -> RenameProgress {
         let is_same_key = self.source == self.target;
+        let own_copy = self.copied.as_ref().filter(|copied| copied.written == target);
+        let replaced = own_copy.map_or(&target.state, |copied| &copied.replaced).clone();
         match (&source.state.value, &self.copied) {
-            (None, None) => RenameProgress::Reply(b"-ERR no such key\r\n"),
-            // The source has expired after the copy, or another client has deleted it.
-            (None, Some(_)) => self.success(),
+            (None, _) if own_copy.is_some() => {
+                self.stage = RenameStage::Undoing;
+                RenameProgress::Next(replace(&self.target, target, replaced))
+            }
+            // The copy may have expired with its source. It has then removed a value, which cannot be restored safely.
+            (None, Some(CopiedValue { written, replaced }))
+                if written.state.expires_at.is_some() && replaced.value.is_some() && target.state.value.is_none() =>
+            {
+                RenameProgress::Failed(EXPIRED.to_owned())
+            }
+            (None, _) => RenameProgress::Reply(NO_SUCH_KEY),
             // Both keys have newer writes, and neither may be lost.
-            (Some(_), Some(copied)) if *copied != target.state => RenameProgress::Failed(CONTENDED.to_owned()),
+            (Some(_), Some(copied)) if copied.written.state != target.state => {
+                RenameProgress::Failed(CONTENDED.to_owned())
+            }
             (Some(_), None) if !self.overwrites && (is_same_key || target.state.value.is_some()) => {
                 RenameProgress::Reply(b":0\r\n")
             }
             (Some(_), None) if is_same_key => self.success(),
             (Some(_), _) => {
                 let request = replace(&self.target, target, source.state.clone());
-                self.stage = RenameStage::Copying { source };
+                self.stage = RenameStage::Copying { source, replaced };
                 RenameProgress::Next(request)
             }
         }

@@ -32,7 +32,7 @@ use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_redis::{CommandError, KeyState, Lifetimes, Moment, Reply, ScriptKey, ScriptTask, Step};
 
 use super::commands::{BEGUN, Progress};
-use super::edit::{MADE, ReplaceEdit, operations_in, version_in};
+use super::edit::{ReplaceEdit, operations_in, replaced_as, version_in};
 use super::keys::object_key;
 use super::keyspaces::lifetimes_of;
 use super::replies::state_of;
@@ -245,7 +245,7 @@ impl RedisClient<'_> {
                     return self.state.take_next(ScriptStep::Run(state));
                 }
             }
-            DataReply::Edited { answer, .. } if answer == MADE => self.leave_turns(true),
+            DataReply::Edited { .. } if replaced_as(answer).is_some() => self.leave_turns(true),
             DataReply::Edited { .. } if self.now < script.until() => {
                 self.leave_turns(false);
                 return self.join_turns();

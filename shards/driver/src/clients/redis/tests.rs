@@ -250,7 +250,7 @@ impl World {
                 None => DataReply::NotFound { receipt, token_low, object: None },
             },
             DataRequest::Edit { edit, .. } => {
-                let (after, answer) = edit.apply(self.now.wall, register.clone());
+                let (after, answer) = edit.apply_under(&version, self.now.wall, register.clone());
                 let version = if after.is_written { version } else { register.version };
                 let written_bytes =
                     after.value.as_ref().filter(|_| after.is_written).map_or(0, |value| value.len() as u32);

@@ -87,6 +87,84 @@ fn only_one_of_two_clients_gets_an_absent_target() {
 }
 
 #[test]
+fn only_one_of_two_renames_of_a_key_succeeds_and_the_other_changes_nothing() {
+    let all = |setup, lines| Vec::from_iter(outcomes(setup, lines).into_iter().map(|outcome| outcome.join(" ")));
+    assert_eq!(
+        all("MSET a 1 b 2", ["RENAME a b", "RENAME a c"]),
+        ["+OK -ERR no such key *2 $-1 $1 1", "-ERR no such key +OK *2 $-1 $1 2"]
+    );
+    assert_eq!(
+        all("SET a 1", ["RENAMENX a b", "RENAMENX a c"]),
+        ["-ERR no such key :1 *2 $-1 $-1", ":1 -ERR no such key *2 $-1 $1 1"]
+    );
+    assert_eq!(
+        all("MSET a 1 b 2", ["RENAME a b", "RENAME a b"]),
+        ["+OK -ERR no such key *2 $-1 $1 1", "-ERR no such key +OK *2 $-1 $1 1"]
+    );
+    assert_eq!(
+        all("MSET a 1 b 2", ["RENAME a b", "GETDEL a"]),
+        ["+OK $-1 *2 $-1 $1 1", "-ERR no such key $1 1 *2 $-1 $1 2"]
+    );
+}
+
+/// Renames among four keys, of which one has a value. Any request may fail, as it does when its node crashes.
+#[test]
+fn no_interleaving_of_renames_and_failures_loses_the_value_or_gives_it_to_two_clients() {
+    let mut world = World::new();
+    let clients = [world.client, world.connect(), world.connect(), world.connect()];
+    for seed in 0..1500 {
+        let mut state: u64 = seed;
+        let mut below = |bound: usize| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (state >> 33) as usize % bound
+        };
+        let (has_one_source, may_fail) = (seed % 2 == 0, seed % 3 == 0);
+        world.keys.clear();
+        world.ask("SET a 1");
+        let lines = clients.map(|client| {
+            let source = if has_one_source { "a" } else { ["a", "a", "b", "c"][below(4)] };
+            let line = format!("RENAME {source} {}\n", ["b", "c", "d", "a"][below(4 - usize::from(has_one_source))]);
+            world.client = client;
+            world.send(&line);
+            line
+        });
+        while !world.begun.is_empty() {
+            let index = below(world.begun.len());
+            if may_fail && below(12) == 0 {
+                world.refuse(index, Refusal::Stopping)
+            } else {
+                world.answer(index)
+            }
+            assert!(world.keys.values().any(|register| register.value.is_some()), "seed {seed}: {lines:?}");
+        }
+        let replies = clients.map(|client| {
+            world.client = client;
+            world.read()
+        });
+        let successes = replies.iter().filter(|reply| *reply == "+OK").count();
+        let expected = usize::from(!may_fail)..=1;
+        assert!(!has_one_source || expected.contains(&successes), "seed {seed}: {lines:?} {replies:?}");
+    }
+}
+
+#[test]
+fn a_rename_whose_key_expires_does_not_claim_that_its_target_is_unchanged() {
+    let mut world = World::new();
+    world.ask("MSET a 1 b 2");
+    world.send("RENAME a b\n");
+    world.answer(0);
+    let expires_at = Some(Hlc::from_millis(world.now.wall.millis() + 5));
+    let register = world.keys.get_mut(&ObjectKey::new(b"db0", b"a").expect("short")).expect("it was set");
+    let record =
+        RegisterRecord { written: register.version, value: Some("1".into()), expires_at, ..Default::default() };
+    let origin = world.begun.remove(0).origin;
+    world.tell(origin, DataReply::Found { receipt: Receipt::default(), token_low: 0, object: record.encode() });
+    world.answer(0);
+    world.keys.clear();
+    assert!(world.finish().starts_with("-UNKNOWN"));
+}
+
+#[test]
 fn a_rename_of_a_key_that_keeps_changing_ends_in_time() {
     let mut world = World::new();
     world.ask("SET a 1");
