@@ -52,6 +52,7 @@ pub use rondo_driver::clients::{
     AnswerOutcome, KeyspaceAnswers, RedisRules, RequestKind, database_of, decode_standby_reply,
 };
 pub use rondo_driver::clients::{ClientLabel, ClientProtocol, Meter, SlowRequest, Usage};
+pub use rondo_driver::clients::{UNSUPPORTED_LISTED_MAX, UnsupportedCount, UnsupportedCounts};
 pub use rondo_driver::{Histogram, JobStart, ShardJob};
 pub use rondo_storage::DiskCondition;
 pub use rondo_storage::{Engine, sorted_store::UnknownEngine};

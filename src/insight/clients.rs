@@ -1,9 +1,10 @@
 //! The report of users and connections, and closing a connection.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use rondo_common::admin_api::insight::{ClientsReport, ConnectionLoad, UserLoad, rounded};
-use rondo_shards::{Meter, Node};
+use rondo_common::admin_api::insight::{ClientsReport, ConnectionLoad, UnsupportedCalls, UserLoad, rounded};
+use rondo_shards::{Meter, Node, UNSUPPORTED_LISTED_MAX, UnsupportedCount};
 use serde::{Deserialize, Serialize};
 
 use super::Insight;
@@ -12,10 +13,13 @@ use super::slow::protocol_word;
 use crate::calls::Question;
 use crate::limits::{CLIENT_NAME_CHARACTERS_MAX, CONNECTIONS_LISTED_MAX, USERS_LISTED_MAX};
 
-#[derive(Serialize, Deserialize, Debug)]
+#[derive(Serialize, Deserialize, Default, Debug)]
 pub(super) struct NodeClients {
     users: Vec<UserLoad>,
     connections: Vec<ConnectionLoad>,
+    /// Nodes up to 0.5.0 omit them.
+    #[serde(default)]
+    unsupported: Vec<UnsupportedCalls>,
 }
 
 /// Why a connection was not closed.
@@ -28,9 +32,14 @@ pub(crate) enum NotClosed {
 
 pub(crate) fn report(insight: &Insight, node: &Node, user: Option<String>) -> ClientsReport {
     let Answers { of, unanswered } = insight.ask_all::<NodeClients>(node, &Question::Clients { user });
-    let (users, connections): (Vec<_>, Vec<_>) = of.into_iter().map(|(_, one)| (one.users, one.connections)).unzip();
-    let NodeClients { users, connections } = merged(users.concat(), connections.concat());
-    ClientsReport { users, connections, unanswered }
+    let mut all = NodeClients::default();
+    for (_, one) in of {
+        all.users.extend(one.users);
+        all.connections.extend(one.connections);
+        all.unsupported.extend(one.unsupported);
+    }
+    let NodeClients { users, connections, unsupported } = merged(all);
+    ClientsReport { users, connections, unsupported, unanswered }
 }
 
 /// Closes the connection with the number `connection` on the member `name`.
@@ -48,7 +57,8 @@ pub(super) fn close_here(insight: &Insight, node: &Node, connection: u64) -> Opt
 }
 
 pub(super) fn of_node(insight: &Insight, node: &Node, user: Option<&str>) -> Option<NodeClients> {
-    let (shards, now, name) = (node.census(user.map(str::to_owned))?, node.now(), node.status().name);
+    let (shards, now, status) = (node.census(user.map(str::to_owned))?, node.now(), node.status());
+    let name = &status.name;
     let (mut users, mut connections) = (Vec::new(), Vec::new());
     let mut list = |id, user: &str, meter: Meter, (protocol, address, client, age): (&str, _, &str, u64)| {
         connections.push(ConnectionLoad {
@@ -84,7 +94,14 @@ pub(super) fn of_node(insight: &Insight, node: &Node, user: Option<&str>) -> Opt
         );
     }
     users.retain(|known| user.is_none_or(|user| known.name == user));
-    Some(merged(users, connections))
+    let counts = status.shards.iter().flat_map(|shard| shard.report.unsupported.iter());
+    let unsupported =
+        counts.filter(|count| user.is_none_or(|user| count.user == user)).map(unsupported_calls).collect();
+    Some(merged(NodeClients { users, connections, unsupported }))
+}
+
+fn unsupported_calls(UnsupportedCount { name, user, reason, calls }: UnsupportedCount<'_>) -> UnsupportedCalls {
+    UnsupportedCalls { command: name.to_owned(), user: user.to_owned(), reason: reason.to_owned(), calls }
 }
 
 fn user_load(name: &str, Meter { total, rate, .. }: Meter, connections: usize) -> UserLoad {
@@ -101,7 +118,7 @@ fn user_load(name: &str, Meter { total, rate, .. }: Meter, connections: usize) -
 }
 
 /// Adds up the entries of each user, and keeps the busiest users and connections.
-fn merged(parts: Vec<UserLoad>, mut connections: Vec<ConnectionLoad>) -> NodeClients {
+fn merged(NodeClients { users: parts, mut connections, unsupported }: NodeClients) -> NodeClients {
     let mut users = BTreeMap::<String, UserLoad>::new();
     for part in parts {
         let sum = users.remove(&part.name).unwrap_or_default();
@@ -126,5 +143,18 @@ fn merged(parts: Vec<UserLoad>, mut connections: Vec<ConnectionLoad>) -> NodeCli
         other.requests_per_second.total_cmp(&one.requests_per_second).then(other.requests.cmp(&one.requests))
     });
     connections.truncate(CONNECTIONS_LISTED_MAX);
-    NodeClients { users, connections }
+    NodeClients { users, connections, unsupported: most_called(unsupported) }
+}
+
+/// Adds up the entries of each command and user, and keeps those with most calls.
+fn most_called(parts: Vec<UnsupportedCalls>) -> Vec<UnsupportedCalls> {
+    let mut sums = BTreeMap::<_, UnsupportedCalls>::new();
+    for part in parts {
+        let kind = (part.command.clone(), part.user.clone());
+        sums.entry(kind).and_modify(|sum| sum.calls += part.calls).or_insert(part);
+    }
+    let mut sums: Vec<_> = sums.into_values().collect();
+    sums.sort_by_key(|sum| Reverse(sum.calls));
+    sums.truncate(UNSUPPORTED_LISTED_MAX);
+    sums
 }

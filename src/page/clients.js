@@ -1,7 +1,8 @@
-// The users with their quotas, and the busiest connections.
+// The users with their quotas, their unsupported Redis commands, and the busiest connections.
 
 const USERS_SHOWN = 8;
 const CONNECTIONS_SHOWN = 8;
+const UNSUPPORTED_SHOWN = 8;
 
 function describeQuota({ requests_per_second, bytes_per_second, is_suspended }) {
   if (is_suspended) return "suspended";
@@ -16,7 +17,18 @@ function busiest(all, most) {
   return all.filter((one) => shown.has(one));
 }
 
-function drawClients({ users, connections }, quotas) {
+function drawUnsupported(all) {
+  const shown = all.slice(0, UNSUPPORTED_SHOWN);
+  part("unsupported").hidden = !all.length;
+  say(part("unsupported-count"), shown.length < all.length ? `${shown.length} of ${count(all.length)}` : "");
+  rows(part("unsupported-rows"), "unsupported-row", shown, (row, { command, user, reason, calls }) => {
+    sayWithCode(slot(row, "reason"), reason);
+    fillIn(row, { command, user: legible(user), calls: count(calls) });
+  });
+}
+
+function drawClients({ users, connections, unsupported = [] }, quotas) {
+  drawUnsupported(unsupported);
   // A suspended user may have no connection and no requests.
   const idle = quotas.filter(({ name, is_suspended }) => is_suspended && !users.some((user) => user.name === name));
   const quotaOf = (user) => quotas.find(({ name }) => name === user.name);

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::fmt;
 
 use crate::access::KeyAccess;
+use crate::arguments::Arguments;
 use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::unsupported::{UnsupportedCause, UnsupportedUse};
 
 /// Why a command is refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -13,12 +15,17 @@ pub struct CommandError {
     /// Whether this error aborts a `MULTI` transaction. An aborting error is sent immediately, and `EXEC` then runs
     /// nothing. Any other error becomes an item in the reply to `EXEC`.
     aborts_transaction: bool,
+    unsupported: Option<UnsupportedCause>,
 }
 
 const LIVES_TOO_LONG: &str = "ERR invalid expire time: this keyspace keeps values for at most";
 
 const fn fixed(text: &'static str) -> CommandError {
-    CommandError { text: Cow::Borrowed(text), aborts_transaction: false }
+    CommandError { text: Cow::Borrowed(text), aborts_transaction: false, unsupported: None }
+}
+
+const fn fixed_unsupported(cause: UnsupportedCause, text: &'static str) -> CommandError {
+    CommandError { text: Cow::Borrowed(text), aborts_transaction: false, unsupported: Some(cause) }
 }
 
 impl CommandError {
@@ -48,14 +55,17 @@ impl CommandError {
     pub const WATCH_IN_MULTI: CommandError = fixed("ERR WATCH inside MULTI is not allowed");
     pub const NOT_IN_MULTI: CommandError = fixed("ERR Command not allowed inside a transaction");
     pub const ABORTED: CommandError = fixed("EXECABORT Transaction discarded because of previous errors.");
-    pub(crate) const NOT_IN_SCRIPT: CommandError = fixed("ERR This Redis command is not allowed from script");
-    pub(crate) const RENAME_NOT_ATOMIC: CommandError =
-        fixed("CROSSSLOT a rename uses two keys, but the setting redis-multi = \"one-key\" allows only one");
+    pub(crate) const NOT_IN_SCRIPT: CommandError =
+        fixed_unsupported(UnsupportedCause::InScript, "ERR This Redis command is not allowed from script");
+    pub(crate) const RENAME_NOT_ATOMIC: CommandError = fixed_unsupported(
+        UnsupportedCause::Rename,
+        "CROSSSLOT a rename uses two keys, but the setting redis-multi = \"one-key\" allows only one",
+    );
     pub const READ_ONLY_SCRIPT: CommandError = fixed("ERR Write commands are not allowed from read-only scripts.");
     pub const TRANSACTION_TOO_LONG: CommandError = fixed("ERR transaction exceeds the limit of 8388608 bytes");
 
     pub fn new(text: String) -> CommandError {
-        CommandError { text: text.into(), aborts_transaction: false }
+        CommandError { text: text.into(), aborts_transaction: false, unsupported: None }
     }
 
     /// Creates an error that makes the enclosing `MULTI` transaction fail as a whole. Use it where Redis itself would
@@ -71,6 +81,21 @@ impl CommandError {
 
     pub(crate) fn aborts_transaction(&self) -> bool {
         self.aborts_transaction
+    }
+
+    /// Marks the error as one that a Redis would not give.
+    pub(crate) fn unsupported(self, cause: UnsupportedCause) -> CommandError {
+        CommandError { unsupported: Some(cause), ..self }
+    }
+
+    /// Creates the error of a write that needs a keyspace of registers.
+    pub fn no_register(text: String) -> CommandError {
+        CommandError::new(text).unsupported(UnsupportedCause::NoRegister)
+    }
+
+    /// Names the unsupported use, if the command `arguments` has got this error for one.
+    pub(crate) fn unsupported_use(&self, arguments: &Arguments) -> Option<UnsupportedUse> {
+        self.unsupported.map(|cause| UnsupportedUse::of(cause, arguments))
     }
 
     /// True if the error `text` says that a command has exceeded a limit that Redis does not have.
@@ -123,11 +148,13 @@ impl CommandError {
     pub(crate) fn other_key(key: &[u8]) -> CommandError {
         let key = key[..key.len().min(128)].escape_ascii();
         CommandError::new(format!("CROSSSLOT a script may use one key in rondo: '{key}' is not declared in KEYS"))
+            .unsupported(UnsupportedCause::ScriptKeys)
     }
 
     pub(crate) fn subcommand(command: &str, name: &[u8]) -> CommandError {
         let name = name.escape_ascii();
         CommandError::aborting(format!("ERR unknown subcommand '{name}'. Try {command} HELP."))
+            .unsupported(UnsupportedCause::Subcommand)
     }
 }
 

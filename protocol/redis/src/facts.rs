@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::cluster::ClusterNodes;
 use crate::command_stats::CommandStats;
+use crate::unsupported::UnsupportedCounts;
 
 /// The number of databases that `SELECT` accepts by number.
 pub(crate) const DATABASES: u8 = 16;
@@ -47,6 +48,7 @@ pub struct NodeSnapshot {
     /// The number of commands from Redis clients.
     pub commands: u64,
     pub command_stats: CommandStats,
+    pub unsupported: Arc<UnsupportedCounts>,
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub resident_bytes: u64,

@@ -1,17 +1,37 @@
 //! Introspection commands: `INFO`, `CONFIG GET` and `COMMAND`.
 
+use core::cmp::Reverse;
+
 use crate::arguments::Arguments;
 use crate::commands::{COMMANDS, CommandInfo, CommandKind, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS, find};
 use crate::error::CommandError;
 use crate::facts::{NodeFacts, NodeSnapshot};
 use crate::glob::matches;
+use crate::limits::UNSUPPORTED_LISTED_MAX;
 use crate::reply::Reply;
 use crate::slots::SLOTS;
+use crate::unsupported::UnsupportedCount;
 
 /// The Redis version that rondo reports and emulates. Clients use it to decide which commands to send.
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
-/// Returns the reply text of `INFO`. If `sections` is empty, all sections but `commandstats` are included.
-pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
+
+/// An `INFO` command.
+#[derive(Debug)]
+pub struct InfoRequest {
+    /// If empty, all sections but `commandstats` are included.
+    pub(crate) sections: Vec<String>,
+    /// Unix time in milliseconds.
+    pub(crate) now: u64,
+}
+
+impl InfoRequest {
+    /// Returns the text of the reply. `only_user` hides the unsupported commands of all other users.
+    pub fn text(&self, node: &NodeFacts, only_user: Option<&str>) -> String {
+        info(node, self.now, &self.sections, only_user)
+    }
+}
+
+fn info(node: &NodeFacts, now: u64, sections: &[String], only_user: Option<&str>) -> String {
     let uptime = now.saturating_sub(node.started_at) / 1000;
     let server = format!(
         "redis_version:{REDIS_VERSION}\r\nrondo_version:{}\r\nredis_mode:{}\r\nos:{}\r\narch_bits:{}\r\nprocess_id:{}\r\n\
@@ -55,7 +75,7 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
         true => "role:slave\r\nslave_read_only:1\r\nconnected_slaves:0\r\n",
         false => "role:master\r\nconnected_slaves:0\r\n",
     };
-    let all: [(&str, &str); 9] = [
+    let all: [(&str, &str); 10] = [
         ("Server", &server),
         ("Clients", &clients),
         ("Memory", &memory),
@@ -63,6 +83,7 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
         ("Stats", &stats),
         ("Replication", replication),
         ("Commandstats", &command_stats),
+        ("Unsupported", &unsupported_lines(node, only_user)),
         ("Cluster", &cluster),
         ("Keyspace", &keyspace),
     ];
@@ -77,6 +98,18 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     };
     let wanted = all.iter().filter(|(name, _)| is_wanted(name));
     wanted.map(|(name, text)| format!("# {name}\r\n{text}")).collect::<Vec<_>>().join("\r\n")
+}
+
+/// Returns the section of `INFO` with the unsupported commands, the most frequent first.
+fn unsupported_lines(node: &NodeFacts, only_user: Option<&str>) -> String {
+    let is_shown = |count: &UnsupportedCount<'_>| only_user.is_none_or(|user| user == count.user);
+    let mut counts: Vec<_> = node.state.unsupported.iter().filter(is_shown).collect();
+    counts.sort_by_key(|count| Reverse(count.calls));
+    let mut lines = format!("unsupported_calls:{}\r\n", counts.iter().map(|count| count.calls).sum::<u64>());
+    for (index, UnsupportedCount { name, user, calls, .. }) in counts.iter().take(UNSUPPORTED_LISTED_MAX).enumerate() {
+        lines += &format!("unsupported{index}:command={name},user={user},calls={calls}\r\n");
+    }
+    lines
 }
 
 /// Returns the keyspace section of `INFO`, with a line of key counts for each existing database. Unlike Redis, it also

@@ -32,3 +32,12 @@ pub const SCRIPT_BYTES_MAX: usize = 64 * 1024;
 pub const SCRIPT_ARGUMENT_BYTES_MAX: usize = 1024 * 1024;
 /// The latest expiry time, in milliseconds of Unix time. Later times mean that the value never expires.
 pub const EXPIRY_MAX: u64 = (1 << 48) - 1;
+/// Maximum number of pairs of an unsupported command and a user that a shard counts separately. Each is a series of a
+/// metric.
+pub const UNSUPPORTED_KINDS_MAX: usize = 256;
+/// Maximum number of those pairs whose name a client has chosen, so that invented names cannot displace real commands.
+pub const UNKNOWN_KINDS_MAX: usize = 64;
+/// Maximum size in bytes of a word in such a name. It is enough for the commands of the common Redis modules.
+pub const UNSUPPORTED_NAME_BYTES_MAX: usize = 32;
+/// Maximum number of unsupported commands in `INFO` and in the report of clients.
+pub const UNSUPPORTED_LISTED_MAX: usize = 100;

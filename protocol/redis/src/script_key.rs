@@ -10,6 +10,7 @@ use crate::info::time;
 use crate::key_request::KeyRequest;
 use crate::key_state::KeyState;
 use crate::reply::{Protocol, Reply};
+use crate::unsupported::UnsupportedUse;
 
 /// The one key that a running script can access, with the key's current state.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +24,8 @@ pub struct ScriptKey {
     pub write_error: Option<CommandError>,
     /// Whether a command of the script has written the key. A write that leaves the value unchanged counts too.
     pub is_written: bool,
+    /// The last thing that the script has tried and that rondo does not support, even if it has caught the error.
+    pub unsupported: Option<UnsupportedUse>,
 }
 
 impl ScriptKey {
@@ -30,6 +33,9 @@ impl ScriptKey {
     pub fn call(&mut self, arguments: &Arguments, out: &mut Vec<u8>) {
         if let Err(error) = self.try_call(arguments, out) {
             Reply::new(out, Protocol::Resp2).error(&error.to_string());
+            if let Some(refused) = error.unsupported_use(arguments) {
+                self.unsupported = Some(refused.in_script());
+            }
         }
     }
 

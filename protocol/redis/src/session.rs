@@ -16,7 +16,7 @@ use crate::commands::{ConnectionCommand, Hello, KeyList, ListReply, Request, par
 use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::facts::{ClientFacts, DATABASES, NodeFacts};
-use crate::info;
+use crate::info::{self, InfoRequest};
 use crate::reply::{Protocol, Reply};
 use crate::sentinel::sentinel;
 use crate::subscriptions::Subscriptions;
@@ -113,7 +113,7 @@ impl RespSession {
     }
 
     /// Handles a command, which has at least one argument. Appends the reply to `out` if the step is [`Step::Replied`],
-    /// [`Step::Quit`] or [`Step::Reset`].
+    /// [`Step::Unsupported`], [`Step::Quit`] or [`Step::Reset`].
     ///
     /// `is_allowed` returns whether the user may use a keyspace. It is called only for the commands of a transaction,
     /// as they are queued. The caller must check the permissions of all other commands.
@@ -149,7 +149,7 @@ impl RespSession {
         };
         step.unwrap_or_else(|error| {
             Reply::new(out, self.protocol).error(&error.to_string());
-            Step::Replied
+            error.unsupported_use(arguments).map_or(Step::Replied, |refused| Step::Unsupported(Box::new(refused)))
         })
     }
 
@@ -277,7 +277,9 @@ impl RespSession {
             ConnectionCommand::ConfigGet(patterns) => {
                 info::config(node, patterns.iter().map(|pattern| &pattern[..]), &mut reply);
             }
-            ConnectionCommand::Info(sections) => reply.text(&info::info(node, moment.now, &sections)),
+            ConnectionCommand::Info(sections) => {
+                return Ok(Step::Info(Box::new(InfoRequest { sections, now: moment.now })));
+            }
             // A cluster client sends a key listing command to every node and concatenates the results. So each node
             // lists only the keys in its own hash slots.
             ConnectionCommand::List(list) if node.rules.is_cluster && list.reply != ListReply::Any => {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::error::CommandError;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Reply;
+use crate::unsupported::UnsupportedCause;
 
 /// Most Redis Sentinel event names begin with `+` or `-`. These are the prefixes of the remaining ones.
 const EVENTS: [&[u8]; 4] = [b"failover-", b"no-good-slave", b"selected-slave", b"switch-master"];
@@ -62,7 +63,8 @@ impl Subscriptions {
         if subscription.begins && !subscription.names.iter().all(is_of_sentinel) {
             let why = "rondo has no publish and subscribe, except for Sentinel channels such as +switch-master; to \
                 follow changes to keys, use `rondo watch`";
-            return Err(CommandError::new(format!("ERR unknown command '{command}': {why}")));
+            let error = CommandError::new(format!("ERR unknown command '{command}': {why}"));
+            return Err(error.unsupported(UnsupportedCause::Subscription));
         }
         let known = if subscription.has_patterns { &mut self.patterns } else { &mut self.channels };
         if subscription.begins && SUBSCRIPTIONS_MAX < known.len() + subscription.names.len() {

@@ -49,7 +49,8 @@ impl Client {
                 self.session.select(name.into());
                 Reply::new(out, self.session.protocol()).ok();
             }
-            Step::Replied | Step::Quit | Step::Reset => {}
+            Step::Info(request) => Reply::new(out, self.session.protocol()).text(&request.text(&self.node, None)),
+            Step::Replied | Step::Unsupported(_) | Step::Quit | Step::Reset => {}
             step => panic!("{step:?}"),
         }
     }

@@ -1,5 +1,7 @@
 //! Recognises the errors of scripts that the same script would not get from Redis. Errors pass through Lua as text.
 
+use rondo_redis::UnsupportedUse;
+
 /// Parts of the errors for the limits of a run.
 const LIMITS: [&str; 6] = [
     "the script exceeded its limit of",
@@ -10,7 +12,11 @@ const LIMITS: [&str; 6] = [
     "a list with holes is too long",
 ];
 
-/// True if a script has ended with `error` because it exceeds a limit of the sandbox.
-pub(crate) fn is_limit(error: &str) -> bool {
-    LIMITS.iter().any(|limit| error.contains(limit))
+/// Names the limit or the missing part of Lua because of which a script has ended with `error`, if that is the cause.
+pub(crate) fn unsupported_in(error: &str) -> Option<UnsupportedUse> {
+    if LIMITS.iter().any(|limit| error.contains(limit)) {
+        return Some(UnsupportedUse::script_limit());
+    }
+    let (_, lacking) = error.split_once("scripts of rondo have no ")?;
+    lacking.split(['\'', ':']).find(|name| !name.is_empty()).map(UnsupportedUse::script_library)
 }

@@ -7,7 +7,7 @@ use rondo_redis::{
     CommandError, Protocol, Queued, Reply, Script, ScriptKey, ScriptSource, ScriptTask, ScriptTransaction,
 };
 
-use crate::failure::is_limit;
+use crate::failure::unsupported_in;
 use crate::limits::{
     MACHINES_MAX, SCRIPTS_BYTES_MAX, SCRIPTS_MAX, TRANSACTION_CPU_TIME_MAX, TRANSACTION_REPLY_BYTES_MAX,
 };
@@ -70,8 +70,8 @@ impl Interpreter {
         out
     }
 
-    /// Runs the commands of a transaction. Fails only if it or one of its commands exceeds a limit, with the reply to
-    /// `EXEC`.
+    /// Runs the commands of a transaction. Fails, with the reply to `EXEC`, if it or one of its commands exceeds a
+    /// limit, or if a script needs something that rondo lacks.
     fn run_all(
         &mut self,
         commands: &[Queued],
@@ -92,10 +92,12 @@ impl Interpreter {
                     key.write_error = task.is_read_only().then_some(CommandError::READ_ONLY_SCRIPT);
                     match &**task {
                         ScriptTask::Run(script) => {
+                            let earlier = key.unsupported.take();
                             let error = self.run_or_undo(script, key, protocol, out);
-                            if let Some(error) = error.filter(|error| is_limit(error)) {
+                            if let Some(error) = error.filter(|_| key.unsupported.is_some()) {
                                 return Err(CommandError::discarded(&error).to_string());
                             }
+                            key.unsupported = key.unsupported.take().or(earlier);
                         }
                         other => out.extend(self.perform(other, key, protocol)),
                     }
@@ -129,6 +131,7 @@ impl Interpreter {
             return None;
         };
         (key.state, key.is_written) = before;
+        key.unsupported = unsupported_in(&error).or(key.unsupported.take());
         Reply::new(out, protocol).error(&error);
         Some(error)
     }

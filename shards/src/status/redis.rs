@@ -1,10 +1,11 @@
 //! The state of the node as reported to Redis clients. Shard 0 collects this state, and the other shards copy it from
 //! the status report of shard 0.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rondo_driver::Shard;
-use rondo_driver::clients::{DatabaseKeys, NodeFacts, NodeSnapshot, database_of};
+use rondo_driver::clients::{DatabaseKeys, NodeFacts, NodeSnapshot, UnsupportedCount, UnsupportedCounts, database_of};
 use rondo_protocol::now::Now;
 use rondo_protocol::trouble::Troubles;
 use rondo_storage::catalogue::KeyspaceCount;
@@ -26,6 +27,9 @@ pub(super) fn collect_facts(
     }
     let nodes = local.redis_rules.is_cluster.then(|| driver.redis_nodes(now));
     let Some(state) = gather_node_state(driver, watches, troubles, &facts.state) else { return };
+    if !Arc::ptr_eq(&facts.state.unsupported, &state.unsupported) {
+        log_new_kinds(&facts.state.unsupported, &state.unsupported);
+    }
     facts.cluster = Arc::new(nodes.unwrap_or_default());
     facts.state = Arc::new(state);
 }
@@ -58,6 +62,11 @@ fn gather_node_state(
         state.bytes_in += report.counters.client_bytes_in;
         state.bytes_out += report.counters.client_bytes_out;
     }
+    let unsupported = || reports.iter().map(|report| &*report.unsupported);
+    state.unsupported = match unsupported().map(UnsupportedCounts::calls).sum::<u64>() == before.unsupported.calls() {
+        true => Arc::clone(&before.unsupported),
+        false => Arc::new(UnsupportedCounts::sum(unsupported())),
+    };
     // Measuring the resident memory costs CPU time, so an idle node reuses the previous value.
     let is_idle = before.resident_bytes != 0 && before.bytes_in == state.bytes_in;
     state.resident_bytes = if is_idle { before.resident_bytes } else { resident_bytes() };
@@ -69,6 +78,19 @@ fn gather_node_state(
         state.databases[usize::from(database)] = DatabaseKeys { keys, expiring };
     }
     Some(state)
+}
+
+/// Logs each unsupported command that no user has sent `before`. Counts are never removed, so each is logged once.
+fn log_new_kinds(before: &UnsupportedCounts, current: &UnsupportedCounts) {
+    let mut known: BTreeSet<&str> = before.iter().map(|count| count.name).collect();
+    for UnsupportedCount { name, user, reason, .. } in current.iter().filter(|count| known.insert(count.name)) {
+        tracing::warn!(
+            command = name,
+            user,
+            reason,
+            "refused an unsupported Redis command; `rondo clients` counts the further calls"
+        );
+    }
 }
 
 /// Returns the resident memory of the process in bytes, or 0 if it is unavailable. The kernel reads it from counters,

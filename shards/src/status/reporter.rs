@@ -82,6 +82,7 @@ impl Reporter {
             clients: *clients.counters(),
             users: clients.user_totals(),
             command_stats: clients.command_stats().clone(),
+            unsupported: Arc::clone(clients.unsupported()),
             answers: clients.answers().clone(),
             disk: driver.disk_report(),
             spare_rate: driver.spare_rate(),

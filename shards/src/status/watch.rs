@@ -8,7 +8,9 @@ use core::time::Duration;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rondo_driver::clients::{ClientCounters, ClusterNodes, CommandStats, NodeSnapshot, ReplyCounters, Usage};
+use rondo_driver::clients::{
+    ClientCounters, ClusterNodes, CommandStats, NodeSnapshot, ReplyCounters, UnsupportedCounts, Usage,
+};
 use rondo_driver::{MaintenanceReport, ShardPhase};
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::node::NodeId;
@@ -57,6 +59,7 @@ pub struct ShardReport {
     /// The totals of a bounded number of users.
     pub users: Vec<(Arc<str>, Usage)>,
     pub command_stats: CommandStats,
+    pub unsupported: Arc<UnsupportedCounts>,
     pub disk: DiskReport,
     /// The spare rate of the shard's device in bytes a second; `None` while it has no limit.
     pub spare_rate: Option<u64>,

@@ -1,5 +1,7 @@
 //! The metrics of client requests and connections.
 
+use rondo_shards::UnsupportedCounts;
+
 use super::{counter, gauge, histogram};
 use crate::metrics::family::Family;
 use crate::metrics::family::Read::{Each, Node, Shard, Words};
@@ -40,6 +42,14 @@ pub(super) const REQUESTS: &[Family] = &[
         "rondo_user_delayed_total",
         "Commands of Redis clients that have waited for a quota, by user",
         Each(&["shard", "user"], |scrape, samples| users(scrape, samples, |usage| usage.delayed)),
+    ),
+    counter(
+        "rondo_redis_unsupported_total",
+        "Redis commands and scripts that were refused as unsupported, by name and user",
+        Each(&["command", "user"], |scrape, samples| {
+            let counts = UnsupportedCounts::sum(scrape.status.shards.iter().map(|shard| &*shard.report.unsupported));
+            counts.iter().for_each(|count| samples.add(&[&count.name, &count.user], count.calls));
+        }),
     ),
     counter(
         "rondo_keyspace_full_refusals_total",

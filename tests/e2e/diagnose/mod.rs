@@ -1,6 +1,7 @@
 //! The operator's questions to a whole cluster: who, which keys, who did that, and settings that change while it runs.
 
 mod troubles;
+mod unsupported;
 
 use std::io::Read;
 

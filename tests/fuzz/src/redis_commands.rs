@@ -41,7 +41,8 @@ fn handle(arguments: &Arguments, session: &mut RespSession, keys: &mut BTreeMap<
             transaction.for_each(|arguments| handle(&arguments, session, keys, out));
         }
         Step::Login(_, hello) => session.log_in(hello, &node, out),
-        Step::Replied | Step::Quit | Step::Reset => {}
+        Step::Info(request) => Reply::new(out, protocol).text(&request.text(&node, None)),
+        Step::Replied | Step::Unsupported(_) | Step::Quit | Step::Reset => {}
         // In a node, the shard replies to the remaining steps.
         _ => Reply::new(out, protocol).null(),
     }

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use rondo_common::admin_api::insight::{CLIENTS, CLOSE_CLIENT, ClientsReport, ConnectionId};
+use rondo_common::admin_api::insight::{CLIENTS, CLOSE_CLIENT, ClientsReport, ConnectionId, UnsupportedCalls};
 use rondo_common::exit::Outcome;
 
 use crate::cluster::users::parse_user;
@@ -16,6 +16,7 @@ pub(crate) const HELP: &str = "Examples:
   rondo clients close n2/196608
 
 The rates are those of the last seconds, and include refused requests. Each item of a batch counts as a request.
+Redis commands that rondo does not support are listed last, with their calls since each node has started.
 Exits with 3 if a member is missing from the report.";
 
 const CLOSE_HELP: &str = "Example:
@@ -31,7 +32,7 @@ pub(crate) struct ClientsArguments {
     /// Show only this user and its connections
     #[arg(long, value_name = "NAME", value_parser = parse_user)]
     user: Option<String>,
-    /// How many users and connections to print; JSON has up to 100 connections
+    /// How many users, connections and unsupported commands to print; JSON has up to 100 connections
     #[arg(long, value_name = "COUNT", default_value_t = 10)]
     top: usize,
     #[command(flatten)]
@@ -56,13 +57,17 @@ pub(crate) fn clients(ClientsArguments { command, user, top, target }: ClientsAr
             .send_command(&CLOSE_CLIENT, ConnectionId { id }, |out, closed| writeln!(out, "{} is closed", closed.id));
     }
     let answer = target.call(&CLIENTS, user)?;
-    answer.show(target.json, |out, report| print(out, report, top))?;
+    answer.show(target.json, |out, report| {
+        print(out, report, top)?;
+        print_unsupported(out, &report.unsupported, top)
+    })?;
     Ok(completeness(&answer.value.unanswered))
 }
 
 fn print(out: &mut dyn Write, report: &ClientsReport, top: usize) -> io::Result<()> {
     if report.users.is_empty() {
-        return writeln!(out, "no client has connected");
+        let is_unused = report.unsupported.is_empty();
+        return writeln!(out, "{}", if is_unused { "no client has connected" } else { "no client is connected" });
     }
     let heading = ["user", "connections", "req/s", "bytes/s", "refused/s", "requests", "bytes"];
     let users = Table::of(heading, report.users.iter().take(top), |user| {
@@ -95,6 +100,21 @@ fn print(out: &mut dyn Write, report: &ClientsReport, top: usize) -> io::Result<
         .sum::<u64>()
         .saturating_sub(report.connections.len().min(top) as u64)
     {
+        0 => Ok(()),
+        more => writeln!(out, "and {more} more"),
+    }
+}
+
+fn print_unsupported(out: &mut dyn Write, unsupported: &[UnsupportedCalls], top: usize) -> io::Result<()> {
+    if unsupported.is_empty() {
+        return Ok(());
+    }
+    let heading = ["unsupported Redis command", "user", "calls", "reason"];
+    let table = Table::of(heading, unsupported.iter().take(top), |refused| {
+        cells![refused.command, refused.user, count_cell(refused.calls as f64), refused.reason]
+    });
+    writeln!(out, "\n{table}")?;
+    match unsupported.len().saturating_sub(top) {
         0 => Ok(()),
         more => writeln!(out, "and {more} more"),
     }

@@ -11,6 +11,7 @@ use crate::expiry::Moment;
 use crate::reply::Protocol;
 use crate::script::ScriptTask;
 use crate::subscriptions::Subscription;
+use crate::unsupported::UnsupportedCause;
 
 /// A command that names no key, takes several steps, or changes the state of the connection.
 #[derive(Clone, PartialEq, Debug)]
@@ -228,7 +229,7 @@ pub(super) fn config(arguments: &Arguments, _: &Moment) -> Parsed {
         }
         false => "is not supported by rondo: change settings in the node's configuration file",
     };
-    Err(CommandError::aborting(format!("ERR CONFIG {subcommand} {why}")))
+    Err(CommandError::aborting(format!("ERR CONFIG {subcommand} {why}")).unsupported(UnsupportedCause::Subcommand))
 }
 
 pub(super) fn info(arguments: &Arguments, _: &Moment) -> Parsed {

@@ -11,6 +11,7 @@ use crate::error::{CommandError, lower};
 use crate::expiry::Moment;
 use crate::glob::matches;
 use crate::slots::slot_of;
+use crate::unsupported::UnsupportedCause;
 
 /// The page size if the client gives no `COUNT`.
 const PAGE_KEYS: u16 = 10;
@@ -77,6 +78,7 @@ impl Flushed {
     /// The error if flushing is disabled on this node.
     pub(crate) fn refusal(self) -> CommandError {
         CommandError::aborting(format!("ERR {} is disabled; set redis-flush = true", self.command()))
+            .unsupported(UnsupportedCause::Flush)
     }
 }
 

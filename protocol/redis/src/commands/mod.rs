@@ -15,11 +15,13 @@ use crate::arguments::Arguments;
 use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::key_request::KeyRequest;
+use crate::unsupported::UnsupportedCause;
 
 pub(crate) use connection::ClientCommand;
 pub use connection::{ConnectionCommand, Hello, RedisCredentials};
 pub use inquiries::{InquiryTopic, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS};
 pub use lists::{Flushed, KeyList, ListReply};
+pub(crate) use refused::why_lacking;
 pub use rename::KeyRename;
 pub(crate) use scripts::parse_in_script;
 pub(crate) use table::{COMMANDS, CommandInfo, CommandKind, find, index_of};
@@ -33,7 +35,9 @@ pub enum Request {
 
 /// Parses and validates a command. It must have at least one argument, its name.
 pub(crate) fn parse(arguments: &Arguments, moment: &Moment) -> Result<Request, CommandError> {
-    let Some(info) = find(&arguments[0]) else { return Err(refused::unknown(arguments).into_aborting()) };
+    let Some(info) = find(&arguments[0]) else {
+        return Err(refused::unknown(arguments).into_aborting().unsupported(UnsupportedCause::Command));
+    };
     info.check_arity(arguments).map_err(CommandError::into_aborting)?;
     (info.parse)(arguments, moment)
 }

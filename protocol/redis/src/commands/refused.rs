@@ -162,16 +162,16 @@ const LACKING: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// True if the command is a known Redis command that rondo does not support.
-pub(super) fn is_lacking(name: &[u8]) -> bool {
-    LACKING.iter().any(|(_, names)| names.contains(&lower(name).as_str()))
+/// The explanation for a known Redis command that rondo does not support. `name` is in lower case.
+pub(crate) fn why_lacking(name: &str) -> Option<&'static str> {
+    LACKING.iter().find(|(_, names)| names.contains(&name)).map(|(why, _)| *why)
 }
 
 /// Returns the error for an unknown or unsupported command. The message starts like that of Redis, because clients
 /// recognise that prefix.
 pub(super) fn unknown(arguments: &Arguments) -> CommandError {
     let name = lower(&arguments[0]);
-    if let Some((why, _)) = LACKING.iter().find(|(_, names)| names.contains(&name.as_str())) {
+    if let Some(why) = why_lacking(&name) {
         return CommandError::new(format!("ERR unknown command '{name}': {why}"));
     }
     let mut text = format!(

@@ -11,6 +11,7 @@ use crate::error::{CommandError, lower};
 use crate::expiry::Moment;
 use crate::limits::{SCRIPT_ARGUMENT_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::script::{Script, ScriptSource, ScriptTask};
+use crate::unsupported::UnsupportedCause;
 
 type Parsed = Result<Request, CommandError>;
 
@@ -24,8 +25,9 @@ pub(crate) fn parse_in_script(arguments: &Arguments, moment: &Moment) -> Parsed 
         Some(info) if info.check_arity(arguments).is_err() => {
             Err(CommandError::new("ERR Wrong number of args calling Redis command from script".to_owned()))
         }
-        None if !super::refused::is_lacking(&arguments[0]) => {
-            Err(CommandError::new("ERR Unknown Redis command called from script".to_owned()))
+        None if super::why_lacking(&lower(&arguments[0])).is_none() => {
+            Err(CommandError::new("ERR Unknown Redis command called from script".to_owned())
+                .unsupported(UnsupportedCause::Command))
         }
         Some(_) | None => parse(arguments, moment),
     }
@@ -43,7 +45,7 @@ pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
         Ok(1) => Some(key_of(arguments, 3)?),
         Ok(keys) => {
             let error = format!("CROSSSLOT a script may use only one key in rondo, but this one declares {keys}");
-            return Err(CommandError::aborting(error));
+            return Err(CommandError::aborting(error).unsupported(UnsupportedCause::ScriptKeys));
         }
     };
     let name = lower(&arguments[0]);
@@ -54,7 +56,7 @@ pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
     let rest = 3 + usize::from(key.is_some())..arguments.len();
     if SCRIPT_ARGUMENT_BYTES_MAX < rest.clone().map(|index| arguments[index].len()).sum() {
         let error = format!("ERR script arguments exceed the limit of {SCRIPT_ARGUMENT_BYTES_MAX} bytes");
-        return Err(CommandError::aborting(error));
+        return Err(CommandError::aborting(error).unsupported(UnsupportedCause::ScriptLimit));
     }
     let arguments = rest.map(|index| arguments.shared(index)).collect();
     task(ScriptTask::Run(Script { source, key, arguments, is_read_only: name.ends_with("_ro") }))
@@ -76,7 +78,8 @@ pub(super) fn script(arguments: &Arguments, _: &Moment) -> Parsed {
 
 fn text_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     if SCRIPT_BYTES_MAX < arguments[index].len() {
-        return Err(CommandError::aborting(format!("ERR script exceeds the size limit of {SCRIPT_BYTES_MAX} bytes")));
+        let error = format!("ERR script exceeds the size limit of {SCRIPT_BYTES_MAX} bytes");
+        return Err(CommandError::aborting(error).unsupported(UnsupportedCause::ScriptLimit));
     }
     Ok(arguments.shared(index))
 }

@@ -6,14 +6,20 @@ use bytes::Bytes;
 
 use super::Transaction;
 use crate::commands::{Flushed, Hello, InquiryTopic, KeyList, KeyRename, RedisCredentials};
+use crate::info::InfoRequest;
 use crate::key_request::KeyRequest;
 use crate::script::ScriptTask;
+use crate::unsupported::UnsupportedUse;
 
 /// The work that remains for the caller after the session has handled a command.
 #[derive(Debug)]
 pub enum Step {
     /// Nothing to do: the reply has been appended.
     Replied,
+    /// The error has been appended. Count the command for the operator.
+    Unsupported(Box<UnsupportedUse>),
+    /// Reply with [`InfoRequest::text`], which depends on the user's rights.
+    Info(Box<InfoRequest>),
     /// Close the connection when the reply is sent.
     Quit,
     /// Run this request's commands on their keys, and reply with the result.
@@ -54,6 +60,8 @@ impl Step {
             Step::Inquire(InquiryTopic::Clients { ids: Some(ids) }) => size_of_val(&ids[..]),
             Step::Inquire(_)
             | Step::Replied
+            | Step::Unsupported(_)
+            | Step::Info(_)
             | Step::Quit
             | Step::Select(_)
             | Step::Login(..)

@@ -20,6 +20,7 @@ use crate::key_request::KeyRequest;
 use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::parser::Parser;
 use crate::reply::{Protocol, Reply};
+use crate::unsupported::UnsupportedCause;
 
 /// A transaction. After `EXEC` it is an iterator over its commands.
 #[derive(Clone, Debug)]
@@ -175,7 +176,7 @@ impl Transaction {
             ConnectionCommand::Auth(_) | ConnectionCommand::Hello(_) => {
                 let name = arguments[0].to_ascii_lowercase();
                 let text = format!("ERR '{}' inside MULTI is not allowed by rondo", name.escape_ascii());
-                return Err(CommandError::aborting(text));
+                return Err(CommandError::aborting(text).unsupported(UnsupportedCause::InTransaction));
             }
             ConnectionCommand::Flush(flushed) if !rules.may_flush => return Err(flushed.refusal()),
             ConnectionCommand::Flush(_)

@@ -73,7 +73,11 @@ use redis::RedisFront;
 pub(crate) use redis::database_keyspace;
 pub use redis::{Inquiry, RedisGreeting, RefusedLogin, ScriptCall};
 pub use requests::busy;
-pub use rondo_redis::{ClusterNodes, CommandStats, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
+pub use rondo_redis::limits::UNSUPPORTED_LISTED_MAX;
+pub use rondo_redis::{
+    ClusterNodes, CommandStats, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, UnsupportedCount, UnsupportedCounts,
+    database_of,
+};
 pub use standby::decode_standby_reply;
 pub use stats::activity::{ClientCensus, ClientSecond, ListedConnection, Setbacks};
 pub use stats::answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};

@@ -9,7 +9,7 @@ use rondo_protocol::hot_keys::Hottest;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::trouble::Troubles;
-use rondo_redis::CommandStats;
+use rondo_redis::{CommandStats, UnsupportedCounts};
 
 use super::Clients;
 use super::connection::{Connection, ConnectionStage};
@@ -146,5 +146,10 @@ impl Clients {
 
     pub fn command_stats(&self) -> &CommandStats {
         self.redis.command_stats()
+    }
+
+    /// The Redis commands and scripts that were refused as unsupported.
+    pub fn unsupported(&self) -> &Arc<UnsupportedCounts> {
+        self.redis.unsupported()
     }
 }

@@ -100,6 +100,9 @@ pub struct SlowEntry {
 pub struct ClientsReport {
     pub users: Vec<UserLoad>,
     pub connections: Vec<ConnectionLoad>,
+    /// Nodes up to 0.5.0 omit them.
+    #[serde(default)]
+    pub unsupported: Vec<UnsupportedCalls>,
     pub unanswered: Vec<Unanswered>,
 }
 
@@ -130,6 +133,15 @@ pub struct ConnectionLoad {
     pub bytes_per_second: f64,
     pub requests: u64,
     pub bytes: u64,
+}
+
+/// A user's calls of a Redis command or script that rondo does not support. They count from the start of each node.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct UnsupportedCalls {
+    pub command: String,
+    pub user: String,
+    pub reason: String,
+    pub calls: u64,
 }
 
 /// A connection, as `/cluster/clients` lists it.

@@ -199,12 +199,13 @@ impl RedisClient<'_> {
             (Step::Script(task), keyspace) => return self.begin_script(task, keyspace),
             (Step::Inquire(topic), _) => return self.begin_inquiry(topic),
             (Step::Execute(transaction), keyspace) => return self.begin_transaction(transaction, keyspace, now, view),
-            (step @ (Step::Select(_) | Step::Wait), _) => {
+            (step @ (Step::Select(_) | Step::Wait | Step::Info(_)), _) => {
                 let mut reply = Vec::new();
                 self.answer_locally(step, view, &mut reply);
                 self.reply(|out| out.encoded(&reply));
             }
             (Step::Replied, _) => {}
+            (Step::Unsupported(refused), _) => self.count_unsupported(*refused),
             (Step::Quit, _) => self.end(None),
             (Step::Reset, _) => {
                 self.connections.set_principal(self.state.client, Principal::Anonymous);

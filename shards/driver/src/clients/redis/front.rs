@@ -1,6 +1,7 @@
 //! Holds and schedules the Redis connections of a shard, along with the state that they share.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use rondo_protocol::now::{Instant, Now};
@@ -8,7 +9,7 @@ use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::Keyspace;
-use rondo_redis::{ClientFacts, CommandStats, NodeFacts, RespSession};
+use rondo_redis::{ClientFacts, CommandStats, NodeFacts, RespSession, UnsupportedCounts};
 
 use super::lanes::Lanes;
 use super::tasks::{Task, TaskKind};
@@ -53,6 +54,8 @@ pub(super) struct SharedState {
     /// The buffer from which the keys of plain `SET` commands are allocated.
     pub(super) keys: BytesMut,
     pub(super) command_stats: CommandStats,
+    /// Shared with the last status report, so it is copied only after a change.
+    pub(super) unsupported: Arc<UnsupportedCounts>,
     /// The time of the last `SLOWLOG RESET`.
     pub(super) slowlog_since: Instant,
 }
@@ -171,6 +174,10 @@ impl RedisFront {
 
     pub(in crate::clients) fn command_stats(&self) -> &CommandStats {
         &self.shared.command_stats
+    }
+
+    pub(in crate::clients) fn unsupported(&self) -> &Arc<UnsupportedCounts> {
+        &self.shared.unsupported
     }
 
     /// The session of `connection`, if it speaks the Redis protocol.

@@ -14,7 +14,7 @@ use super::commands::{BEGUN, Progress};
 use super::keyspaces::lifetimes_of;
 use super::lanes::{KeyAction, KeyOperation};
 use super::replies::ReplyAddress;
-use super::texts::{SEQUENCE_FAILED, append_error, needs_register};
+use super::texts::{SEQUENCE_FAILED, append_error};
 use super::{Held, RedisClient};
 use crate::clients::limits::{KEY_ARENA_BYTES, TURN_REQUESTS_MAX};
 
@@ -81,7 +81,7 @@ impl RedisClient<'_> {
             !command.is_read() && command.as_blind_set().is_none() && *command != KeyCommand::Delete
         };
         if !is_register && let Some((_, command)) = request.items().find(|(_, command)| needs_one(command)) {
-            self.fail(&needs_register(command.name(), &keyspace.name));
+            self.fail_without_register(command.name(), &keyspace.name);
             return BEGUN;
         }
         let is_in_transaction = self.state.transaction.is_some();
@@ -170,7 +170,7 @@ impl RedisClient<'_> {
     /// Starts a `WATCH` command by queueing a read of the watched key's version.
     pub(super) fn begin_watch(&mut self, keys: &[Bytes], keyspace: &Keyspace, epoch: u64) {
         if keyspace.policy != ConflictPolicy::Register {
-            return self.fail(&needs_register("watch", &keyspace.name));
+            return self.fail_without_register("watch", &keyspace.name);
         }
         let (name, number) = (Arc::clone(self.state.session.keyspace()), self.state.replies.next_number());
         let Some(key) = self.state.session.watch().add(&name, keys, number) else {

@@ -105,9 +105,13 @@ impl RedisClient<'_> {
         Resolved::Refused
     }
 
-    /// Appends the reply to `SELECT` or `WAIT`. Both are answered from local state, without contacting a replica.
+    /// Appends the reply to `SELECT`, `WAIT` or `INFO`. They are answered from local state, without contacting a replica.
     pub(super) fn answer_locally(&mut self, step: Step, view: &ClusterView, out: &mut Vec<u8>) {
         let mut reply = Reply::new(out, self.state.session.protocol());
+        if let Step::Info(request) = step {
+            let only_user = self.only_visible_user();
+            return reply.text(&request.text(&self.shared.node, only_user.as_deref()));
+        }
         let Step::Select(name) = step else { return reply.integer(self.state.replicas) };
         match refuse_keyspace(&name, keyspace_of(view, &name)) {
             Some(error) => reply.error(&error),

@@ -60,6 +60,7 @@ mod tests;
 mod texts;
 mod transaction;
 mod turns;
+mod unsupported;
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;

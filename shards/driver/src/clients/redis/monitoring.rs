@@ -22,25 +22,31 @@ use crate::clients::{ClientWork, Connections, RequestKind, SlowRequest};
 
 impl RedisClient<'_> {
     pub(super) fn begin_inquiry(&mut self, topic: InquiryTopic) -> Progress {
-        let (principal, account) = (self.connection().principal, self.connection().account);
+        let principal = self.connection().principal;
         let accounts = &self.connections.accounts;
         if topic == InquiryTopic::SlowReset && !accounts.access().allows(principal, GuardedAction::Administer) {
             self.fail("NOPERM this user has no permission to reset the slow log: it needs the right --admin");
             return BEGUN;
         }
-        let may_monitor = accounts.access().allows(principal, GuardedAction::Monitor);
         let inquiry = Inquiry {
             home: self.connections.shard,
             client: self.state.client,
             number: self.state.replies.next_number(),
             principal,
-            only_user: (!may_monitor).then(|| Arc::clone(&accounts.get(account).name)),
+            only_user: self.only_visible_user(),
             topic,
             lines: String::new(),
             slow: Vec::new(),
         };
         self.begin_task(TaskKind::Inquiry { until: self.now + REQUEST_TIMEOUT_DEFAULT }, None);
         Progress::Begun(Some(ClientWork::Inquiry(Box::new(inquiry))))
+    }
+
+    /// The connection's own user, unless that has the right to monitor and so may see all users.
+    pub(super) fn only_visible_user(&mut self) -> Option<Arc<str>> {
+        let (principal, account) = (self.connection().principal, self.connection().account);
+        let accounts = &self.connections.accounts;
+        (!accounts.access().allows(principal, GuardedAction::Monitor)).then(|| Arc::clone(&accounts.get(account).name))
     }
 
     /// Fails an inquiry that has not returned in time, because a shard is stalled or its inbox was full.

@@ -29,7 +29,7 @@ use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_redis::{CommandError, KeyState, Lifetimes, Moment, Reply, ScriptKey, ScriptTask, Step};
+use rondo_redis::{CommandError, KeyState, Lifetimes, Moment, Reply, ScriptKey, ScriptTask, Step, UnsupportedUse};
 
 use super::commands::{BEGUN, Progress};
 use super::edit::{ReplaceEdit, operations_in, replaced_as, version_in};
@@ -68,6 +68,8 @@ pub(super) struct RunningScript {
     unconfirmed: Option<KeyState>,
     /// The encoded reply from the most recent run of the script.
     reply: Vec<u8>,
+    /// What that run has tried in vain. It counts once, when the script ends.
+    pub(super) unsupported: Option<UnsupportedUse>,
 }
 
 /// The next step of a script.
@@ -112,7 +114,7 @@ impl RedisClient<'_> {
             _ if task.is_read_only() => Some(CommandError::READ_ONLY_SCRIPT),
             ConflictPolicy::Register => None,
             ConflictPolicy::Lww | ConflictPolicy::Siblings => {
-                Some(CommandError::new(needs_register("eval", &keyspace.name)))
+                Some(CommandError::no_register(needs_register("eval", &keyspace.name)))
             }
         });
         let step = match (&key, &write_error) {
@@ -130,6 +132,7 @@ impl RedisClient<'_> {
             is_on_result: false,
             unconfirmed: None,
             reply: Vec::new(),
+            unsupported: None,
         };
         let takes_turns = step.is_none();
         self.begin_task(TaskKind::Script(Box::new(script)), step.map(FollowUp::Script));
@@ -175,6 +178,7 @@ impl RedisClient<'_> {
             moment: Moment { now: time, lifetimes: script.lifetimes, seed: now.wall.0 },
             write_error: script.write_error.clone(),
             is_written: false,
+            unsupported: None,
         };
         let bytes = task.size() + before.value.as_ref().map_or(0, Bytes::len);
         if !self.connections.has_request_room(RequestKind::Put, bytes) {
@@ -203,6 +207,7 @@ impl RedisClient<'_> {
         self.uncount_script(bytes);
         let Some(reply) = reply else { return self.fail_busy() };
         let Some(script) = self.state.script() else { return };
+        script.unsupported = key.unsupported;
         match (key.is_written || before != key.state, script.place) {
             (true, ScriptPlace::Turn { .. }) => {
                 script.reply = reply;

@@ -15,7 +15,7 @@ use super::quota::QuotaDecision;
 use super::rename::{RenameProgress, RunningRename};
 use super::replies::ReplyAddress;
 use super::scripts::{RunningScript, ScriptStep};
-use super::texts::{append_error, error_of, needs_register};
+use super::texts::{append_error, error_of};
 use crate::clients::calls::{Call, CallAnswers, RequestKind};
 use crate::clients::{ClientWork, busy};
 
@@ -69,7 +69,7 @@ impl Task {
 impl RedisClient<'_> {
     pub(super) fn begin_rename(&mut self, rename: &KeyRename, keyspace: &Keyspace) {
         if keyspace.policy != ConflictPolicy::Register {
-            return self.fail(&needs_register(if rename.overwrites { "rename" } else { "renamenx" }, &keyspace.name));
+            return self.fail_without_register(if rename.overwrites { "rename" } else { "renamenx" }, &keyspace.name);
         }
         let [source, target] = [&rename.source, &rename.target].map(|key| object_key(&keyspace.name, key));
         self.charge(2, source.routed().len() + target.routed().len());
@@ -162,11 +162,13 @@ impl RedisClient<'_> {
     pub(super) fn end_task(&mut self, reply: &[u8]) {
         self.leave_turns(false);
         let Some(Task { number, kind, .. }) = self.state.task.take() else { return };
-        if let TaskKind::Script(script) = kind
-            && let Some(token) = script.token()
-            && let Some(lane) = self.state.lanes.take(token)
-        {
-            self.state.lanes.restore(token, lane);
+        if let TaskKind::Script(script) = kind {
+            if let Some(token) = script.token()
+                && let Some(lane) = self.state.lanes.take(token)
+            {
+                self.state.lanes.restore(token, lane);
+            }
+            script.unsupported.into_iter().for_each(|refused| self.count_unsupported(refused));
         }
         self.state.is_woken = true;
         let address = ReplyAddress { number, item: 0 };

@@ -11,6 +11,7 @@ mod runs;
 mod scripts;
 mod transactions;
 mod turns;
+mod unsupported;
 
 use core::cell::Cell;
 use core::net::SocketAddr;

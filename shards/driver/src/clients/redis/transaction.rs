@@ -14,7 +14,7 @@ use rondo_protocol::now::Now;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_redis::{
     CommandError, KeyAccess, Queued, RespSession, ScriptTask, ScriptTransaction, Step, Transaction, TransactionScope,
-    WatchState,
+    UnsupportedUse, WatchState,
 };
 
 use super::commands::{BEGUN, Progress};
@@ -53,11 +53,13 @@ impl RedisClient<'_> {
         match (transaction.scope(), transaction.watch(), register) {
             (_, WatchState::Failed, _) => self.reply(|reply| reply.null_array()),
             (TransactionScope::SeveralKeys, WatchState::Key { .. } | WatchState::Several, _) => {
+                self.count_unsupported(UnsupportedUse::transaction_keys());
                 self.fail(
                     "CROSSSLOT a transaction with WATCH may use only one key in rondo, but this one uses several",
                 );
             }
             (TransactionScope::SeveralKeys, ..) if self.shared.node.rules.has_atomic_multi => {
+                self.count_unsupported(UnsupportedUse::transaction_keys());
                 self.fail(
                     "CROSSSLOT this transaction uses several keys, but the setting redis-multi = \"one-key\" allows \
                      only one",
@@ -144,8 +146,12 @@ impl RedisClient<'_> {
             let queued = match self.handle(&arguments, now, view, &mut reply) {
                 Step::Keys(request) => Queued::Keys(request),
                 Step::Script(task) => Queued::Script(task),
-                step @ (Step::Select(_) | Step::Wait) => {
+                step @ (Step::Select(_) | Step::Wait | Step::Info(_)) => {
                     self.answer_locally(step, view, &mut reply);
+                    Queued::Answered(reply.into())
+                }
+                Step::Unsupported(refused) => {
+                    self.count_unsupported(*refused);
                     Queued::Answered(reply.into())
                 }
                 step => {

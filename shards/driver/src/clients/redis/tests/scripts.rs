@@ -83,7 +83,7 @@ fn scripts_that_cannot_run_are_refused_by_what_is_wrong() {
 fn a_transaction_on_one_key_is_one_change_with_its_scripts() {
     let mut world = World::new();
     world.send(&format!(
-        "MULTI\nSET a 1\n{ADD} 1 a 4\nINCR a\nEVAL 'return redis.call(\"GET\", \"b\")' 1 a\nPING\nEXEC\n"
+        "MULTI\nSET a 1\n{ADD} 1 a 4\nINCR a\nEVAL 'return redis.call(\"HLEN\", \"a\")' 1 a\nPING\nEXEC\n"
     ));
     world.answer(0);
     world.interpret();
@@ -91,7 +91,7 @@ fn a_transaction_on_one_key_is_one_change_with_its_scripts() {
     let reply = world.finish();
     let (queued, replies) = reply.split_once(" *5 ").expect("an array");
     assert_eq!(queued, "+OK +QUEUED +QUEUED +QUEUED +QUEUED +QUEUED");
-    assert!(replies.starts_with("+OK :5 :6 -CROSSSLOT") && replies.ends_with("+PONG"), "{replies}");
+    assert!(replies.starts_with("+OK :5 :6 -WRONGTYPE") && replies.ends_with("+PONG"), "{replies}");
     assert_eq!(world.ask("GET a"), "$1 6", "the error of a script undoes nothing else");
     let many = format!("{ADD} 1 a 1\n").repeat(SCRIPTS_TOGETHER_MAX + 1);
     assert!(world.ask(&format!("MULTI\n{many}EXEC")).ends_with("at most 100 scripts, but this one has 101"));
