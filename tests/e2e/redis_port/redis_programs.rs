@@ -41,6 +41,21 @@ fn run_alone(command: Option<Command>, program: &str) {
     run(command, program, &[address.ip().to_string(), address.port().to_string()]);
 }
 
+/// Runs a program against one node with `settings`. It must not have hidden the refusal of a command that it needs.
+fn run_without_refusals(command: Option<Command>, program: &str, settings: &str) {
+    let Some(command) = command else { return };
+    let cluster = TestCluster::start_with(1, 1, settings);
+    let address = cluster.nodes()[0].redis;
+    run(command, program, &[address.ip().to_string(), address.port().to_string()]);
+    // With one shard, all earlier refusals are reported once this one is.
+    replies(address, "END-OF-TEST");
+    let info = || String::from_utf8_lossy(&replies(address, "INFO unsupported")).into_owned();
+    assert!(eventually(|| info().contains("end-of-test")));
+    // Clients ask for these notifications when they connect, and work without them.
+    let is_expected = |line: &str| line.contains("end-of-test") || line.contains("client|maint_notifications");
+    assert!(info().lines().filter(|line| line.contains("command=")).all(is_expected), "{}", info());
+}
+
 /// Three nodes that cluster clients can find, and their addresses.
 fn three_for_cluster_clients() -> (TestCluster, Vec<String>) {
     let cluster = TestCluster::start_with(3, 1, "redis-cluster = true\n");
@@ -179,4 +194,37 @@ fn caches_locks_and_limits_of_php_work() {
     let parts = ["Symfony/Component/Cache", "Symfony/Component/RateLimiter", "Illuminate/Redis", "Illuminate/Cache"];
     let probe = parts.map(|part| format!("require '{part}/autoload.php';")).concat();
     run_alone(with("php", &["-r", &probe], "the caches of Symfony and Laravel"), "programs.php");
+}
+
+#[test]
+#[ignore = "second tier: needs Redis clients"]
+fn stores_breakers_and_feature_flags_of_python_work() {
+    let modules = "aws_lambda_powertools, cachecontrol, cachelib, constance, glide, key_value.aio, langgraph.cache, \
+                   ldclient, opentelemetry.instrumentation.redis, pybreaker, sherlock, starsessions";
+    run_without_refusals(python_with(modules), "libraries.py", "redis-cluster = true\n");
+}
+
+#[test]
+#[ignore = "second tier: needs Redis clients"]
+fn stores_limits_and_feature_flags_of_node_work() {
+    let modules = [
+        "@aws-lambda-powertools/idempotency",
+        "@fastify/rate-limit",
+        "@hapi/catbox-redis",
+        "@launchdarkly/node-server-sdk-redis",
+        "unstorage",
+    ];
+    let probe = modules.map(|module| format!("require('{module}');")).concat();
+    run_without_refusals(with("node", &["-e", &probe], "stores, limits and feature flags"), "libraries.js", "");
+}
+
+#[test]
+#[ignore = "second tier: needs Redis clients"]
+fn macaron_keeps_and_renames_its_sessions() {
+    // Debian's libraries are packaged for a build without modules.
+    let go = ["GO111MODULE=off", "CGO_ENABLED=0", "GOPATH=/usr/share/gocode", "go"];
+    let probe = [&go[..], &["list", "github.com/go-macaron/session/redis"]].concat();
+    let mut command = with("env", &probe, "Go with Macaron's sessions");
+    command.iter_mut().for_each(|command| _ = command.args(go).arg("run"));
+    run_without_refusals(command, "macaron.go", "");
 }
