@@ -217,6 +217,26 @@ fn ask(node: SocketAddr, lines: &str) -> String {
 }
 
 #[test]
+fn one_of_the_renames_at_three_nodes_gets_the_value_and_the_others_keep_theirs() {
+    let cluster = TestCluster::start(3, 1);
+    let said =
+        |node: usize, lines: &str| String::from_utf8_lossy(&replies(cluster.nodes()[node].redis, lines)).into_owned();
+    for round in 0..20 {
+        let targets = if round % 2 == 0 { ["a", "b", "c"] } else { ["a"; 3] };
+        assert!(!said(0, "SET job new\nSET a old\nSET b old\nSET c old").contains('-'));
+        let answers = std::thread::scope(|scope| {
+            let rename = |node: usize| scope.spawn(move || said(node, &format!("RENAME job {}", targets[node])));
+            [0, 1, 2].map(rename).map(|thread| thread.join().expect("it ends"))
+        });
+        let winners: Vec<usize> = (0..3).filter(|node| !answers[*node].starts_with("-ERR no such key")).collect();
+        assert!(winners.len() == 1 && answers[winners[0]].starts_with("+OK"), "{answers:?}");
+        let values =
+            ["a", "b", "c"].map(|key| if key == targets[winners[0]] { "$3\r\nnew\r\n" } else { "$3\r\nold\r\n" });
+        assert_eq!(said(1, "MGET job a b c"), format!("*4\r\n$-1\r\n{}+OK\r\n", values.concat()), "{answers:?}");
+    }
+}
+
+#[test]
 fn a_renamed_session_keeps_its_fields_and_its_own_expiry() {
     let cluster = TestCluster::start(1, 2);
     let words = |lines| ask(cluster.nodes()[0].redis, lines).split_whitespace().collect::<Vec<_>>().join(" ");
