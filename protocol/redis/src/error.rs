@@ -6,7 +6,7 @@ use std::fmt;
 use crate::access::KeyAccess;
 use crate::arguments::Arguments;
 use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::unsupported::{UnsupportedCause, UnsupportedUse};
+use crate::unsupported::{UnsupportedCause, UnsupportedUse, is_probe};
 
 /// Why a command is refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -95,7 +95,7 @@ impl CommandError {
 
     /// Names the unsupported use, if the command `arguments` has got this error for one.
     pub(crate) fn unsupported_use(&self, arguments: &Arguments) -> Option<UnsupportedUse> {
-        self.unsupported.map(|cause| UnsupportedUse::of(cause, arguments))
+        self.unsupported.filter(|_| !is_probe(arguments)).map(|cause| UnsupportedUse::of(cause, arguments))
     }
 
     /// True if the error `text` says that a command has exceeded a limit that Redis does not have.

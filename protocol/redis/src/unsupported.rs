@@ -157,6 +157,11 @@ impl UnsupportedCounts {
     }
 }
 
+/// True for a command that clients try on each new connection, and that Redis 7.2 refuses too.
+pub(crate) fn is_probe(arguments: &Arguments) -> bool {
+    arguments.is(0, "CLIENT") && 1 < arguments.len() && arguments.is(1, "MAINT_NOTIFICATIONS")
+}
+
 /// A client's word in lower case, or `(invalid)` if it does not look like the name of a command. Digits are not allowed,
 /// because such a word is more likely a key or a password that was sent in place of a command.
 fn word(text: &[u8]) -> String {

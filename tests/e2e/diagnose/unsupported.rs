@@ -48,7 +48,9 @@ fn the_page_shows_unsupported_commands_once_there_are_any() {
     let node = &cluster.nodes()[0];
     browser.open(&format!("http://{}/", node.admin));
     browser.wait_for("document.querySelector('#member-rows tr') && document.querySelector('#unsupported').hidden");
+    let _client = cluster.connect();
+    browser.wait_for("getComputedStyle(document.querySelector('#users'), '::after').content === 'none'");
     redis::replies(node.redis, "SADD s 1\nSADD s 2");
-    browser.wait_for("/sadd\\s+rondo has no sets\\s+anonymous\\s+2/.test(document.querySelector('#users').innerText)");
+    browser.wait_for("/sadd by anonymous\\s+rondo has no sets\\s+2/.test(document.querySelector('#users').innerText)");
     assert_eq!(browser.console(), [""; 0]);
 }

@@ -51,9 +51,7 @@ fn run_without_refusals(command: Option<Command>, program: &str, settings: &str)
     replies(address, "END-OF-TEST");
     let info = || String::from_utf8_lossy(&replies(address, "INFO unsupported")).into_owned();
     assert!(eventually(|| info().contains("end-of-test")));
-    // Clients ask for these notifications when they connect, and work without them.
-    let is_expected = |line: &str| line.contains("end-of-test") || line.contains("client|maint_notifications");
-    assert!(info().lines().filter(|line| line.contains("command=")).all(is_expected), "{}", info());
+    assert!(info().contains("unsupported_calls:1\r\n"), "{}", info());
 }
 
 /// Three nodes that cluster clients can find, and their addresses.

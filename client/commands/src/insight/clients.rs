@@ -109,7 +109,7 @@ fn print_unsupported(out: &mut dyn Write, unsupported: &[UnsupportedCalls], top:
     if unsupported.is_empty() {
         return Ok(());
     }
-    let heading = ["unsupported Redis command", "user", "calls", "reason"];
+    let heading = ["unsupported", "user", "calls", "reason"];
     let table = Table::of(heading, unsupported.iter().take(top), |refused| {
         cells![refused.command, refused.user, count_cell(refused.calls as f64), refused.reason]
     });

@@ -41,6 +41,7 @@ fn each_refusal_that_redis_would_not_give_counts_once_under_its_name() {
 fn errors_that_redis_has_too_do_not_count() {
     let mut world = World::new();
     world.ask("GET\nSET a x\nINCR a\nHGET a f\nEXEC\nEVALSHA 0 0\nEVAL 'error(1)' 0\nEVAL 'return nonsense' 0");
+    assert!(world.ask("CLIENT MAINT_NOTIFICATIONS ON").starts_with("-ERR"));
     assert_eq!(counted(&world), [""; 0]);
 }
 
