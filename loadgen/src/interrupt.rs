@@ -1,5 +1,5 @@
 //! Handles SIGINT and SIGTERM. The first signal ends a measurement early and publishes the result so far; a second one
-//! terminates the process immediately.
+//! terminates the process immediately. SIGHUP, which a dropped `ssh` session sends, does not end a measurement.
 //!
 //! Signals affect the whole process, so their state is global.
 
@@ -8,7 +8,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::{flag, low_level};
 
 use crate::limits::SIGNAL_TICK;
@@ -17,7 +17,11 @@ use crate::units::wall_clock;
 /// The number of the received signal; 0 if there was none.
 static SIGNAL: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
-/// Installs the signal handlers. Further calls have no effect.
+pub(crate) fn survive_hangup() -> io::Result<()> {
+    flag::register(SIGHUP, Arc::default()).map(drop)
+}
+
+/// Installs the handlers of SIGINT and SIGTERM. Further calls have no effect.
 pub(crate) fn listen() -> io::Result<()> {
     static IS_LISTENING: OnceLock<()> = OnceLock::new();
     if IS_LISTENING.set(()).is_err() {

@@ -117,3 +117,8 @@ pub(crate) const REQUESTS_PER_STALL_SLEEP: f64 = 40.0;
 pub(crate) const STALLS_SHOWN: usize = 5;
 /// The noise of a figure is estimated from at least this many seconds.
 pub(crate) const NOISE_SECONDS_MIN: usize = 3;
+
+/// The open files of a thread besides its connections: event loop, timer, wake-ups and scheduler statistics.
+pub(crate) const FILES_OF_THREAD: usize = 8;
+/// The open files besides those of the threads: standard streams, record, progress, metrics and probes.
+pub(crate) const FILES_OF_PROCESS: usize = 24;

@@ -10,6 +10,7 @@
 extern crate rondo_time_limit;
 
 mod cli;
+mod console;
 mod file_error;
 mod interrupt;
 mod limits;
@@ -30,7 +31,7 @@ use crate::cli::{Cli, Command};
 use crate::plan::Plan;
 use crate::report::Findings;
 use crate::run::measure::measure;
-use crate::run::{find_peak, step};
+use crate::run::{find_peak, open_files, step};
 
 /// The exit status when the objectives were met.
 const MET: i32 = 0;
@@ -42,7 +43,7 @@ fn main() {
         Ok(true) => MET,
         Ok(false) => NOT_MET,
         Err(error) => {
-            eprintln!("rondo-loadgen: {error}");
+            console::say(&format!("rondo-loadgen: {error}"));
             USAGE
         }
     };
@@ -58,8 +59,13 @@ fn perform(command: Command) -> io::Result<bool> {
         Command::Load { common, .. } | Command::Verify { common, .. } => &common.json,
     }
     .clone();
+    open_files::raise_limit();
+    let is_measured = !matches!(command, Command::Report(_));
+    if is_measured {
+        interrupt::survive_hangup()?;
+    }
     // The output of `report` may replace one of its inputs.
-    if let Some(path) = json.as_deref().filter(|_| !matches!(command, Command::Report(_))) {
+    if let Some(path) = json.as_deref().filter(|_| is_measured) {
         report::clear_result(path)?;
     }
     let once = |plan| measure(plan).map(|summary| Findings::of(&summary));
@@ -72,5 +78,5 @@ fn perform(command: Command) -> io::Result<bool> {
         Command::Verify { common, record: None, sample } => once(Plan::of_verify(common, sample)?),
         Command::Verify { common, record: Some(path), sample } => once(Plan::of_record(common, &path, sample)?),
     };
-    findings?.publish(json.as_deref())
+    findings?.publish(json.as_deref(), is_measured)
 }

@@ -14,6 +14,7 @@ use rondo_command_line::login_of_environment;
 use rondo_wire::message::request::{QuorumKind, RequestOptions};
 
 use crate::cli::{CommonArguments, RunArguments, TimedArguments, ValueArguments};
+use crate::console::say;
 use crate::file_error::of_file;
 use crate::limits::{ANSWERS_AFTER_INTERRUPT, RETRY_FOR};
 use crate::random;
@@ -154,14 +155,14 @@ impl Plan {
             header.check(&RecordHeader { part, ..plan.record_header() }).map_err(named)?;
         }
         if !plan.common.quiet {
-            eprintln!("sorting {}", path.display());
+            say(&format!("sorting {}", path.display()));
         }
         let keys = RecordedKeys::sort(reader, path, part).map_err(named)?;
         if keys.cut_from.is_some() {
-            eprintln!(
+            say(&format!(
                 "a run did not finish {}: keys that it deleted in its last second count as missing",
                 path.display()
-            );
+            ));
         }
         plan.work =
             Work::Verify { pass: Pass::new(keys.count(), sample, part), record: Some(Mutex::new(keys)), sample };

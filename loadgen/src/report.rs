@@ -13,8 +13,10 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::console::say;
 use crate::file_error::of_file;
 use crate::results::summary::Summary;
+use crate::units::wall_clock;
 pub(crate) use json::as_json;
 pub(crate) use text::{as_text, failures, objective, sender};
 
@@ -33,32 +35,46 @@ impl Findings {
     }
 
     /// Writes the JSON, prints the text and the verdict, and returns whether that is "met". With `--json -`, the JSON
-    /// goes to stdout and the text to stderr.
-    pub(crate) fn publish(mut self, path: Option<&Path>) -> io::Result<bool> {
+    /// goes to stdout and the text to stderr. The result of a measurement is saved if it cannot be printed.
+    pub(crate) fn publish(mut self, path: Option<&Path>, is_measured: bool) -> io::Result<bool> {
         let is_met = self.problems.is_empty();
         let verdict = if is_met { "met".to_owned() } else { format!("missed ({})", self.problems.join("; ")) };
         let text = format!("{}verdict: {verdict}\n", self.text);
         self.set_verdict();
         json::add_circumstances(&mut self.document);
         let document = format!("{:#}\n", self.document);
-        // Both are written even if one fails.
-        let (written, printed) = match path {
+        let to_stdout = |text: &str| io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush());
+        // The verdict stands once the JSON is written, even if the text has no reader.
+        match path {
             Some(path) if path == "-" => {
-                (io::stdout().write_all(document.as_bytes()), io::stderr().write_all(text.as_bytes()))
+                let written = to_stdout(&document).or_else(|error| rescue(&document, error));
+                say(text.trim_end());
+                written?;
             }
-            Some(path) => (
-                std::fs::write(path, document).map_err(|error| of_file(path, &error)),
-                io::stdout().write_all(text.as_bytes()),
-            ),
-            None => (Ok(()), io::stdout().write_all(text.as_bytes())),
-        };
-        written.and(printed).map(|()| is_met)
+            Some(path) => {
+                let written = std::fs::write(path, &document).map_err(|error| of_file(path, &error));
+                let _ = to_stdout(&text);
+                written?;
+            }
+            None => match to_stdout(&text) {
+                Err(error) if is_measured => rescue(&document, error)?,
+                printed => printed?,
+            },
+        }
+        Ok(is_met)
     }
 
     fn set_verdict(&mut self) {
         self.document["is_met"] = json!(self.problems.is_empty());
         self.document["missed"] = json!(self.problems);
     }
+}
+
+/// Saves a result whose reader has gone in the working directory. It still fails, because the reader has no result.
+fn rescue(document: &str, cause: io::Error) -> io::Result<()> {
+    let name = format!("rondo-loadgen-{}-{}.json", wall_clock().as_secs(), std::process::id());
+    File::create_new(&name)?.write_all(document.as_bytes())?;
+    Err(io::Error::new(cause.kind(), format!("cannot print the result: {cause}; it is saved in {name}")))
 }
 
 /// Empties the file of `--json` before a measurement. A wrong path then fails at once, and a generator that is killed

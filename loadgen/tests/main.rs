@@ -5,6 +5,7 @@ extern crate rondo_time_limit;
 
 mod commands;
 mod dashboard;
+mod environment;
 mod parts;
 mod released;
 mod support;

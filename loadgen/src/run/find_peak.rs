@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::TimedArguments;
+use crate::console::say;
 use crate::interrupt;
 use crate::limits::{ACHIEVED_SHARE_MIN, PEAK_PRECISION, TRIALS_MAX};
 use crate::report::{self, Findings};
@@ -72,7 +73,7 @@ pub(super) fn find(series: &mut Series<'_>, good: impl Fn(&Summary) -> u64) -> i
     while let Some(rate) = search.next() {
         let Some(summary) = series.measure(Some(rate))? else { break };
         let trial = judge(rate, good(&summary), series.timed.run.duration, &summary);
-        eprintln!("{rate:>10.0}/s {}: {}", if trial.is_held { "held" } else { "missed" }, trial.found.join(", "));
+        say(&format!("{rate:>10.0}/s {}: {}", if trial.is_held { "held" } else { "missed" }, trial.found.join(", ")));
         search.record(trial.is_held);
         if trial.is_held {
             peak.best = Some(summary);

@@ -11,6 +11,7 @@ use rondo_wire::message::TopologyReply;
 use rondo_wire::ring::{Ring, RingNode, VNodeBits};
 
 use crate::cli::CommonArguments;
+use crate::console::say;
 use crate::interrupt;
 use crate::limits::{CONNECT_AHEAD, STAMP_BYTES, WINDOWS_MAX};
 use crate::plan::{Plan, Work};
@@ -18,6 +19,7 @@ use crate::record::file::RecordWriter;
 use crate::results::metrics;
 use crate::results::server_cpu;
 use crate::results::summary::Summary;
+use crate::run::open_files;
 use crate::run::progress::LoadProgress;
 use crate::run::threads::Threads;
 use crate::run::watch::Watch;
@@ -33,6 +35,7 @@ pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
         (Some(address), _) => Arc::new(meet_redis(address)?),
         (None, login) => meet_rondo(&plan.common, login.clone().unwrap_or_else(Login::anonymous))?,
     };
+    open_files::check(&plan, &routing)?;
     let setup = plan.setup(routing.cluster_id());
     let progress = plan.resume().map(|path| LoadProgress::open(path, &setup, plan.common.part)).transpose()?;
     if let (Work::Load { pass, .. }, Some(progress)) = (&mut plan.work, &progress) {
@@ -43,7 +46,7 @@ pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
     interrupt::listen()?;
     if let Some(at) = plan.common.start_at {
         if !plan.common.quiet {
-            eprintln!("starting in {:.0?}", at.saturating_sub(wall_clock()));
+            say(&format!("starting in {:.0?}", at.saturating_sub(wall_clock())));
         }
         interrupt::sleep_until(at.saturating_sub(CONNECT_AHEAD))?;
     }

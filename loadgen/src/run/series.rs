@@ -7,6 +7,7 @@ use std::io;
 use serde_json::{Value, json};
 
 use crate::cli::TimedArguments;
+use crate::console::say;
 use crate::limits::PROBE_DEPTH;
 use crate::plan::Plan;
 use crate::report::Findings;
@@ -53,7 +54,7 @@ impl Series<'_> {
             return Ok(rate);
         }
         let rate = self.measure(None)?.map_or(0.0, |probe| probe.per_second(probe.tally.done_total()));
-        eprintln!("{rate:>10.0}/s closed-loop throughput");
+        say(&format!("{rate:>10.0}/s closed-loop throughput"));
         Ok(rate)
     }
 

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::TimedArguments;
+use crate::console::say;
 use crate::report::{self, Findings};
 use crate::results::slo::Verdict;
 use crate::results::summary::Summary;
@@ -43,10 +44,10 @@ pub(crate) fn perform(timed: &TimedArguments, factors: &[f64]) -> io::Result<Fin
     let lowest = factors.iter().copied().fold(f64::INFINITY, f64::min);
     let must_hold = |factor: f64| if timed.run.rate.is_some() { factor <= lowest.max(1.0) } else { factor < 1.0 };
     if peak.is_none() {
-        eprintln!(
+        say(&format!(
             "searching for the peak rate first, with trials of {:?}; pass --rate to skip this",
             timed.run.duration
-        );
+        ));
         let found = find_peak::find(&mut series, good)?;
         (peak, trials) = (found.rate, found.trials);
         series.problems.extend(peak.is_none().then(|| "cannot find the peak: every rate was missed".to_owned()));
@@ -54,7 +55,7 @@ pub(crate) fn perform(timed: &TimedArguments, factors: &[f64]) -> io::Result<Fin
     for (factor, offered) in factors.iter().filter_map(|factor| Some((*factor, peak? * factor))) {
         let Some(summary) = series.measure(Some(offered))? else { break };
         let step = Step::of(factor, offered, good(&summary), &summary);
-        eprintln!("{offered:>10.0}/s asked, {:.0}/s answered in time", step.good_per_second);
+        say(&format!("{offered:>10.0}/s asked, {:.0}/s answered in time", step.good_per_second));
         let problems = summary.problems_with(|_| must_hold(factor));
         series.problems.extend(problems.iter().map(|problem| format!("{problem} at {factor} x peak")));
         steps.push(step);

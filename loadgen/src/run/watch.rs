@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::console::say_if_read;
 use crate::interrupt;
 use crate::limits::{READY_WITHIN, SIGNAL_TICK, SILENCE_MAX};
 use crate::plan::{Plan, Work};
@@ -218,7 +219,7 @@ impl<'a> Watch<'a> {
                 bar.set_position(position);
                 bar.set_message(line);
             }
-            None => eprintln!("{second:>4}s  {line}"),
+            None => say_if_read(&format!("{second:>4}s  {line}")),
         }
     }
 
@@ -226,7 +227,7 @@ impl<'a> Watch<'a> {
     fn say(&self, line: &str) {
         match &self.bar {
             Some(bar) => bar.println(line),
-            None => eprintln!("{line}"),
+            None => say_if_read(line),
         }
     }
 
