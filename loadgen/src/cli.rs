@@ -246,8 +246,9 @@ pub(crate) struct RunArguments {
     /// Warm-up time before the measurement
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1s")]
     pub(crate) warmup: Duration,
-    /// An objective, such as p99=10ms, get.p99.9=20ms, put.max=1s, errors=0.01%, put.errors=0%, rate=5000 or rate=99%
-    /// (of --rate); may be given several times. Failed and unsent requests count against each
+    /// An objective, such as p99=10ms, get.p99.9=20ms, put.max=1s, errors=0.01%, put.errors=0%, rate=5000, rate=99%
+    /// (of the requests that were due) or misses=0% (every key must exist); may be given several times. Failed and
+    /// unsent requests count against latency, errors and rate
     #[arg(long, value_name = "OBJECTIVE", value_delimiter = ',')]
     pub(crate) slo: Vec<Slo>,
     /// The objectives must also hold in each period of this length, such as 1m

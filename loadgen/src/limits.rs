@@ -122,3 +122,8 @@ pub(crate) const NOISE_SECONDS_MIN: usize = 3;
 pub(crate) const FILES_OF_THREAD: usize = 8;
 /// The open files besides those of the threads: standard streams, record, progress, metrics and probes.
 pub(crate) const FILES_OF_PROCESS: usize = 24;
+/// A server has fallen behind if the median operation waited for more than this fraction of the run. It then needs a
+/// tenth more time than the load was offered for.
+pub(crate) const QUEUEING_SHARE_MAX: f64 = 0.05;
+/// A shorter wait never shows that, because the latencies of a healthy server vary as much.
+pub(crate) const QUEUEING_MIN: Duration = Duration::from_millis(100);

@@ -110,6 +110,16 @@ fn a_rate_is_what_was_achieved_in_the_time_that_it_took() {
 }
 
 #[test]
+fn a_slow_last_reply_does_not_lower_the_rate() {
+    let lab = Lab::new();
+    let run = "run --rate 10 -c 30 --duration 3s --warmup 0s --timeout 60s --slo rate=100%,rate=10 --json a.json";
+    let process = lab.start_until(run, 22);
+    lab.server.behave(Behaviour::Slow(Duration::from_secs(2)));
+    ends(process, 0, "verdict: met");
+    assert_eq!(lab.read("a.json")["per_second"], 10.0);
+}
+
+#[test]
 fn a_rate_that_no_machine_can_send_ends_with_the_rest_unsent() {
     let lab = Lab::new();
     lab.expect(

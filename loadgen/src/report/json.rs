@@ -52,7 +52,7 @@ json!({ "kind": kind.name(), "failure": failure, "count": count, "messages": mes
     });
     let mut document = json!({
         "what": title(result),
-        "seconds": result.took.as_secs_f64(),
+        "seconds": result.length().as_secs_f64(),
         "is_interrupted": result.is_interrupted,
         "seed": result.seed,
         "per_second": result.per_second(tally.done_total()),

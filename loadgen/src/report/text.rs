@@ -183,7 +183,7 @@ fn own_cost(result: &Summary) -> String {
 pub(super) fn title(result: &Summary) -> String {
     let part = if result.part == Part::WHOLE { String::new() } else { format!(", part {}", result.part) };
     let how = if result.is_interrupted { "interrupted after" } else { "in" };
-    format!("{}{part}, {how} {:.2?}", result.setup.title, result.took)
+    format!("{}{part}, {how} {:.2?}", result.setup.title, result.length())
 }
 
 fn latencies(result: &Summary) -> Table {
@@ -211,5 +211,5 @@ fn latencies(result: &Summary) -> Table {
 pub(super) fn cpu_per_operation(result: &Summary) -> Option<(f64, f64)> {
     let spent = result.server_cpu?.as_secs_f64();
     let done = result.tally.done_total();
-    (done != 0).then(|| (spent / result.took.as_secs_f64() * 100.0, spent * 1e6 / done as f64))
+    (done != 0).then(|| (spent / result.length().as_secs_f64() * 100.0, spent * 1e6 / done as f64))
 }

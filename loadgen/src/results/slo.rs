@@ -4,6 +4,9 @@
 //! never good, so `p99=10ms` needs 99 % of all that were due to succeed within 10 ms. These counts add up exactly over
 //! threads and machines.
 //!
+//! An open loop achieves the share of its offered rate that succeeded among the requests that were due. So neither
+//! random arrivals nor a slow reply at the end of a period change its rate.
+//!
 //! A closed loop sends nothing while it waits, so an outage of any length fails only a few operations. There the
 //! operations that failed or stalled must also keep within the allowed share of the time.
 
@@ -35,6 +38,10 @@ enum Bound {
     Errors {
         share_max: f64,
     },
+    /// Reads that found nothing, among those that were answered.
+    Misses {
+        share_max: f64,
+    },
     /// Successful operations a second, of all parts together.
     Rate {
         min: f64,
@@ -61,6 +68,10 @@ pub(crate) struct Period {
     pub(crate) length: Duration,
     /// The rate that all parts offered together; `None` for a closed loop.
     pub(crate) offered: Option<f64>,
+    /// The fraction of `length` in which the server kept up with all parts.
+    pub(crate) pace: f64,
+    /// The operations of all kinds.
+    pub(crate) operations: u64,
     /// The score is that of one among this many parts.
     pub(crate) parts: u64,
 }
@@ -85,6 +96,11 @@ impl Slo {
         matches!(self.bound, Bound::Rate { .. })
     }
 
+    /// The share of the reads that may find nothing, if this objective limits it.
+    pub(crate) fn misses_max(&self) -> Option<f64> {
+        if let Bound::Misses { share_max } = self.bound { Some(share_max) } else { None }
+    }
+
     /// True if the objective asks nothing of a window in which only other kinds of operations ended.
     pub(crate) fn is_idle(&self, score: Score) -> bool {
         score.total == 0 && !self.is_least_rate()
@@ -93,7 +109,8 @@ impl Slo {
     /// True if the failures alone miss the objective, however fast the other operations were.
     pub(crate) fn is_missed_by(&self, done: u64, failed: u64) -> bool {
         let score = Score { good: done, total: done.saturating_add(failed), ..Score::default() };
-        !self.judge(score, Period { length: Duration::from_secs(1), offered: None, parts: 1 }, None).is_met
+        let length = Duration::from_secs(1);
+        !self.judge(score, Period { length, offered: None, pace: 1.0, operations: score.total, parts: 1 }, None).is_met
     }
 
     pub(crate) fn score(&self, tally: &Tally) -> Score {
@@ -101,6 +118,10 @@ impl Slo {
         let (good, stalled_seconds) = match self.bound {
             Bound::Latency { max, .. } => (latencies.count_within(max), latencies.seconds_beyond(max.max(OUTAGE_MIN))),
             Bound::Errors { .. } | Bound::Rate { .. } | Bound::RateShare { .. } => (latencies.count(), 0.0),
+            Bound::Misses { .. } => {
+                let total = tally.reads().max(tally.not_found);
+                return Score { good: total - tally.not_found, total, ..Score::default() };
+            }
         };
         let failed: u64 = Kind::each(self.kind).map(|kind| tally.failed(kind)).sum();
         let failed_seconds: f64 = Kind::each(self.kind).map(|kind| tally.failed_seconds(kind)).sum();
@@ -111,18 +132,24 @@ impl Slo {
     /// Checks the objective. With the `tally` of the score, the verdict on a latency names the percentile.
     pub(crate) fn judge(&self, score: Score, period: Period, tally: Option<&Tally>) -> Verdict {
         let verdict = |is_met, found| Verdict { slo: self.text.clone(), found, is_met };
+        if score.total == 0 && self.misses_max().is_some() {
+            return verdict(true, "nothing was read".to_owned());
+        }
         if score.total == 0 || period.length.is_zero() {
             return verdict(false, "nothing was measured".to_owned());
         }
-        let of_rate = |min: f64| {
-            let rate = score.good as f64 / period.length.as_secs_f64();
-            let of_part = if period.parts == 1 { String::new() } else { format!(" in one of {} parts", period.parts) };
-            verdict(min <= rate * period.parts as f64, format!("{rate:.1}/s{of_part}"))
-        };
+        let share = score.good as f64 / period.operations.max(score.total) as f64 * period.pace;
+        let reaches = |found: f64, min: f64| min <= found * (1.0 + 1e-12);
         let (share_max, is_latency) = match self.bound {
-            Bound::Rate { min } => return of_rate(min),
-            Bound::RateShare { min } => return of_rate(min * period.offered.unwrap_or(f64::INFINITY)),
-            Bound::Errors { share_max } => (share_max, false),
+            Bound::Rate { min } => {
+                let parts = period.parts as f64;
+                let of_closed_loop = score.good as f64 / period.length.as_secs_f64() * parts;
+                let rate = period.offered.map_or(of_closed_loop, |offered| offered * share);
+                let of_part = if period.parts == 1 { "" } else { " if all parts do as well" };
+                return verdict(reaches(rate, min), format!("{rate:.1}/s{of_part}"));
+            }
+            Bound::RateShare { min } => return verdict(reaches(share, min), format!("{:.3}%", share * 100.0)),
+            Bound::Errors { share_max } | Bound::Misses { share_max } => (share_max, false),
             Bound::Latency { percent, .. } => (1.0 - percent / 100.0, true),
         };
         // Whole numbers, because 0.1 % of 1,000 must be 1 and not a little less.
@@ -167,6 +194,8 @@ impl FromStr for Slo {
         }
         let bound = match name {
             "errors" => Bound::Errors { share_max: parse_share(limit)? },
+            "misses" if kind.is_some() => return Err(format!("{text:?}: misses count for all reads; try misses=0%")),
+            "misses" => Bound::Misses { share_max: parse_share(limit)? },
             "rate" if kind.is_none() && limit.ends_with('%') => Bound::RateShare { min: parse_share(limit)? },
             "rate" => Bound::Rate { min: parse_rate(limit)? },
             _ => Bound::Latency { percent: parse_percent(name)?, max: parse_duration(limit)? },
@@ -194,7 +223,9 @@ fn parse_percent(text: &str) -> Result<f64, String> {
     let percent = number.and_then(|number| number.parse().ok()).filter(|percent| *percent > 0.0 && *percent <= 100.0);
     percent.ok_or_else(|| {
         let kinds = Kind::ALL.map(Kind::name).join(", ");
-        format!("{text:?} is not one of p50, p99, p99.9 (any pNN), max, errors, rate; the operations are {kinds}")
+        format!(
+            "{text:?} is not one of p50, p99, p99.9 (any pNN), max, errors, misses, rate; the operations are {kinds}"
+        )
     })
 }
 
@@ -219,11 +250,12 @@ mod tests {
 
     fn judge(slo: &str, tally: &Tally, offered: Option<f64>) -> Verdict {
         let slo: Slo = slo.parse().expect("a valid objective");
-        slo.judge(slo.score(tally), Period { length: Duration::from_secs(4), offered, parts: 1 }, Some(tally))
+        let period = Period { length: Duration::from_secs(4), offered, pace: 1.0, operations: tally.total(), parts: 1 };
+        slo.judge(slo.score(tally), period, Some(tally))
     }
 
     fn check(slo: &str, is_met: bool) {
-        let verdict = judge(slo, &tally(), Some(1000.0));
+        let verdict = judge(slo, &tally(), Some(500.25));
         assert_eq!(verdict.slo, slo);
         assert_eq!(verdict.is_met, is_met, "{verdict:?}");
     }
@@ -242,8 +274,24 @@ mod tests {
         check("P99 < 11 ms", true);
         check("rate>=500/s", true);
         check("get.rate=251", false);
-        check("rate=50%", true);
-        check("rate=51%", false);
+        check("rate=99.9%", true);
+        check("rate=100%", false);
+    }
+
+    #[test]
+    fn misses_are_a_share_of_the_answered_reads() {
+        let mut tally = tally();
+        assert!(judge("misses=0%", &tally, None).is_met, "a failure is not a miss");
+        tally.not_found = 10;
+        assert!(judge("misses=1%", &tally, None).is_met && !judge("misses=0.9%", &tally, None).is_met);
+    }
+
+    #[test]
+    fn random_arrivals_do_not_miss_a_rate() {
+        let mut tally = Tally::default();
+        (0..370).for_each(|_| tally.record_done(Kind::Get, Duration::from_millis(1)));
+        assert!(judge("rate=100%", &tally, Some(100.0)).is_met && judge("rate=100", &tally, Some(100.0)).is_met);
+        assert!(!judge("rate=101", &tally, Some(100.0)).is_met && !judge("rate=100", &tally, None).is_met);
     }
 
     #[test]
@@ -268,6 +316,7 @@ mod tests {
             "rate<5",
             "rate=0",
             "get.rate=5%",
+            "get.misses=0%",
         ] {
             assert!(wrong.parse::<Slo>().is_err(), "{wrong}");
         }

@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::{QUEUEING_MIN, QUEUEING_SHARE_MAX};
 use crate::results::own_cost::OwnCost;
 use crate::results::slo::{Period, Score, Slo, Verdict};
 use crate::results::stalls::Stalls;
 use crate::results::tally::Tally;
 use crate::results::timeline::Timeline;
+use crate::units::parse_duration;
 use crate::workload::part::Part;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,6 +28,9 @@ pub(crate) struct Summary {
     pub(crate) windows: Windows,
     /// The measured period, extended to the last operation that succeeded.
     pub(crate) took: Duration,
+    /// The time between the starts of the first and the last part.
+    #[serde(default)]
+    pub(crate) spread: Duration,
     /// The CPU time that the servers used during the measured period.
     pub(crate) server_cpu: Option<Duration>,
     pub(crate) own_cost: OwnCost,
@@ -81,6 +86,11 @@ impl Windows {
 }
 
 impl Setup {
+    /// The `--duration` of a run.
+    fn duration(&self) -> Option<Duration> {
+        parse_duration(&self.options.get("--duration")?.replace('µ', "u")).ok()
+    }
+
     /// Describes each way in which `other` differs.
     pub(crate) fn differences(&self, other: &Setup) -> Vec<String> {
         let [ours, theirs] = [self, other].map(|setup| {
@@ -110,6 +120,7 @@ impl Summary {
     pub(crate) fn add(&mut self, other: Summary) {
         let later = other.timeline.started_at.saturating_sub(self.timeline.started_at);
         self.took = self.took.max(later.saturating_add(other.took));
+        self.spread = self.spread.max(later);
         self.seed = self.seed.filter(|_| self.seed == other.seed);
         self.is_interrupted |= other.is_interrupted;
         self.tally.add(&other.tally);
@@ -124,7 +135,32 @@ impl Summary {
 
     /// Converts a count to a rate per second.
     pub(crate) fn per_second(&self, count: u64) -> f64 {
-        if self.took.is_zero() { 0.0 } else { count as f64 / self.took.as_secs_f64() }
+        let length = self.length();
+        if length.is_zero() { 0.0 } else { count as f64 / length.as_secs_f64() }
+    }
+
+    /// The time by which rates are divided. For a run it is the time in which requests were due, so that a few slow
+    /// replies at the end do not lower the rate. The time until the last reply counts if the server fell behind.
+    pub(crate) fn length(&self) -> Duration {
+        match self.setup.duration() {
+            Some(duration) if self.queueing() <= duration.mul_f64(QUEUEING_SHARE_MAX).max(QUEUEING_MIN) => {
+                self.took.min(duration.saturating_add(self.spread))
+            }
+            Some(_) | None => self.took,
+        }
+    }
+
+    /// Like [`Summary::length`], but the smallest queue counts. A queue that grows steadily from nothing ends with
+    /// twice its median.
+    pub(crate) fn length_with_queue(&self) -> Duration {
+        self.took.min(self.length() + 2 * self.queueing())
+    }
+
+    /// The median wait of an operation. In an open loop, the shortest latency only shifts the replies.
+    fn queueing(&self) -> Duration {
+        let latencies = self.tally.latencies(None);
+        let shortest = latencies.at_rank(1).filter(|_| self.setup.rate.is_some());
+        latencies.percentile(50.0).unwrap_or_default().saturating_sub(shortest.unwrap_or_default())
     }
 
     /// The reasons for which the measurement is missed; none if it is met.
@@ -153,20 +189,21 @@ impl Summary {
 
     /// The verdict on each objective for the whole run, and then for its windows.
     pub(crate) fn verdicts(&self) -> Vec<Verdict> {
-        let objectives = self.setup.objectives.iter();
-        let whole =
-            objectives.clone().map(|slo| slo.judge(slo.score(&self.tally), self.period(self.took), Some(&self.tally)));
+        let (objectives, length) = (self.setup.objectives.iter(), self.length());
+        let pace = self.setup.duration().map_or(1.0, |duration| duration.div_duration_f64(length).min(1.0));
+        let period = Period { pace, ..self.period(length, self.tally.total()) };
+        let whole = objectives.clone().map(|slo| slo.judge(slo.score(&self.tally), period, Some(&self.tally)));
         let windows =
             objectives.enumerate().filter_map(|(index, slo)| Some(self.judge_windows(index, slo, self.setup.window?)));
         whole.chain(windows).collect()
     }
 
     fn judge_windows(&self, index: usize, slo: &Slo, length: Duration) -> Verdict {
-        let count = self.windows.0.len();
+        let (count, whole) = (self.windows.0.len(), self.length());
         let mut missed = self.windows.0.iter().enumerate().filter_map(|(number, (total, scores))| {
             let (from, score) = (length.saturating_mul(number as u32), scores.get(index).copied().unwrap_or_default());
-            let length = if number + 1 == count { self.took.saturating_sub(from) } else { length };
-            let verdict = slo.judge(score, self.period(length), None);
+            let length = if number + 1 == count { whole.saturating_sub(from) } else { length };
+            let verdict = slo.judge(score, self.period(length, *total), None);
             let is_met = verdict.is_met || (*total != 0 && slo.is_idle(score));
             (!is_met).then_some((from, verdict.found))
         });
@@ -178,7 +215,7 @@ impl Summary {
         Verdict { slo: format!("{} in each {length:?}", slo.text), found, is_met: first.is_none() }
     }
 
-    fn period(&self, length: Duration) -> Period {
-        Period { length, offered: self.setup.rate, parts: self.part.count }
+    fn period(&self, length: Duration, operations: u64) -> Period {
+        Period { length, offered: self.setup.rate, pace: 1.0, operations, parts: self.part.count }
     }
 }

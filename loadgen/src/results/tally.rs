@@ -210,7 +210,12 @@ impl Tally {
 
     /// True if more than half of the reads found no value.
     pub(crate) fn are_misses(&self) -> bool {
-        self.not_found * 2 > self.done(Kind::Get) + self.done(Kind::Modify) + self.done(Kind::BatchGet)
+        self.not_found * 2 > self.reads()
+    }
+
+    /// The operations that read and succeeded.
+    pub(crate) fn reads(&self) -> u64 {
+        self.done(Kind::Get) + self.done(Kind::Modify) + self.done(Kind::BatchGet)
     }
 
     /// Iterates over the failures as tuples of operation kind, error name and count.

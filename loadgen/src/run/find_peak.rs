@@ -91,8 +91,10 @@ pub(super) fn find(series: &mut Series<'_>, good: impl Fn(&Summary) -> u64) -> i
 /// A trial passes if it meets the objectives, and achieves nearly the rate that it offered.
 fn judge(rate: f64, good: u64, duration: Duration, summary: &Summary) -> Trial {
     // Random arrivals offer only about `rate`.
-    let (offered, achieved_per_second) =
-        (summary.tally.total() as f64 / duration.as_secs_f64(), summary.per_second(good));
+    let (offered, achieved_per_second) = (
+        summary.tally.total() as f64 / duration.as_secs_f64(),
+        good as f64 / summary.length_with_queue().max(duration).as_secs_f64(),
+    );
     let mut found =
         Vec::from_iter(summary.verdicts().iter().map(|verdict| format!("{} {}", verdict.slo, verdict.found)));
     found.push(format!("{achieved_per_second:.0}/s achieved"));

@@ -261,6 +261,7 @@ impl<'a> Watch<'a> {
             tally,
             windows,
             took: Duration::from_nanos(if plan.run().is_some() { end.max(last_done_at) - start } else { ended_at }),
+            spread: Duration::ZERO,
             server_cpu,
             own_cost,
             stalls: self.probes.finish(),
