@@ -127,3 +127,11 @@ pub(crate) const FILES_OF_PROCESS: usize = 24;
 pub(crate) const QUEUEING_SHARE_MAX: f64 = 0.05;
 /// A shorter wait never shows that, because the latencies of a healthy server vary as much.
 pub(crate) const QUEUEING_MIN: Duration = Duration::from_millis(100);
+/// The size of the sample that finds the hot keys of a distribution. It takes about 10 ms.
+pub(crate) const HOT_KEY_DRAWS: u32 = 128 * 1024;
+/// A key is hot from this many draws on, or 0.1 %. The share of a colder one would be known to less than a tenth.
+pub(crate) const HOT_KEY_DRAWS_MIN: u32 = 128;
+/// Maximum number of draws in search of a key that is not hot.
+pub(crate) const COLD_DRAWS_MAX: usize = 1000;
+/// Maximum number of unfinished or failed inserts that a thread remembers. It reads no insert before those.
+pub(crate) const UNSTORED_INSERTS_MAX: usize = 64 * 1024;

@@ -23,10 +23,11 @@ use crate::record::file::{RecordHeader, RecordReader};
 use crate::results::slo::Slo;
 use crate::workload::key_file::KeyFile;
 use crate::workload::keys::Keys;
+use crate::workload::own_keys::HotKeys;
 use crate::workload::part::Part;
 use crate::workload::pass::{Pass, SampleSize};
 use crate::workload::value::{Stamp, UNDATED, value_of};
-use crate::workload::{KeyDistribution, WorkloadFile};
+use crate::workload::{KeyChoice, KeyDistribution, WorkloadFile};
 
 /// The parameters of one load test, shared by all threads.
 #[derive(Debug)]
@@ -49,6 +50,8 @@ pub(crate) struct Plan {
     /// scheduled send time. An operation also fails immediately if all connections are full. This keeps requests from
     /// queueing in the load generator, which would make the server look slower than it is.
     pub(crate) callers_leave: bool,
+    /// See [`Plan::hot_keys`].
+    pub(crate) hot_keys: OnceLock<HotKeys>,
     /// The time of the interrupt, in nanoseconds since the start. No operation is due or retried afterwards.
     pub(crate) interrupted_at: OnceLock<u64>,
 }
@@ -196,6 +199,7 @@ impl Plan {
             seed,
             earlier_inserts: 0,
             callers_leave: false,
+            hot_keys: OnceLock::new(),
             interrupted_at,
         })
     }
@@ -304,6 +308,32 @@ impl Plan {
 
     pub(crate) fn is_interrupted(&self) -> bool {
         self.interrupted_at.get().is_some()
+    }
+
+    /// The keys that one thread overwrites and deletes.
+    pub(crate) fn written_by(&self, thread: usize, has_registers: bool) -> Part {
+        let own = self.part_of_thread(thread);
+        // Threads that shared a register would measure their conflicts.
+        if has_registers && own.among(self.workload.keys.get()) != 0 {
+            own
+        } else if has_registers || self.is_recording() {
+            self.common.part
+        } else {
+            Part::WHOLE
+        }
+    }
+
+    /// The hot keys of a run whose keys are divided among writers. With inserts, no key of `latest` stays hot.
+    pub(crate) fn hot_keys(&self, has_registers: bool) -> &HotKeys {
+        self.hot_keys.get_or_init(|| {
+            let WorkloadFile { distribution, operations, .. } = &self.workload;
+            let is_latest = matches!(distribution, KeyChoice::Latest { .. } | KeyChoice::YcsbLatest);
+            let is_even = *distribution == KeyChoice::Uniform || (is_latest && operations.0.insert != 0.0);
+            match &self.work {
+                Work::Run(_, keys) if !is_even && self.written_by(0, has_registers) != Part::WHOLE => HotKeys::of(keys),
+                Work::Run(..) | Work::Load { .. } | Work::Verify { .. } => HotKeys::default(),
+            }
+        })
     }
 
     /// The keys and the share of the rate that belong to one thread.

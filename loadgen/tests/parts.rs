@@ -52,6 +52,20 @@ fn parts_divide_keys_inserts_and_rate() {
 }
 
 #[test]
+fn parts_give_the_hottest_key_its_share_with_and_without_a_record() {
+    let lab = Lab::new();
+    let run = "run -k 1000 -s 24 --distribution hot-set:0.001:0.6 --reads 0.5 --rate 1200 --duration 1s --warmup 0s";
+    for flags in ["--seed 1", "--seed 2 --record #.log", "--seed 3 --keyspace registers"] {
+        let requests = lab.server.requests_during(|| in_parts(&lab, &format!("{run} {flags}")));
+        let writes = Vec::from_iter(requests.iter().filter(|request| !matches!(request, DataRequest::Get { .. })));
+        let hottest = writes.iter().filter(|write| write.key().key() == b"key-000000000000").count();
+        let found = [requests.len(), writes.len(), hottest];
+        assert!(found[0].abs_diff(1200) < 9 && found[1].abs_diff(600) < 60 && hottest.abs_diff(360) < 60, "{found:?}");
+    }
+    in_parts(&lab, "verify --record #.log");
+}
+
+#[test]
 fn a_report_needs_each_part_of_the_same_command_once() {
     let lab = Lab::new();
     in_parts(&lab, "load -k 2");

@@ -172,14 +172,20 @@ impl Worker {
         let mut targets = Vec::new();
         let routes = Routes::new(&routing, &plan.common, &mut targets);
         let own = plan.part_of_thread(thread);
-        let pacing = plan.run().and_then(|run| {
-            Some(Pacing::new(run.arrivals, run.rate? / own.count as f64, own.index as usize, own.count as usize))
-        });
         let is_register =
             |known: &Keyspace| known.name == plan.common.keyspace() && known.policy == ConflictPolicy::Register;
         // Use the thread index as the client id, so that every run reuses the same ids. A register can track only a few
         // clients for duplicate detection. Reuse is safe because later runs have higher sequence numbers.
         let changer = routing.keyspaces().iter().any(is_register).then_some(thread as u64);
+        let source = OperationSource::new(plan.clone(), thread, changer.is_some());
+        let pacing = plan.run().and_then(|run| {
+            Some(Pacing::new(
+                run.arrivals,
+                run.rate? * source.rate_factor / own.count as f64,
+                own.index as usize,
+                own.count as usize,
+            ))
+        });
         let slots_per_target = plan.connections_per_target(targets.len());
         let mut worker = Worker {
             changer,
@@ -193,7 +199,7 @@ impl Worker {
             called: AHashMap::new(),
             next_slot: 0,
             filled_slots: Vec::new(),
-            source: OperationSource::new(plan.clone(), thread, changer.is_some()),
+            source,
             pacing,
             arrivals: random::stream(plan.seed, !own.index),
             jitter: random::stream(!plan.seed, own.index),

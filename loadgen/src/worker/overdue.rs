@@ -50,7 +50,7 @@ impl Worker {
     /// Counts the requests that were due before `until` as unsent, divided among the kinds by their shares.
     pub(super) fn drop_due_before(&mut self, until: u64) {
         let Some(pacing) = &mut self.pacing else { return };
-        let (until, shares) = (until.min(self.plan.schedule_end()), &self.plan.workload.operations.0);
+        let (until, shares) = (until.min(self.plan.schedule_end()), &self.source.shares);
         let share_of = |kind| shares.of_existing_keys(kind) + if kind == Kind::Put { shares.insert } else { 0.0 };
         for (tally, until) in [(&mut self.recent_beside, until.min(self.plan.window().0)), (&mut self.recent, until)] {
             let count = pacing.skip_before(until);

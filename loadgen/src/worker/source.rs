@@ -9,11 +9,13 @@ use ahash::AHashMap;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
-use crate::limits::KEYS_TAKEN;
+use crate::limits::{KEYS_TAKEN, UNSTORED_INSERTS_MAX};
 use crate::plan::{Plan, Work};
 use crate::random;
 use crate::record::expected::Expected;
 use crate::results::tally::Kind;
+use crate::workload::Shares;
+use crate::workload::own_keys::OwnKeys;
 use crate::workload::part::Part;
 
 #[derive(Debug)]
@@ -24,11 +26,19 @@ pub(crate) struct OperationSource {
     /// This thread inserts these keys.
     own: Part,
     /// This thread overwrites and deletes these keys. It reads all.
-    written: Part,
+    written: OwnKeys,
+    has_registers: bool,
+    /// The operations of this thread, and its rate relative to an equal share. The owner of a hot key writes more.
+    pub(super) shares: Shares,
+    pub(super) rate_factor: f64,
     /// The number of inserts that this thread has started.
     pub(crate) inserts: u64,
     /// The highest number of a finished insert, plus one.
     inserted: u64,
+    /// The numbers of the inserts that are in progress or have failed. Their keys are not read.
+    unstored: BTreeSet<u64>,
+    /// The inserts before this one are not read either.
+    known_from: u64,
     /// The steps of `load` or `verify` that this thread has taken and not begun.
     steps: Range<u64>,
     /// With `--resume`, the steps that have begun and not succeeded.
@@ -42,13 +52,19 @@ pub(crate) struct OperationSource {
 impl OperationSource {
     pub(super) fn new(plan: Arc<Plan>, thread: usize, has_registers: bool) -> OperationSource {
         let own = plan.part_of_thread(thread);
-        // Threads that shared a register would measure their conflicts.
-        let has_own_keys = has_registers && own.among(plan.workload.keys.get()) != 0;
+        let (keys, hot) = (plan.workload.keys.get(), plan.hot_keys(has_registers));
+        let written = OwnKeys::new(plan.written_by(thread, has_registers), keys, hot);
+        let (shares, rate_factor) = plan.workload.operations.0.weighted(written.weight());
         let first = plan.pass().map_or(0, |pass| pass.skipped);
         OperationSource {
             random: random::stream(plan.seed, own.index),
             own,
-            written: if has_own_keys { own } else { plan.common.part },
+            written,
+            has_registers,
+            shares,
+            rate_factor,
+            unstored: BTreeSet::new(),
+            known_from: 0,
             inserts: plan.earlier_inserts,
             inserted: plan.earlier_inserts,
             steps: first..first,
@@ -85,9 +101,13 @@ impl OperationSource {
     }
 
     fn draw_operation(&mut self) -> (Kind, u64) {
-        let shares = &self.plan.workload.operations.0;
+        let shares = &self.shares;
         let mut dice: f64 = self.random.random();
         if dice < shares.insert {
+            self.unstored.insert(self.inserts);
+            if UNSTORED_INSERTS_MAX < self.unstored.len() {
+                self.known_from = self.unstored.pop_first().map_or(0, |first| first + 1);
+            }
             self.inserts += 1;
             return (Kind::Put, self.new_key(self.inserts - 1));
         }
@@ -103,12 +123,21 @@ impl OperationSource {
 
     pub(super) fn draw_key(&mut self, kind: Kind) -> u64 {
         let Work::Run(_, keys) = &self.plan.work else { unreachable!("only runs draw keys") };
-        let (count, drawn) = (self.plan.workload.keys.get(), keys.draw(self.inserted, &mut self.random));
+        let (count, draw) = (self.plan.workload.keys.get(), |random: &mut SmallRng| keys.draw(self.inserted, random));
+        let drawn = match kind.writes() {
+            true => self.written.choose(self.plan.hot_keys(self.has_registers), &mut self.random, draw),
+            false => draw(&mut self.random),
+        };
         match drawn.checked_sub(count) {
-            Some(insert) => self.new_key(insert),
-            None if kind.writes() => self.written.neighbour(drawn, count),
+            Some(insert) => self.stored_key_near(insert),
             None => drawn,
         }
+    }
+
+    /// The key of this insert, or else that of the last acknowledged one, which is among the hottest anyway.
+    fn stored_key_near(&self, insert: u64) -> u64 {
+        let is_stored = self.known_from <= insert && !self.unstored.contains(&insert);
+        self.new_key(if is_stored { insert } else { self.inserted - 1 })
     }
 
     /// The seed for the value of the next write. In a load it does not depend on the thread that gets the key.
@@ -124,7 +153,9 @@ impl OperationSource {
     /// Notes that a put has succeeded. An inserted key can then be read.
     pub(super) fn on_stored(&mut self, key_index: u64) {
         if self.plan.workload.keys.get() <= key_index {
-            self.inserted = self.inserted.max((key_index - self.new_key(0)) / self.own.count + 1);
+            let insert = (key_index - self.new_key(0)) / self.own.count;
+            self.unstored.remove(&insert);
+            self.inserted = self.inserted.max(insert + 1);
         } else if !self.unfinished.is_empty() {
             self.unfinished.remove(&(key_index / self.plan.common.part.count));
         }

@@ -89,6 +89,15 @@ impl Shares {
         }
     }
 
+    /// The shares of a writer that overwrites and deletes `weight` times as often, and the factor of its rate.
+    pub(crate) fn weighted(self, weight: f64) -> (Shares, f64) {
+        let Shares { get, put, insert, modify, delete, batch_get, batch_put } = self;
+        let factor = 1.0 + (weight - 1.0) * (put + modify + delete + batch_put).min(1.0);
+        let [get, insert, batch_get] = [get, insert, batch_get].map(|share| share / factor);
+        let [put, modify, delete, batch_put] = [put, modify, delete, batch_put].map(|share| share * weight / factor);
+        (Shares { get, put, insert, modify, delete, batch_get, batch_put }, factor)
+    }
+
     fn named(self) -> [(&'static str, f64); 7] {
         let Shares { get, put, insert, modify, delete, batch_get, batch_put } = self;
         [
