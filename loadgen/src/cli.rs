@@ -25,8 +25,8 @@ use crate::workload::{KeyChoice, Mix, Ttl, ValueKind, ValueSizes, Weighted, Work
 /// fails if one is missing: kill nodes in between to test durability.
 ///
 /// In an open loop (--rate), latency counts from the time at which a request was due, even if it was sent later. Exit
-/// status: 0 if the objectives were met and nothing is missing, 1 otherwise, 2 if the command line or the cluster's
-/// address is wrong. Ctrl-C ends a measurement early and prints the result so far.
+/// status: 0 if the objectives were met and nothing is missing, 1 otherwise, 2 if there is no verdict, or the command
+/// line or the cluster's address is wrong. Ctrl-C ends a measurement early and prints the result so far.
 #[derive(Parser, Debug)]
 #[command(name = "rondo-loadgen", version, max_term_width = 120)]
 pub(crate) struct Cli {
@@ -73,6 +73,13 @@ pub(crate) enum Command {
         /// Read only a random sample of the keys: a number (100000) or a percentage (0.1%)
         #[arg(long, value_name = "SIZE")]
         sample: Option<SampleSize>,
+        /// The sizes with which the keys were written. An empty value is right only if they include 0
+        #[arg(short = 's', long, value_name = "BYTES")]
+        value_size: Option<Weighted<ValueSizes>>,
+        /// The TTL with which the keys were written, so that an expired key is not taken for a lost one [default: the
+        /// keyspace's]
+        #[arg(long, value_name = "TIME")]
+        ttl: Option<Weighted<Ttl>>,
     },
 }
 
@@ -187,6 +194,10 @@ pub(crate) struct CommonArguments {
     /// Take the keys from this file. Each line has a key, and optionally a tab and the size of its value
     #[arg(long, value_name = "FILE")]
     pub(crate) keys_file: Option<PathBuf>,
+    /// How to judge a value that the load generator has not written [default: reject; with --keys-file, a run accepts
+    /// it and `verify` gives no verdict]
+    #[arg(long, value_name = "HOW")]
+    pub(crate) foreign_values: Option<ForeignValues>,
     /// Be one of N load generators, which divide the keys and the rate; `report` merges their results. Count from 1 to
     /// N, or from 0 to N-1
     #[arg(long, value_name = "I/N", default_value = "1/1")]
@@ -203,18 +214,25 @@ pub(crate) struct CommonArguments {
     pub(crate) ring_share: Option<f64>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum ForeignValues {
+    /// The keys may hold other data, whose content is not checked
+    Accept,
+    /// Such a value misses the verdict
+    Reject,
+}
+
 /// Arguments of the commands that write: value size, TTL and record file.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ValueArguments {
     /// Value size in bytes: fixed (1024), a range (100-4000), or long-tailed (1000:50000, median and 99th percentile);
-    /// or several with weights (100@90,1000-4000@10). Values below 24 bytes cannot be verified [default: 1024]
+    /// or several with weights (100@90,1000-4000@10). --record needs at least 24 bytes [default: 1024]
     #[arg(short = 's', long, value_name = "BYTES")]
     pub(crate) value_size: Option<Weighted<ValueSizes>>,
     /// Content of the values; those below 90 bytes are always random [default: random]
     #[arg(long = "values", value_name = "KIND")]
     pub(crate) kind: Option<ValueKind>,
-    /// TTL of the values, or several with weights (1m@30,none@70); an expired key counts as missing
-    /// [default: the keyspace's]
+    /// TTL of the values, or several with weights (1m@30,none@70) [default: the keyspace's]
     #[arg(long, value_name = "TIME", conflicts_with = "record")]
     pub(crate) ttl: Option<Weighted<Ttl>>,
     /// Append every acknowledged write to this file, for `verify --record`

@@ -52,7 +52,7 @@ pub(crate) const METRICS_UPKEEP: Duration = Duration::from_secs(1);
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// Size in bytes of the stamp, the header of a value that holds its checksum, key index and sequence number. A shorter
-/// value cannot be verified.
+/// value does not tell which write it is from.
 pub(crate) const STAMP_BYTES: usize = 24;
 /// Maximum size of a workload file, in bytes. Real ones have a few lines.
 pub(crate) const WORKLOAD_BYTES_MAX: usize = 1024 * 1024;
@@ -135,3 +135,7 @@ pub(crate) const HOT_KEY_DRAWS_MIN: u32 = 128;
 pub(crate) const COLD_DRAWS_MAX: usize = 1000;
 /// Maximum number of unfinished or failed inserts that a thread remembers. It reads no insert before those.
 pub(crate) const UNSTORED_INSERTS_MAX: usize = 64 * 1024;
+/// The clocks of healthy nodes agree within this time. Of two writes that are closer, the earlier one may win.
+pub(crate) const NODE_CLOCKS_APART: Duration = Duration::from_millis(500);
+/// The keys whose last acknowledged write a thread remembers. They take 160 KiB, which fit into the CPU's cache.
+pub(crate) const RECENT_WRITES_MAX: usize = 4096;

@@ -2,8 +2,8 @@
 //!
 //! The command line is parsed into a plan. `measure` runs the plan on worker threads and adds up their results, which
 //! are reported as a table and as JSON. The exit status is 0 if the objectives were met, 1 if they were not, and 2 if
-//! the command line, an address or a file was invalid. An interrupted run publishes its result so far, and then
-//! terminates by the same signal.
+//! there is no verdict, or the command line, an address or a file was invalid. An interrupted run publishes its result
+//! so far, and then terminates by the same signal.
 
 #[cfg(test)]
 #[macro_use]
@@ -27,9 +27,9 @@ mod workload;
 
 use std::io;
 
-use crate::cli::{Cli, Command};
+use crate::cli::{Cli, Command, ValueArguments};
 use crate::plan::Plan;
-use crate::report::Findings;
+use crate::report::{Conclusion, Findings};
 use crate::run::measure::measure;
 use crate::run::{find_peak, open_files, step};
 
@@ -40,8 +40,9 @@ const USAGE: i32 = 2;
 
 fn main() {
     let status = match perform(rondo_command_line::parse::<Cli>().command) {
-        Ok(true) => MET,
-        Ok(false) => NOT_MET,
+        Ok(Conclusion::Met) => MET,
+        Ok(Conclusion::Missed) => NOT_MET,
+        Ok(Conclusion::Undecided) => USAGE,
         Err(error) => {
             console::say(&format!("rondo-loadgen: {error}"));
             USAGE
@@ -51,8 +52,8 @@ fn main() {
     std::process::exit(status);
 }
 
-/// Runs the subcommand. Returns true if its verdict is "met".
-fn perform(command: Command) -> io::Result<bool> {
+/// Runs the subcommand.
+fn perform(command: Command) -> io::Result<Conclusion> {
     let json = match &command {
         Command::Report(arguments) => &arguments.json,
         Command::Run(timed) | Command::FindPeak(timed) | Command::Step { timed, .. } => &timed.common.json,
@@ -75,8 +76,13 @@ fn perform(command: Command) -> io::Result<bool> {
         Command::Step { timed, factors } => step::perform(&timed, &factors),
         Command::Report(arguments) => report::command::perform(&arguments),
         Command::Load { common, values, resume } => once(Plan::of_load(common, values, resume)?),
-        Command::Verify { common, record: None, sample } => once(Plan::of_verify(common, sample)?),
-        Command::Verify { common, record: Some(path), sample } => once(Plan::of_record(common, &path, sample)?),
+        Command::Verify { common, record, sample, value_size, ttl } => {
+            let values = ValueArguments { value_size, kind: None, ttl, record: None };
+            once(match record {
+                Some(path) => Plan::of_record(common, values, &path, sample)?,
+                None => Plan::of_verify(common, values, sample)?,
+            })
+        }
     };
     findings?.publish(json.as_deref(), is_measured)
 }

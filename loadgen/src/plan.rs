@@ -1,5 +1,6 @@
 //! The plan of a run: the parsed command line, shared by all threads.
 
+pub(crate) mod expectations;
 mod setup;
 
 use core::num::NonZeroU64;
@@ -28,6 +29,7 @@ use crate::workload::part::Part;
 use crate::workload::pass::{Pass, SampleSize};
 use crate::workload::value::{Stamp, UNDATED, value_of};
 use crate::workload::{KeyChoice, KeyDistribution, WorkloadFile};
+use expectations::Expectations;
 
 /// The parameters of one load test, shared by all threads.
 #[derive(Debug)]
@@ -39,8 +41,8 @@ pub(crate) struct Plan {
     pub(crate) keys: Keys,
     /// The workload settings: those of the workload file, overridden by command-line flags.
     pub(crate) workload: WorkloadFile,
-    /// The options for written values. `None` if the command writes nothing.
-    pub(crate) values: Option<ValueArguments>,
+    /// The options for the values that are written, or for those that `verify` reads.
+    pub(crate) values: ValueArguments,
     pub(crate) nanos: PlanNanos,
     /// The seed of `--seed`, or a new one.
     pub(crate) seed: u64,
@@ -50,6 +52,8 @@ pub(crate) struct Plan {
     /// scheduled send time. An operation also fails immediately if all connections are full. This keeps requests from
     /// queueing in the load generator, which would make the server look slower than it is.
     pub(crate) callers_leave: bool,
+    /// Set once the keyspace is known.
+    pub(crate) expectations: Expectations,
     /// See [`Plan::hot_keys`].
     pub(crate) hot_keys: OnceLock<HotKeys>,
     /// The time of the interrupt, in nanoseconds since the start. No operation is due or retried afterwards.
@@ -106,7 +110,7 @@ impl PlanNanos {
 impl Plan {
     /// The plan of `run`: requests random keys for a fixed duration.
     pub(crate) fn of_run(TimedArguments { mut common, values, run }: TimedArguments) -> io::Result<Plan> {
-        let (mut workload, keys) = workload_of(&common, Some(&values))?;
+        let (mut workload, keys) = workload_of(&common, &values)?;
         workload.distribution = run.distribution.unwrap_or(workload.distribution);
         workload.operations = run.reads.unwrap_or(workload.operations);
         if workload.operations.0.batch_get + workload.operations.0.batch_put != 0.0 {
@@ -119,7 +123,7 @@ impl Plan {
             common.client = true;
         }
         let distribution = KeyDistribution::new(workload.distribution, workload.keys);
-        Plan::new(Work::Run(run, distribution), common, workload, keys, Some(values))
+        Plan::new(Work::Run(run, distribution), common, workload, keys, values)
     }
 
     /// The plan of `load`: writes every key once.
@@ -128,20 +132,29 @@ impl Plan {
         values: ValueArguments,
         resume: Option<PathBuf>,
     ) -> io::Result<Plan> {
-        let (workload, keys) = workload_of(&common, Some(&values))?;
+        let (workload, keys) = workload_of(&common, &values)?;
         let pass = Pass::new(common.part.among(workload.keys.get()), None, common.part);
-        Plan::new(Work::Load { pass, resume }, common, workload, keys, Some(values))
+        Plan::new(Work::Load { pass, resume }, common, workload, keys, values)
     }
 
     /// The plan of `verify`: reads all keys, or a sample.
-    pub(crate) fn of_verify(common: CommonArguments, sample: Option<SampleSize>) -> io::Result<Plan> {
-        let (workload, keys) = workload_of(&common, None)?;
+    pub(crate) fn of_verify(
+        common: CommonArguments,
+        values: ValueArguments,
+        sample: Option<SampleSize>,
+    ) -> io::Result<Plan> {
+        let (workload, keys) = workload_of(&common, &values)?;
         let pass = Pass::new(common.part.among(workload.keys.get()), sample, common.part);
-        Plan::new(Work::Verify { pass, record: None, sample }, common, workload, keys, None)
+        Plan::new(Work::Verify { pass, record: None, sample }, common, workload, keys, values)
     }
 
     /// The plan of `verify --record`. The record supplies the options that name its keys.
-    pub(crate) fn of_record(mut common: CommonArguments, path: &Path, sample: Option<SampleSize>) -> io::Result<Plan> {
+    pub(crate) fn of_record(
+        mut common: CommonArguments,
+        values: ValueArguments,
+        path: &Path,
+        sample: Option<SampleSize>,
+    ) -> io::Result<Plan> {
         let named = |error| of_file(path, &error);
         let reader = RecordReader::open(path).map_err(named)?;
         if let Some(header) = &reader.header {
@@ -150,7 +163,7 @@ impl Plan {
             common.ring_share = common.ring_share.or_else(|| header.ring_share.as_ref()?.parse().ok());
             common.part = if common.part == Part::WHOLE { header.part } else { common.part };
         }
-        let mut plan = Plan::of_verify(common, sample)?;
+        let mut plan = Plan::of_verify(common, values, sample)?;
         let part = plan.common.part;
         if let Some(header) = &reader.header {
             // Several parts may divide a record of all keys.
@@ -177,7 +190,7 @@ impl Plan {
         common: CommonArguments,
         workload: WorkloadFile,
         keys: Keys,
-        values: Option<ValueArguments>,
+        values: ValueArguments,
     ) -> io::Result<Plan> {
         let login = match &common.target {
             Some(_redis) => None,
@@ -199,6 +212,7 @@ impl Plan {
             seed,
             earlier_inserts: 0,
             callers_leave: false,
+            expectations: Expectations::default(),
             hot_keys: OnceLock::new(),
             interrupted_at,
         })
@@ -236,21 +250,26 @@ impl Plan {
         let listed = self.keys.file.size(stamp.key_index).filter(|_| self.has_listed_sizes());
         let bytes = listed.unwrap_or_else(|| workload.value_size.choose(&mut random).draw(&mut random));
         let ttl = workload.ttl.choose(&mut random).0;
-        // A record needs the time, to tell the writes of two runs with the same seed apart.
-        if self.common.seed.is_some() && !self.is_recording() {
+        stamp.key_index = self.keys.identity(stamp.key_index);
+        if self.writes_undated() {
             stamp.sequence = UNDATED;
         }
         (value_of(stamp, bytes, workload.values, random), ttl)
     }
 
+    /// True if `--seed` repeats whole values. A record needs the time, to tell the writes of two such runs apart.
+    pub(crate) fn writes_undated(&self) -> bool {
+        self.common.seed.is_some() && !self.is_recording()
+    }
+
     /// True if the sizes of `--keys-file` apply. `--value-size` overrides them.
     pub(crate) fn has_listed_sizes(&self) -> bool {
-        self.values.as_ref().is_some_and(|values| values.value_size.is_none())
+        self.values.value_size.is_none()
     }
 
     /// True if acknowledged writes are logged to a record file.
     pub(crate) fn is_recording(&self) -> bool {
-        self.values.as_ref().is_some_and(|values| values.record.is_some())
+        self.values.record.is_some()
     }
 
     /// The keys of `load` or `verify`.
@@ -324,13 +343,14 @@ impl Plan {
     }
 
     /// The hot keys of a run whose keys are divided among writers. With inserts, no key of `latest` stays hot.
-    pub(crate) fn hot_keys(&self, has_registers: bool) -> &HotKeys {
+    pub(crate) fn hot_keys(&self) -> &HotKeys {
         self.hot_keys.get_or_init(|| {
             let WorkloadFile { distribution, operations, .. } = &self.workload;
             let is_latest = matches!(distribution, KeyChoice::Latest { .. } | KeyChoice::YcsbLatest);
             let is_even = *distribution == KeyChoice::Uniform || (is_latest && operations.0.insert != 0.0);
+            let is_divided = self.written_by(0, self.expectations.has_registers) != Part::WHOLE;
             match &self.work {
-                Work::Run(_, keys) if !is_even && self.written_by(0, has_registers) != Part::WHOLE => HotKeys::of(keys),
+                Work::Run(_, keys) if !is_even && is_divided => HotKeys::of(keys),
                 Work::Run(..) | Work::Load { .. } | Work::Verify { .. } => HotKeys::default(),
             }
         })
@@ -343,7 +363,7 @@ impl Plan {
 }
 
 /// Returns the workload file, or the default workload, with the command line's overrides applied, and its keys.
-fn workload_of(common: &CommonArguments, values: Option<&ValueArguments>) -> io::Result<(WorkloadFile, Keys)> {
+fn workload_of(common: &CommonArguments, values: &ValueArguments) -> io::Result<(WorkloadFile, Keys)> {
     let mut workload = common.workload.clone().unwrap_or_default();
     let mut keys = Keys::new(common.keyspace(), common.prefix(), common.ring_share).map_err(io::Error::other)?;
     if let Some(path) = common.keys_file.as_ref().or(workload.keys_file.as_ref()) {
@@ -358,10 +378,8 @@ fn workload_of(common: &CommonArguments, values: Option<&ValueArguments>) -> io:
         }
     }
     workload.keys = common.keys.unwrap_or(workload.keys);
-    if let Some(values) = values.cloned() {
-        workload.value_size = values.value_size.unwrap_or(workload.value_size);
-        workload.values = values.kind.unwrap_or(workload.values);
-        workload.ttl = values.ttl.unwrap_or(workload.ttl);
-    }
+    workload.value_size = values.value_size.clone().unwrap_or(workload.value_size);
+    workload.values = values.kind.unwrap_or(workload.values);
+    workload.ttl = values.ttl.clone().unwrap_or(workload.ttl);
     Ok((workload, keys))
 }

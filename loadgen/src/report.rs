@@ -25,21 +25,59 @@ pub(crate) use text::{as_text, failures, objective, sender};
 pub(crate) struct Findings {
     pub(crate) text: String,
     pub(crate) document: Value,
-    /// The reasons for the verdict "missed".
+    /// The reasons why the verdict is not "met".
     pub(crate) problems: Vec<String>,
+    /// True if none of the problems is known to be the cluster's.
+    pub(crate) is_undecided: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Conclusion {
+    Met,
+    Missed,
+    Undecided,
+}
+
+impl Conclusion {
+    fn word(self) -> &'static str {
+        match self {
+            Conclusion::Met => "met",
+            Conclusion::Missed => "missed",
+            Conclusion::Undecided => "none",
+        }
+    }
 }
 
 impl Findings {
     pub(crate) fn of(summary: &Summary) -> Findings {
-        Findings { text: as_text(summary), document: as_json(summary), problems: summary.problems() }
+        Findings {
+            text: as_text(summary),
+            document: as_json(summary),
+            problems: summary.problems(),
+            is_undecided: summary.is_undecided(),
+        }
     }
 
-    /// Writes the JSON, prints the text and the verdict, and returns whether that is "met". With `--json -`, the JSON
+    fn conclusion(&self) -> Conclusion {
+        match self.is_undecided {
+            _ if self.problems.is_empty() => Conclusion::Met,
+            true => Conclusion::Undecided,
+            false => Conclusion::Missed,
+        }
+    }
+
+    /// Adds a problem that is the cluster's.
+    fn miss(&mut self, problem: String) {
+        self.problems.push(problem);
+        self.is_undecided = false;
+    }
+
+    /// Writes the JSON, prints the text and the verdict, and returns the verdict. With `--json -`, the JSON
     /// goes to stdout and the text to stderr. The result of a measurement is saved if it cannot be printed.
-    pub(crate) fn publish(mut self, path: Option<&Path>, is_measured: bool) -> io::Result<bool> {
-        let is_met = self.problems.is_empty();
-        let verdict = if is_met { "met".to_owned() } else { format!("missed ({})", self.problems.join("; ")) };
-        let text = format!("{}verdict: {verdict}\n", self.text);
+    pub(crate) fn publish(mut self, path: Option<&Path>, is_measured: bool) -> io::Result<Conclusion> {
+        let conclusion = self.conclusion();
+        let reasons = if self.problems.is_empty() { String::new() } else { format!(" ({})", self.problems.join("; ")) };
+        let text = format!("{}verdict: {}{reasons}\n", self.text, conclusion.word());
         self.set_verdict();
         json::add_circumstances(&mut self.document);
         let document = format!("{:#}\n", self.document);
@@ -61,11 +99,12 @@ impl Findings {
                 printed => printed?,
             },
         }
-        Ok(is_met)
+        Ok(conclusion)
     }
 
     fn set_verdict(&mut self) {
         self.document["is_met"] = json!(self.problems.is_empty());
+        self.document["verdict"] = json!(self.conclusion().word());
         self.document["missed"] = json!(self.problems);
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod latencies;
 pub(crate) mod metrics;
 pub(crate) mod own_cost;
+mod problems;
 pub(crate) mod server_cpu;
 pub(crate) mod slo;
 pub(crate) mod stalls;

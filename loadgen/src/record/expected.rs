@@ -9,6 +9,8 @@
 //!
 //! So writes of one key may overlap, and `--record` need not change the load.
 
+use core::time::Duration;
+
 use bytes::Bytes;
 use rondo_wire::causality::decode_context;
 use rondo_wire::register::Version;
@@ -56,6 +58,12 @@ impl Expected {
         self.latest.is_some() && !self.may_be_deleted
     }
 
+    /// True if a put that the key may hold is `lifetime` old at `now`.
+    pub(crate) fn may_have_expired(&self, lifetime: Duration, now: u64) -> bool {
+        let earliest = self.possible.iter().chain(&self.latest).min();
+        earliest.is_some_and(|began_at| lifetime <= Duration::from_nanos(now.saturating_sub(*began_at)))
+    }
+
     /// Checks the values of the key; siblings are several. A value without a stamp is from another writer.
     ///
     /// An undated value is from a run with a seed and no record. `stored_at` tells whether that run came later.
@@ -69,7 +77,7 @@ impl Expected {
             let sequence = match value {
                 Ok(Some(Stamp { sequence: UNDATED, .. })) => stored_at(),
                 Ok(Some(stamp)) => Some(stamp.sequence),
-                Ok(None) | Err(Wrong::Overwritten) => None,
+                Ok(None) | Err(Wrong::Short | Wrong::Overwritten) => None,
                 Err(wrong) => return Err(*wrong),
             };
             is_overwritten |= sequence.is_none();
@@ -83,6 +91,7 @@ impl Expected {
         };
         match sequences[..] {
             _ if sequences.iter().any(is_right) => Ok(()),
+            _ if values.contains(&Err(Wrong::Short)) => Err(Wrong::Short),
             _ if is_overwritten || sequences.iter().any(is_unrecorded) => Err(Wrong::Overwritten),
             [] if self.may_be_deleted => Ok(()),
             [] => Err(Wrong::Missing),
@@ -171,6 +180,12 @@ mod tests {
     fn an_undated_value_must_have_been_stored_after_the_latest_write() {
         check(&[('A', SECOND, 1)], &[UNDATED], Ok(()));
         check(&[('A', 9 * SECOND, 1)], &[UNDATED], Err(Wrong::Stale));
+    }
+
+    #[test]
+    fn a_key_may_expire_with_any_put_that_it_may_hold() {
+        let lifetime = Duration::from_nanos(10);
+        assert!(expected(WRITTEN).may_have_expired(lifetime, 18) && !expected(WRITTEN).may_have_expired(lifetime, 17));
     }
 
     #[test]

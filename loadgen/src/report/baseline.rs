@@ -48,7 +48,9 @@ pub(super) fn compare(baseline: &Value, result: &mut Findings, tolerance: f64) -
         let change = change.map_or("-".to_owned(), |change| format!("{change:+.1}%"));
         let word = if *is_regression { "REGRESSION" } else { "" }.to_owned();
         table.add_row([figure.clone(), shown(Some(*baseline)), shown(*found), change, shown(*noise), word]);
-        result.problems.extend(is_regression.then(|| format!("regression of {figure}")));
+        if *is_regression {
+            result.miss(format!("regression of {figure}"));
+        }
     }
     result.text.extend(baseline["what"].as_str().map(|what| format!("the baseline is {what}\n")));
     result.text += &format!("{table}\n");

@@ -4,7 +4,7 @@ use std::io;
 
 use serde_json::json;
 
-use super::{Findings, baseline, html, merge};
+use super::{Conclusion, Findings, baseline, html, merge};
 use crate::cli::ReportArguments;
 
 pub(crate) fn perform(arguments: &ReportArguments) -> io::Result<Findings> {
@@ -16,7 +16,7 @@ pub(crate) fn perform(arguments: &ReportArguments) -> io::Result<Findings> {
         return Err(io::Error::other("--json writes one result: pass only the parts of one command"));
     }
     let mut runs = Vec::from_iter(baselines.iter().map(|baseline| baseline.document.clone()));
-    let mut all = Findings { text: String::new(), document: json!({}), problems: Vec::new() };
+    let mut all = Findings { text: String::new(), document: json!({}), problems: Vec::new(), is_undecided: true };
     for mut result in results {
         let name = result.document["name"].as_str().unwrap_or_default().to_owned();
         if let Some(baseline) = baselines.first() {
@@ -24,6 +24,7 @@ pub(crate) fn perform(arguments: &ReportArguments) -> io::Result<Findings> {
                 .map_err(|why| io::Error::other(format!("{name}: {why}")))?;
         }
         result.set_verdict();
+        all.is_undecided &= result.conclusion() != Conclusion::Missed;
         all.text += &format!("{name}:\n{}\n", result.text);
         all.problems.extend(result.problems.iter().map(|problem| format!("{name}: {problem}")));
         if arguments.json.is_some() {

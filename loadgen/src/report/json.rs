@@ -91,6 +91,7 @@ json!({ "kind": kind.name(), "failure": failure, "count": count, "messages": mes
         "timeline": timeline.seconds,
         "mergeable": result,
     });
+    (document["unchecked"], document["expired"]) = (json!(tally.unchecked), json!(tally.expired));
     kinds.into_iter().for_each(|(name, fields)| document[name] = fields);
     document
 }

@@ -8,7 +8,7 @@ use rondo_command_line::read_text_file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::Findings;
+use super::{Conclusion, Findings};
 use crate::limits::{RESULT_BYTES_MAX, START_SPREAD_MAX};
 use crate::results::slo::Slo;
 use crate::results::summary::{Summary, Verb};
@@ -72,7 +72,7 @@ fn of_whole(document: Value, summary: Option<&Summary>) -> Findings {
         text += "this result is of version 0.4 or earlier, and is judged by its counts\n";
         problems_of_released(&document)
     });
-    Findings { text, document, problems }
+    Findings { is_undecided: document["verdict"] == Conclusion::Undecided.word(), text, document, problems }
 }
 
 /// Up to version 0.4 a result has no verdict, and its objectives leave out requests that failed or were not sent.

@@ -43,7 +43,8 @@ pub(crate) fn as_text(result: &Summary) -> String {
         ("requests that were due and not yet sent at the end", tally.behind),
         ("requests due and never sent", tally.unsent),
         ("keys that were written before this load resumed", result.skipped),
-        ("values that are too short to be checked", tally.unchecked),
+        ("values of another writer, whose content was not checked", tally.unchecked),
+        ("keys that have expired", tally.expired),
     ] {
         if count != 0 {
             line(format!("{what}: {count}"));
@@ -65,13 +66,19 @@ pub(crate) fn as_text(result: &Summary) -> String {
     if result.setup.verb == Verb::Verify {
         let (read, expected, wrong) = (tally.done_total(), tally.expected_values, tally.wrong_total());
         line(format!("{read} keys read, {expected} of them must hold something, {wrong} wrong"));
-        tally.wrong_examples.iter().for_each(|example| line(format!("wrong: {example}")));
-        if let Some(overwritten) = tally.wrong_keys.get(Wrong::Overwritten.name()) {
-            line(format!(
-                "{overwritten} keys were overwritten by another program, by a run at the same time, or by one \
-                 with values below {STAMP_BYTES} bytes: they cannot be verified"
-            ));
-        }
+    }
+    tally.wrong_examples.iter().for_each(|example| line(format!("wrong: {example}")));
+    if [Wrong::Short, Wrong::Overwritten].iter().any(|wrong| tally.wrong_keys.contains_key(wrong.name())) {
+        line(format!(
+            "if another program or a run at the same time writes these keys, or version 0.5 wrote values below \
+             {STAMP_BYTES} bytes, use --foreign-values accept"
+        ));
+    }
+    if result.setup.verb == Verb::Verify && tally.wrong_keys.contains_key(Wrong::Missing.name()) {
+        line("if the keys were written with --ttl or --workload, give `verify` the same flag".to_owned());
+    }
+    if result.setup.verb == Verb::Run && tally.not_found != 0 && result.may_overlook_misses() {
+        line("NO OBJECTIVE LIMITS THE GETS THAT FOUND NOTHING: if all keys must exist, add --slo misses=0%".to_owned());
     }
     result.verdicts().iter().map(objective).for_each(line);
     text

@@ -1,4 +1,4 @@
-//! The result of one measurement, and its verdict.
+//! The result of one measurement, and the verdicts on its objectives.
 //!
 //! A result file carries the summary without loss. The sum of the summaries of several machines is therefore judged and
 //! printed by the same code as that of one.
@@ -36,6 +36,9 @@ pub(crate) struct Summary {
     pub(crate) own_cost: OwnCost,
     pub(crate) stalls: Stalls,
     pub(crate) timeline: Timeline,
+    /// `None` up to version 0.5.
+    #[serde(default)]
+    pub(crate) keys: Option<KeyFacts>,
     /// The keys that `load --resume` had written before this process.
     pub(crate) skipped: u64,
     /// The most keys that a thread has inserted, in this trial and those before it.
@@ -64,6 +67,25 @@ pub(crate) enum Verb {
     Run,
     Load,
     Verify,
+}
+
+/// The facts by which `report` relates a run to the load of its keys.
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+pub(crate) struct KeyFacts {
+    pub(crate) count: u64,
+    /// True if keys expire or are deleted, or an objective allows misses.
+    pub(crate) may_be_absent: bool,
+    /// N, R and W.
+    pub(crate) replicas: u8,
+    pub(crate) read: u8,
+    pub(crate) written: u8,
+}
+
+impl KeyFacts {
+    /// True if each read of `self` meets a replica that has acknowledged a write of `writer`.
+    pub(crate) fn is_read_after(&self, writer: &KeyFacts) -> bool {
+        self.replicas.saturating_sub(self.read) < writer.written
+    }
 }
 
 /// For each window of `--slo-window`, the number of operations that ended in it and the score of each objective.
@@ -161,30 +183,6 @@ impl Summary {
         let latencies = self.tally.latencies(None);
         let shortest = latencies.at_rank(1).filter(|_| self.setup.rate.is_some());
         latencies.percentile(50.0).unwrap_or_default().saturating_sub(shortest.unwrap_or_default())
-    }
-
-    /// The reasons for which the measurement is missed; none if it is met.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        self.problems_with(|_| true)
-    }
-
-    /// Like [`Summary::problems`], with only the objectives that `counts` selects.
-    pub(crate) fn problems_with(&self, counts: impl Fn(&Slo) -> bool) -> Vec<String> {
-        let (tally, verb) = (&self.tally, self.setup.verb);
-        let (failed, wrong, damaged) = (tally.failed_total(), tally.wrong_total(), tally.damaged());
-        // One part of a small load may have nothing to do.
-        let had_work = self.part == Part::WHOLE || failed != 0;
-        let counted = |count, one, several| format!("{count} {}", if count == 1 { one } else { several });
-        let problems = [
-            (self.is_interrupted, "it was interrupted".to_owned()),
-            (had_work && tally.done_total() + self.skipped == 0, "no operation succeeded".to_owned()),
-            (damaged != 0, counted(damaged, "value was damaged", "values were damaged")),
-            (verb == Verb::Load && failed != 0, counted(failed, "key was not written", "keys were not written")),
-            (wrong != 0, counted(wrong, "key is wrong or was not read", "keys are wrong or were not read")),
-        ];
-        let verdicts = self.verdicts().into_iter().zip(self.setup.objectives.iter().cycle());
-        let objectives = verdicts.map(|(verdict, slo)| (!verdict.is_met && counts(slo), verdict.slo));
-        problems.into_iter().chain(objectives).filter_map(|(applies, problem)| applies.then_some(problem)).collect()
     }
 
     /// The verdict on each objective for the whole run, and then for its windows.

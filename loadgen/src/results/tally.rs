@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{BAD_KEYS_SHOWN, MESSAGES_MAX};
@@ -37,6 +38,7 @@ pub(crate) const DAMAGED_VALUE: &str = "damaged_value";
 
 /// Latency histograms and counters for a period of time.
 #[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Tally {
     /// The latency histograms of the operations that succeeded, indexed by [`Kind`].
     latencies: [Latencies; Kind::ALL.len()],
@@ -64,14 +66,20 @@ pub(crate) struct Tally {
     pub(crate) behind: u64,
     /// The number of requests that were due and never sent. They are among the failures.
     pub(crate) unsent: u64,
-    /// The keys that failed verification, by reason.
+    /// The reads that found something wrong, and the keys that `verify` could not read, by reason.
     pub(crate) wrong_keys: Counts,
     /// The first few of those keys, each with its reason.
     pub(crate) wrong_examples: BTreeSet<String>,
     /// The keys that `verify` expected to hold a value.
     pub(crate) expected_values: u64,
-    /// The keys whose values `verify` could not check, because they are too short for a stamp.
+    /// The reads that were accepted although the load generator has not written their values.
     pub(crate) unchecked: u64,
+    /// The recorded keys that are absent, and old enough to have expired.
+    pub(crate) expired: u64,
+    /// The absent keys of which `verify` cannot tell whether they are lost, or have expired or been deleted.
+    pub(crate) perhaps_gone: u64,
+    /// The values of which `verify` cannot tell whether they are damaged, or a user's own.
+    pub(crate) perhaps_foreign: u64,
 }
 
 /// The warning shown if most gets find nothing.
@@ -169,6 +177,9 @@ impl Tally {
         self.unsent += other.unsent;
         self.expected_values += other.expected_values;
         self.unchecked += other.unchecked;
+        self.expired += other.expired;
+        self.perhaps_gone += other.perhaps_gone;
+        self.perhaps_foreign += other.perhaps_foreign;
     }
 
     /// The number of operations of the given `kind` that succeeded.
@@ -230,6 +241,13 @@ impl Tally {
 
     pub(crate) fn messages(&self, failure: &str) -> Vec<&str> {
         self.messages.get(failure).into_iter().flatten().map(String::as_str).collect()
+    }
+
+    /// The message of an error that a limit of this machine has caused.
+    pub(crate) fn own_limit(&self) -> Option<&str> {
+        let codes = [Errno::MFILE, Errno::NFILE].map(|errno| format!("(os error {})", errno.raw_os_error()));
+        let mut messages = self.messages.values().flatten();
+        messages.find(|message| codes.iter().any(|code| message.contains(code))).map(String::as_str)
     }
 
     /// The fraction of operations that failed; `None` if there were no operations.

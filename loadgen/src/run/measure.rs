@@ -14,6 +14,7 @@ use crate::cli::CommonArguments;
 use crate::console::say;
 use crate::interrupt;
 use crate::limits::{CONNECT_AHEAD, STAMP_BYTES, WINDOWS_MAX};
+use crate::plan::expectations::Expectations;
 use crate::plan::{Plan, Work};
 use crate::record::file::RecordWriter;
 use crate::results::metrics;
@@ -35,14 +36,19 @@ pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
         (Some(address), _) => Arc::new(meet_redis(address)?),
         (None, login) => meet_rondo(&plan.common, login.clone().unwrap_or_else(Login::anonymous))?,
     };
+    plan.expectations = Expectations::of(&plan, &routing);
     open_files::check(&plan, &routing)?;
     let setup = plan.setup(routing.cluster_id());
     let progress = plan.resume().map(|path| LoadProgress::open(path, &setup, plan.common.part)).transpose()?;
     if let (Work::Load { pass, .. }, Some(progress)) = (&mut plan.work, &progress) {
         pass.skip(progress.written);
     }
-    let path = plan.values.as_ref().and_then(|values| values.record.as_deref());
+    let path = plan.values.record.as_deref();
     let record = path.map(|path| RecordWriter::open(path, &plan.record_header())).transpose()?;
+    let is_closed_part = plan.common.part.count != 1 && plan.run().is_some_and(|run| run.rate.is_none());
+    if is_closed_part && !plan.hot_keys().is_empty() {
+        say("each key has one writer, so in a closed loop the hottest keys get too few writes: use --rate");
+    }
     interrupt::listen()?;
     if let Some(at) = plan.common.start_at {
         if !plan.common.quiet {

@@ -27,6 +27,7 @@ pub(crate) struct Series<'a> {
     /// Why the series is missed, whatever its trials have found.
     pub(super) problems: Vec<String>,
     is_aborted: bool,
+    is_undecided: bool,
     pub(super) is_through_client: bool,
 }
 
@@ -44,6 +45,7 @@ impl Series<'_> {
             inserts: 0,
             problems: Vec::new(),
             is_aborted: false,
+            is_undecided: false,
             is_through_client: false,
         })
     }
@@ -80,9 +82,10 @@ impl Series<'_> {
         match measure(plan) {
             Ok(summary) => {
                 self.inserts = summary.inserts;
-                if summary.tally.damaged() != 0 {
-                    self.problems.push(format!("trial {} read damaged values", self.trials));
-                    self.is_aborted = true;
+                if summary.is_undecided() || !summary.wrong_data().is_empty() {
+                    let problems = summary.problems_with(|_| summary.is_undecided());
+                    self.problems.extend(problems.iter().map(|problem| format!("trial {}: {problem}", self.trials)));
+                    (self.is_aborted, self.is_undecided) = (true, summary.is_undecided());
                 }
                 Ok((!summary.is_interrupted).then_some(summary))
             }
@@ -100,6 +103,6 @@ impl Series<'_> {
         self.problems.extend(is_interrupted.then(|| "it was interrupted".to_owned()));
         document["is_interrupted"] = json!(is_interrupted);
         document["seed"] = json!(self.seed);
-        Findings { text, document, problems: self.problems }
+        Findings { text, document, problems: self.problems, is_undecided: self.is_undecided }
     }
 }

@@ -266,6 +266,7 @@ impl<'a> Watch<'a> {
             own_cost,
             stalls: self.probes.finish(),
             timeline: self.timeline,
+            keys: Some(plan.expectations.keys),
             skipped: plan.pass().map_or(0, |pass| pass.skipped),
             inserts,
         })

@@ -7,17 +7,15 @@ use bytes::Bytes;
 use rand::RngExt;
 use rondo_client::retry::RetryPolicy;
 use rondo_client::session::{Answer, Completed};
-use rondo_client::{Changed, Error, Outcome};
-use rondo_wire::ring::Token;
+use rondo_client::{Changed, Error, Get, Outcome};
 
+use super::checking::ReadValues;
 use super::{Operation, Worker};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::plan::Work;
-use crate::record::expected::{Expected, time_of_context};
-use crate::record::file::RecordedWrite;
 use crate::results::tally::{DAMAGED_VALUE, Kind, NOT_SENT, Tally};
 use crate::transport::dialogue::Found;
-use crate::workload::value::{Stamp, Wrong, read_value};
+use crate::workload::value::Wrong;
 
 /// The retry policy of the load generator. The number of attempts is unlimited, so only the operation's deadline ends
 /// the retries.
@@ -37,14 +35,16 @@ impl Worker {
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
     pub(super) fn found(&mut self, slot: usize, operation: Operation, found: &Found<'_>, now: u64) -> io::Result<()> {
-        let value = read_value(found.value(), operation.stamp.key_index);
+        let key_index = operation.stamp.key_index;
+        let value = self.plan.read(found.value(), key_index);
         if (!matches!(value, Ok(Some(_))) || operation.kind == Kind::Modify)
             && let Err(error) = found.verify()
         {
             self.failed(operation, &self.connection_lost(slot, &error), now);
             return Err(error);
         }
-        self.got(operation, &[value], found.context(), now);
+        let read = ReadValues { key_index, values: &[value], bytes: found.value().len(), context: found.context() };
+        self.got(operation, read, now);
         Ok(())
     }
 
@@ -52,9 +52,10 @@ impl Worker {
     pub(super) fn completed(&mut self, Completed { tag: operation, answer }: Completed<Operation>, now: u64) {
         match answer {
             Answer::Data(Ok(Outcome::Get(get))) => {
-                let read = |value: &Bytes| read_value(value, operation.stamp.key_index);
-                let values: Vec<_> = get.values.iter().map(read).collect();
-                self.got(operation, &values, get.context.as_bytes(), now);
+                let key_index = operation.stamp.key_index;
+                let values = &Vec::from_iter(get.values.iter().map(|value| self.plan.read(value, key_index)));
+                let read = ReadValues { key_index, values, bytes: longest(&get), context: get.context.as_bytes() };
+                self.got(operation, read, now);
             }
             Answer::Data(Ok(Outcome::Written(_) | Outcome::Change(_))) => {
                 self.record(&operation, operation.stamp.key_index, Some(now));
@@ -80,8 +81,9 @@ impl Worker {
             match result {
                 Ok(Outcome::Get(get)) => {
                     has_miss |= get.values.is_empty();
-                    let wrong = get.values.iter().find_map(|value| read_value(value, key_index).err());
-                    failure = wrong.map(failure_of).filter(|_| failure != Some(DAMAGED_VALUE)).or(failure);
+                    let values = &Vec::from_iter(get.values.iter().map(|value| self.plan.read(value, key_index)));
+                    let read = ReadValues { key_index, values, bytes: longest(get), context: get.context.as_bytes() };
+                    failure = self.check(&operation, read).err().map(failure_of).or(failure);
                 }
                 Ok(Outcome::Written(_) | Outcome::Change(_)) => self.record(&operation, key_index, Some(now)),
                 Err(error) => {
@@ -100,50 +102,22 @@ impl Worker {
         self.done(operation, now);
     }
 
-    /// Appends a write to the record. Its outcome is unknown without `acknowledged_at`.
-    fn record(&mut self, operation: &Operation, key_index: u64, acknowledged_at: Option<u64>) {
-        if self.plan.is_recording() {
-            let (sequence, is_delete) = (operation.stamp.sequence, operation.kind == Kind::Delete);
-            let took = acknowledged_at.map_or(0, |now| (self.wall_clock_at_start + now).saturating_sub(sequence));
-            let is_acknowledged = acknowledged_at.is_some();
-            RecordedWrite { key_index, sequence, took, is_acknowledged, is_delete }.append_line(&mut self.record_lines);
-        }
-    }
-
     /// Verifies the values that a get returned. For a read-modify-write, then sends the write; otherwise completes the
     /// operation.
-    fn got(&mut self, operation: Operation, values: &[Result<Option<Stamp>, Wrong>], context: &[u8], now: u64) {
+    fn got(&mut self, operation: Operation, read: ReadValues<'_>, now: u64) {
         if let Work::Verify { .. } = &self.plan.work {
-            self.verify(operation.stamp.key_index, values, context);
-        } else if let Some(wrong) = values.iter().find_map(|value| value.err()) {
+            self.verify(read, now);
+        } else if let Err(wrong) = self.check(&operation, read) {
             return self.end_failed(operation, failure_of(wrong), now);
         }
-        if values.is_empty() {
+        if read.values.is_empty() {
             self.tally_of(&operation).not_found += 1;
         }
         if operation.kind == Kind::Modify {
-            self.seen.insert(operation.stamp.sequence, Bytes::copy_from_slice(context));
+            self.seen.insert(operation.stamp.sequence, Bytes::copy_from_slice(read.context));
             return self.send(operation, None, now);
         }
         self.done(operation, now);
-    }
-
-    fn verify(&mut self, key_index: u64, values: &[Result<Option<Stamp>, Wrong>], context: &[u8]) {
-        let expected = if self.source.expected.is_empty() { None } else { self.source.expected.remove(&key_index) };
-        self.measured.expected_values += u64::from(expected.as_ref().is_none_or(Expected::needs_value));
-        let verdict = match expected {
-            Some(expected) => expected.judge(values, || {
-                let mut routed = Vec::new();
-                self.plan.keys.write(key_index, &mut routed);
-                time_of_context(context, Token::of_routed(&routed))
-            }),
-            None if values.is_empty() => Err(Wrong::Missing),
-            None => values.iter().try_for_each(|value| value.map(|_| ())),
-        };
-        match verdict {
-            Ok(()) => self.measured.unchecked += u64::from(matches!(values, [Ok(None)])),
-            Err(wrong) => self.measured.record_wrong(wrong.name(), || self.plan.keys.name(key_index)),
-        }
     }
 
     fn done(&mut self, operation: Operation, now: u64) {
@@ -232,5 +206,15 @@ impl Worker {
 }
 
 fn failure_of(wrong: Wrong) -> &'static str {
-    if wrong == Wrong::Overwritten { "overwritten_value" } else { DAMAGED_VALUE }
+    match wrong {
+        Wrong::Missing => "missing_value",
+        Wrong::Stale => "stale_value",
+        Wrong::Short => "short_value",
+        Wrong::Overwritten => "overwritten_value",
+        Wrong::Damaged | Wrong::OfOtherKey | Wrong::Unread => DAMAGED_VALUE,
+    }
+}
+
+fn longest(get: &Get) -> usize {
+    get.values.iter().map(Bytes::len).max().unwrap_or_default()
 }

@@ -15,8 +15,10 @@
 //! current time. With `--client`, the `library` module makes the calls and passes in their results.
 
 mod calls;
+mod checking;
 mod ending;
 mod overdue;
+mod recent_writes;
 mod sending;
 mod source;
 
@@ -33,7 +35,6 @@ use rondo_client::Routing;
 use rondo_client::routing::Target;
 use rondo_client::session::Answer;
 use rondo_wire::now::Instant;
-use rondo_wire::view::{ConflictPolicy, Keyspace};
 
 use crate::limits::{OUT_BYTES_MAX, TOGETHER_MAX};
 use crate::plan::Plan;
@@ -44,6 +45,7 @@ use crate::transport::routes::Routes;
 use crate::workload::pacing::Pacing;
 use crate::workload::value::Stamp;
 pub(crate) use calls::{Call, CallKind};
+use recent_writes::RecentWrites;
 use source::OperationSource;
 
 /// The state of one operation, such as a get or a put. It lasts from the scheduled start to the final result, across
@@ -162,6 +164,8 @@ pub(crate) struct Worker {
     recent_beside: Tally,
     /// Cumulative statistics for the current window. Each progress report adds `recent` to them.
     measured: Tally,
+    /// `None` unless reads must see the acknowledged writes.
+    recent_writes: Option<RecentWrites>,
     pub(crate) record_lines: Vec<u8>,
     /// Reusable buffer for the key of the request being sent, prefixed with its keyspace.
     routed: Vec<u8>,
@@ -172,12 +176,10 @@ impl Worker {
         let mut targets = Vec::new();
         let routes = Routes::new(&routing, &plan.common, &mut targets);
         let own = plan.part_of_thread(thread);
-        let is_register =
-            |known: &Keyspace| known.name == plan.common.keyspace() && known.policy == ConflictPolicy::Register;
         // Use the thread index as the client id, so that every run reuses the same ids. A register can track only a few
         // clients for duplicate detection. Reuse is safe because later runs have higher sequence numbers.
-        let changer = routing.keyspaces().iter().any(is_register).then_some(thread as u64);
-        let source = OperationSource::new(plan.clone(), thread, changer.is_some());
+        let changer = plan.expectations.has_registers.then_some(thread as u64);
+        let source = OperationSource::new(plan.clone(), thread);
         let pacing = plan.run().and_then(|run| {
             Some(Pacing::new(
                 run.arrivals,
@@ -224,6 +226,7 @@ impl Worker {
             recent_beside: Tally::default(),
             measured: Tally::default(),
             routed: Vec::new(),
+            recent_writes: plan.expectations.order.map(RecentWrites::new),
             record_lines: Vec::new(),
             plan,
         };

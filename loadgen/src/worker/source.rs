@@ -27,7 +27,6 @@ pub(crate) struct OperationSource {
     own: Part,
     /// This thread overwrites and deletes these keys. It reads all.
     written: OwnKeys,
-    has_registers: bool,
     /// The operations of this thread, and its rate relative to an equal share. The owner of a hot key writes more.
     pub(super) shares: Shares,
     pub(super) rate_factor: f64,
@@ -50,17 +49,16 @@ pub(crate) struct OperationSource {
 }
 
 impl OperationSource {
-    pub(super) fn new(plan: Arc<Plan>, thread: usize, has_registers: bool) -> OperationSource {
+    pub(super) fn new(plan: Arc<Plan>, thread: usize) -> OperationSource {
         let own = plan.part_of_thread(thread);
-        let (keys, hot) = (plan.workload.keys.get(), plan.hot_keys(has_registers));
-        let written = OwnKeys::new(plan.written_by(thread, has_registers), keys, hot);
+        let (keys, hot) = (plan.workload.keys.get(), plan.hot_keys());
+        let written = OwnKeys::new(plan.written_by(thread, plan.expectations.has_registers), keys, hot);
         let (shares, rate_factor) = plan.workload.operations.0.weighted(written.weight());
         let first = plan.pass().map_or(0, |pass| pass.skipped);
         OperationSource {
             random: random::stream(plan.seed, own.index),
             own,
             written,
-            has_registers,
             shares,
             rate_factor,
             unstored: BTreeSet::new(),
@@ -125,7 +123,7 @@ impl OperationSource {
         let Work::Run(_, keys) = &self.plan.work else { unreachable!("only runs draw keys") };
         let (count, draw) = (self.plan.workload.keys.get(), |random: &mut SmallRng| keys.draw(self.inserted, random));
         let drawn = match kind.writes() {
-            true => self.written.choose(self.plan.hot_keys(self.has_registers), &mut self.random, draw),
+            true => self.written.choose(self.plan.hot_keys(), &mut self.random, draw),
             false => draw(&mut self.random),
         };
         match drawn.checked_sub(count) {

@@ -3,14 +3,19 @@
 
 use bytes::Bytes;
 use rondo_wire::ring::{ObjectKey, Token};
+use twox_hash::XxHash3_64;
 
 use super::key_file::KeyFile;
+use super::value::{Stamp, Wrong, read_value, stamp_of};
+use crate::limits::STAMP_BYTES;
 
 /// Minimum number of digits in a key's number.
 const DIGITS: usize = 12;
 /// The smallest `--ring-share`. The chance that none of the suffixes of a key leads into it is below 10^-76.
 pub(crate) const RING_SHARE_MIN: f64 = 0.01;
 const SUFFIX_LETTERS: u32 = 3;
+/// This bit tells the hash of a name from an index.
+const IDENTITY_OF_NAME: u64 = 1 << 63;
 
 /// Generates the keys of a run from their indices.
 #[derive(Debug)]
@@ -64,11 +69,38 @@ impl Keys {
         }
     }
 
+    /// The number by which a value names its key. For a key of a file it does not depend on the line.
+    pub(crate) fn identity(&self, index: u64) -> u64 {
+        self.file.name(index).map_or(index, |name| XxHash3_64::oneshot(name.as_bytes()) | IDENTITY_OF_NAME)
+    }
+
+    /// Checks a value that was found under key number `index`.
+    #[inline]
+    pub(crate) fn read(&self, value: &[u8], index: u64) -> Result<Option<Stamp>, Wrong> {
+        let identity = self.identity(index);
+        match read_value(value, identity) {
+            Err(wrong) if identity != index => of_listed_key(wrong, value, index),
+            read => read,
+        }
+    }
+
     /// Returns the name of key number `index`.
     pub(crate) fn name(&self, index: u64) -> String {
         let mut routed = Vec::new();
         self.write(index, &mut routed);
         String::from_utf8_lossy(without_keyspace(&routed)).into_owned()
+    }
+}
+
+/// Looks again at a wrong value of a key from a file, which may hold a user's data.
+#[cold]
+fn of_listed_key(wrong: Wrong, value: &[u8], line: u64) -> Result<Option<Stamp>, Wrong> {
+    match stamp_of(value) {
+        // Up to version 0.5 a value names the line of its key. Another line proves nothing: the file may have changed.
+        Ok(stamp) if stamp.key_index == line => Ok(Some(stamp)),
+        Ok(stamp) if stamp.key_index < IDENTITY_OF_NAME => Err(Wrong::Overwritten),
+        _ if value.first_chunk() == Some(&[0; STAMP_BYTES]) => Err(Wrong::Overwritten),
+        _ => Err(wrong),
     }
 }
 

@@ -96,6 +96,12 @@ pub(super) fn read(value: &[u8]) -> Option<Result<Stamp, Wrong>> {
     })
 }
 
+/// True if `value` begins with `check` and its digits, and lacks the end of a document.
+pub(super) fn is_cut_short(value: &[u8]) -> bool {
+    let digits = value.strip_prefix(STAMP_FIELDS[0].0.as_bytes()).filter(|_| !value.ends_with(b"}"));
+    digits.is_some_and(|digits| digits.iter().take(DIGITS).all(u8::is_ascii_hexdigit))
+}
+
 /// Appends what `write` writes, unless `out` would exceed `room` bytes. Returns true if it has.
 fn fits(out: &mut Vec<u8>, room: usize, write: impl FnOnce(&mut Vec<u8>)) -> bool {
     let before = out.len();
