@@ -194,6 +194,9 @@ pub(crate) struct CommonArguments {
     /// Take the keys from this file. Each line has a key, and optionally a tab and the size of its value
     #[arg(long, value_name = "FILE")]
     pub(crate) keys_file: Option<PathBuf>,
+    /// Take each line of --keys-file for a key, even if it looks like a title, a total or a row of CSV
+    #[arg(long)]
+    pub(crate) literal_keys: bool,
     /// How to judge a value that the load generator has not written [default: reject; with --keys-file, a run accepts
     /// it and `verify` gives no verdict]
     #[arg(long, value_name = "HOW")]

@@ -371,7 +371,7 @@ fn workload_of(common: &CommonArguments, values: &ValueArguments) -> io::Result<
         if common.ring_share.is_some() {
             return Err(wrong("--ring-share cannot move the keys of a file"));
         }
-        keys.file = KeyFile::read(path).map_err(|why| wrong(&why))?;
+        keys.file = KeyFile::read(path, common.literal_keys).map_err(|why| wrong(&why))?;
         workload.keys = NonZeroU64::new(keys.file.count()).expect("a file without keys is refused");
         if Some(workload.keys) < common.keys {
             return Err(wrong(&format!("the file has {} keys, fewer than --keys", workload.keys)));

@@ -118,6 +118,9 @@ fn keys_and_sizes_come_from_a_file_as_a_spreadsheet_saves_it() {
     lab.expect("verify --record r", 2, "written with --keys-file");
     lab.write("keys.csv", "a,30\n");
     lab.expect("load --keys-file keys.csv", 2, "a tab must separate");
+    lab.write("keys.txt", "a\nb\nTotal\n");
+    lab.expect("load --keys-file keys.txt", 2, "line 3, \"Total\", looks like a header or a total");
+    assert_eq!(lab.met("load --keys-file keys.txt --literal-keys")["done"], 3);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Keys and sizes from a text file (`--keys-file`). A line has a key, and optionally a tab and the size of its value.
 
+mod oddities;
+
 use core::ops::Range;
 use std::path::Path;
 
@@ -20,26 +22,29 @@ pub(crate) struct KeyFile {
 }
 
 impl KeyFile {
-    pub(crate) fn read(path: &Path) -> Result<KeyFile, String> {
+    /// Refuses a file that looks like more than a list of keys, unless it `is_literal`.
+    pub(crate) fn read(path: &Path, is_literal: bool) -> Result<KeyFile, String> {
         let text = read_text_file(path, KEYS_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-        let is_csv = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv"));
-        if is_csv && text.contains([',', ';']) && !text.contains('\t') {
-            return Err("a tab must separate key and size: save the table with tabs, not as CSV".to_owned());
+        if !is_literal {
+            let is_csv = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv"));
+            oddities::check(lines_of(&text), is_csv)
+                .map_err(|why| format!("{why}. If these are keys, use --literal-keys"))?;
         }
         KeyFile::parse(&text)
     }
 
     fn parse(text: &str) -> Result<KeyFile, String> {
         let (mut file, mut known) = (KeyFile::default(), AHashSet::new());
-        let lines = text.lines().flat_map(|line| line.split('\r')).zip(1_u64..);
-        for (line, number) in lines.filter(|(line, _)| !line.trim().is_empty()) {
+        for (line, number) in lines_of(text) {
             let (key, size) = line.split_once('\t').unwrap_or((line, ""));
             let size = match size.trim().parse::<u32>() {
                 Ok(bytes) if bytes as usize <= VALUE_BYTES_MAX => Some(bytes),
                 _ if size.trim().is_empty() => None,
                 _ => {
                     return Err(format!(
-                        "line {number}: expected a size of 0 to {VALUE_BYTES_MAX} bytes after the tab"
+                        "line {number}: expected a size of 0 to {VALUE_BYTES_MAX} bytes after the tab, in digits and \
+                         without further columns, but found {:?}",
+                        oddities::start_of(size)
                     ));
                 }
             };
@@ -78,6 +83,17 @@ impl KeyFile {
         let hash = XxHash3_64::oneshot(self.names.as_bytes());
         (self.count() != 0).then(|| format!("{} keys with the hash {hash:016x}", self.count()))
     }
+}
+
+/// The lines that are not blank, with their numbers. A first line that names the columns of key and size is left out.
+fn lines_of(text: &str) -> impl Iterator<Item = (&str, u64)> + Clone {
+    let lines = text.lines().flat_map(|line| line.split('\r')).zip(1_u64..).filter(|(line, _)| !line.trim().is_empty());
+    let is_header = |(line, _): (&str, u64)| {
+        let size = line.split_once('\t').map(|(_, size)| size.to_ascii_lowercase()).unwrap_or_default();
+        !size.contains(|c: char| c.is_ascii_digit())
+            && ["size", "byte", "length"].iter().any(|word| size.contains(word))
+    };
+    lines.clone().skip(usize::from(lines.clone().next().is_some_and(is_header)))
 }
 
 #[cfg(test)]
