@@ -139,3 +139,18 @@ pub(crate) const UNSTORED_INSERTS_MAX: usize = 64 * 1024;
 pub(crate) const NODE_CLOCKS_APART: Duration = Duration::from_millis(500);
 /// The keys whose last acknowledged write a thread remembers. They take 160 KiB, which fit into the CPU's cache.
 pub(crate) const RECENT_WRITES_MAX: usize = 4096;
+
+/// The number of servers whose clocks a part reads. One is enough, unless it restarts.
+pub(crate) const CLOCKS_READ: usize = 3;
+/// The time for reading one of those clocks. All of them must fit into [`CONNECT_AHEAD`].
+pub(crate) const CLOCK_READ_WITHIN: Duration = Duration::from_secs(1);
+/// How often each node is pinged. It is the resolution of the timeline.
+pub(crate) const NODE_PING_EVERY: Duration = Duration::from_secs(1);
+/// Maximum number of outages of nodes in a result.
+pub(crate) const OUTAGES_MAX: usize = 1000;
+/// The text of a result names this many of them.
+pub(crate) const OUTAGES_SHOWN: usize = 20;
+/// A result with more seconds is written without indentation, which would double its size.
+pub(crate) const INDENTED_SECONDS_MAX: usize = 3600;
+/// Maximum number of points in a chart over time: about one for each pixel.
+pub(crate) const CHART_POINTS_MAX: usize = 720;

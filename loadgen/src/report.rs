@@ -4,7 +4,9 @@ mod baseline;
 pub(crate) mod command;
 mod html;
 mod json;
+mod loaded_keys;
 mod merge;
+mod parts;
 mod text;
 
 use std::fs::File;
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::console::say;
 use crate::file_error::of_file;
+use crate::limits::INDENTED_SECONDS_MAX;
 use crate::results::summary::Summary;
 use crate::units::wall_clock;
 pub(crate) use json::as_json;
@@ -80,7 +83,8 @@ impl Findings {
         let text = format!("{}verdict: {}{reasons}\n", self.text, conclusion.word());
         self.set_verdict();
         json::add_circumstances(&mut self.document);
-        let document = format!("{:#}\n", self.document);
+        let is_long = self.document["timeline"].as_array().is_some_and(|seconds| INDENTED_SECONDS_MAX < seconds.len());
+        let document = if is_long { format!("{}\n", self.document) } else { format!("{:#}\n", self.document) };
         let to_stdout = |text: &str| io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush());
         // The verdict stands once the JSON is written, even if the text has no reader.
         match path {

@@ -1,7 +1,9 @@
 //! Collects what a run measures, and judges it against the objectives.
 
+pub(crate) mod clocks;
 pub(crate) mod latencies;
 pub(crate) mod metrics;
+pub(crate) mod outages;
 pub(crate) mod own_cost;
 mod problems;
 pub(crate) mod server_cpu;

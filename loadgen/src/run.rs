@@ -2,6 +2,7 @@
 
 pub(crate) mod find_peak;
 pub(crate) mod measure;
+mod node_pings;
 pub(crate) mod open_files;
 mod progress;
 pub(crate) mod series;

@@ -5,4 +5,5 @@ pub(crate) mod dialogue;
 pub(crate) mod library;
 pub(crate) mod redis;
 pub(crate) mod routes;
+pub(crate) mod server_clock;
 pub(crate) mod sockets;

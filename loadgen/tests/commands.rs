@@ -337,35 +337,6 @@ fn steps_are_multiples_of_a_peak_that_was_found() {
     assert!(json(&server, "step --duration 50ms --warmup 0s --timeout 50ms", 1)["peak_per_second"].is_null());
 }
 
-#[test]
-#[ignore = "second tier: needs Chromium"]
-fn results_are_compared_on_a_page_that_needs_nothing_else() {
-    let servers = [FakeServer::start()];
-    let folder = tempfile::tempdir().expect("a folder");
-    let [one, other, page] = ["one.json", "other.json", "page.html"].map(|name| folder.path().join(name));
-    for result in [&one, &other] {
-        let run = "run --keys 100 --value-size 32 --rate 2000 --duration 1s --slo p99=1s";
-        check(&servers[0], &format!("{run} --json {}", result.display()), 0);
-    }
-    let report = |results: &[&std::path::PathBuf]| {
-        command("report").args(results).arg("-o").arg(&page).output().expect("the binary runs").status.code()
-    };
-    assert_eq!(report(&[&one, &other]), Some(0));
-    let text = std::fs::read_to_string(&page).expect("a page");
-    assert!(!text.contains("src=") && !text.contains("href="), "nothing is loaded");
-    assert_eq!(report(&[&one, &page]), Some(2), "a page is no result");
-    let browser = ["--headless", "--no-sandbox", "--disable-gpu", "--enable-logging=stderr", "--dump-dom"];
-    let Ok(drawn) = Command::new("chromium").args(browser).arg(format!("file://{}", page.display())).output() else {
-        return skip("the look of the page: there is no chromium");
-    };
-    let (document, log) = (String::from_utf8_lossy(&drawn.stdout), String::from_utf8_lossy(&drawn.stderr));
-    assert!(document.matches("<path").count() >= 4, "a line for each run in each chart: {log}");
-    for chart in ["Does it stay that way?", "How slow is the slowest?", "When did operations fail?"] {
-        assert!(document.contains(&format!("aria-label=\"{chart}\"")), "{chart} is not drawn: {log}");
-    }
-    assert!(document.contains("one") && document.contains("other") && !log.contains("CONSOLE"), "{log}");
-}
-
 struct Redis(std::process::Child);
 
 impl Drop for Redis {

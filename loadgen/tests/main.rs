@@ -6,6 +6,7 @@ extern crate rondo_time_limit;
 mod commands;
 mod dashboard;
 mod environment;
+mod page;
 mod parts;
 mod released;
 mod support;

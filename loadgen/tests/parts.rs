@@ -46,6 +46,23 @@ fn parts_divide_keys_inserts_and_rate() {
     lab.write("2.json", late.to_string());
     lab.expect(REPORT, 2, "2.json began 60.0s after");
 
+    let readings = ["1.json", "3.json"].map(|name| lab.read(name)["mergeable"]["clocks"]["fake-0"].clone());
+    let [one, other] =
+        readings.map(|reading| ["least", "most"].map(|bound| reading[bound].as_i64().expect("a reading")));
+    assert!(one[0] <= other[1] && other[0] <= one[1], "parts on one machine agree: {one:?}, {other:?}");
+    // The second part has a wrong clock. It began 8 s after the others, with them, or after most of their run.
+    for (behind, own_start, status, words) in
+        [(8000, start, 2, "synchronise the clocks"), (-8000, start + 8, 0, "met"), (300, start, 2, "300.0ms after")]
+    {
+        for (name, millis, start) in [("1.json", 0, start), ("2.json", behind, own_start), ("3.json", 0, start)] {
+            let mut part = lab.read(name);
+            part["mergeable"]["timeline"]["started_at"]["secs"] = json!(start);
+            part["mergeable"]["clocks"]["fake-0"] = json!({ "least": millis, "most": millis });
+            lab.write(name, part.to_string());
+        }
+        lab.expect(REPORT, status, words);
+    }
+
     in_parts(&lab, "verify --record #.log");
     assert_eq!(lab.met(REPORT)["done"], 190);
     lab.expect("verify --record 1.log --part 2/3", 2, "written with --part \"1/3\"");
@@ -63,6 +80,22 @@ fn parts_give_the_hottest_key_its_share_with_and_without_a_record() {
         assert!(found[0].abs_diff(1200) < 9 && found[1].abs_diff(600) < 60 && hottest.abs_diff(360) < 60, "{found:?}");
     }
     in_parts(&lab, "verify --record #.log");
+}
+
+#[test]
+fn a_rate_counts_only_while_all_parts_run() {
+    let lab = Lab::new();
+    let mut part = lab.met("run --rate 40 --duration 1s --warmup 0s --timeout 60s --slo rate=1% --part 1/2");
+    part["mergeable"]["setup"]["objectives"] = json!(["rate=90%"]);
+    part["mergeable"]["took"] = json!({ "secs": 1, "nanos": 0 });
+    lab.write("1.json", part.to_string());
+    part["mergeable"]["part"] = json!("2/2");
+    for (behind, status, words) in [(0, 0, "met (100.000%)"), (250, 1, "NOT MET (80.000%)")] {
+        let most = lab.read("1.json")["mergeable"]["clocks"]["fake-0"]["most"].as_i64().expect("a reading");
+        part["mergeable"]["clocks"]["fake-0"] = json!({ "least": most + behind, "most": most + behind });
+        lab.write("2.json", part.to_string());
+        lab.expect("report 1.json 2.json", status, words);
+    }
 }
 
 #[test]

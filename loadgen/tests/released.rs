@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Lab;
+use crate::support::{Lab, count};
 
 #[test]
 fn a_record_of_version_1_is_verified_and_continued() {
@@ -12,6 +12,17 @@ fn a_record_of_version_1_is_verified_and_continued() {
     lab.write("r", "rondo-loadgen record 1\nA 0 5\nU 7 6\nA 1 7\nA 2 9");
     lab.met("load -k 1 --prefix old --record r");
     lab.expect("verify --record r --prefix old", 1, "3 keys read, 2 of them must hold something, 1 wrong");
+}
+
+#[test]
+fn the_parts_of_version_0_5_are_merged() {
+    let lab = Lab::new();
+    lab.write("run-1.json", include_str!("golden/part-1-0.5.0.json"));
+    lab.write("run-2.json", include_str!("golden/part-2-0.5.0.json"));
+    lab.expect("report run-1.json run-2.json", 0, "their own clocks are believed");
+    let done = ["run-1.json", "run-2.json"].map(|name| count(&lab.read(name)["done"]));
+    assert_eq!(lab.met("report run-1.json run-2.json")["done"], done[0] + done[1]);
+    lab.expect("report met.json --baseline run-1.json --baseline run-2.json", 0, "+0.0%");
 }
 
 #[test]

@@ -187,6 +187,29 @@ fn a_regression_fails_the_report() {
 }
 
 #[test]
+fn a_baseline_of_another_load_is_refused() {
+    let lab = Lab::new();
+    let run = "run --duration 100ms --warmup 0s --timeout 60s";
+    lab.write("old.json", lab.met(run).to_string());
+    for (flags, words) in [
+        ("-s 100", "values of 100 B"),
+        ("--rate 50", "open loop at 50/s"),
+        ("-w all", "--w is"),
+        ("--client", "--client is"),
+        ("-d 9", "--depth is"),
+    ] {
+        lab.met(&format!("{run} {flags}"));
+        assert!(lab.expect("report met.json --baseline old.json", 2, "the same load").contains(words), "{flags}");
+    }
+    lab.write("old.json", include_str!("golden/result-0.4.0.json"));
+    lab.expect("report met.json --baseline old.json", 2, "the same load");
+    let step = "step --rate 50 --factors 1 --duration 100ms --warmup 0s --timeout 60s";
+    lab.write("old.json", lab.met(step).to_string());
+    lab.met(&format!("{step} --reads 0"));
+    lab.expect("report met.json --baseline old.json", 2, "put 100%");
+}
+
+#[test]
 fn a_command_that_fails_leaves_no_earlier_result() {
     let lab = Lab::new();
     lab.expect("run --json absent/a.json", 2, "absent/a.json");

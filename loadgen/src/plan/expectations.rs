@@ -55,6 +55,7 @@ impl Expectations {
         let keys = KeyFacts {
             count: workload.keys.get(),
             may_be_absent: lifetime.is_some() || has_deletes || allows_misses,
+            are_foreign: common.foreign_values == Some(ForeignValues::Accept),
             replicas,
             read: copies(common.read, keyspace.map(|keyspace| keyspace.read)),
             written: copies(common.write, keyspace.map(|keyspace| keyspace.write)),

@@ -4,6 +4,8 @@
 //! figure over the seconds of each run, by the median absolute deviation. With the standard deviation, a few very bad
 //! seconds would widen the noise enough to hide themselves.
 
+use std::collections::BTreeMap;
+
 use comfy_table::Table;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -12,6 +14,9 @@ use super::Findings;
 use crate::limits::{NOISE_SECONDS_MIN, WHOLE_SECOND_MIN};
 use crate::results::tally::Kind;
 
+/// The options of a result that change its load.
+const LOAD_OPTIONS: [&str; 8] =
+    ["--keyspace", "--ring-share", "--keys-file", "--r", "--w", "--strict", "--arrivals", "batch-size"];
 /// The standard deviation of a normal distribution, in median absolute deviations.
 const DEVIATIONS: f64 = 1.4826;
 
@@ -35,10 +40,18 @@ struct Difference {
 }
 
 /// Adds the differences to the text and the document of `result`, and each regression to its problems.
-pub(super) fn compare(baseline: &Value, result: &mut Findings, tolerance: f64) -> Result<(), &'static str> {
+pub(super) fn compare(baseline: &Value, result: &mut Findings, tolerance: f64) -> Result<(), String> {
+    let (ours, theirs) = (load_of(&result.document), load_of(baseline));
+    let pairs =
+        ours.iter().filter_map(|(name, ours)| Some((name, ours, theirs.get(name).filter(|theirs| *theirs != ours)?)));
+    let unlike =
+        Vec::from_iter(pairs.map(|(name, ours, theirs)| format!("{name} is {ours:?}, and {theirs:?} in the baseline")));
+    if !unlike.is_empty() {
+        return Err(format!("{}: compare results of the same load, or omit --baseline", unlike.join("; ")));
+    }
     let differences = differences(baseline, &result.document, tolerance);
     if differences.iter().all(|difference| difference.found.is_none()) && result.problems.is_empty() {
-        return Err("it has no figure in common with the baseline: compare results of the same command");
+        return Err("it has no figure in common with the baseline: compare results of the same command".to_owned());
     }
     let mut table = Table::new();
     table.set_header(["", "baseline", "found", "change", "noise", ""]);
@@ -56,6 +69,28 @@ pub(super) fn compare(baseline: &Value, result: &mut Findings, tolerance: f64) -
     result.text += &format!("{table}\n");
     result.document["differences"] = json!(differences);
     Ok(())
+}
+
+/// Describes the load of a result, as far as its version has. The cluster, the parts and the times may differ.
+fn load_of(result: &Value) -> BTreeMap<&'static str, String> {
+    let setup = if result["setup"].is_null() { &result["mergeable"]["setup"] } else { &result["setup"] };
+    let command = [("steps", "step"), ("trials", "find-peak")].into_iter().find(|(field, _)| !result[field].is_null());
+    // Up to version 0.4, the title is followed by the time that it took.
+    let title = setup["title"].as_str().or_else(|| Some(result["what"].as_str()?.rsplit_once(", ")?.0));
+    // A series has many rates.
+    let title = if command.is_some() { title.and_then(|title| Some(title.split_once(", ")?.1)) } else { title };
+    let text =
+        |value: &Value| value.as_str().map(str::to_owned).or_else(|| (!value.is_null()).then(|| value.to_string()));
+    let options = LOAD_OPTIONS.map(|name| (name, text(&setup["options"][name])));
+    let more = [
+        ("the series", Some(command.map_or("none", |(_, name)| name).to_owned())),
+        ("the load", title.map(str::to_owned)),
+        ("--client", text(&result["through_client"])),
+        ("--connections times --depth", text(&result["mergeable"]["in_flight"])),
+        // The objectives define a peak.
+        ("--slo", text(&setup["objectives"]).filter(|_| command.is_some())),
+    ];
+    options.into_iter().chain(more).filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
 fn differences(baseline: &Value, result: &Value, tolerance: f64) -> Vec<Difference> {

@@ -92,6 +92,7 @@ json!({ "kind": kind.name(), "failure": failure, "count": count, "messages": mes
         "mergeable": result,
     });
     (document["unchecked"], document["expired"]) = (json!(tally.unchecked), json!(tally.expired));
+    document["outages"] = json!(result.outages);
     kinds.into_iter().for_each(|(name, fields)| document[name] = fields);
     document
 }

@@ -1,6 +1,5 @@
 //! Reads result files, and merges the parts of each command into one result.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -8,45 +7,48 @@ use rondo_command_line::read_text_file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::parts::PartGroup;
 use super::{Conclusion, Findings};
-use crate::limits::{RESULT_BYTES_MAX, START_SPREAD_MAX};
+use crate::limits::RESULT_BYTES_MAX;
 use crate::results::slo::Slo;
-use crate::results::summary::{Summary, Verb};
+use crate::results::summary::Summary;
 use crate::workload::part::Part;
 
-/// The fields that a merged result takes from its first part.
-const CIRCUMSTANCES: [&str; 3] = ["machine", "command", "ended_at_unix_seconds"];
-
-struct PartFile<'a> {
-    path: &'a Path,
-    summary: Summary,
-    circumstances: [Value; CIRCUMSTANCES.len()],
+/// The result of one command. Its document has a `name`.
+#[derive(Debug)]
+pub(super) struct CommandResult {
+    pub(super) findings: Findings,
+    /// `None` for `step`, and up to version 0.4.
+    pub(super) summary: Option<Summary>,
 }
 
-/// Returns the whole results, and then the merged ones. Each document has a `name`.
-pub(super) fn read_all(paths: &[PathBuf]) -> io::Result<Vec<Findings>> {
-    let (mut results, mut groups) = (Vec::new(), Vec::<Vec<PartFile<'_>>>::new());
-    for path in paths {
+/// Returns the results in the order of their first files.
+pub(super) fn read_all(paths: &[PathBuf]) -> io::Result<Vec<CommandResult>> {
+    let (mut results, mut groups) = (Vec::new(), Vec::<(usize, PartGroup<'_>)>::new());
+    for (position, path) in paths.iter().enumerate() {
         let (mut document, summary) = read(path)
             .map_err(|why| io::Error::other(format!("{}: {why}; pass files written by --json", path.display())))?;
         match summary {
             Some(summary) if summary.part != Part::WHOLE => {
-                let part = PartFile { path, summary, circumstances: CIRCUMSTANCES.map(|name| document[name].take()) };
-                match groups.iter_mut().find(|group| group[0].summary.setup == part.summary.setup) {
-                    Some(group) => group.push(part),
-                    None => groups.push(vec![part]),
+                match groups.iter_mut().find(|(_, group)| group.takes(&summary)) {
+                    Some((_, group)) => group.add(path, summary).map_err(io::Error::other)?,
+                    None => groups.push((position, PartGroup::new(path, summary, &mut document))),
                 }
             }
             summary => {
-                document["name"] = json!(name_of(path));
-                results.push(of_whole(document, summary.as_ref()));
+                document["name"] = json!(path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy());
+                results.push((position, CommandResult { findings: of_whole(document, summary.as_ref()), summary }));
             }
         }
     }
-    groups.iter_mut().for_each(|group| group.sort_by_key(|part| part.summary.timeline.started_at));
-    groups.iter().try_for_each(|group| check(group, &groups)).map_err(io::Error::other)?;
-    results.extend(groups.into_iter().map(merge));
-    Ok(results)
+    let all = Vec::from_iter(groups.iter().map(|(_, group)| group));
+    all.iter().try_for_each(|group| group.check(&all)).map_err(io::Error::other)?;
+    for (position, group) in groups {
+        let (findings, summary) = group.finish();
+        results.push((position, CommandResult { findings, summary: Some(summary) }));
+    }
+    results.sort_by_key(|(position, _)| *position);
+    Ok(results.into_iter().map(|(_, result)| result).collect())
 }
 
 fn read(path: &Path) -> Result<(Value, Option<Summary>), String> {
@@ -91,58 +93,6 @@ fn problems_of_released(document: &Value) -> Vec<String> {
         (document.get("peak_per_second").is_some_and(Value::is_null), "no peak was found"),
     ];
     missed.chain(others.into_iter().filter(|(applies, _)| *applies).map(|(_, problem)| problem.to_owned())).collect()
-}
-
-/// Checks that `group` has each part once, and that the parts of a run began together.
-fn check(group: &[PartFile<'_>], all: &[Vec<PartFile<'_>>]) -> Result<(), String> {
-    let (first, last) = (&group[0], &group[group.len() - 1]);
-    let (setup, count, name) = (&first.summary.setup, first.summary.part.count, first.path.display());
-    let mut found = BTreeMap::new();
-    for PartFile { path, summary, .. } in group {
-        if let Some(other) = found.insert(summary.part.index, path) {
-            return Err(format!(
-                "{} and {} are both part {}: pass each once",
-                other.display(),
-                path.display(),
-                summary.part
-            ));
-        }
-    }
-    let missing =
-        (1..=count).map(|number| Part { index: number % count, count }).filter(|part| !found.contains_key(&part.index));
-    let missing = Vec::from_iter(missing.map(String::from));
-    if !missing.is_empty() {
-        let others =
-            all.iter().filter(|other| (other.len() as u64) < other[0].summary.part.count).map(|other| &other[0]);
-        let mut others = others.filter(|other| other.summary.setup.verb == setup.verb && other.summary.setup != *setup);
-        return Err(match others.next() {
-            Some(other) => {
-                let differences = setup.differences(&other.summary.setup).join(", ");
-                format!("{name} and {} do not belong together: {differences}", other.path.display())
-            }
-            None => format!("{name} is one of {count} parts, and these are missing: {}", missing.join(", ")),
-        });
-    }
-    let spread = last.summary.timeline.started_at - first.summary.timeline.started_at;
-    if setup.verb == Verb::Run && START_SPREAD_MAX < spread {
-        return Err(format!("{} began {spread:.1?} after {name}: give all parts one --start-at", last.path.display()));
-    }
-    Ok(())
-}
-
-fn merge(mut group: Vec<PartFile<'_>>) -> Findings {
-    let PartFile { path, mut summary, circumstances } = group.remove(0);
-    let name = format!("{} and {} more", name_of(path), group.len());
-    group.into_iter().for_each(|part| summary.add(part.summary));
-    summary.part = Part::WHOLE;
-    let mut merged = Findings::of(&summary);
-    merged.document["name"] = json!(name);
-    CIRCUMSTANCES.into_iter().zip(circumstances).for_each(|(field, value)| merged.document[field] = value);
-    merged
-}
-
-fn name_of(path: &Path) -> String {
-    path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned()
 }
 
 #[cfg(test)]

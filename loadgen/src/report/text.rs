@@ -4,7 +4,8 @@ use core::time::Duration;
 
 use comfy_table::Table;
 
-use crate::limits::{LOW_STEAL_PERCENT, STAMP_BYTES};
+use crate::limits::{LOW_STEAL_PERCENT, OUTAGES_SHOWN, STAMP_BYTES};
+use crate::results::outages::NodeOutage;
 use crate::results::slo::Verdict;
 use crate::results::summary::{Setup, Summary, Verb};
 use crate::results::tally::{Kind, MISSES, NOT_SENT, Tally, UNREACHABLE};
@@ -33,6 +34,10 @@ pub(crate) fn as_text(result: &Summary) -> String {
     }
     line(repetitions(&result.setup, tally));
     result.timeline.worst().map(worst_second).into_iter().chain(steal_time(&result.timeline)).for_each(&mut line);
+    result.outages.0.iter().take(OUTAGES_SHOWN).map(outage).for_each(&mut line);
+    if result.setup.verb == Verb::Run && !result.spread.is_zero() {
+        line(format!("the parts began up to {:.2?} apart, which is added to the time of the run", result.spread));
+    }
     stalls(result).into_iter().for_each(&mut line);
     for (what, count) in [
         ("gets that found nothing", tally.not_found),
@@ -123,6 +128,10 @@ fn stalls(Summary { stalls, tally, setup, .. }: &Summary) -> Option<String> {
         text += &format!("\nthat can explain {explained}; the verdict does not excuse it");
     }
     Some(text)
+}
+
+fn outage(NodeOutage { node, rack, began_at_unix_seconds: from, ended_at_unix_seconds: to }: &NodeOutage) -> String {
+    format!("node {node} in rack {rack} did not answer from {} to {}", time_of_day(*from), time_of_day(*to))
 }
 
 fn time_of_day(unix_seconds: f64) -> String {

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{QUEUEING_MIN, QUEUEING_SHARE_MAX};
+use crate::results::clocks::ServerClocks;
+use crate::results::outages::Outages;
 use crate::results::own_cost::OwnCost;
 use crate::results::slo::{Period, Score, Slo, Verdict};
 use crate::results::stalls::Stalls;
@@ -36,6 +38,13 @@ pub(crate) struct Summary {
     pub(crate) own_cost: OwnCost,
     pub(crate) stalls: Stalls,
     pub(crate) timeline: Timeline,
+    #[serde(default)]
+    pub(crate) clocks: ServerClocks,
+    #[serde(default)]
+    pub(crate) outages: Outages,
+    /// The requests in flight that the flags of a closed loop ask for.
+    #[serde(default)]
+    pub(crate) in_flight: Option<u64>,
     /// `None` up to version 0.5.
     #[serde(default)]
     pub(crate) keys: Option<KeyFacts>,
@@ -75,6 +84,8 @@ pub(crate) struct KeyFacts {
     pub(crate) count: u64,
     /// True if keys expire or are deleted, or an objective allows misses.
     pub(crate) may_be_absent: bool,
+    /// True with `--foreign-values accept`.
+    pub(crate) are_foreign: bool,
     /// N, R and W.
     pub(crate) replicas: u8,
     pub(crate) read: u8,
@@ -109,7 +120,7 @@ impl Windows {
 
 impl Setup {
     /// The `--duration` of a run.
-    fn duration(&self) -> Option<Duration> {
+    pub(crate) fn duration(&self) -> Option<Duration> {
         parse_duration(&self.options.get("--duration")?.replace('µ', "u")).ok()
     }
 
@@ -138,11 +149,14 @@ impl Setup {
 }
 
 impl Summary {
-    /// Adds another part, which must not have started before this one.
-    pub(crate) fn add(&mut self, other: Summary) {
-        let later = other.timeline.started_at.saturating_sub(self.timeline.started_at);
-        self.took = self.took.max(later.saturating_add(other.took));
-        self.spread = self.spread.max(later);
+    /// Adds a part whose clock is `behind` by so many seconds. The sum begins with the earlier of the two.
+    pub(crate) fn add(&mut self, other: Summary, behind: f64) {
+        let delay = self.timeline.delay_of(&other.timeline) + behind;
+        let [later, earlier] = [delay, -delay].map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
+        self.took = self.took.saturating_add(earlier).max(other.took.saturating_add(later));
+        self.spread = self.spread.saturating_add(earlier).max(later);
+        self.outages.add_all(other.outages, behind);
+        self.in_flight = self.in_flight.zip(other.in_flight).map(|(ours, theirs)| ours.saturating_add(theirs));
         self.seed = self.seed.filter(|_| self.seed == other.seed);
         self.is_interrupted |= other.is_interrupted;
         self.tally.add(&other.tally);
@@ -151,7 +165,8 @@ impl Summary {
         self.server_cpu = None;
         self.own_cost += other.own_cost;
         self.stalls.add(&other.stalls);
-        self.timeline.add(other.timeline);
+        self.timeline.add(other.timeline, behind);
+        self.timeline.started_at = self.timeline.started_at.saturating_sub(earlier);
         self.skipped += other.skipped;
     }
 

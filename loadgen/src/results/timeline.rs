@@ -47,6 +47,8 @@ pub(crate) struct Second {
     pub(crate) is_warmup: bool,
     pub(crate) done: u64,
     pub(crate) failed: u64,
+    #[serde(default)]
+    pub(crate) not_found: u64,
     pub(crate) retries: u64,
     pub(crate) backlog: u64,
     pub(crate) connections: usize,
@@ -87,6 +89,7 @@ impl Timeline {
             is_warmup: from < self.warmup,
             done: tally.done_total(),
             failed: tally.failed_total(),
+            not_found: tally.not_found,
             retries: tally.retries,
             backlog: sample.backlog,
             connections: sample.connections,
@@ -102,18 +105,29 @@ impl Timeline {
         second
     }
 
-    /// Adds the seconds of another machine, by their time since its start. Counts are summed, and each latency is the
-    /// highest of the machines.
-    pub(crate) fn add(&mut self, other: Timeline) {
-        let mut seconds: BTreeMap<u64, Second> = BTreeMap::new();
-        for (started_at, own) in
-            [(self.started_at, core::mem::take(&mut self.seconds)), (other.started_at, other.seconds)]
-        {
+    /// The seconds by which `other` began later, each by its own clock.
+    pub(crate) fn delay_of(&self, other: &Timeline) -> f64 {
+        (other.started_at.as_nanos() as i128 - self.started_at.as_nanos() as i128) as f64 / 1e9
+    }
+
+    /// Adds the seconds of a machine whose clock is `behind` by so many seconds, each to the nearest second of this
+    /// one. Counts are summed, and each latency is the highest of the machines.
+    pub(crate) fn add(&mut self, other: Timeline, behind: f64) {
+        let origin = self.seconds.first().map_or(self.started_at.as_secs_f64(), |first| first.began_at_unix_seconds);
+        let their_start = other.started_at.as_secs_f64();
+        // A shift by whole seconds keeps the seconds of `other` apart.
+        let their_origin = their_start - (their_start + behind - origin).round();
+        let mut seconds: BTreeMap<i64, Second> = BTreeMap::new();
+        for (own_origin, own) in [(origin, core::mem::take(&mut self.seconds)), (their_origin, other.seconds)] {
             for mut second in own {
-                let offset = second.began_at_unix_seconds - started_at.as_secs_f64();
-                second.began_at_unix_seconds = self.started_at.as_secs_f64() + offset;
-                seconds.entry(offset.round() as u64).and_modify(|sum| sum.add(&second)).or_insert(second);
+                let offset = second.began_at_unix_seconds - own_origin;
+                second.began_at_unix_seconds = origin + offset;
+                seconds.entry(offset.round() as i64).and_modify(|sum| sum.add(&second)).or_insert(second);
             }
+        }
+        let first = seconds.keys().next().copied().unwrap_or_default();
+        for (offset, second) in &mut seconds {
+            second.second = offset.abs_diff(first).saturating_add(second.length_seconds.round() as u64);
         }
         self.seconds = seconds.into_values().collect();
         self.low_steal.add(&other.low_steal);
@@ -145,6 +159,7 @@ impl Second {
         self.length_seconds = self.length_seconds.max(other.length_seconds);
         self.done += other.done;
         self.failed += other.failed;
+        self.not_found += other.not_found;
         self.retries += other.retries;
         self.backlog += other.backlog;
         self.connections += other.connections;

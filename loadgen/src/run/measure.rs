@@ -25,6 +25,7 @@ use crate::run::progress::LoadProgress;
 use crate::run::threads::Threads;
 use crate::run::watch::Watch;
 use crate::transport::dialogue::try_redis;
+use crate::transport::server_clock;
 use crate::units::wall_clock;
 use crate::workload::ValueSizes;
 
@@ -56,9 +57,11 @@ pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
         }
         interrupt::sleep_until(at.saturating_sub(CONNECT_AHEAD))?;
     }
+    let clocks = (plan.common.part.count != 1).then(|| server_clock::read(&routing, plan.login.as_ref()));
     let plan = Arc::new(plan);
     let threads = Threads::start(&plan, &routing)?;
-    Watch::new(&plan, record, progress).follow(&threads, setup)
+    let summary = Watch::new(&plan, record, progress).follow(&threads, setup)?;
+    Ok(Summary { clocks: clocks.unwrap_or_default(), ..summary })
 }
 
 /// Connects to the cluster, checks that the keyspace exists, and returns the topology.

@@ -11,7 +11,7 @@ use crate::console::say;
 use crate::limits::PROBE_DEPTH;
 use crate::plan::Plan;
 use crate::report::Findings;
-use crate::results::summary::Summary;
+use crate::results::summary::{Setup, Summary};
 use crate::run::measure::measure;
 use crate::workload::part::Part;
 use crate::{interrupt, random};
@@ -24,6 +24,8 @@ pub(crate) struct Series<'a> {
     seed: u64,
     trials: u64,
     inserts: u64,
+    /// That of the last trial.
+    setup: Option<Setup>,
     /// Why the series is missed, whatever its trials have found.
     pub(super) problems: Vec<String>,
     is_aborted: bool,
@@ -43,6 +45,7 @@ impl Series<'_> {
             seed,
             trials: 0,
             inserts: 0,
+            setup: None,
             problems: Vec::new(),
             is_aborted: false,
             is_undecided: false,
@@ -81,7 +84,7 @@ impl Series<'_> {
         self.trials += 1;
         match measure(plan) {
             Ok(summary) => {
-                self.inserts = summary.inserts;
+                (self.inserts, self.setup) = (summary.inserts, Some(summary.setup.clone()));
                 if summary.is_undecided() || !summary.wrong_data().is_empty() {
                     let problems = summary.problems_with(|_| summary.is_undecided());
                     self.problems.extend(problems.iter().map(|problem| format!("trial {}: {problem}", self.trials)));
@@ -102,6 +105,7 @@ impl Series<'_> {
         let is_interrupted = interrupt::is_interrupted();
         self.problems.extend(is_interrupted.then(|| "it was interrupted".to_owned()));
         document["is_interrupted"] = json!(is_interrupted);
+        document["setup"] = json!(self.setup);
         document["seed"] = json!(self.seed);
         Findings { text, document, problems: self.problems, is_undecided: self.is_undecided }
     }

@@ -13,6 +13,7 @@ use crate::interrupt;
 use crate::limits::{READY_WITHIN, SIGNAL_TICK, SILENCE_MAX};
 use crate::plan::{Plan, Work};
 use crate::record::file::RecordWriter;
+use crate::results::clocks::ServerClocks;
 use crate::results::metrics::LoadMetrics;
 use crate::results::server_cpu;
 use crate::results::stalls::StallProbes;
@@ -20,6 +21,7 @@ use crate::results::steal;
 use crate::results::summary::{Setup, Summary};
 use crate::results::tally::{Kind, MISSES, Tally};
 use crate::results::timeline::{Sample, Second, Timeline};
+use crate::run::node_pings::NodePings;
 use crate::run::progress::LoadProgress;
 use crate::run::threads::{Recent, Report, Threads, Totals};
 use crate::units::wall_clock;
@@ -33,6 +35,7 @@ pub(crate) struct Watch<'a> {
     /// For each thread, the step of the load before which it has finished all of its own.
     finished_before: Vec<u64>,
     probes: StallProbes,
+    pings: NodePings,
     bar: Option<ProgressBar>,
     metrics: Option<LoadMetrics>,
     started_at: Instant,
@@ -59,6 +62,7 @@ impl<'a> Watch<'a> {
             progress,
             finished_before: vec![0; plan.threads()],
             probes: StallProbes::default(),
+            pings: NodePings::default(),
             bar,
             metrics: plan.common.metrics_listen.map(|_| LoadMetrics::new()),
             started_at: Instant::now(),
@@ -100,6 +104,9 @@ impl<'a> Watch<'a> {
         (self.started_at, self.timeline.started_at) = (now - late, wall_clock - late);
         // Ignore the result: `set` fails only on a second call, and this is the only call.
         let _ = threads.start.set((self.started_at, self.timeline.started_at));
+        if let Some(login) = &self.plan.login {
+            self.pings.start(login.clone(), self.plan.common.addr.clone())?;
+        }
         let mut totals = Totals::default();
         let (mut finished, mut heard_at) = (0, Instant::now());
         while finished < self.plan.threads() {
@@ -266,6 +273,11 @@ impl<'a> Watch<'a> {
             own_cost,
             stalls: self.probes.finish(),
             timeline: self.timeline,
+            clocks: ServerClocks::default(),
+            outages: self.pings.outages(),
+            in_flight: plan.run().filter(|run| run.rate.is_none()).map(|_| {
+                (plan.common.connections.get().max(plan.threads()) as u64).saturating_mul(plan.depth() as u64)
+            }),
             keys: Some(plan.expectations.keys),
             skipped: plan.pass().map_or(0, |pass| pass.skipped),
             inserts,

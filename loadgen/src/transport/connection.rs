@@ -19,7 +19,7 @@ use rondo_client::tls::ClientTls;
 use rondo_command_line::look_up;
 use rondo_wire::now;
 use rustix::event::epoll;
-use rustix::fd::{AsFd, OwnedFd};
+use rustix::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 
@@ -155,6 +155,12 @@ impl Socket {
         self.sent = 0;
         out.clear();
         Ok(())
+    }
+}
+
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
     }
 }
 
