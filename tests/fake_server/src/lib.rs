@@ -27,7 +27,7 @@ use rondo_protocol::register::{RegisterRecord, Verdict, Version};
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
-use rondo_protocol::wire::request::{Change, DataRequest};
+use rondo_protocol::wire::request::{Action, Change, DataRequest};
 use rondo_protocol::wire::{
     ClientMessage, Decoded, ErrorCode, ErrorReply, Limits, ServerHello, TopologyReply, decode_client,
     encode_batch_reply, encode_data_reply, encode_keys_reply, encode_pong, next_frame,
@@ -61,6 +61,12 @@ pub enum Behaviour {
     Damaging,
     /// Stores each value of a put with its last byte changed.
     Corrupting,
+    /// Stores only this many bytes of each value of a put.
+    Cutting(usize),
+    /// Answers each get as if the key were absent.
+    Hiding,
+    /// Answers each get with the value of another key.
+    Mixing,
     /// Acknowledges puts and deletes without keeping them.
     Forgetting,
     /// Takes this long for each frame of a connection.
@@ -412,6 +418,9 @@ impl Node {
             | Behaviour::Reversed
             | Behaviour::Damaging
             | Behaviour::Corrupting
+            | Behaviour::Cutting(_)
+            | Behaviour::Hiding
+            | Behaviour::Mixing
             | Behaviour::Forgetting
             | Behaviour::Refusing(_)
             | Behaviour::Unsure => None,
@@ -442,8 +451,21 @@ impl Node {
         match *lock(&self.behaviour) {
             Behaviour::Refusing(refusal) => DataReply::Refused { refusal, retry_after: None },
             Behaviour::Unsure => DataReply::Unknown { receipt: self.receipt() },
+            Behaviour::Hiding if matches!(request, DataRequest::Get { .. }) => {
+                found(request.key(), None, self.receipt())
+            }
+            Behaviour::Mixing if matches!(request, DataRequest::Get { .. }) => {
+                let objects = lock(&self.cluster.objects);
+                let others =
+                    objects.iter().filter(|(key, object)| *key != request.key().routed() && !object.is_deleted());
+                found(request.key(), others.min_by_key(|(key, _)| *key).map(|(_, object)| object), self.receipt())
+            }
+            Behaviour::Cutting(bytes) => {
+                value_of(&mut request).into_iter().for_each(|value| value.truncate(bytes));
+                self.cluster.apply(self.id, request, self.receipt())
+            }
             Behaviour::Corrupting => {
-                if let DataRequest::Put { value, .. } = &mut request
+                if let Some(value) = value_of(&mut request)
                     && let [start @ .., last] = &value[..]
                 {
                     *value = [start, &[last ^ 1]].concat().into();
@@ -565,6 +587,14 @@ impl Cluster {
             }
         }
     }
+}
+
+/// The value that a request writes.
+fn value_of(request: &mut DataRequest) -> Option<&mut Bytes> {
+    if let DataRequest::Change { change, .. } = request {
+        return if let Action::Put(value) = &mut change.action { Some(value) } else { None };
+    }
+    if let DataRequest::Put { value, .. } = request { Some(value) } else { None }
 }
 
 /// Applies a change to a register, at most once even if it is retried.
