@@ -37,7 +37,7 @@ pub(super) fn check<'a>(lines: impl Iterator<Item = (&'a str, u64)> + Clone, is_
         let is_edge = !is_inner(position) && 1 < count;
         let why = if is_table && has_columns(line) {
             "has several columns; a tab must separate key and size, so save the table with tabs".to_owned()
-        } else if is_edge && (is_one_of(&HEADERS) || is_one_of(&TOTALS)) {
+        } else if is_edge && (is_one_of(&HEADERS) || is_one_of(&TOTALS) || key.starts_with("Total ")) {
             "looks like a header or a total; remove it".to_owned()
         } else if key != key.trim() {
             "has a key that begins or ends with a space; remove the space".to_owned()
@@ -47,8 +47,8 @@ pub(super) fn check<'a>(lines: impl Iterator<Item = (&'a str, u64)> + Clone, is_
             format!("has an odd key: {odd}")
         } else if key.contains(char::is_control) {
             "has a control character; remove it".to_owned()
-        } else if (is_edge && are_words && is_prose(line))
-            || (position == 0 && (follows_blank || (have_sizes && !has_size(line))))
+        } else if !has_size(line)
+            && ((is_edge && are_words && is_prose(line)) || (position == 0 && (follows_blank || have_sizes)))
         {
             "is unlike the keys, as a title or a note would be; remove it".to_owned()
         } else {
@@ -106,9 +106,16 @@ mod tests {
 
     #[test]
     fn usual_lists_pass() {
-        for text in
-            ["key", "1\n2\n3", "New York\nSan Jose\nRome", "a,b\nc,d", "Key\tSize\na\t5\nb", "a,1\t5", "a\n\nb\n\nc"]
-        {
+        for text in [
+            "key",
+            "1\n2\n3",
+            "New York\nSan Jose\nRome",
+            "a,b\nc,d",
+            "Key\tSize\na\t5\nb",
+            "a,1\t5",
+            "a b\t1\n\nc\t2\nd\t3",
+            "a\n\nb\n\nc",
+        ] {
             assert_eq!(check(lines_of(text), false), Ok(()), "{text}");
         }
         assert_eq!(Vec::from_iter(lines_of("\nkey\tsize\na\t5")), [("a\t5", 3)]);
