@@ -2,7 +2,7 @@
 
 use rondo_wire::ring::Token;
 
-use super::recent_writes::AcknowledgedWrite;
+use super::recent_writes::{AcknowledgedWrite, RecentWrite, RecentWrites};
 use super::{Operation, Worker};
 use crate::cli::ForeignValues;
 use crate::limits::NODE_CLOCKS_APART;
@@ -39,18 +39,24 @@ impl Worker {
     }
 
     /// Checks a read of a run. A wrong one misses the verdict, even in the warm-up.
-    #[inline]
+    #[inline(always)]
     pub(super) fn check(&mut self, operation: &Operation, read: ReadValues<'_>) -> Result<(), Wrong> {
-        let began_at = operation.stamp.sequence;
-        let recent = self.recent_writes.as_ref().and_then(|all| Some((all, all.before(read.key_index, began_at)?)));
-        if let [Ok(Some(stamp))] = read.values
-            && recent.is_none_or(|(all, write)| !all.has_replaced(write, stamp.sequence, self.wall_clock_at_start))
-        {
-            return Ok(());
-        }
-        self.check_closely(operation, read)
+        let is_plain = match read.values {
+            [Ok(Some(stamp))] => self
+                .recent_write(read.key_index, operation.stamp.sequence)
+                .is_none_or(|(all, write)| !all.has_replaced(write, stamp.sequence, self.wall_clock_at_start)),
+            [Ok(None)] => true,
+            _ => false,
+        };
+        if is_plain { Ok(()) } else { self.check_closely(operation, read) }
     }
 
+    #[inline]
+    fn recent_write(&self, key_index: u64, began_at: u64) -> Option<(&RecentWrites, &RecentWrite)> {
+        self.recent_writes.as_ref().and_then(|all| Some((all, all.before(key_index, began_at)?)))
+    }
+
+    #[inline(never)]
     fn check_closely(&mut self, operation: &Operation, read: ReadValues<'_>) -> Result<(), Wrong> {
         match self.judge(operation.stamp.sequence, read) {
             Ok(()) => self.tally_of(operation).unchecked += u64::from(is_all_foreign(read)),
@@ -64,7 +70,7 @@ impl Worker {
 
     fn judge(&self, began_at: u64, read: ReadValues<'_>) -> Result<(), Wrong> {
         let expectations = &self.plan.expectations;
-        let recent = self.recent_writes.as_ref().and_then(|all| Some((all, all.before(read.key_index, began_at)?)));
+        let recent = self.recent_write(read.key_index, began_at);
         // Without the flag, a key of a file may hold a user's value until this thread has overwritten it.
         let is_accepted = match expectations.foreign {
             Some(foreign) => foreign == ForeignValues::Accept,
@@ -90,6 +96,7 @@ impl Worker {
     }
 
     /// Checks and counts a read of `verify`.
+    #[inline(never)]
     pub(super) fn verify(&mut self, read: ReadValues<'_>, now: u64) {
         let (key_index, expectations) = (read.key_index, &self.plan.expectations);
         let expected = if self.source.expected.is_empty() { None } else { self.source.expected.remove(&key_index) };

@@ -30,14 +30,14 @@ impl Worker {
 
     /// Handles a get reply with one value. The reply frame's checksum is usually not verified, because the value has
     /// its own checksum over its bytes and its key. The frame is verified only if the value's checksum is wrong or
-    /// missing, or if a write will use the reply's causal context.
+    /// too short, or if a write will use the reply's causal context.
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
     pub(super) fn found(&mut self, slot: usize, operation: Operation, found: &Found<'_>, now: u64) -> io::Result<()> {
         let key_index = operation.stamp.key_index;
         let value = self.plan.read(found.value(), key_index);
-        if (!matches!(value, Ok(Some(_))) || operation.kind == Kind::Modify)
+        if (value.is_err() || found.value().len() < size_of::<u64>() || operation.kind == Kind::Modify)
             && let Err(error) = found.verify()
         {
             self.failed(operation, &self.connection_lost(slot, &error), now);

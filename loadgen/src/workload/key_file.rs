@@ -19,6 +19,8 @@ pub(crate) struct KeyFile {
     names: String,
     /// The range of each key in `names`, and the size of its value.
     entries: Vec<(Range<u32>, Option<u32>)>,
+    /// The XXH3-64 of each key, which every request needs.
+    hashes: Vec<u64>,
 }
 
 impl KeyFile {
@@ -49,13 +51,14 @@ impl KeyFile {
                 }
             };
             if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
-                return Err(format!("line {number}: a key must have 1 to {KEY_BYTES_MAX} bytes"));
+                return Err(format!("line {number}: the first column must be a key of 1 to {KEY_BYTES_MAX} bytes"));
             }
             if !known.insert(key) {
                 return Err(format!("line {number}: {key:?} is repeated; list each key once, the hottest first"));
             }
             let start = file.names.len() as u32;
             file.entries.push((start..start + key.len() as u32, size));
+            file.hashes.push(XxHash3_64::oneshot(key.as_bytes()));
             file.names.extend([key, "\n"]);
         }
         if file.entries.is_empty() { Err("the file has no keys".to_owned()) } else { Ok(file) }
@@ -68,6 +71,10 @@ impl KeyFile {
     pub(crate) fn name(&self, index: u64) -> Option<&str> {
         let (range, _) = self.entries.get(index as usize)?;
         Some(&self.names[range.start as usize..range.end as usize])
+    }
+
+    pub(crate) fn hash(&self, index: u64) -> Option<u64> {
+        self.hashes.get(index as usize).copied()
     }
 
     pub(crate) fn size(&self, index: u64) -> Option<usize> {

@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 use rondo_wire::ring::{ObjectKey, Token};
-use twox_hash::XxHash3_64;
 
 use super::key_file::KeyFile;
 use super::value::{Stamp, Wrong, read_value, stamp_of};
@@ -71,7 +70,7 @@ impl Keys {
 
     /// The number by which a value names its key. For a key of a file it does not depend on the line.
     pub(crate) fn identity(&self, index: u64) -> u64 {
-        self.file.name(index).map_or(index, |name| XxHash3_64::oneshot(name.as_bytes()) | IDENTITY_OF_NAME)
+        self.file.hash(index).map_or(index, |hash| hash | IDENTITY_OF_NAME)
     }
 
     /// Checks a value that was found under key number `index`.
