@@ -5,7 +5,9 @@ use std::process::{Command, Stdio};
 use rondo_fake_server::FakeServer;
 use rondo_test_common::eventually;
 use rondo_test_common::launcher::Process;
+use rustix::io::Errno;
 use rustix::process::Signal;
+use serde_json::json;
 
 use crate::support::{Lab, command, ends};
 
@@ -23,6 +25,22 @@ fn the_limit_of_open_files_is_raised_or_named() {
         assert!(!ends(run("-Sn 73"), 0, "verdict: met").contains("open files"));
         ends(run("-n 73"), 2, "and the limit is 73: raise the hard limit (`ulimit -Hn`)");
         assert!(!ends(run("-n 141"), 0, "verdict: met").contains("open files"), "the estimate is enough");
+    }
+}
+
+#[test]
+fn failures_for_lack_of_files_give_no_verdict() {
+    let lab = Lab::new();
+    lab.write("2.json", lab.met("load -k 2 --part 2/2").to_string());
+    let mut part = lab.met("load -k 2 --part 1/2");
+    for (cause, status, words) in
+        [(Errno::CONNREFUSED, 1, "1 key was not written"), (Errno::MFILE, 2, "ran out of open files")]
+    {
+        let tally = &mut part["mergeable"]["tally"];
+        tally["failures"] = json!({ "put": { "unreachable": 1 } });
+        tally["messages"] = json!({ "unreachable": [std::io::Error::from(cause).to_string()] });
+        lab.write("1.json", part.to_string());
+        lab.expect("report 1.json 2.json", status, words);
     }
 }
 

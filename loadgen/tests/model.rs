@@ -1,7 +1,7 @@
 //! Tests the verdict with seeds. Each draws a workload, flags and parts, and runs `load`, `run`, `verify` and `report`
 //! against a fake server that is correct or has one planted fault. The verdict is "met" if and only if it is correct.
 //!
-//! `RONDO_VERDICT_SEEDS=FROM..TO` replaces the seeds of both tests.
+//! `RONDO_SEEDS=FROM..TO` replaces the seeds of both tests.
 
 use core::ops::Range;
 use std::sync::Mutex;
@@ -154,7 +154,7 @@ impl Scenario {
 }
 
 fn check_seeds(usual: Range<u64>) {
-    let given = std::env::var("RONDO_VERDICT_SEEDS").ok().map(|range| {
+    let given = std::env::var("RONDO_SEEDS").ok().map(|range| {
         let (from, to) = range.split_once("..").expect("FROM..TO");
         from.parse().expect("a seed")..to.parse().expect("a seed")
     });

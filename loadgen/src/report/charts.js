@@ -54,8 +54,7 @@ function chart(title, lines, x, y) {
   const placeX = at => left + Math.min(1, Math.max(0, at / xMost)) * (width - left - right);
   const placeY = value => height - bottom - ((y.isLog ? Math.log10(value) : value) - yLeast) / (yMost - yLeast) * (height - top - bottom);
   const svg = make('svg', { class: 'chart', viewBox: `0 0 ${width} ${height}`, role: 'img', 'aria-label': title, tabindex: 0 });
-  const bands = x.bands ?? [];
-  for (const { kind, from, to } of bands) {
+  for (const { kind, from, to } of x.bands ?? []) {
     svg.append(make('rect', { class: kind, x: placeX(from), width: Math.max(2, placeX(to) - placeX(from)), y: top, height: height - top - bottom }));
   }
   for (const tick of y.isLog ? Array.from({ length: yMost - yLeast + 1 }, (_, at) => 10 ** (yLeast + at)) : ticks(yMost, 4)) {
@@ -70,10 +69,8 @@ function chart(title, lines, x, y) {
     const d = points.map(([at, value]) => `${placeX(at).toFixed(1)} ${placeY(value).toFixed(1)}`).join('L');
     if (d) svg.append(make('path', { d: `M${d}h0.1`, ...stroke(index), ...points.length === 1 && { style: 'stroke-width: 6' } }));
   });
-  const legend = [
-    lines.map(({ name, points }, index) => points.length && key(make('line', { x1: 0, x2: 22, y1: 5, y2: 5, ...stroke(index) }), name)),
-    [...new Map(bands.map(band => [band.kind, band.name]))].map(([kind, name]) => key(make('rect', { class: kind, width: 22, height: 10 }), name)),
-  ];
+  const legend = lines.map(({ name, points }, index) =>
+    points.length && key(make('line', { x1: 0, x2: 22, y1: 5, y2: 5, ...stroke(index) }), name));
   const cross = svg.appendChild(make('line', { class: 'cross', y1: top, y2: height - bottom }));
   const readout = make('output', { class: 'faint' });
   const places = [...new Set(points.map(([at]) => at))].sort((a, b) => a - b);
@@ -96,6 +93,11 @@ function chart(title, lines, x, y) {
     if (step) show(shown + step);
   });
   return make('figure', {}, make('figcaption', {}, make('h3', {}, title), make('p', { class: 'faint legend' }, legend)), svg, readout);
+}
+
+function legendOfBands(bands) {
+  const kinds = [...new Map(bands.map(band => [band.kind, band.name]))];
+  return make('p', { class: 'faint legend' }, kinds.map(([kind, name]) => key(make('rect', { class: kind, width: 22, height: 10 }), name)));
 }
 
 /** A table, or null without rows. The columns in `text` are not numbers. */

@@ -57,6 +57,7 @@ function chartsOf(step) {
   const counts = { format: number, tick: compact };
   const offered = { name: 'answered in time', points: step.steps?.map(step => [step.offered_per_second, step.good_per_second]) };
   return {
+    legend: legendOfBands(bands),
     main: grid(
       chart('Requests per second', [line('succeeded', 'rate'), ...1 < step.seconds_per_point ? [line('lowest', 'lowest_rate')] : []], time, counts),
       chart('Latency', [line('p99', 'p99_micros'), line('slowest', 'max_micros')], time, { isLog: true, format: latency }),
@@ -95,14 +96,16 @@ function sectionOf(step, index) {
     step.missed.length && make('p', { class: step.verdict }, step.missed.join('; ')),
     isKnown(step.peak_per_second) && make('p', {}, `The peak is ${number(step.peak_per_second)} requests a second.`),
     findings.map(([count, what]) => count && make('p', {}, `${several(count, 'read')} ${what}.`)),
+    charts.legend,
     charts.main,
     note(1 < step.seconds_per_point && `Each point stands for ${duration(step.seconds_per_point)}: it has the mean rate, and otherwise the worst second.`),
+    note(step.parts && `The chart of latency shows the slowest of ${step.parts} generators.`),
     table(['node down', 'rack', 'from', 'for'], outages.slice(0, OUTAGES_LISTED).map(outage => {
       const { from, to } = outageOf(step, outage);
       return [outage.node, outage.rack, duration(from), duration(to - from) + (to === lengthOf(step) ? ', to the end' : '')];
     }), [1, 2, 3]),
     note(OUTAGES_LISTED < outages.length && `The charts show all ${outages.length} outages.`),
-    table(['objective', '', 'found'], (step.objectives ?? []).map(({ slo, found, is_met }) => [slo, word(is_met ? 'met' : 'missed'), found]), [1, 2]),
+    table(['objective', '', 'result'], (step.objectives ?? []).map(({ slo, found, is_met }) => [slo, word(is_met ? 'met' : 'missed'), found]), [1, 2]),
     table(['operation', 'done', 'per second', 'failed', ...PERCENTILES], kindsOf(step).map(kind => [
       kind, number(step[kind].done), number(step[kind].per_second), count(step[kind].failed),
       ...PERCENTILES.map(percentile => latency(step[kind][`${percentile}_micros`])),

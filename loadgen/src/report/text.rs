@@ -26,7 +26,7 @@ pub(crate) fn as_text(result: &Summary) -> String {
     };
     failures(tally).for_each(&mut line);
     if tally.failed_total() != 0 && result.setup.verb == Verb::Run {
-        line(if result.setup.objectives.is_empty() {
+        line(if result.setup.objectives.iter().all(|slo| slo.misses_max().is_some()) {
             "NO OBJECTIVE LIMITS THESE FAILURES: add one, such as --slo errors=0.01%".to_owned()
         } else {
             "the table has the latencies of the operations that succeeded; the objectives count all".to_owned()
@@ -69,7 +69,11 @@ pub(crate) fn as_text(result: &Summary) -> String {
         line(format!("THE LOAD GENERATOR WAS THE LIMIT, not the server: {why}"));
     }
     if result.setup.verb == Verb::Verify {
-        let (read, expected, wrong) = (tally.done_total(), tally.expected_values, tally.wrong_total());
+        let (read, expected, wrong) = (
+            tally.done_total(),
+            tally.expected_values.saturating_sub(tally.expired + tally.perhaps_gone),
+            tally.wrong_total(),
+        );
         line(format!("{read} keys read, {expected} of them must hold something, {wrong} wrong"));
     }
     tally.wrong_examples.iter().for_each(|example| line(format!("wrong: {example}")));
@@ -80,7 +84,10 @@ pub(crate) fn as_text(result: &Summary) -> String {
         ));
     }
     if result.setup.verb == Verb::Verify && tally.wrong_keys.contains_key(Wrong::Missing.name()) {
-        line("if the keys were written with --ttl or --workload, give `verify` the same flag".to_owned());
+        line(
+            "`verify` needs the keys, --ttl and --workload of the writes: a key that was never written is missing too"
+                .to_owned(),
+        );
     }
     if result.setup.verb == Verb::Run && tally.not_found != 0 && result.may_overlook_misses() {
         line("NO OBJECTIVE LIMITS THE GETS THAT FOUND NOTHING: if all keys must exist, add --slo misses=0%".to_owned());

@@ -222,7 +222,9 @@ impl Summary {
         });
         let first = missed.next();
         let found = match &first {
-            Some((from, found)) => format!("missed in {} of {count}, first from {from:?}: {found}", 1 + missed.count()),
+            Some((from, found)) => {
+                format!("missed in {} of {count}, first from {}s: {found}", 1 + missed.count(), from.as_secs_f64())
+            }
             None => format!("in all {count}"),
         };
         Verdict { slo: format!("{} in each {length:?}", slo.text), found, is_met: first.is_none() }
