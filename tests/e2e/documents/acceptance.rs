@@ -1,5 +1,6 @@
 //! Runs the commands of `docs/acceptance.md` at small size. Each node and each generator has a network of its own.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -16,11 +17,13 @@ const NODES: usize = 4;
 const GENERATORS: usize = 4;
 
 /// Replaces the page's first block. A host is the number of its network, and has a directory of that name.
-/// `systemctl` leaves a file there, which the test removes when it has done the command.
+/// `systemctl` leaves a file there, which the test removes when it has done the command. The session of
+/// one generator drops during each run.
 const SMALL: &str = r#"
-GENERATORS=(4 5 6 7) NODE=0 RACK=(2 3) KEYS=2000 RATE=200 THREADS=1 LEAD=4 WARMUP=0 DURATION=3
-OBJECTIVES=get.p50=10s,put.p50=10s,errors=30%,rate=10%
-ssh() { (cd "$2" && RONDO_ADMIN="$PWD/../n$2/admin.sock" ip netns exec "$(cat network)" bash -c "${*:3}"); }
+GENERATORS=(4 5 6 7) NODE=0 RACK=(2 3) KEYS=2000 RATE=200 THREADS=1 LEAD=4 WARMUP=0 DURATION=6
+OBJECTIVES=get.p50=10s,put.p50=10s,errors=30%,misses=0%,rate=10%
+remote() { (cd "$2" && RONDO_ADMIN="$PWD/../n$2/admin.sock" ip netns exec "$(cat network)" bash -c "${*:3}"); }
+ssh() { case "$*" in "-n 5 "*" run "*) remote "$@" > >(exit) 2>&1 & sleep 2; return 255;; *) remote "$@";; esac; }
 sudo() { "$@"; }
 systemctl() { [ "$1" = stop ] || { touch "$1"; while [ -e "$1" ]; do sleep 0.02; done; }; }
 export -f sudo systemctl
@@ -55,6 +58,11 @@ fn four_generators_drive_a_cluster_through_a_killed_node_and_rack_to_one_verdict
         read("merged")
     };
     assert_eq!(merged("keys")["done"], 2000);
+    let down = |name: &str| {
+        let outages = merged(name)["outages"].as_array().cloned().expect("a list");
+        BTreeSet::from_iter(outages.iter().map(|outage| outage["node"].to_string())).len()
+    };
+    assert_eq!(["steady", "node", "rack"].map(down), [0, 1, 2], "the nodes that the report shows as down");
     check_percentiles(&merged("node"), &Vec::from_iter((1..=GENERATORS).map(|part| read(&format!("node-{part}")))));
     switch.at(NODES, || seeded_values_count_as_later_writes(&shell));
 }
