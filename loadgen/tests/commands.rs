@@ -365,6 +365,8 @@ fn a_redis_is_asked_in_the_same_way() {
     let result: Value = serde_json::from_slice(&asked.stdout).expect("JSON");
     assert_eq!((asked.status.code(), &result["not_found"]), (Some(0), &Value::from(0)), "{result}");
     assert_eq!(run("verify --keys 500").status.code(), Some(0));
+    let part: Value = serde_json::from_slice(&run("verify --keys 500 --part 1/2 --json -").stdout).expect("JSON");
+    assert!(part["mergeable"]["clocks"]["redis"].is_object(), "{part}");
     assert_eq!(run("load --keys 1 --ttl 1ms").status.code(), Some(0));
     assert!(rondo_test_common::eventually(|| run("verify --keys 1").status.code() == Some(1)), "the key expires");
 }
@@ -407,6 +409,10 @@ fn a_closed_cluster_is_asked_as_the_user_of_the_environment() {
         let (status, errors) = run(arguments, "secret");
         assert_eq!(status, Some(0), "{arguments}: {errors}");
     }
+    let part = folder.path().join("part.json");
+    run(&format!("verify --keys 500 --part 1/2 --json {}", part.display()), "secret");
+    let part: Value = serde_json::from_slice(&std::fs::read(part).expect("a result")).expect("JSON");
+    assert!(part["mergeable"]["clocks"]["fake-0"].is_object(), "the clock is read over TLS");
     let (status, errors) = run("verify --keys 500", "wrong");
     assert!(status == Some(2) && errors.contains("invalid user name or password"), "{errors}");
     let anonymous = loadgen(&server, "verify --keys 500");

@@ -40,6 +40,20 @@ fn a_run_finds_that_its_acknowledged_writes_are_not_read() {
 }
 
 #[test]
+fn a_report_finds_a_value_from_before_its_load_without_a_record() {
+    let lab = Lab::new();
+    lab.met("load -k 5");
+    for (behaviour, status, words) in [(Behaviour::Forgetting, 1, "from before the load"), (Behaviour::Proper, 0, "")] {
+        lab.server.behave(behaviour);
+        lab.write("load.json", lab.met("load -k 5").to_string());
+        for reader in ["verify -k 5", &format!("{RUN} -k 5 --reads 1")] {
+            lab.met(reader);
+            lab.expect("report load.json met.json", status, words);
+        }
+    }
+}
+
+#[test]
 fn a_wrong_value_in_the_warmup_misses() {
     let lab = Lab::new();
     put(&lab, "key-000000000000", b"cut");

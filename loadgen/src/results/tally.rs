@@ -3,6 +3,7 @@
 //! Each thread has its own tally, and the result is their sum.
 
 use core::fmt::Display;
+use core::num::NonZeroU64;
 use core::time::Duration;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +75,8 @@ pub(crate) struct Tally {
     pub(crate) expected_values: u64,
     /// The reads that were accepted although the load generator has not written their values.
     pub(crate) unchecked: u64,
+    /// The start of the oldest write whose value was read, in nanoseconds since 1970.
+    pub(crate) oldest_write: Option<NonZeroU64>,
     /// The recorded keys that are absent, and old enough to have expired.
     pub(crate) expired: u64,
     /// The absent keys of which `verify` cannot tell whether they are lost, or have expired or been deleted.
@@ -153,6 +156,15 @@ impl Tally {
         }
     }
 
+    /// Records the start of a write whose value was read. 0 stands for an unknown time.
+    #[inline]
+    pub(crate) fn record_write_time(&mut self, began_at: u64) {
+        // The subtraction makes 0 the highest number.
+        if began_at.wrapping_sub(1) < self.oldest_write.map_or(0, NonZeroU64::get).wrapping_sub(1) {
+            self.oldest_write = NonZeroU64::new(began_at);
+        }
+    }
+
     /// Adds the measurements of another thread, second or machine.
     pub(crate) fn add(&mut self, other: &Tally) {
         for kind in Kind::ALL.map(|kind| kind as usize) {
@@ -177,6 +189,7 @@ impl Tally {
         self.unsent += other.unsent;
         self.expected_values += other.expected_values;
         self.unchecked += other.unchecked;
+        self.record_write_time(other.oldest_write.map_or(0, NonZeroU64::get));
         self.expired += other.expired;
         self.perhaps_gone += other.perhaps_gone;
         self.perhaps_foreign += other.perhaps_foreign;

@@ -42,9 +42,11 @@ impl Worker {
     #[inline(always)]
     pub(super) fn check(&mut self, operation: &Operation, read: ReadValues<'_>) -> Result<(), Wrong> {
         let is_plain = match read.values {
-            [Ok(Some(stamp))] => self
-                .recent_write(read.key_index, operation.stamp.sequence)
-                .is_none_or(|(all, write)| !all.has_replaced(write, stamp.sequence, self.wall_clock_at_start)),
+            [Ok(Some(stamp))] => {
+                self.measured.record_write_time(stamp.sequence);
+                let recent = self.recent_write(read.key_index, operation.stamp.sequence);
+                recent.is_none_or(|(all, write)| !all.has_replaced(write, stamp.sequence, self.wall_clock_at_start))
+            }
             [Ok(None)] => true,
             _ => false,
         };
@@ -101,6 +103,9 @@ impl Worker {
         let (key_index, expectations) = (read.key_index, &self.plan.expectations);
         let expected = if self.source.expected.is_empty() { None } else { self.source.expected.remove(&key_index) };
         self.measured.expected_values += u64::from(expected.as_ref().is_none_or(Expected::needs_value));
+        if let (None, [Ok(Some(stamp))]) = (&expected, read.values) {
+            self.measured.record_write_time(stamp.sequence);
+        }
         let verdict = match &expected {
             Some(expected) => expected.judge(read.values, || self.stored_at(read)),
             None if read.values.is_empty() => Err(Wrong::Missing),
