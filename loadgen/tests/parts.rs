@@ -80,6 +80,8 @@ fn parts_give_the_hottest_key_its_share_with_and_without_a_record() {
         assert!(found[0].abs_diff(1200) < 9 && found[1].abs_diff(600) < 60 && hottest.abs_diff(360) < 60, "{found:?}");
     }
     in_parts(&lab, "verify --record #.log");
+    let has_hottest = |name| std::fs::read_to_string(lab.path(name)).expect("a record").contains("\nA 0 ");
+    assert_eq!(["1.log", "2.log", "3.log"].map(has_hottest), [false, false, true], "a recorded key has one writer");
 }
 
 #[test]

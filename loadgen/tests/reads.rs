@@ -103,6 +103,8 @@ fn a_report_knows_that_the_loaded_keys_of_a_file_hold_no_values_of_a_user() {
     put(&lab, "a", b"");
     lab.met(&format!("{RUN} --keys-file keys.txt --reads 1"));
     lab.expect("report load.json met.json", 1, "200 reads of loaded keys found a short or foreign value");
+    lab.expect("verify --keys-file keys.txt --json a.json", 2, "verdict: none");
+    lab.expect("report load.json a.json", 1, "found a short or foreign value");
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub(super) fn problems(reader: &Summary, all: &[&Summary]) -> Vec<String> {
     let replaced_before =
         load.timeline.started_at.saturating_sub(if has_parts { START_SPREAD_MAX } else { Duration::ZERO });
     let oldest = reader.tally.oldest_write.filter(|_| load.skipped == 0).map(|nanos| Duration::from_nanos(nanos.get()));
-    let (misses, unchecked) = (reader.tally.not_found, reader.tally.unchecked);
+    let (misses, unchecked) = (reader.tally.not_found, reader.tally.unchecked + reader.tally.perhaps_foreign);
     let problems = [
         (must_exist && misses != 0, format!("{misses} reads of loaded keys found nothing")),
         (
