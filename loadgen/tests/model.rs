@@ -79,6 +79,8 @@ impl Scenario {
             ),
         };
         let ttl = if is_recorded || fault.is_some() { "none" } else { pick(random, &["none", "1h", "20ms@1,none@1"]) };
+        // A register refuses a `modify` whose value has expired since its get.
+        let ttl = if keyspace == "registers" && operations.contains("modify") && ttl != "none" { "1h" } else { ttl };
         let sizes = if is_recorded { &["24", "30-300"][..] } else { &["24", "30-300", "8", "4-40@1,100:900@1"] };
         let distribution = pick(random, &["uniform", "zipfian", "latest", "ycsb-zipfian", "ycsb-latest", "hot-set"]);
         let mut keys = Vec::from_iter((0..random.random_range(12..60)).map(|number| format!("user:{number}\n")));

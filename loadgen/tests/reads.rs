@@ -98,9 +98,11 @@ fn a_users_own_values_are_read_and_not_called_damaged() {
 #[test]
 fn a_report_knows_that_the_loaded_keys_of_a_file_hold_no_values_of_a_user() {
     let lab = Lab::new();
-    lab.write("keys.txt", "a\n");
+    lab.write("keys.txt", "a\nb\n");
     lab.write("load.json", lab.met("load --keys-file keys.txt").to_string());
+    lab.write("keys.txt", "b\na\n");
     put(&lab, "a", b"");
+    put(&lab, "b", b"");
     lab.met(&format!("{RUN} --keys-file keys.txt --reads 1"));
     lab.expect("report load.json met.json", 1, "200 reads of loaded keys found a short or foreign value");
     lab.expect("verify --keys-file keys.txt --json a.json", 2, "verdict: none");

@@ -54,6 +54,7 @@ impl Expectations {
         let allows_misses = plan.objectives().iter().any(|slo| slo.misses_max() > Some(0.0));
         let keys = KeyFacts {
             count: workload.keys.get(),
+            listed: plan.keys.file.hash_of_first(workload.keys.get()),
             may_be_absent: lifetime.is_some() || has_deletes || allows_misses,
             are_foreign: common.foreign_values == Some(ForeignValues::Accept),
             replicas,

@@ -7,13 +7,17 @@ use crate::limits::START_SPREAD_MAX;
 use crate::results::summary::{Summary, Verb};
 
 /// The options that name the keys.
-const NAMING: [&str; 5] = ["the cluster", "--keyspace", "--prefix", "--ring-share", "--keys-file"];
+const NAMING: [&str; 4] = ["the cluster", "--keyspace", "--prefix", "--ring-share"];
 
 /// The problems of `reader`, if one of `all` has loaded its keys before it.
 pub(super) fn problems(reader: &Summary, all: &[&Summary]) -> Vec<String> {
     let Some(wanted) = reader.keys else { return Vec::new() };
-    let has_keys =
-        |other: &&&Summary| NAMING.iter().all(|name| other.setup.options.get(*name) == reader.setup.options.get(*name));
+    let agrees = |other: &Summary, name: &str| other.setup.options.get(name) == reader.setup.options.get(name);
+    let has_keys = |other: &&&Summary| {
+        // A file may have been sorted since.
+        let is_sorted = other.keys.is_some_and(|keys| keys.listed.is_some() && keys.listed == wanted.listed);
+        NAMING.iter().all(|name| agrees(other, name)) && (agrees(other, "--keys-file") || is_sorted)
+    };
     let related = all.iter().filter(has_keys);
     let loads = related.clone().filter(|load| {
         let is_before = load.timeline.started_at.saturating_add(load.took) <= reader.timeline.started_at;

@@ -82,6 +82,8 @@ pub(crate) enum Verb {
 #[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyFacts {
     pub(crate) count: u64,
+    /// Identifies the keys of a file in any order; `None` without a file.
+    pub(crate) listed: Option<u64>,
     /// True if keys expire or are deleted, or an objective allows misses.
     pub(crate) may_be_absent: bool,
     /// True with `--foreign-values accept`.

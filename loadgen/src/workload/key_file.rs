@@ -85,6 +85,11 @@ impl KeyFile {
         (0..self.count()).filter_map(|index| self.size(index))
     }
 
+    /// Identifies the first keys in any order; `None` if there are none. It has 53 bits, which every reader of JSON keeps.
+    pub(crate) fn hash_of_first(&self, count: u64) -> Option<u64> {
+        self.hashes.iter().take(count as usize).copied().reduce(u64::wrapping_add).map(|sum| sum >> 11)
+    }
+
     /// Identifies the keys and their order; `None` if there are none.
     pub(crate) fn fingerprint(&self) -> Option<String> {
         let hash = XxHash3_64::oneshot(self.names.as_bytes());
