@@ -128,6 +128,12 @@ pub enum StorageBug {
     WriteKeepsCacheEntry,
     /// Planted bug: a start swaps the positions of the two newest runs.
     RunsOpenedOutOfOrder,
+    /// Planted bug: a merge is published although a fill has placed a run below the removals that it purges.
+    MergePurgesAboveFill,
+    /// Planted bug: Compaction punches holes into a run that it has removed, and whose file another shard has inherited too.
+    RemovedRunPunched,
+    /// Planted bug: A start writes the first part of the log as a run, above a run that has later records too.
+    ReplayHidesNewerRun,
 }
 
 #[cfg(feature = "planted")]

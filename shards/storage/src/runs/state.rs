@@ -31,6 +31,7 @@ use super::publication::InventoryFile;
 use super::rate_limit::device::SharedDevice;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
+use crate::planted::{StorageBug, is_planted};
 use rondo_protocol::repair::{FailedCheck, SelfCheck};
 use rondo_protocol::ring::TokenRange;
 
@@ -285,7 +286,8 @@ impl<D: RunDisk> StoreState<D> {
         }
         // A merge purges a key only if no older run has it. A fill may have placed such a run since.
         let has_purged = matches!(&placement, Placement::Merged(_, purges) if purges.has_keys());
-        let read = if has_purged { Area { first: 1, ..area } } else { area };
+        let read =
+            if has_purged && !is_planted(StorageBug::MergePurgesAboveFill) { Area { first: 1, ..area } } else { area };
         if !base.within(read).map(|part| part.run.name).eq(run_set.within(read).map(|part| part.run.name)) {
             return Ok(None);
         }
@@ -331,6 +333,7 @@ impl<D: RunDisk> StoreState<D> {
         before.view.set_outdated();
         let replaced = before.parts.iter().map(|part| &part.run).filter(|run| !numbers.contains(&run.name.number));
         let replaced: Vec<Arc<Run<D>>> = replaced.cloned().collect();
+        replaced.iter().for_each(|run| run.usage().is_removed = true);
         for file in replaced.iter().flat_map(|run| [run.name.to_string()].into_iter().chain(index_files(&run.name))) {
             if let Err(error) = remove_file(&self.disk, &file) {
                 tracing::debug!(

@@ -3,6 +3,7 @@
 use crate::disk::{DiskFile, run_ready};
 use crate::keys::token_at;
 use crate::limits::{FREE_STEP_BYTES, PAGE_BYTES};
+use crate::planted::{StorageBug, is_planted};
 use crate::runs::RunDisk;
 use crate::runs::file::format::entries;
 use crate::runs::file::read_ahead::ReadAhead;
@@ -27,12 +28,14 @@ pub(in crate::runs) struct Usage {
     /// holes.
     unpunched: Vec<TokenRange>,
     pub(in crate::runs) punched_bytes: u64,
+    /// Set before the store removes the run's name. A name that the file has afterwards is someone else's.
+    pub(in crate::runs) is_removed: bool,
 }
 
 impl Usage {
     pub(in crate::runs) fn whole(tokens: TokenRange, records: Range<u64>) -> Usage {
         let (extents, unpunched) = (vec![(tokens, records)], vec![tokens]);
-        Usage { extents, dead_bytes: 0, is_counted: false, unpunched, punched_bytes: 0 }
+        Usage { extents, dead_bytes: 0, is_counted: false, unpunched, punched_bytes: 0, is_removed: false }
     }
 
     /// Returns the size in bytes of the file's records, excluding the token ranges that compaction has replaced.
@@ -143,15 +146,18 @@ impl<D: RunDisk> Run<D> {
     }
 
     /// True if holes can be punched into the run's file. False if the file system lacks support, a backup is reading
-    /// the file, or it has a second hard link.
+    /// the file, or another shard or a snapshot has a hard link to it.
     pub(in crate::runs) fn may_punch(&self) -> bool {
-        run_ready(self.file().punch(self.file_bytes().next_multiple_of(PAGE) + 2 * PAGE, PAGE)).is_ok()
+        let has_one_name =
+            run_ready(self.file().punch(self.file_bytes().next_multiple_of(PAGE) + 2 * PAGE, PAGE)).is_ok();
+        // In this order, the one name was this run's, even if another thread removes it meanwhile.
+        has_one_name && (!self.usage().is_removed || is_planted(StorageBug::RemovedRunPunched))
     }
 
     /// Frees disk space by punching holes over the records and key index entries outside the token ranges `live`. The
     /// caller must ensure that no reader still needs that data. `after_step` may pause between two steps of a large hole.
     pub(in crate::runs) fn punch(&self, live: &[TokenRange], after_step: &dyn Fn() -> bool) -> io::Result<()> {
-        if self.usage().unpunched == live || self.stretches().is_empty() {
+        if self.usage().unpunched == live || self.stretches().is_empty() || !self.may_punch() {
             return Ok(());
         }
         let summary_at = |at: usize| self.stretches().get(at).map_or(self.footer().directory_at, |row| row.summary_at);
