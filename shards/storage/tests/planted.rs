@@ -16,7 +16,7 @@ fn a_torn_tail_accepted_brings_back_what_was_never_written_like_that() {
     disk.spoil("wal/0000000000000001.log", |bytes| bytes[2 * 4096 + 200] ^= 1);
     disk.lose_marks();
     plant(Some(StorageBug::TornTailAccepted));
-    let outcome = Shard::open(&disk.copy(), &mut sorted, small_options());
+    let outcome = Shard::open(&disk.copy(), &mut sorted.clone(), small_options());
     plant(None);
     assert_eq!(outcome.expect("accepted").recovered.store.last_lsn(), Lsn(1));
     assert_eq!(Shard::open(&disk, &mut sorted, small_options()).expect("cut").recovered.store.last_lsn(), Lsn(0));

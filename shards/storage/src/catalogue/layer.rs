@@ -55,6 +55,11 @@ impl SortedStore for CataloguedStore {
     }
 
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
+        // A start may write records again. That does not advance the store's LSN (invariant 3).
+        let is_repeated = !table.is_empty() && self.store.durable_upto().is_ok_and(|upto| table.last_lsn() <= upto);
+        if is_repeated && let Err(error) = self.before_change(&[]) {
+            return Box::new(move || Err(error));
+        }
         let catalogue = Arc::clone(&self.catalogue);
         let (task, table) = (self.store.checkpoint(table), Arc::clone(table));
         Box::new(move || task().inspect(|()| catalogue.write(|writer| writer.enter(&table))))

@@ -130,7 +130,7 @@ pub async fn recover<D: Disk>(
     let is_empty = sorted.scan(TokenRange::ALL, one, false)? == ScanPage::default();
     let mut store = ShardStore::new(options.store, options.vnode_bits, manifest.upto, manifest.hlc_bound, is_empty);
     store.add_recorded_wounds(directory.wounds.iter().cloned());
-    let mut replay = replay::Replay::new(sorted, store, manifest, report);
+    let mut replay = replay::Replay::new(sorted, store, manifest, report)?;
     replay.begin(&on_disk, manifest);
     for place in 0..on_disk.live.len() {
         let cut = on_disk.live.get(place + 1).map(|next| next.header.first_lsn);

@@ -6,17 +6,20 @@
 use super::RecoveryReport;
 use super::losses::Losses;
 use super::segments::{Fault, FoundSegments, Live};
+use crate::cache_probe::{CachedKey, StoredDigest};
 use crate::checkpoint::write_checkpoint;
 use crate::error::StorageError;
 use crate::limits::{LSN_GAP, PAGE_BYTES};
 use crate::manifest::Manifest;
 use crate::memory::frozen::FrozenMemtable;
+use crate::planted::{StorageBug, is_planted};
 use crate::record::{LogRecord, Lsn};
 use crate::shard_store::ShardStore;
-use crate::sorted_store::SortedStore;
+use crate::sorted_store::{SortedEntry, SortedStore};
 use crate::wal::{SegmentEnd, SegmentId, SegmentReader};
 use crate::wounds::WoundCause;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) struct Replay<'a> {
     pub(super) sorted: &'a mut dyn SortedStore,
@@ -24,6 +27,8 @@ pub(super) struct Replay<'a> {
     /// The lowest LSN that has been neither replayed nor counted as lost.
     next: Lsn,
     upto: Lsn,
+    /// The last LSN of the runs. It is above `upto` if a crash came between a checkpoint's run and its manifest.
+    stored: Lsn,
     /// The LSN that the log must at least reach, according to the manifest.
     end: Lsn,
     /// True if the shard stopped cleanly. `end` is then the log's exact last LSN, not just a lower bound.
@@ -50,8 +55,9 @@ impl<'a> Replay<'a> {
         store: ShardStore,
         manifest: &Manifest,
         report: RecoveryReport,
-    ) -> Replay<'a> {
-        Replay {
+    ) -> Result<Replay<'a>, StorageError> {
+        Ok(Replay {
+            stored: sorted.durable_upto()?,
             sorted,
             store,
             next: manifest.upto.next(),
@@ -65,7 +71,7 @@ impl<'a> Replay<'a> {
             is_damaged: false,
             report,
             failure: None,
-        }
+        })
     }
 
     /// Starts the replay by checking for the oldest log segment that the manifest requires. If that segment is missing,
@@ -194,6 +200,7 @@ impl<'a> Replay<'a> {
             self.lose_before_segment(id.first, &id.path());
             self.lose_unknown(WoundCause::LogEnd, &format!("the records of {} are missing", id.path()));
         }
+        self.lose_to(self.stored, WoundCause::LogEnd, "the data files have later records than the log");
     }
 
     /// True if the segment `id`, which was not replayed, may hold records that are not accounted for. It may begin
@@ -213,8 +220,12 @@ impl<'a> Replay<'a> {
         self.store.replay(lsn, record);
         self.next = lsn.next();
         self.report.records_replayed += 1;
-        if let Some(full) = self.store.spill_if_full() {
-            self.spill(full);
+        // End the checkpoint whose manifest is missing. Otherwise its records would hide damage from repair, later fills and
+        // drops would depend on the next replay, and an earlier spill would stay above them.
+        let is_bug = || is_planted(StorageBug::FillPassesManifest) || is_planted(StorageBug::ReplayHidesNewerRun);
+        let table = if lsn == self.stored && !is_bug() { Some(self.store.spill()) } else { self.store.spill_if_full() };
+        if let Some(table) = table {
+            self.spill(table);
         }
     }
 
@@ -247,11 +258,22 @@ impl<'a> Replay<'a> {
         self.next = lsn.next();
     }
 
+    /// True if the runs have all entries of `table`. Their LSN does not prove it: an earlier start may have skipped records.
+    fn runs_have(&self, table: &FrozenMemtable) -> bool {
+        let keys: Vec<CachedKey> = table.in_ring_order().map(|entry| (entry.token, entry.routed.into())).collect();
+        let digest = |entry: SortedEntry<'_>| {
+            entry.object.map_or(StoredDigest::Absent, |object| StoredDigest::Object(xxh3_64(object)))
+        };
+        table.in_ring_order().map(digest).eq(self.sorted.digests(&keys))
+    }
+
     /// Writes a frozen memtable to the sorted store during the replay. An error does not stop the replay: it is saved,
     /// and recovery returns it at the end.
     pub(super) fn spill(&mut self, full: FrozenMemtable) {
         self.spilled = Some((full.last_lsn(), full.hlc_bound()));
-        if self.failure.is_none() {
+        // A start on a full disk has no space to write a checkpoint twice.
+        let is_stored = full.last_lsn() == self.stored && self.runs_have(&full);
+        if self.failure.is_none() && !is_stored {
             self.failure = write_checkpoint(self.sorted, &Arc::new(full)).err().map(StorageError::from);
         }
         self.report.records_checkpointed += core::mem::take(&mut self.report.records_replayed);

@@ -125,7 +125,7 @@ impl MemorySortedStore {
             let mut platter = lock(&platter);
             let mut changed = core::mem::take(&mut platter.changed);
             platter.durable.append(&mut changed);
-            platter.upto = upto;
+            platter.upto = platter.upto.max(upto);
             Ok(())
         })
     }
