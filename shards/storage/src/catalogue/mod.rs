@@ -106,7 +106,9 @@ impl CataloguedStore {
     /// has no digests or LSNs. Returns `None` if the catalogue cannot answer; the caller must then scan the store.
     pub fn list(&self, keyspace: &[u8], tokens: TokenRange, limits: PageLimits) -> Option<ScanPage> {
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
+        // A name without a size is that of a damaged record, which may be a tombstone. A scan reports it.
         self.read_names(listed, [keyspace], tokens, limits)
+            .filter(|page| page.entries.iter().all(|entry| entry.object_bytes != 0))
     }
 
     /// Lists about `count_max` ascending tokens of the keys of `keyspaces`, and the token at which the next page begins.

@@ -303,7 +303,7 @@ impl OpenCatalogue {
                 KeyName { token, routed: Arc::from(&entry.routed[..]), purge_at, object_bytes }
             });
             names.extend(found.filter(|name| !name.may_be_purged(horizon)));
-            // A key whose record is damaged still exists. Readers take its name from here, and then report the damage.
+            // A key whose record is damaged still exists. Its name has no size, which sends readers to the store.
             let damaged = page.unreadable.iter().filter_map(|key| split_stored_key(key));
             let damaged = damaged.filter(|_| !is_planted(StorageBug::CatalogueForgetsDamagedKey));
             let damaged =
