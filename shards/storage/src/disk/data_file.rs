@@ -202,16 +202,17 @@ pub(crate) fn read_file(path: &Path, keyring: &Keyring, bytes_max: u64) -> io::R
     file.read(0, usize::try_from(bytes).map_err(io::Error::other)?)
 }
 
-/// Reads and parses the encryption header of a file. An unreadable page counts as damaged.
+/// Reads and parses the encryption header of a file. A page that is unreadable twice counts as damaged.
 fn read_head(file: &impl RawFile, keys: &[ClusterKey]) -> io::Result<Head> {
     let mut head = AlignedHead::zeros();
     for (page, offset) in head.0.chunks_exact_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
-        // Retry only interrupted reads. A short read needs no retry, because on a regular file it means the end of the
-        // file.
+        let mut has_failed = false;
+        // A short read needs no retry, because on a regular file it means the end of the file.
         loop {
             match file.read_at(page, offset) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if !is_unreadable(&error) => return Err(error),
+                Err(_) if !has_failed => has_failed = true,
                 Ok(_) | Err(_) => break,
             }
         }

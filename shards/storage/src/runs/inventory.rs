@@ -54,7 +54,8 @@ impl RunInventory {
     /// `InvalidData` if the file is damaged or describes another store, and `Unsupported` if it has another version.
     pub(super) fn read<D: RunDisk>(home: &D, label: Option<&Label>) -> io::Result<Option<RunInventory>> {
         let damaged = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
-        let bytes = read_side_file(home, FORMAT.name);
+        // The error may pass, and nothing else has what the file says.
+        let bytes = read_side_file(home, FORMAT.name).or_else(|_| read_side_file(home, FORMAT.name));
         let bytes = bytes.map_err(|error| if is_unreadable(&error) { damaged(error.to_string()) } else { error })?;
         let Some(bytes) = bytes else { return Ok(None) };
         let found: RunInventory = FORMAT.decode(&bytes).map_err(|fault| match fault {
