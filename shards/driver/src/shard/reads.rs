@@ -166,8 +166,7 @@ impl Shard {
 
     /// Handles the damage and the failed self-checks that the store reports.
     pub(super) fn take_findings(&mut self, now: Now, findings: &Findings, out: &mut Outputs) {
-        self.store.take_findings(findings);
-        if !findings.wounds.is_empty() {
+        if self.store.take_findings(findings) {
             notify_loss(self.index, findings.wounds.len(), &self.store, &mut self.core);
             self.handle(now, Event::Wounded { ranges: ranges_of(findings.wounds.iter()) }, out);
         }

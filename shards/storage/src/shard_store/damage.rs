@@ -70,15 +70,21 @@ impl ShardStore {
         }
     }
 
-    /// Adds the wounds that the store thread reports. Their repair must begin again, even if they are known: it may have
-    /// read a block that has failed since.
-    pub fn take_findings(&mut self, findings: &Findings) {
+    /// Adds the wounds that the store thread reports. Returns true if their repair must begin again.
+    ///
+    /// That is so even for known wounds if repair may have relied on a block or an entry that has failed since. A damaged
+    /// record misleads no reader, and each merge that meets it reports it again.
+    pub fn take_findings(&mut self, findings: &Findings) -> bool {
         if findings.has_blocks {
             self.blocks = Some(ReportedBlocks { report: findings.report, stage: BlockStage::Reported });
         }
-        if !findings.wounds.is_empty() {
+        let are_records = !findings.has_blocks && findings.failed_checks.is_empty();
+        let is_known = |wound: &Wound| are_records && self.wounds.has_loss_of(wound.tokens());
+        let is_new = !findings.wounds.iter().all(is_known);
+        if is_new {
             self.add_wounds(findings.wounds.iter().cloned());
         }
+        is_new
     }
 
     /// Adds the wounds that a read has met, unless all are within known losses. Returns true if it has added them.
@@ -131,6 +137,7 @@ impl ShardStore {
             blocks.stage = BlockStage::Reported;
         }
         let left = self.wounds.healed(has_single_copies, votes);
+        debug_assert!(self.blocks.is_none() || !left.is_empty(), "invariant 8 of the store: a block has no wound");
         let has_changed = core::mem::replace(&mut self.wounds, left) != self.wounds;
         self.wound_record.last_change += u64::from(has_changed);
         has_changed
