@@ -192,8 +192,13 @@ impl<D: RunDisk> StoreState<D> {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
             if !is_merged {
+                let is_bug = is_planted(StorageBug::FillOmitsUnreadKeys) && run_set.last_marked_position() == 0;
                 let outcome = self.copy_to_newest(piece, &run_set)?;
-                return Ok(if is_planted(StorageBug::FillOmitsUnreadKeys) { below } else { outcome });
+                if is_bug {
+                    self.forget_marks(&run_set);
+                    return Ok(below);
+                }
+                return Ok(outcome);
             }
             if self.merge_with_oldest(piece.clone(), area, &run_set)? {
                 return Ok(below);

@@ -16,59 +16,19 @@
 //! replica are never repaired, so their blocks stay, and a start finds them intact if the error has passed.
 
 use super::RunDisk;
-use super::file::run::Run;
-use super::findings::FindingQueue;
 use super::name::Area;
 use super::run_set::{Part, RunSet};
 use super::state::StoreState;
-use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
-use core::sync::atomic::{AtomicBool, Ordering};
 use rondo_protocol::ring::TokenRange;
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock};
-
-/// The marked blocks of one run.
-#[derive(Debug, Default)]
-pub(super) struct UnreadableBlocks {
-    /// Set if the run belongs to an open store. Scrubs and backups open the file by themselves, and mark nothing.
-    findings: OnceLock<Arc<FindingQueue>>,
-    /// Spares a get the lock.
-    has_any: AtomicBool,
-    /// The index of each block, with the number of its report.
-    blocks: Mutex<BTreeMap<usize, u64>>,
-}
-
-impl<D: RunDisk> Run<D> {
-    /// Makes the run mark its unreadable blocks, and report them to `findings`.
-    pub(super) fn report_to(&self, findings: &Arc<FindingQueue>) {
-        self.unreadable.findings.get_or_init(|| Arc::clone(findings));
-    }
-
-    pub(super) fn mark_unreadable(&self, stretch: usize, error: &io::Error) {
-        let Some(findings) = self.unreadable.findings.get() else { return };
-        let mut blocks = lock(&self.unreadable.blocks);
-        self.unreadable.has_any.store(true, Ordering::Release);
-        blocks.entry(stretch).or_insert_with(|| findings.add_block(self.lost_stretch(stretch, TokenRange::ALL, error)));
-    }
-
-    #[inline]
-    pub(super) fn has_marks(&self) -> bool {
-        self.unreadable.has_any.load(Ordering::Acquire) && !is_planted(StorageBug::MergeDropsReportedBlock)
-    }
-
-    pub(super) fn is_marked(&self, stretch: usize) -> bool {
-        self.has_marks() && lock(&self.unreadable.blocks).contains_key(&stretch)
-    }
-}
 
 impl<D: RunDisk> Part<D> {
     /// The live tokens of the blocks that are marked, and whose report has a number below `reports`.
     fn marked_tokens(&self, reports: u64) -> Vec<TokenRange> {
         let mut marked: Vec<TokenRange> = Vec::new();
-        for (stretch, _) in lock(&self.run.unreadable.blocks).iter().filter(|(_, report)| **report < reports) {
-            let tokens = self.run.tokens_of(*stretch);
+        for stretch in self.run.marked_stretches(reports) {
+            let tokens = self.run.tokens_of(stretch);
             match marked.last_mut().filter(|left| left.last.successor() == Some(tokens.first)) {
                 Some(left) => left.last = tokens.last,
                 None => marked.push(tokens),
@@ -111,6 +71,14 @@ impl<D: RunDisk> StoreState<D> {
         }
         self.signal.wake();
         Ok(())
+    }
+
+    /// The planted bug `FillOmitsUnreadKeys`: the lookups of a fill report no block.
+    pub(super) fn forget_marks(&self, run_set: &RunSet<D>) {
+        if run_set.last_marked_position() != 0 {
+            run_set.parts.iter().for_each(|part| part.run.forget_marks());
+            self.findings.take();
+        }
     }
 
     /// The planted bug `MergeDropsReportedBlock`: true if a merge of `area` may leave out what it cannot read.

@@ -2,6 +2,7 @@
 
 pub(super) mod format;
 pub(super) mod handle;
+mod marks;
 pub(super) mod read_ahead;
 pub(super) mod record;
 pub(super) mod run;

@@ -5,6 +5,7 @@
 //! gives the file offset of the record. A damaged block is rebuilt from its records.
 
 use super::format::{FOOTER_BYTES, Footer, Stretch, decode_directory, entries, identity_of, write_entry};
+use super::marks::UnreadableBlocks;
 use super::read_ahead::ReadAhead;
 use super::record::{Entry, Kind, Record, Spot, damaged, length_of, read_record};
 use crate::disk::{Disk, DiskFile, StdDisk, StdFile, run_ready};
@@ -19,7 +20,7 @@ use crate::runs::indexes::expiry::Expiry;
 use crate::runs::indexes::fences::FENCE_BYTES;
 use crate::runs::indexes::outline::Outline;
 use crate::runs::name::{RunName, Shared};
-use crate::runs::unreadable::UnreadableBlocks;
+
 use crate::runs::{RunDisk, RunHandle};
 use crate::set_aside::unix_seconds;
 use crate::wounds::Wound;
@@ -62,7 +63,7 @@ pub(crate) struct Run<D: RunDisk> {
     pub(in crate::runs) survey: RunSurvey,
     /// Set if the run may have records of dropped keyspaces.
     pub(in crate::runs) drop_marks: OnceLock<SharedDropMarks>,
-    pub(in crate::runs) unreadable: UnreadableBlocks,
+    pub(super) unreadable: UnreadableBlocks,
 }
 
 /// An open run of which only the footer has been read. Unlike the directory, the footer does not grow with the keys.
