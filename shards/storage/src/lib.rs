@@ -11,6 +11,22 @@
 //! This crate does not depend on the runtime. A key is a token and routed bytes, and an object is bytes. From the
 //! protocol it takes only [`Lsn`] and the purge time of an object. Disk access goes through the [`Disk`] trait (except
 //! in the catalogue's engine).
+//!
+//! # Invariants
+//!
+//! `tests/store_model` checks their effect after each of its operations. The last column names the module that asserts
+//! the rule, or checks it while a node runs.
+//!
+//! | | Rule | Checked in |
+//! |--:|---|---|
+//! | 1 | The runs never get ahead of the log, and a checkpoint has exactly the records since the previous one | `shard_store::checkpoint` |
+//! | 2 | Among the runs of a token, a newer one ends at no lower LSN | `runs::order` |
+//! | 3 | A fill or a drop overlaps no checkpoint, from its freeze to its manifest. A start ends one that has its run | `shard_store::bulk` |
+//! | 4 | A cache entry equals the newest stored record, or is a tombstone that was purged. No memtable has its key | `shard_store::cache_check` |
+//! | 5 | A run counts once the inventory lists it. Nothing follows a failed run until that is withdrawn | `runs::publication` |
+//! | 6 | A merge or a fill writes each record that it reads, or leaves it out for a stated reason | `runs::ledger` |
+//! | 7 | Nothing is published that has read an unreadable block. The block goes only when its wound is durable and repaired | `runs::state` |
+//! | 8 | No wound ends while the runs have an unreadable block | `shard_store::damage` |
 
 #[cfg(test)]
 #[macro_use]

@@ -98,6 +98,12 @@ impl ShardStore {
         if ranges.is_empty() {
             return Vec::new();
         }
+        let is_planted_overlap =
+            is_planted(StorageBug::FillPassesManifest) || is_planted(StorageBug::DropPassesManifest);
+        debug_assert!(
+            !self.frozen.is_writing() && (!self.awaits_manifest() || is_planted_overlap),
+            "invariant 3 of the store: a checkpoint overlaps a fill or a drop"
+        );
         if self.is_filling && is_planted(StorageBug::FillKeepsCachedObjects) {
             self.forget_absences();
         } else {

@@ -119,6 +119,8 @@ impl ShardStore {
     /// Records that the frozen memtable is in the sorted store, and waits only for the manifest.
     pub fn checkpoint_written(&mut self) {
         if let Frozen::Writing(frozen) = &self.frozen {
+            debug_assert!(frozen.last_lsn <= self.committed, "invariant 1 of the store: a run is ahead of the log");
+            debug_assert!(self.written.is_none(), "invariant 1 of the store: a checkpoint passes the previous one");
             self.written = Some(Arc::clone(frozen));
             self.frozen = Frozen::Settling(Arc::clone(frozen));
         }
