@@ -26,9 +26,10 @@ impl SuspectedRange {
         self.0
     }
 
-    /// Returns the job that saves `current`, if it has changed.
-    pub(crate) fn update(&mut self, current: Option<TokenRange>) -> Option<StoreJob> {
-        if core::mem::replace(&mut self.0, current) == current {
+    /// Returns the job that saves `current`, if it has changed. A stop saves any range again, because a start discards the
+    /// values of a catalogue that a fill has changed since it was last saved.
+    pub(crate) fn update(&mut self, current: Option<TokenRange>, is_stopping: bool) -> Option<StoreJob> {
+        if core::mem::replace(&mut self.0, current) == current && !(is_stopping && current.is_some()) {
             return None;
         }
         let value = current.into_iter().flat_map(|tokens| [tokens.first, tokens.last]);

@@ -44,8 +44,8 @@ impl Shard {
         }
     }
 
-    pub(super) fn save_suspected_range(&mut self) {
-        if let Some(job) = self.suspected.update(self.core.suspected()) {
+    pub(super) fn save_suspected_range(&mut self, is_stopping: bool) {
+        if let Some(job) = self.suspected.update(self.core.suspected(), is_stopping) {
             self.run_on_store(job);
         }
     }

@@ -47,7 +47,7 @@ impl Shard {
         if self.peers.look_if_due(now.instant) {
             self.look_at_members(now, out);
         }
-        self.save_suspected_range();
+        self.save_suspected_range(false);
         let Shard { phase, core, store, store_thread, .. } = self;
         store_thread.refresh_filter(*phase, store, out);
         if *phase == ShardPhase::Serving && store_thread.trouble().is_none() {
@@ -126,7 +126,7 @@ impl Shard {
     /// Starts the shutdown: the shard makes all records durable and then ends. See [`Shard::ended`].
     pub fn stop(&mut self) {
         self.drain();
-        self.save_suspected_range();
+        self.save_suspected_range(true);
         self.cursor_saver.save(&self.core, &mut self.store_thread);
         self.sibling_keys.save(self.peers.looked_at(), true, self.core.view(), &mut self.store_thread);
         self.phase = ShardPhase::Stopping;
