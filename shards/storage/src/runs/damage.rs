@@ -69,8 +69,14 @@ impl StoreDamage {
         self.records.is_empty() && self.blocks.is_empty()
     }
 
+    /// The tokens of the unreadable records.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn lost_records(&self) -> impl Iterator<Item = rondo_protocol::ring::Token> {
+        self.records.iter().map(|(key, _)| token_at(key))
+    }
+
     /// The losses of the unreadable blocks. A block may reach beyond the wound that a read of it has left.
-    pub(crate) fn lost_blocks(&self) -> impl Iterator<Item = &Wound> {
+    pub fn lost_blocks(&self) -> impl Iterator<Item = &Wound> {
         self.blocks.iter().map(|(_, loss)| loss)
     }
 }

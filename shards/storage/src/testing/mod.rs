@@ -22,9 +22,10 @@ pub use crate::node_dir::inheritance::{NewShard, OldShard};
 use crate::planted::{StorageBug, is_planted};
 use crate::reads::scan::{Scan, Scanned};
 use crate::record::Lsn;
-use crate::runs::{Kind, write_record};
+use crate::runs::{Kind, RunDisk, StoreDamage, write_record};
 use crate::sorted_store::SortedEntry;
 use crate::sorted_store::{SortedStore, SortedStoreError};
+use crate::wounds::Wound;
 use rondo_protocol::repair::messages::StoredRecords;
 use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::Arc;
@@ -80,6 +81,13 @@ pub fn read_page(store: &dyn SortedStore, scan: &Scan) -> Result<Scanned, Sorted
 /// Reads a page of a fill, as the store thread does.
 pub fn read_export(store: &dyn SortedStore, export: RangeExport) -> ExportedPage {
     export.read(store)
+}
+
+/// Finds the damage in the runs on `disk` without their store, as a scrub does. `upto` is the shard's last record.
+pub fn scrub<D: RunDisk>(disk: &D, upto: Lsn) -> std::io::Result<Vec<Wound>> {
+    let wound = |tokens| Wound::of_store(tokens, upto, None, "a scrub has found damage", 0);
+    let damage = StoreDamage::find(disk, &vec![wound(TokenRange::ALL)].into())?;
+    Ok(damage.lost_records().map(TokenRange::single).map(wound).chain(damage.lost_blocks().cloned()).collect())
 }
 
 /// A fill that accepts all of `records`, and places them as one piece for `tokens`.
