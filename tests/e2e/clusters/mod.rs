@@ -12,3 +12,4 @@ mod restart;
 pub mod self_checks;
 mod single_faults;
 mod size;
+mod store_checks;

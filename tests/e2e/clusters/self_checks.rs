@@ -7,19 +7,19 @@ use rondo_protocol::planted::Planted;
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, TestNode, eventually, metric, rondo};
 
-const TROUBLE: &str = "A self-check has failed on n";
+pub const TROUBLE: &str = "A self-check has failed on n";
 const KEYS: usize = 600;
 
 fn repair(node: &TestNode) -> Option<i32> {
     node.order(&["repair"]).status.code()
 }
 
-fn failed(node: &TestNode, check: &str) -> f64 {
+pub fn failed(node: &TestNode, check: &str) -> f64 {
     metric(node.admin, &format!("rondo_self_checks_failed_total{{check=\"{check}\"}}"))
 }
 
 /// Waits until `rondo status` exits with `code`, and its output begins with `text`.
-fn await_status(node: &TestNode, code: i32, text: &str) {
+pub fn await_status(node: &TestNode, code: i32, text: &str) {
     let status = || rondo(&["status", "--addr", &node.client.to_string()]);
     let is_shown = eventually(|| {
         let output = status();

@@ -5,7 +5,6 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Output, Stdio};
 
-use rondo_protocol::planted::Planted;
 use rondo_test_common::launcher::{Log, Process};
 use rondo_test_common::{eventually, http_get};
 use rustix::process::Signal;
@@ -104,9 +103,13 @@ impl TestNode {
         self.wait_until_ready();
     }
 
-    /// Like `restart`, with a bug planted in the process.
-    pub fn restart_with(&mut self, bug: Planted) {
+    /// Like `launch`, with a bug of the protocol or the store planted in the process.
+    pub fn launch_with(&mut self, bug: impl core::fmt::Debug) {
         self.launch_under(&["env", &format!("RONDO_PLANTED={bug:?}")]);
+    }
+
+    pub fn restart_with(&mut self, bug: impl core::fmt::Debug) {
+        self.launch_with(bug);
         self.wait_until_ready();
     }
 
