@@ -11,8 +11,8 @@ use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
 use rondo_storage::scrub::{
-    Damage, ScrubOptions, Scrubbed, ScrubbedCache, check_shard_cache, check_shard_files, check_shard_log, check_shard_store, forget_scrub_position,
-    rest_times,
+    Damage, ScrubOptions, Scrubbed, ScrubbedCache, check_shard_cache, check_shard_files, check_shard_log,
+    check_shard_store, forget_scrub_position, rest_times,
 };
 use rondo_storage::{CacheProbe, CachedKey, Keyring, Wound, damaged_parts};
 
@@ -74,7 +74,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
             lifecycle.with_node(|node| node.check_dictionaries(shard));
         }
         found.add(check_shard_cache(&ShardCache { lifecycle, shard }, plan.rest_times, &job.stop));
-found.add(check_shard_files(&directory, &plan.keyring));
+        found.add(check_shard_files(&directory, &plan.keyring));
         let of_log = check_shard_log(&directory, &plan.keyring, plan.rest_times, &job.stop);
         if of_log.damaged > 0 {
             // Repair the damaged write-ahead log segment with a checkpoint. Its records are still in memory, so the

@@ -28,8 +28,8 @@ pub(crate) mod threads;
 pub(crate) mod topology;
 pub(crate) mod tuning;
 
-use rondo_storage::{CacheProbe, CachedKey};
 use core::time::Duration;
+use rondo_storage::{CacheProbe, CachedKey};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;

@@ -101,9 +101,11 @@ impl Reactor {
         self.driver.run_on_store(job);
     }
 
-    pub(crate) fn cached_keys(&self, segment: usize) -> Option<Vec<CachedKey>> { self.driver.store().cached_keys(segment) }
+    pub(crate) fn cached_keys(&self, segment: usize) -> Option<Vec<CachedKey>> {
+        self.driver.store().cached_keys(segment)
+    }
 
-pub(crate) fn finish_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>) {
+    pub(crate) fn finish_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>) {
         self.clients.answer_script(call, reply, self.now.instant);
     }
 
