@@ -118,6 +118,8 @@ pub enum StorageBug {
     CatalogueForgetsDamagedKey,
     /// Planted bug: a fill leaves out the keys whose second lookup fails, and reports nothing.
     FillOmitsUnreadKeys,
+    /// Planted bug: a fill tries to merge with a block that is marked as unreadable, and fails at each attempt.
+    FillMergesMarkedBlock,
     /// Planted bug: the catalogue stays as it is when the horizon goes back, and lacks the tombstones that count again.
     SetBackKeepsCatalogue,
     /// Planted bug: a merge does not write its first record.

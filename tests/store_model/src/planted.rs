@@ -22,7 +22,7 @@ pub const KNOWN_FAULTS: [StorageBug; 15] = [
 ];
 
 /// Further bugs that make a store lose or misreport data, with at least one for each check of this crate.
-pub const OTHER_BUGS: [StorageBug; 22] = [
+pub const OTHER_BUGS: [StorageBug; 23] = [
     StorageBug::SkipSync,
     StorageBug::SkipCrc,
     StorageBug::RetryFailedSync,
@@ -43,6 +43,7 @@ pub const OTHER_BUGS: [StorageBug; 22] = [
     StorageBug::MergeDropsDictionary,
     StorageBug::MergeSkipsRecord,
     StorageBug::FillSkipsRecord,
+    StorageBug::FillMergesMarkedBlock,
     StorageBug::WriteKeepsCacheEntry,
     StorageBug::RunsOpenedOutOfOrder,
 ];

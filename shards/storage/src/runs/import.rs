@@ -28,7 +28,7 @@
 //! |---|---|
 //! | no record there, which is usual | replaces them in that range, and is written only once |
 //! | fewer bytes than the piece | is merged with them |
-//! | more | is copied into a new newest run, without the keys that are stored |
+//! | more, or an unreadable block | is copied into a new newest run, without the keys that are stored |
 //!
 //! In each case a stored record hides the imported one of its key. The store cannot tell which of the two objects is
 //! the newer one, so the caller learns these keys, and merges them.
@@ -187,7 +187,9 @@ impl<D: RunDisk> StoreState<D> {
             let area = oldest_area(&run_set, tokens);
             let stored = stored_bytes(run_set.within(area), tokens);
             // A merge also rewrites the stored records. That may at most double the bytes to write.
-            let is_merged = stored <= piece.run.record_bytes();
+            // It cannot copy an unreadable block, and that block stays until the repair of which this fill is a part.
+            let has_marks = run_set.has_marks_in(area, &[tokens]) && !is_planted(StorageBug::FillMergesMarkedBlock);
+            let is_merged = stored <= piece.run.record_bytes() && !has_marks;
             if !self.has_room(piece.run.file_bytes() + u64::from(is_merged) * stored) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }

@@ -43,6 +43,12 @@ impl Content {
         self.bytes[length.min(offset)..length.min(offset + bytes)].fill(0);
     }
 
+    /// True if a page of the `bytes` at `offset` has rotted.
+    pub(super) fn has_rot_in(&self, offset: usize, bytes: usize) -> bool {
+        let pages = offset / PAGE_BYTES..(offset + bytes).div_ceil(PAGE_BYTES);
+        self.rot.iter().any(|(at, _)| pages.contains(&(at / PAGE_BYTES)))
+    }
+
     pub(super) fn read(&self, buffer: &mut [u8], offset: usize, meets_rot: bool) -> io::Result<usize> {
         let range = self.len().min(offset)..self.len().min(offset + buffer.len());
         buffer[..range.len()].copy_from_slice(&self.bytes[range.clone()]);

@@ -59,6 +59,8 @@ pub(crate) struct Device {
     pub(crate) batches: Vec<(Inode, usize)>,
     /// Grows whenever a reader of the runs may get another result.
     pub(crate) version: u64,
+    /// Grows whenever an operation of the shard fails or reads a rotten page, and when the free space is changed.
+    pub(crate) setbacks: u64,
     /// The failed reads of the log, the small files and the headers of encryption. A start tries each of them twice.
     pub(crate) failed_start_reads: u32,
     pub(super) dice: Dice,
@@ -81,12 +83,14 @@ impl Device {
             pause: None,
             batches: Vec::new(),
             version: 0,
+            setbacks: 0,
             failed_start_reads: 0,
             dice: Dice(0),
         }
     }
 
     pub(crate) fn set_free_bytes(&mut self, bytes: Option<usize>) {
+        self.setbacks += 1;
         self.capacity = bytes.map(|bytes| self.used_bytes() + bytes);
     }
 
@@ -137,8 +141,7 @@ impl Device {
         }
         let Some(errno) = self.next_error(action, name, is_change) else { return Ok(()) };
         note!("the disk fails: {action:?} {name}");
-        self.version += 1;
-
+        (self.version, self.setbacks) = (self.version + 1, self.setbacks + 1);
         Err(refusal(errno, self.errors.is_some_and(|errors| errors.takes_effect)))
     }
 

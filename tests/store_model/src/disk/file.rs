@@ -81,6 +81,7 @@ impl RawFile for StoredFile {
         let content = lock(&self.inode);
         // The store may mark a block as unreadable.
         device.version += u64::from(!content.rot.is_empty() && device.user == User::Shard);
+        device.setbacks += u64::from(device.user == User::Shard && content.has_rot_in(offset as usize, buffer.len()));
         content.read(buffer, offset as usize, device.meets_rot())
     }
 

@@ -17,6 +17,8 @@ pub(super) struct Bulk {
     /// The open piece of each slot.
     pieces: [Option<Piece>; 2],
     change: Option<Change>,
+    /// The device's setbacks when the change began.
+    setbacks: u64,
 }
 
 struct Piece {
@@ -49,6 +51,7 @@ impl World {
     fn begin_change(&mut self, change: Change, request: BulkChange) {
         self.life.repair.cancel();
         self.life.bulk.change = Some(change);
+        self.life.bulk.setbacks = self.site.home.device().setbacks;
         self.life.store.queue_change(request);
     }
 
@@ -123,12 +126,23 @@ impl World {
         match self.life.bulk.change.take().expect("a change has begun") {
             Change::Append { slot } => drop(self.life.bulk.pieces[slot].take_if(|_| !is_whole)),
             Change::Place(report) => {
+                assert!(
+                    is_whole || self.may_fill_fail(),
+                    "a fill fails without a cause, so repair would repeat it for ever"
+                );
                 let outcome = report.take();
                 let hidden = [outcome.hidden, hiding].concat();
                 self.end_fill(|token| is_whole && !outcome.hides_more && !hidden.contains(&token));
             }
             Change::Drop => self.end_drop(is_whole),
         }
+    }
+
+    /// Damage that the store already knows is no cause, because a fill is how it gets repaired.
+    fn may_fill_fail(&self) -> bool {
+        let device = self.site.home.device();
+        let is_disk_at_fault = device.setbacks != self.life.bulk.setbacks || device.free_bytes().is_some();
+        is_disk_at_fault || device.has_ended || self.site.harm.has_lost_file
     }
 
     /// The receiver of a fill fetches no key again for whose token `is_promised` is true.

@@ -19,6 +19,7 @@ pub(super) struct Harm {
     /// True if a read may fail, and the shard may have wounds.
     pub(super) has_any: bool,
     pub(super) has_rot: bool,
+    pub(super) has_lost_file: bool,
     /// True if data may be gone for good. Read errors that pass must not cause that.
     pub(super) is_lasting: bool,
 }
@@ -95,7 +96,7 @@ impl Site {
         if self.home.device().names.get(path).is_some() {
             note!("{path} is lost");
             self.home.device().names.lose(path);
-            (self.harm.has_any, self.harm.is_lasting) = (true, true);
+            (self.harm.has_any, self.harm.is_lasting, self.harm.has_lost_file) = (true, true, true);
         }
     }
 
