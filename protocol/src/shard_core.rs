@@ -520,9 +520,9 @@ impl ShardCore {
         self.state.repair.set_below_reserve(is_below);
     }
 
-    /// The number of replica groups that have moved away, and whose objects this shard still stores.
-    pub fn former_copies(&self) -> usize {
-        self.state.repair.former_copies()
+    /// The keys that this shard stores without being their replica. `None` until they are counted after a start.
+    pub fn foreign_keys(&self) -> Option<repair::ForeignKeys> {
+        self.state.repair.foreign_keys()
     }
 
     /// True if the ring change waits for disk space on this shard.

@@ -10,6 +10,7 @@
 //! When a virtual node moves to other nodes, its remaining local data also count as hints. The store drops them as a
 //! whole range, and only the keys in the memtable are removed one by one.
 
+pub(super) mod foreign_keys;
 pub(crate) mod state;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -181,8 +181,8 @@ impl RepairState {
             && !self.begun_before.iter().copied().any(is_running)
     }
 
-    pub(crate) fn former_copies(&self) -> usize {
-        self.hints.former_copies()
+    pub(crate) fn foreign_keys(&self) -> Option<super::ForeignKeys> {
+        self.hints.foreign_keys()
     }
 
     /// The counters and gauges of repair. All other fields are 0.

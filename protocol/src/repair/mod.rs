@@ -56,6 +56,7 @@ use crate::ring::ReplicaGroup;
 use crate::shard_state::context::Context;
 pub use behind_cause::BehindCause;
 pub use command::RepairCommand;
+pub use hints::foreign_keys::ForeignKeys;
 use state::RepairState;
 use store_scan::operation::Task;
 use view_change::ViewChange;

@@ -129,6 +129,28 @@ fn a_full_keyspace_takes_deletes_and_then_puts_again() {
 }
 
 #[test]
+fn a_change_of_the_replicas_does_not_count_towards_the_size() {
+    let cluster = TestCluster::start(3, 2);
+    let (client, node) = (cluster.connect(), &cluster.nodes()[0]);
+    let size = || ask(node, &["quota", "list"])["keyspaces"][0]["bytes"].as_u64().unwrap_or(0);
+    let stored = || metric(node.admin, "rondo_keyspace_keys{keyspace=\"default\"}");
+    ask(node, &["quota", "set", "--keyspace", "default", "--size", "1GB"]);
+    let puts = (0..1000).map(|key| Operation::put(format!("k{key}"), vec![7; 1000])).collect();
+    assert!(client.batch(puts, &patient()).iter().all(Result::is_ok));
+    assert!(eventually(|| 900_000 < size()));
+    let mut largest = 0;
+    for (replicas, keys) in [("1", 0.0..500.0), ("3", 900.0..1100.0)] {
+        assert!(node.order(&["keyspace", "alter", "default", "--replicas", replicas]).status.success());
+        let has_ended = eventually(|| {
+            largest = largest.max(size());
+            keys.contains(&stored()) && node.order(&["cluster", "status"]).status.success()
+        });
+        assert!(has_ended, "{} keys with {replicas} replicas", stored());
+    }
+    assert!(largest < 1_400_000, "1 MB has counted as {largest} bytes");
+}
+
+#[test]
 fn deleted_and_expired_keys_do_not_count_towards_the_size() {
     let cluster = TestCluster::start(1, 1);
     let (client, node) = (cluster.connect(), &cluster.nodes()[0]);

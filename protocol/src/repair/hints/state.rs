@@ -3,6 +3,7 @@
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
+use super::foreign_keys::ForeignKeys;
 use crate::encoding::fields;
 use crate::limits::{HINT_VNODE_PART, HINTS_OVERDUE_AFTER, SAVED_HINT_GROUPS_MAX};
 use crate::node::{NodeId, PeerShard};
@@ -146,8 +147,10 @@ impl Hints {
         self.bytes
     }
 
-    pub(crate) fn former_copies(&self) -> usize {
-        self.held.values().filter(|held| held.is_former_copy).count()
+    /// `None` until the hints are counted after a start.
+    pub(crate) fn foreign_keys(&self) -> Option<ForeignKeys> {
+        let former_groups = self.held.values().filter(|held| held.is_former_copy).count() as u64;
+        (self.count == Count::Done).then_some(ForeignKeys { groups: self.held.len() as u64, former_groups, bytes: self.bytes })
     }
 
     /// True if there are certainly no hints.

@@ -22,15 +22,16 @@ use rondo_protocol::ShardCore;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::repair::ForeignKeys;
 use rondo_protocol::topology::KeyspaceQuota;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::quota::{QuotaDemand, QuotaReport, UserDemand, quota_id};
-use rondo_storage::catalogue::CatalogueReport;
 
 use super::peer_links::{CONTROL, PeerLinks};
 use super::placement::vnodes_kept;
 use crate::limits::{QUOTA_INTERVAL, QUOTA_INTERVAL_PER_NODE, QUOTA_INTERVALS_KEPT};
+use crate::store::catalogue::CatalogueJobs;
 
 /// One shard's measurements for the quotas.
 #[derive(Clone, Debug)]
@@ -40,8 +41,9 @@ pub struct ShardUse {
     users: BTreeMap<u64, QuotaDemand>,
     /// The live bytes that the shard stores of each keyspace with a quota. Empty while the shard lacks data.
     keyspaces: BTreeMap<u64, u64>,
-    /// The virtual nodes that have moved away, and whose keys the shard still stores.
-    former_vnodes: u64,
+    /// A bound for the keys among those bytes of which the shard is not a replica in `epoch`.
+    foreign: ForeignKeys,
+    epoch: u64,
 }
 
 impl ShardUse {
@@ -49,15 +51,18 @@ impl ShardUse {
     pub(crate) fn new(
         shard: ShardIndex,
         users: BTreeMap<u64, QuotaDemand>,
-        catalogue: &CatalogueReport,
+        catalogue: &CatalogueJobs,
         core: &ShardCore,
     ) -> ShardUse {
-        let is_counted = catalogue.is_complete && core.wounded_vnodes().next().is_none();
+        // The view may have changed since the last tick.
+        let foreign = catalogue.counted_foreign().zip(core.foreign_keys()).map(|(then, now)| then.zip(now, u64::max));
+        let catalogue = catalogue.report();
+        let is_counted = catalogue.is_complete && foreign.is_some() && core.wounded_vnodes().next().is_none();
         let stored = |quota: &KeyspaceQuota| {
             (quota_id(&quota.name), catalogue.keyspaces.get(quota.name.as_bytes()).map_or(0, |count| count.live_bytes))
         };
         let keyspaces = core.view().quotas.keyspaces.iter().filter(|_| is_counted).map(stored).collect();
-        ShardUse { shard, users, keyspaces, former_vnodes: core.former_copies() as u64 }
+        ShardUse { shard, users, keyspaces, foreign: foreign.unwrap_or_default(), epoch: core.epoch() }
     }
 }
 
@@ -148,16 +153,22 @@ impl QuotaExchange {
     /// the former size stays as long as it is within them.
     fn estimate_sizes(&self, shard_count: NonZeroU16, view: &ClusterView) -> Vec<(u64, u64)> {
         let shards = || self.shards.values().map(|(_, used)| used);
-        if self.shards.len() < shard_count.get().into() || view.quotas.keyspaces.is_empty() {
+        let is_current = shards().filter(|used| used.epoch == view.epoch).count() == usize::from(shard_count.get());
+        if !is_current || view.quotas.keyspaces.is_empty() {
             return Vec::new();
         }
-        let (former, all) = (shards().map(|used| used.former_vnodes).sum::<u64>(), view.ring.bits().count() as u64);
+        let foreign = shards().fold(ForeignKeys::default(), |sum, used| sum.zip(used.foreign, u64::saturating_add));
+        let all = view.ring.bits().count() as u64;
         let mut held_by_copies = BTreeMap::new();
         let estimate = |quota: &KeyspaceQuota| {
             let (id, (_, copies)) = (quota_id(&quota.name), view.place(quota.name.as_bytes())?);
-            let stored = shards().map(|used| used.keyspaces.get(&id)).sum::<Option<u64>>()?.saturating_mul(all);
+            let stored = shards().map(|used| used.keyspaces.get(&id)).sum::<Option<u64>>()?;
             let (present, coming) = *held_by_copies.entry(copies).or_insert_with(|| vnodes_kept(view, copies));
-            let (most, least) = (stored.checked_div(present)?, stored / (present + coming + former).min(all));
+            let scaled = |bytes: u64, vnodes: u64| bytes.saturating_mul(all).checked_div(vnodes.min(all));
+            // After a restart, a small former copy is taken for hints. So the groups of hints count, or else their bytes.
+            let with_hints = scaled(stored, present + coming + foreign.groups)?;
+            let without_hints = scaled(stored.saturating_sub(foreign.bytes), present + coming + foreign.former_groups)?;
+            let (most, least) = (scaled(stored, present)?, with_hints.max(without_hints));
             Some((id, self.sizes.get(&id).map_or(least, |size| least.max(most.min(*size)))))
         };
         view.quotas.keyspaces.iter().filter_map(estimate).collect()

@@ -154,7 +154,7 @@ impl Shard {
     /// [`Clients::take_demand`](crate::clients::Clients::take_demand). Pass the result to [`Shard::share_quotas`] on the
     /// node's first shard.
     pub fn quota_use(&self, users: BTreeMap<u64, QuotaDemand>) -> ShardUse {
-        ShardUse::new(self.index, users, self.catalogue.report(), &self.core)
+        ShardUse::new(self.index, users, &self.catalogue, &self.core)
     }
 
     /// Takes the report of one of this node's shards, and returns the answer for its

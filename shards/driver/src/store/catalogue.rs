@@ -13,9 +13,11 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
 use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::repair::ForeignKeys;
 use rondo_storage::catalogue::{CatalogueReport, RecentKeys};
 use rondo_storage::{Lsn, ShardStore, StoreJob};
 
+use super::counted_foreign::CountedForeign;
 use super::thread::StoreThread;
 use crate::limits::{CATALOGUE_REPORT_INTERVAL, CATALOGUE_STEP_INTERVAL, RECENT_KEY_PAUSE};
 use crate::phase::ShardPhase;
@@ -33,6 +35,9 @@ pub(crate) struct CatalogueJobs {
     /// forces a new sample.
     sampled: Option<(Lsn, u64)>,
     next_sample: Instant,
+    /// The last record that the latest job counts, by a checkpoint or by a sample.
+    counted_upto: Lsn,
+    foreign: CountedForeign,
 }
 
 impl CatalogueJobs {
@@ -40,14 +45,23 @@ impl CatalogueJobs {
         &self.report
     }
 
+    /// A bound for the foreign keys that the report has counted, if one is known.
+    pub(crate) fn counted_foreign(&self) -> Option<ForeignKeys> {
+        self.foreign.bound()
+    }
+
     /// Drives the background work of the catalogue. Collects the last job's report, and sends the next job to the store
     /// thread if it is due. Called on each tick.
-    pub(crate) fn tick(&mut self, now: Now, phase: ShardPhase, store: &ShardStore, thread: &mut StoreThread) {
+    pub(crate) fn tick(&mut self, now: Now, phase: ShardPhase, (store, foreign): (&ShardStore, Option<ForeignKeys>), thread: &mut StoreThread) {
+        foreign.into_iter().for_each(|current| self.foreign.observe(current));
         match self.answer.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,
             Some(Ok(report)) => {
                 if report.names != self.report.names {
                     self.sampled = None;
+                }
+                if report.is_complete {
+                    self.foreign.on_report(self.counted_upto);
                 }
                 self.report = Arc::new(report);
             }
@@ -57,11 +71,15 @@ impl CatalogueJobs {
         if phase != ShardPhase::Serving || thread.has_ended() {
             return;
         }
-        let recent = self.sample_memtable(now.instant, store);
+        // A sample of the next memtable would replace that of the frozen one, whose deletes would then not count.
+        let recent = if store.has_unwritten_memtable() { None } else { self.sample_memtable(now.instant, store) };
         let interval = if self.report.has_work { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
         if recent.is_none() && self.asked_at.is_some_and(|asked_at| now.instant < asked_at + interval) {
             return;
         }
+        let sampled_upto = self.sampled.filter(|_| recent.is_some()).map_or(Lsn(0), |(lsn, _)| lsn);
+        self.counted_upto = self.counted_upto.max(sampled_upto).max(store.checkpointed_lsn());
+        self.foreign.on_job(store.last_lsn(), foreign);
         let (sender, answer) = sync_channel(1);
         (self.answer, self.asked_at) = (Some(answer), Some(now.instant));
         thread.run(StoreJob::new(move |store| {

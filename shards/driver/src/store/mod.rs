@@ -6,6 +6,7 @@ pub(crate) mod catalogue;
 pub(crate) mod checkpoint;
 pub(crate) mod cold_reads;
 pub(crate) mod compression;
+mod counted_foreign;
 pub(crate) mod cursors;
 pub(crate) mod delete_flush;
 

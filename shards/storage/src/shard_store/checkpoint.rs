@@ -126,6 +126,11 @@ impl ShardStore {
         }
     }
 
+    /// True while a memtable is frozen, and not yet in the sorted store.
+    pub fn has_unwritten_memtable(&self) -> bool {
+        self.frozen.unwritten().is_some()
+    }
+
     /// True between [`checkpoint_written`](ShardStore::checkpoint_written) and [`checkpointed`](ShardStore::checkpointed).
     #[inline]
     pub fn awaits_manifest(&self) -> bool {

@@ -216,7 +216,9 @@ impl ProgressStep {
         let is_idle = |shard: &SimShard| {
             let stats = shard.core().stats();
             let left = stats.vnodes_wounded + stats.pairs_behind + stats.pairs_asked + stats.hint_bytes;
-            left == 0 && shard.core().former_copies() == 0 && !shard.reads.is_reading()
+            left == 0
+                && shard.core().foreign_keys().is_some_and(|foreign| foreign.former_groups == 0)
+                && !shard.reads.is_reading()
         };
         has_effect && world.cluster.latest().steps_left() == 0 && world.shards().all(is_idle)
     }
