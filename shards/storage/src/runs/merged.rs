@@ -8,6 +8,7 @@ use super::file::run::Run;
 use super::tally::Tally;
 use crate::keys::token_at;
 use crate::limits::SCAN_AHEAD_BYTES_MIN;
+use crate::record::Lsn;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::cmp::Reverse;
@@ -266,6 +267,19 @@ impl<D: RunDisk> Merged<D> {
     /// Records that the caller does not write `newest`, on purpose.
     pub(super) fn leave_out(&mut self, newest: &Newest) {
         self.owed.remove(newest.token, newest.entry.lsn);
+    }
+
+    /// Records that the caller writes `newest` with LSN 0.
+    pub(super) fn forget_lsn(&mut self, newest: &Newest) {
+        self.leave_out(newest);
+        self.owed.add(newest.token, Lsn(0));
+    }
+
+    /// True if a version up to 0.5.0 has written `newest` ahead of its checkpoint, and that checkpoint is missing from
+    /// runs that reach up to the record `upto`.
+    #[inline]
+    pub(super) fn has_lost_checkpoint(&self, newest: &Newest, upto: Lsn) -> bool {
+        self.run_of(newest).footer().upto < newest.entry.lsn && newest.entry.lsn <= upto
     }
 
     /// The records that the caller must have written if its output ends at the token `last`.

@@ -110,7 +110,7 @@ impl<D: RunDisk> StoreState<D> {
                     passed += 1;
                     continue;
                 }
-                let has_lost_checkpoint = merged.run_of(&newest).footer().upto < entry.lsn && entry.lsn <= checkpointed;
+                let has_lost_checkpoint = merged.has_lost_checkpoint(&newest, checkpointed);
                 let lsn = if has_lost_checkpoint && since.is_none() && !is_planted(StorageBug::EarlyDeleteClaimsLsn) {
                     Lsn(0)
                 } else {

@@ -1,6 +1,7 @@
 //! Copies one record from the inputs of a merge to its output.
 
 use crate::error::is_unreadable;
+use crate::record::Lsn;
 use crate::runs::RunDisk;
 use crate::runs::file::record::{Codec, Kind, Record};
 use crate::runs::file::writer::RunWriter;
@@ -68,5 +69,23 @@ impl Copied {
             Copied::Expanded(record) => writer.append(record.key(), record.lsn(), record.kind(), record.payload()),
             Copied::Lost => writer.append(&newest.key, newest.entry.lsn, Kind::Lost, &[]),
         }
+    }
+
+    /// Writes a record whose checkpoint is lost with LSN 0, as scans have reported it. With its own LSN it would become
+    /// recent for cursors, while the filters of the merged runs still deny that.
+    #[cold]
+    pub(super) fn write_without_lsn<D: RunDisk>(
+        self,
+        merged: &mut Merged<D>,
+        newest: &Newest,
+        writer: &mut RunWriter<D>,
+    ) -> io::Result<()> {
+        merged.forget_lsn(newest);
+        let record = match self {
+            Copied::Unchanged(record, _) => record.expanded(merged.run_of(newest).table())?,
+            Copied::Expanded(record) => record,
+            Copied::Lost => return writer.append(&newest.key, Lsn(0), Kind::Lost, &[]),
+        };
+        writer.append(record.key(), Lsn(0), record.kind(), record.payload())
     }
 }

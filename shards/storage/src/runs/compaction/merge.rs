@@ -82,7 +82,8 @@ impl<D: RunDisk> StoreState<D> {
         let mut lookup = Lookup::new(run_set);
         let mut cut = Cut { tokens: area.tokens, is_planned: weight.live <= bytes_max * 7 / 8 };
         let (mut check_at, mut is_short) = (GROWTH_CHECK_BYTES, false);
-        let mut purges = Box::new(PurgeList::new(&self.disk, records_of(run_set, area).1, self.is_full()));
+        let (_, upto) = records_of(run_set, area);
+        let mut purges = Box::new(PurgeList::new(&self.disk, upto, self.is_full()));
         // A merge that purges nothing does not depend on older runs, so a long fill cannot discard one after the other.
         let keeps_removals = is_repeated && 1 < area.first;
         let mut skips_record = is_planted(StorageBug::MergeSkipsRecord);
@@ -122,6 +123,9 @@ impl<D: RunDisk> StoreState<D> {
                     match read_to_copy(&mut merged, &newest, &mut writer) {
                         Err(error) if is_unreadable(&error) && is_replaced() => merged.leave_out(&newest),
                         Err(error) => return Err(self.fail_at_record(&newest, error)),
+                        Ok(copied) if merged.has_lost_checkpoint(&newest, upto) => {
+                            copied.write_without_lsn(&mut merged, &newest, &mut writer)?;
+                        }
                         Ok(copied) => copied.write(&newest, &mut writer)?,
                     }
                 } else if keeps_removals
