@@ -159,12 +159,12 @@ groups:
           runbook: docs/alerts.md#hints-grow
 
       - alert: RondoSweepBlocked
-        expr: max by (job, namespace, node) (rondo_sweep_blocked_seconds) > 24 * 3600
+        expr: max by (job, namespace, node, cause) (rondo_sweep_blocked_seconds) > 24 * 3600
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.node }} has blocked tombstone purging for a day"
-          description: "The node is unreachable or has not finished repair. Until it is in sync, the disk space of deleted keys is not reclaimed."
+          description: "Cause: {{ or $labels.cause \"unreachable or repair\" }}. The disk space of deleted keys and expired values is not reclaimed."
           runbook: docs/alerts.md#deleted-keys-stay
 
       - alert: RondoDiskFills

@@ -4,6 +4,7 @@ use core::num::NonZeroU16;
 use std::collections::BTreeSet;
 
 use rondo_protocol::access::Access;
+use rondo_protocol::causality::Hlc;
 use rondo_protocol::ring::{Token, VNodeBits};
 use rondo_protocol::topology::detour::MoveObstacles;
 use rondo_protocol::topology::{ChangeError, Goal, Member, Topology, TopologyChange, Voters};
@@ -143,6 +144,23 @@ fn small_steps_move_the_same_copies_and_each_can_be_the_last() {
         let aborted = changed(&resting, TopologyChange::Abort);
         assert_eq!((&aborted.owners, &aborted.next), (&small.steps[0], &None));
     }
+}
+
+#[test]
+fn a_suspended_change_of_the_replicas_allows_sweeps_and_keeps_its_goal() {
+    let four = planned(three_nodes(1), 4, 1).0;
+    let goal = Goal { replicas: vec![1], ..four.goal() };
+    let begun = changed(&four, TopologyChange::Begin { epoch: four.epoch, goal });
+    let sweep = |topology: &Topology| topology.amended(&TopologyChange::Sweep { epoch: topology.epoch, time: Hlc(9) });
+    let is_moving = |topology: &Topology| topology.view(topology.members[0].id()).expect("valid").is_moving();
+    assert_eq!(sweep(&begun), Err(ChangeError::KeysMove));
+
+    let suspended = sweep(&changed(&begun, TopologyChange::SuspendMove { epoch: begun.epoch })).expect("it rests");
+    assert!(!is_moving(&suspended) && suspended.steps_left() == 1);
+    let resumed = changed(&suspended, TopologyChange::Finish { epoch: suspended.epoch });
+    assert!(is_moving(&resumed) && !resumed.has_options());
+    assert_eq!((&resumed.next, resumed.keyspaces[0].replicas), (&begun.next, 3));
+    assert!(!changed(&suspended, TopologyChange::Abort).has_options());
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Builds the answer of `/status`.
 
-use std::time::Duration;
-
 use rondo_common::admin_api::status::{
     ClientWithoutLogin, LinkDetails, NodeReport, PeerDetails, PeerGossip, ShardDetails, ShardRepair, ShardRequests,
     ShardStorage, SweepBlocker, Sweeps,
@@ -10,7 +8,7 @@ use rondo_common::backups::last_backup;
 use rondo_common::behind::sync_report;
 use rondo_protocol::trouble::Trouble;
 use rondo_shards::{
-    AnonymousClient, LinkStatus, MemberSaid, Node, NodeStatus, PeerStatus, Phase, ShardStatus, StoreStatus,
+    AnonymousClient, LinkStatus, MemberSaid, Node, NodeStatus, PeerStatus, Phase, ShardStatus, StoreStatus, SweepWait,
 };
 use rondo_storage::{cluster_key_is_beside, unencrypted_bytes};
 
@@ -66,7 +64,11 @@ pub(super) fn node_report(admin: &Admin, node: &Node) -> NodeReport {
 }
 
 pub(super) fn sweeps(status: &NodeStatus) -> Sweeps {
-    let blocker = |(name, time): &(String, Duration)| SweepBlocker { name: name.clone(), seconds: time.as_secs() };
+    let blocker = |wait: &SweepWait| SweepBlocker {
+        name: wait.name.clone(),
+        seconds: wait.time.as_secs(),
+        cause: Some(wait.cause.name().to_owned()),
+    };
     Sweeps {
         dead_objects: status.shards.iter().map(|shard| shard.report.dead_objects).sum(),
         waits_for: status.sweep_blockers.iter().map(blocker).collect(),

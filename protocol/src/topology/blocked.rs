@@ -48,7 +48,9 @@ impl Topology {
     /// The view during a step to the owners `step`, with the racks and replication factors of `goal`.
     pub(super) fn view_of_step(&self, goal: &Goal, step: &[u16]) -> Result<ClusterView, RingError> {
         let next = Some(Goal { steps: vec![step.to_vec()], ..goal.clone() });
-        Topology { next, ..self.clone() }.view(self.members[0].id())
+        let mut topology = Topology { next, ..self.clone() };
+        topology.options.move_suspended_in = None;
+        topology.view(self.members[0].id())
     }
 }
 

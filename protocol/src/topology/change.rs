@@ -46,6 +46,10 @@ pub enum TopologyChange {
     FinishAndRest {
         epoch: u64,
     },
+    /// Takes back the current step, so that the move rests. `Finish` begins the step again, and so does a new goal.
+    SuspendMove {
+        epoch: u64,
+    },
     /// Divides each vnode into 2^`bits` parts. Requires that no member runs version 0.3.0 or an earlier one.
     Split {
         /// The topology epoch in which the split was planned.
@@ -308,6 +312,15 @@ impl Topology {
                 topology.set_out(goal.clone())?;
                 self.next.as_ref().or(topology.next.as_ref()).ok_or(ChangeError::NothingMoves)?;
             }
+            TopologyChange::SuspendMove { epoch } => {
+                check_plan(*epoch, self.epoch)?;
+                self.next.as_ref().filter(|_| !self.is_resting()).ok_or(ChangeError::NothingMoves)?;
+                topology.options.move_suspended_in = Some(topology.epoch);
+            }
+            TopologyChange::Finish { epoch } | TopologyChange::FinishAndRest { epoch } if self.is_suspended() => {
+                check_plan(*epoch, self.epoch)?;
+                topology.options.move_suspended_in = None;
+            }
             TopologyChange::Finish { epoch } | TopologyChange::FinishAndRest { epoch } => {
                 check_plan(*epoch, self.epoch)?;
                 let mut goal = topology.next.take().ok_or(ChangeError::NothingMoves)?;
@@ -364,6 +377,9 @@ impl Topology {
             TopologyChange::Follow { link, primary } => topology.follow(link, primary)?,
             TopologyChange::Mirror(primary) => topology.mirror(primary)?,
             TopologyChange::Checked { disks, change } => return self.amended_for_checked(disks, change),
+        }
+        if topology.next != self.next {
+            topology.options.move_suspended_in = None;
         }
         topology.remove_unowned_quotas();
         topology.assign_keyspace_ids();

@@ -104,6 +104,13 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::bit(3),
         is_used: |topology| topology.options.suspended_users.is_some(),
     },
+    Feature {
+        name: "sweeps during a paused move",
+        release: "0.6.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(4),
+        is_used: |topology| topology.options.move_suspended_in.is_some(),
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);

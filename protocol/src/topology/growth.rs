@@ -84,19 +84,27 @@ impl Topology {
         goal
     }
 
-    /// True between two steps of a move. The next ring then equals the current one, so that tombstones can be swept and
-    /// the cursors of feeds advance.
+    /// True between two steps of a move, and while a step is suspended. The next ring then equals the current one, so
+    /// that tombstones can be swept and the cursors of feeds advance.
     pub fn is_resting(&self) -> bool {
+        self.is_suspended() || self.begins_with_rest()
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        self.options.move_suspended_in.is_some()
+    }
+
+    /// The number of steps that the move in progress has left, without a rest.
+    pub fn steps_left(&self) -> usize {
+        self.next.as_ref().map_or(0, |goal| goal.steps.len()) - usize::from(self.begins_with_rest())
+    }
+
+    fn begins_with_rest(&self) -> bool {
         let Goal { racks, replicas, .. } = self.standing();
         let rests = |goal: &Goal| {
             matches!(&goal.steps[..], [first, _, ..] if *first == self.owners)
                 && (&goal.racks, &goal.replicas) == (&racks, &replicas)
         };
         self.next.as_ref().is_some_and(rests)
-    }
-
-    /// The number of steps that the move in progress has left, without a rest.
-    pub fn steps_left(&self) -> usize {
-        self.next.as_ref().map_or(0, |goal| goal.steps.len()) - usize::from(self.is_resting())
     }
 }

@@ -320,7 +320,8 @@ impl Topology {
     /// The vnode owners do not form a valid ring. The members never agree on such a topology.
     pub fn view(&self, me: NodeId) -> Result<ClusterView, RingError> {
         let ring = Ring::from_owners(self.vnode_bits, ring_nodes(&self.members), &self.owners)?;
-        let next = self.next.as_ref().map(|goal| self.next_ring(&ring, goal)).transpose()?;
+        let standing = self.is_suspended().then(|| self.standing());
+        let next = standing.as_ref().or(self.next.as_ref()).map(|goal| self.next_ring(&ring, goal)).transpose()?;
         let (epoch, cluster_id, keyspaces) = (self.epoch, self.cluster_id, self.keyspaces.clone().into());
         let written_off =
             self.members.iter().filter(|member| self.lost(member).is_some_and(|lost| lost.is_written_off));

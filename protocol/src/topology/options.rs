@@ -22,6 +22,8 @@ tagged! {
         own_keyspaces: Vec<OwnKeyspace> = 2,
         /// The users that this cluster has suspended while it was a standby. Sorted, and not empty.
         suspended_users: Vec<String> = 6,
+        /// The epoch in which the current step of the move was suspended for sweeps.
+        move_suspended_in: u64 = 7,
     }
 }
 

@@ -99,6 +99,7 @@ impl TopologyChange {
     fn has_options(&self) -> bool {
         match self {
             TopologyChange::SetOptions { wanted, .. } => !wanted.is_empty(),
+            TopologyChange::SuspendMove { .. } => true,
             TopologyChange::CreateKeyspace(wanted) | TopologyChange::AlterKeyspace { wanted, .. } => {
                 !wanted.options.is_empty()
             }

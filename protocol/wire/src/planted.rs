@@ -193,6 +193,8 @@ pub enum Planted {
     SoleLossMoves,
     /// Planted bug: a future replica fetches its keys although its disk is below the reserve.
     MoveIgnoresReserve,
+    /// Planted bug: a step of a move that waits for disk space is never suspended for sweeps.
+    PausedMoveStopsSweeps,
     /// Planted bug: a ring change waits for a current replica whose disk refuses the writes that it has missed.
     FullDiskBlocksMove,
     /// Planted bug: the cluster status ignores network partitions between members.

@@ -41,6 +41,7 @@ pub use cluster::introduction::{ExpectedKey, Introduction};
 pub use cluster::quotas::{QuotaShares, ShardUse};
 pub use cluster::redis_cluster::{RedisReach, host_and_port};
 pub use cluster::send_delay::SendDelay;
+pub use cluster::sweep_blockers::{SweepWait, SweepWaitCause};
 pub use counters::StoreCounters;
 pub use disk::DiskLook;
 pub use disk::device_reads::ReadId;

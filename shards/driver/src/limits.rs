@@ -75,6 +75,10 @@ pub const MOVE_REST_MAX: Duration = Duration::from_secs(30);
 pub const MOVE_REST_PART: u32 = 4;
 /// The limit of that part, for a step that was long because it was blocked.
 pub const MOVE_LONG_REST_MAX: Duration = Duration::from_secs(10 * 60);
+/// The shortest pause for disk space after which a step is suspended for sweeps. Compaction causes shorter ones.
+pub const MOVE_PAUSE_MIN: Duration = Duration::from_secs(5);
+/// The least time between two suspensions. A detour needs a step that was blocked for a minute.
+pub const MOVE_SUSPENSIONS_APART: Duration = Duration::from_secs(2 * 60);
 /// Delay before proposing to restore the voting rights of members that run on copies of their data directories. The set
 /// of these members must stay unchanged for this long. That is enough to detect a second node with the same name.
 pub const READMIT_AFTER: Duration = Duration::from_secs(5);

@@ -55,9 +55,8 @@ pub struct NodeStatus {
     pub troubles: Troubles,
     /// How far the node's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
-    /// The members that are delaying the expiry of old tombstones, and for how long. A member delays it while it is
-    /// unreachable, or until it has finished anti-entropy repair of all its data.
-    pub sweep_blockers: Vec<(String, Duration)>,
+    /// The members and standbys for which a due sweep waits.
+    pub sweep_blockers: Vec<rondo_driver::SweepWait>,
     /// Upper bound of the node's memory, in bytes.
     pub memory_bound: u64,
     /// The expiry time of the TLS certificate that the operator has configured, in seconds since 1970. `None` if the

@@ -94,10 +94,7 @@ impl Reporter {
                 others.map(|node| peer_report(driver, node.id)).collect()
             },
             members: driver.members(now).collect(),
-            sweep_blockers: {
-                let blockers = driver.sweep_blockers(now).into_iter();
-                blockers.map(|(name, time)| (name.to_owned(), time)).collect()
-            },
+            sweep_blockers: driver.sweep_blockers(now),
             dead_objects: driver.dead_objects(),
             checkpoint_at: driver.checkpoint_at(),
             files: driver.maintenance_report(),

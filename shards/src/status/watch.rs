@@ -75,7 +75,7 @@ pub struct ShardReport {
     /// The gossip state of the cluster's members. Only a node's first shard fills this in.
     pub members: Vec<MemberView>,
     /// The members that are delaying the expiry of old tombstones, and for how long. Only shard 0 sets this field.
-    pub sweep_blockers: Vec<(String, Duration)>,
+    pub sweep_blockers: Vec<rondo_driver::SweepWait>,
     /// The approximate number of tombstones that are waiting for the next sweep.
     pub dead_objects: u64,
     pub checkpoint_at: Instant,

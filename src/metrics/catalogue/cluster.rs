@@ -328,10 +328,10 @@ pub(super) const REPAIR: &[Family] = &[
     ),
     gauge(
         "rondo_sweep_blocked_seconds",
-        "Time for which a member has blocked tombstone purging, because it is unreachable or has not finished repair",
-        Each(&["node"], |scrape, samples| {
-            for (name, time) in &scrape.status.sweep_blockers {
-                samples.add(&[name], time.as_secs());
+        "Time for which a due sweep has waited for a member or a standby; cause is unreachable, repair, move, move-paused or standby",
+        Each(&["node", "cause"], |scrape, samples| {
+            for wait in &scrape.status.sweep_blockers {
+                samples.add(&[&wait.name, &wait.cause.name()], wait.time.as_secs());
             }
         }),
     ),

@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 166] = [
+    pub const ALL: [Bug; 167] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -58,6 +58,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::SoleLossUnreported),
         Bug::Protocol(ProtocolBug::SoleLossMoves),
         Bug::Protocol(ProtocolBug::MoveIgnoresReserve),
+        Bug::Protocol(ProtocolBug::PausedMoveStopsSweeps),
         Bug::Protocol(ProtocolBug::FullDiskBlocksMove),
         Bug::Protocol(ProtocolBug::HintsGoEarly),
         Bug::Protocol(ProtocolBug::PulledBeforeSync),

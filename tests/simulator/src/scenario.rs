@@ -15,6 +15,7 @@
 //! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`. [`WatchStep`] has the steps of watchers.
 //! The step `status` checks the verdict of `rondo status`; leave it a few seconds before the next step.
 //! `paused n4` checks that the node reports a paused move and has fetched nothing; `moved`, that no move is under way.
+//! `swept 10s` checks that three sweeps have begun after that time of the story.
 //! `reached MergeOvertaken` checks that the run has taken that [rare branch](Probe), in a build that has probes.
 //!
 //! `load lww 600 50 via n1` puts the first 600 keys with values of 50 bytes. It and [`ProgressStep`] take as long as
@@ -65,6 +66,7 @@ enum Step {
     CheckStatus,
     CheckPaused { line: usize, node: Seat },
     CheckMoved { line: usize },
+    CheckSwept { line: usize, after: Instant },
     CheckReached { line: usize, probe: Probe },
 }
 
@@ -153,7 +155,10 @@ impl Scenario {
                 Step::CheckReached { line, probe } if probe::ARE_RECORDED && !probe::is_reached(*probe) => {
                     return Err(broken(*line, &format!("{probe:?} was not reached")));
                 }
-                Step::CheckMoved { .. } | Step::CheckReached { .. } => {}
+                Step::CheckSwept { line, after } if world.horizons.iter().filter(|(at, _)| after < at).count() < 3 => {
+                    return Err(broken(*line, "there were fewer than three sweeps"));
+                }
+                Step::CheckMoved { .. } | Step::CheckReached { .. } | Step::CheckSwept { .. } => {}
                 Step::Ask(ask) => ask.send(world),
                 Step::Register(ask) => {
                     let change = ask.more.map(|more| (Condition::Always, Action::Add(more)));
@@ -239,6 +244,9 @@ impl Scenario {
             None if words.first() == Some(&"progress") => Step::Progress(ProgressStep::parse(&words[1..])?),
             None if words == ["status"] => Step::CheckStatus,
             None if words == ["moved"] => Step::CheckMoved { line },
+            None if matches!(words, ["swept", _]) => {
+                Step::CheckSwept { line, after: Instant(0) + fault::time(words[1])? }
+            }
             None if matches!(words, ["reached", _]) => Step::CheckReached { line, probe: parse_probe(words[1])? },
             None if matches!(words, ["paused", _]) => Step::CheckPaused { line, node: fault::seat(words[1])? },
             None => Step::Fault(Fault::parse(words)?),

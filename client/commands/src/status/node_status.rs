@@ -40,7 +40,15 @@ pub(super) fn print_details(out: &mut dyn Write, node: &NodeReport) -> io::Resul
 pub(crate) fn print_sweeps(out: &mut dyn Write, sweeps: &Sweeps) -> io::Result<()> {
     for blocker in sweeps.waits_for.iter().filter(|blocker| SWEEP_WAITS_SECONDS <= blocker.seconds) {
         let time = HumanDuration(Duration::from_secs(blocker.seconds));
-        writeln!(out, "tombstones are not purged yet: waiting for {} for {time}", blocker.name)?;
+        let cause = match blocker.cause.as_deref() {
+            Some("unreachable") => ", which is unreachable",
+            Some("repair") => ", which has not finished repair",
+            Some("move") => ", which receives keys; sweeps run between the steps of a move",
+            Some("move-paused") => ", which has no disk space for the move; expired values stay too",
+            Some("standby") => ", a standby that has not copied the last sweep",
+            Some(_) | None => "",
+        };
+        writeln!(out, "tombstones are not purged yet: waiting for {} for {time}{cause}", blocker.name)?;
     }
     Ok(())
 }

@@ -150,7 +150,11 @@ impl Hints {
     /// `None` until the hints are counted after a start.
     pub(crate) fn foreign_keys(&self) -> Option<ForeignKeys> {
         let former_groups = self.held.values().filter(|held| held.is_former_copy).count() as u64;
-        (self.count == Count::Done).then_some(ForeignKeys { groups: self.held.len() as u64, former_groups, bytes: self.bytes })
+        (self.count == Count::Done).then_some(ForeignKeys {
+            groups: self.held.len() as u64,
+            former_groups,
+            bytes: self.bytes,
+        })
     }
 
     /// True if there are certainly no hints.

@@ -30,6 +30,7 @@ use super::introduction::Introduction;
 use super::peer_links::{CONTROL, PeerLinks};
 use super::proposals::{DiskPressure, Proposals};
 use super::readmission::Readmission;
+use super::sweep_blockers::{SweepWait, sweep_waits};
 use crate::output::{Output, Outputs};
 
 /// How long the first shard trusts another shard's state report. Without expiry, the last report of a stalled shard
@@ -253,8 +254,9 @@ impl Control {
         self.agreement.topology()
     }
 
-    pub(crate) fn sweep_blockers(&self, now: Instant, view: &ClusterView) -> Vec<(&str, Duration)> {
-        self.proposals.sweep_blockers(now, view, self.topology(), &self.gossip)
+    pub(crate) fn sweep_blockers(&self, now: Instant, view: &ClusterView) -> Vec<SweepWait> {
+        let waits = |since| sweep_waits((since, now), view, self.topology(), &self.gossip);
+        self.proposals.sweep_due_since().map(waits).unwrap_or_default()
     }
 
     fn agree(

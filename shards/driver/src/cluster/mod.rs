@@ -14,3 +14,5 @@ pub(crate) mod redis_cluster;
 mod rest_timer;
 pub(crate) mod send_delay;
 mod site_duties;
+mod suspension_timer;
+pub(crate) mod sweep_blockers;

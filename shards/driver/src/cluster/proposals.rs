@@ -6,17 +6,17 @@ use core::time::Duration;
 use rondo_protocol::ShardCore;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::cluster::Gossip;
-use rondo_protocol::cluster::gossip::{MemberView, Standing};
+use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::limits::{CLOCK_REWIND_MIN, CLOCK_SKEW_MAX};
-use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{Planted, is_planted};
-use rondo_protocol::topology::{Agreement, Member, Topology, TopologyChange};
-use rondo_protocol::view::ClusterView;
+use rondo_protocol::topology::{Agreement, Member, TopologyChange};
 
 use super::introduction::Introduction;
 use super::rest_timer::RestTimer;
 use super::site_duties::SiteDuties;
+use super::suspension_timer::{MoveActivity, SuspensionTimer};
+use super::sweep_blockers::{is_away, is_paused};
 use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, SWEEP_INTERVAL_FULL};
 
 /// The state of a node's own disk, as far as it makes sweeps urgent.
@@ -38,6 +38,7 @@ pub(crate) struct Proposals {
     /// ready for it.
     sweep_due_since: Option<Instant>,
     rest: RestTimer,
+    suspension: SuspensionTimer,
     /// Until then this node proposes the end of no step and of no rest.
     held_until: Instant,
     site: SiteDuties,
@@ -52,6 +53,7 @@ impl Proposals {
             sweep_interval,
             sweep_due_since: None,
             rest: RestTimer::default(),
+            suspension: SuspensionTimer::default(),
             held_until: now,
             site,
         }
@@ -70,7 +72,7 @@ impl Proposals {
     /// - switch to the new ring once all data has moved to it;
     /// - free the names of dropped keyspaces;
     /// - remove a member that has left the ring and handed over its data;
-    /// - purge tombstones.
+    /// - purge tombstones, and suspend a paused move for that.
     ///
     /// Any member may propose the first two kinds; only voting members propose the others. To avoid collisions, each voter
     /// waits [`CONCLUDE_AFTER`] longer than the one ranked before it.
@@ -104,7 +106,9 @@ impl Proposals {
         let has_dead = topology.site.enrolled().next().is_some()
             || topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
         // A standby that was given up has left a backlog, which takes three sweeps.
-        let is_urgent = disk_pressure.is_full || disk_pressure.needs_sweep && !topology.site.standbys.is_empty();
+        let is_urgent = disk_pressure.is_full
+            || disk_pressure.needs_sweep && !topology.site.standbys.is_empty()
+            || topology.is_suspended();
         let interval = self.sweep_interval.min(if is_urgent { SWEEP_INTERVAL_FULL } else { Duration::MAX });
         let is_alone = topology.members.len() == 1 || is_planted(Planted::SweepTrustsOneClock);
         let agreed_time = if is_alone { Some(now.wall) } else { core.majority_time(now) };
@@ -116,16 +120,26 @@ impl Proposals {
             // A node that hears no peer proposes nothing, but it still reports that the sweep is blocked.
             latest => latest <= agreed_time.unwrap_or(now.wall).minus(interval),
         };
-        let is_resting = topology.is_resting();
-        let is_sweep_due = has_dead && is_time && (topology.next.is_none() || is_resting);
+        let (is_resting, is_sweep_wanted) = (topology.is_resting(), has_dead && is_time);
+        let is_sweep_due = is_sweep_wanted && (topology.next.is_none() || is_resting);
         self.rest.observe(topology.steps_left(), is_resting, now.instant);
+        let is_paused = topology.members.iter().any(|member| is_paused(gossip, member.id()));
+        self.suspension.observe(MoveActivity::of(topology, is_paused), now.instant);
         let has_dropped = !topology.dropped.is_empty();
         // A member that is away blocks sweeps and dropped names, so the move does not wait for them.
         let is_alive = |member: MemberView| member.node == view.me || !is_away(&member);
         let is_confirmed = topology.site.unconfirmed(topology.sweeps.latest.epoch).next().is_none();
-        let is_awaited = || (is_sweep_due && is_confirmed || has_dropped) && gossip.members(now.instant).all(is_alive);
-        let may_finish = self.held_until <= now.instant && !self.rest.lasts(now.instant, is_awaited);
-        self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
+        let is_rest_useful = |for_sweep: bool| (for_sweep || has_dropped) && gossip.members(now.instant).all(is_alive);
+        let rest_lasts = match topology.options.move_suspended_in {
+            Some(epoch) => {
+                let lacks_sweeps = has_dead && topology.sweeps.horizon.epoch < epoch;
+                self.suspension.may_last(now.instant) && is_rest_useful(lacks_sweeps)
+            }
+            None => self.rest.lasts(now.instant, || is_rest_useful(is_sweep_due && is_confirmed)),
+        };
+        let is_held = now.instant < self.held_until;
+        let may_finish = !is_held && !rest_lasts;
+        self.sweep_due_since = is_sweep_wanted.then(|| self.sweep_due_since.unwrap_or(now.instant));
         if let Some(change) = self.site.relief(topology, is_sweep_due && disk_pressure.needs_sweep, now.instant) {
             return Some(TopologyChange::Site(change));
         }
@@ -158,6 +172,12 @@ impl Proposals {
             } else {
                 TopologyChange::Finish { epoch }
             })
+        } else if !is_held
+            && self.suspension.is_due(now.instant)
+            && is_rest_useful(is_sweep_wanted && is_confirmed)
+            && !is_planted(Planted::PausedMoveStopsSweeps)
+        {
+            Some(TopologyChange::SuspendMove { epoch: view.epoch })
         } else if has_dropped && topology.members.iter().all(is_settled) {
             Some(TopologyChange::FreeNames { epoch: view.epoch })
         } else {
@@ -174,35 +194,15 @@ impl Proposals {
         let since = *self.ready_since.get_or_insert(now.instant);
         if since + CONCLUDE_AFTER * rank as u32 <= now.instant {
             self.ready_since = None;
+            if let TopologyChange::SuspendMove { .. } = change {
+                self.suspension.defer(now.instant);
+            }
             return Some(change);
         }
         None
     }
 
-    /// See [`Shard::sweep_blockers`](crate::Shard::sweep_blockers).
-    pub(crate) fn sweep_blockers<'a>(
-        &self,
-        now: Instant,
-        view: &ClusterView,
-        topology: &'a Topology,
-        gossip: &Gossip,
-    ) -> Vec<(&'a str, Duration)> {
-        let Some(since) = self.sweep_due_since else { return Vec::new() };
-        let others = gossip.members(now).filter(|member| member.node != view.me);
-        let away: Vec<NodeId> = others.filter(is_away).map(|member| member.node).collect();
-        let is_unsettled = |node| gossip.said_by(node).is_none_or(|said| said.settled != view.epoch);
-        // If some members are unreachable, report only those. The reachable members are not at fault: they cannot
-        // finish comparing their data until the others return.
-        let blocks = |member: &&Member| match away.is_empty() {
-            true => is_unsettled(member.id()),
-            false => away.contains(&member.id()),
-        };
-        let standbys = topology.site.unconfirmed(topology.sweeps.latest.epoch).map(|standby| &standby.address);
-        let names = topology.members.iter().filter(blocks).map(|member| &member.name).chain(standbys);
-        names.map(|name| (name.as_str(), now - since)).collect()
+    pub(crate) fn sweep_due_since(&self) -> Option<Instant> {
+        self.sweep_due_since
     }
-}
-
-fn is_away(member: &MemberView) -> bool {
-    matches!(member.standing, Standing::Unheard | Standing::Suspected)
 }

@@ -18,6 +18,7 @@ use crate::cluster::admission::{JoinRefusal, ProbedVersion};
 use crate::cluster::control::{Control, ControlContext};
 use crate::cluster::proposals::DiskPressure;
 use crate::cluster::quotas::{QuotaShares, ShardUse};
+use crate::cluster::sweep_blockers::SweepWait;
 use crate::output::Outputs;
 
 /// The control plane.
@@ -125,7 +126,7 @@ impl Shard {
     /// Returns the members that delay a due sweep, each with how long the purge has been due. A member delays it while
     /// unreachable, or until it has compared all its data with the other replicas. Only the node's first shard knows
     /// this; the others return an empty list.
-    pub fn sweep_blockers(&self, now: Now) -> Vec<(&str, Duration)> {
+    pub fn sweep_blockers(&self, now: Now) -> Vec<SweepWait> {
         self.control.as_ref().map(|control| control.sweep_blockers(now.instant, self.view())).unwrap_or_default()
     }
 }

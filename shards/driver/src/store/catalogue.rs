@@ -52,7 +52,13 @@ impl CatalogueJobs {
 
     /// Drives the background work of the catalogue. Collects the last job's report, and sends the next job to the store
     /// thread if it is due. Called on each tick.
-    pub(crate) fn tick(&mut self, now: Now, phase: ShardPhase, (store, foreign): (&ShardStore, Option<ForeignKeys>), thread: &mut StoreThread) {
+    pub(crate) fn tick(
+        &mut self,
+        now: Now,
+        phase: ShardPhase,
+        (store, foreign): (&ShardStore, Option<ForeignKeys>),
+        thread: &mut StoreThread,
+    ) {
         foreign.into_iter().for_each(|current| self.foreign.observe(current));
         match self.answer.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,

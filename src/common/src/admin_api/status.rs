@@ -84,6 +84,9 @@ pub struct Sweeps {
 pub struct SweepBlocker {
     pub name: String,
     pub seconds: u64,
+    /// `unreachable`, `repair`, `move`, `move-paused` or `standby`. Releases up to 0.5.0 state none.
+    #[serde(default)]
+    pub cause: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

@@ -32,6 +32,7 @@ impl Bug {
             Bug::Protocol(ProtocolBug::SoleLossUnreported) => story!("status_knows_of_a_lost_only_copy"),
             Bug::Protocol(ProtocolBug::SoleLossMoves) => story!("a_lost_only_copy_moves_only_when_it_is_accepted"),
             Bug::Protocol(ProtocolBug::MoveIgnoresReserve) => story!("a_move_pauses_at_the_reserve"),
+            Bug::Protocol(ProtocolBug::PausedMoveStopsSweeps) => story!("a_paused_move_is_suspended_for_sweeps"),
             Bug::Protocol(ProtocolBug::FullDiskBlocksMove) => story!("a_node_joins_beside_full_disks"),
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
             Bug::Protocol(ProtocolBug::CursorOutlivesFill | ProtocolBug::BaseTakenUnmerged) => {
