@@ -106,7 +106,10 @@ async fn take_losses<D: Disk>(
     directory.wounds.extend(lost.iter().cloned());
     directory.wounds.write(disk).await?;
     directory.manifest.is_wounded = true;
-    directory.manifest.write(disk).await?;
+    // A rebuilt manifest names no log segment. If this start failed, the next one would remove the log as obsolete.
+    if !directory.is_rebuilt {
+        directory.manifest.write(disk).await?;
+    }
     report.wounds.extend(lost);
     sorted.forget_losses()?;
     if durable < upto { Ok(write_checkpoint(sorted, &FrozenMemtable::of_nothing(upto))?) } else { Ok(()) }
