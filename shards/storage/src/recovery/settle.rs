@@ -61,7 +61,8 @@ pub(super) async fn settle<D: Disk>(
         // that are already in the sorted store.
         let first_segment = if is_damaged { Lsn(0) } else { first_segment };
         let hlc_bound = manifest.hlc_bound.max(hlc_bound);
-        let (end, is_sealed) = (manifest.end.max(upto), manifest.is_sealed && !is_damaged);
+        // The seal is that of an earlier stop if the log has gone on, and says nothing about the new end.
+        let (end, is_sealed) = (manifest.end.max(upto), manifest.is_sealed && !is_damaged && upto <= manifest.end);
         manifest = Manifest { upto, hlc_bound, first_segment, end, is_sealed, ..manifest };
     }
     manifest.is_wounded = !directory.wounds.is_empty();
