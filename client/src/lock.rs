@@ -40,7 +40,7 @@ use crate::race::Race;
 use waiter::Waiter;
 
 /// The key of the counter from which all locks of a keyspace draw their fencing numbers.
-pub const FENCE_KEY: &str = "rondo:fence";
+pub const FENCE_KEY: &str = rondo_wire::limits::FENCE_KEY;
 
 /// A lock that this process has acquired. A background task renews it until it is released or dropped.
 ///

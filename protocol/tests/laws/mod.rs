@@ -1,5 +1,6 @@
 //! The laws of versions, checked with random histories.
 
+mod retime;
 mod world;
 
 use bytes::{Bytes, BytesMut};

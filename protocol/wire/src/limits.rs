@@ -111,3 +111,5 @@ const _: () = assert!(ACTORS_MAX * REPLICAS_MAX <= u16::MAX as usize);
 
 /// The most related clusters that a `HELLO_REPLY` names. A cluster has eight standbys, and one primary before it.
 pub const RELATED_CLUSTERS_MAX: usize = 16;
+/// The key of the counter from which all locks of a keyspace draw their fencing numbers.
+pub const FENCE_KEY: &str = "rondo:fence";

@@ -171,6 +171,12 @@ pub enum Planted {
     RetractedSweepBinds,
     /// Planted bug: a shard whose clock was rewound overwrites keys without loading them.
     RewoundClockWritesBlindly,
+    /// Planted bug: versions from the future lose their order when they are retimed.
+    RetimeForgetsOrder,
+    /// Planted bug: a write after a correction of the time lacks its mark, and is taken for one from the future.
+    WriteLacksCorrectionMark,
+    /// Planted bug: a shard leaves its stored objects as they are after a correction of the time.
+    CorrectionNotStored,
     /// Planted bug: repair keeps deleted objects that a data loss has resurrected on one replica, although the other
     /// replicas have purged them.
     DoubtIgnored,

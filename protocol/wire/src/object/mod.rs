@@ -7,6 +7,7 @@ mod keyed_object;
 pub(crate) mod layout;
 pub mod merge;
 pub mod put;
+mod retime;
 pub mod sibling;
 mod trim;
 
@@ -15,4 +16,5 @@ pub use conflict_policy::ConflictPolicy;
 pub use encoded::{EncodedObject, ObjectTooLarge, purge_at};
 pub use keyed_object::KeyedObject;
 pub use put::PutOutcome;
+pub use retime::TimeCorrection;
 pub use sibling::{Sibling, SiblingKind};

@@ -17,7 +17,7 @@ use crate::causality::encoded_vector::join;
 use crate::causality::{ActorId, Hlc};
 
 /// The packed actor of the added entry. No version has it.
-const TRIM_ACTOR: u64 = u64::MAX;
+pub(super) const TRIM_ACTOR: u64 = u64::MAX;
 
 impl EncodedObject {
     /// Returns the object without its values, if it has any, and its purge time is at most `upto`. A register is never
