@@ -25,9 +25,9 @@ pub(super) struct RangeCopier {
     memory: PassMemory,
     /// Why the last pass has not advanced the standby.
     problem: Option<LinkProblem>,
-    /// Set from a pass that has deferred an object until one that has not: when the copier last returned to its cursors.
-    /// A part stays behind meanwhile, and passes over it alone would starve the rest.
-    deferring_since: Option<Instant>,
+    /// Set from a pass that has deferred an object until one that has not: when the copier last returned to its cursors,
+    /// and the primary's epoch then. A part stays behind meanwhile, and passes over it alone would starve the rest.
+    deferring_since: Option<(Instant, u64)>,
 }
 
 impl RangeCopier {
@@ -65,12 +65,14 @@ impl RangeCopier {
             self.memory = PassMemory::default();
         }
         // Each return reads all writes since the cursors again, so there is a pause between two.
-        if let Some((deferred, since)) = self.memory.deferred.as_ref().zip(self.deferring_since)
-            && (deferred.time <= cx.lease || cx.own.keyspace(&deferred.keyspace).is_none())
+        // In a later epoch the primary may have retimed the object.
+        let epoch = cx.primary.topology.epoch;
+        if let Some((deferred, (since, then))) = self.memory.deferred.as_ref().zip(self.deferring_since)
+            && (deferred.time <= cx.lease || cx.own.keyspace(&deferred.keyspace).is_none() || then != epoch)
             && since + CURSORS_APART_MAX <= cx.now.instant
         {
             self.memory = PassMemory::default();
-            self.deferring_since = Some(cx.now.instant);
+            self.deferring_since = Some((cx.now.instant, epoch));
         }
         self.pass = Some(Pass::new(range, &self.memory, cx));
         self.begun = Some(cx.now.instant);
@@ -81,7 +83,8 @@ impl RangeCopier {
         let outcome = pass.end(&mut self.memory, cx);
         let deferred = self.memory.deferred.as_ref();
         self.problem = outcome.err().or(deferred.map(|deferred| LinkProblem::Deferred(deferred.keyspace.clone())));
-        self.deferring_since = deferred.map(|_| self.deferring_since.unwrap_or(cx.now.instant));
+        self.deferring_since =
+            deferred.map(|_| self.deferring_since.unwrap_or((cx.now.instant, cx.primary.topology.epoch)));
         if !is_whole {
             self.memory = PassMemory::default();
         }

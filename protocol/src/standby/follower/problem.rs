@@ -45,7 +45,8 @@ pub(super) enum LinkProblem {
     #[error("the copies are ahead of the clocks of this cluster, or too few of its voting members answer")]
     NoLease,
     #[error(
-        "a wrong clock has dated a version in the keyspace {0} far ahead, so it is copied only at that time; all other \
+        "a wrong clock has dated a version in the keyspace {0} far ahead, so it is copied only at that time, or after \
+         `rondo cluster retime --yes` at the primary; all other \
          writes are copied"
     )]
     Deferred(String),

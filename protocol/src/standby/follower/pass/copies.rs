@@ -7,7 +7,7 @@
 //! ```
 //! An object from the far future would make the whole pass wait for its time. It is *deferred* instead: the pass drops
 //! it and sets no further cursor. Later passes go on by their log positions, which are only in memory. When the time
-//! has come, the copier returns to the cursor, and so finds the object again.
+//! has come or the primary has a new epoch, the copier returns to the cursor, and so finds the object again.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
