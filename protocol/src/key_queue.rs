@@ -76,9 +76,15 @@ fn enqueue(load: Ticket, ticket: Ticket, operations: &mut InFlight, cx: &mut Con
 }
 
 /// Applies the write operation of `ticket`. `current` is the key's stored state and is updated in place; it is `None`
-/// if the write does not depend on it.
-fn apply(ticket: Ticket, current: Option<&mut LoadResult>, operations: &mut InFlight, cx: &mut Context<'_>) {
+/// if the write does not depend on it. The write sees that state as the corrections of the time leave it.
+fn apply(ticket: Ticket, mut current: Option<&mut LoadResult>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(writer) = operations.get_mut(ticket) else { return };
+    if cx.members.view().is_retiming()
+        && let (Some((key, _)), Some(LoadResult::Object { object, .. })) = (writer.written_key(), &mut current)
+        && let Some(retimed) = cx.members.view().retimed(key.keyspace(), object)
+    {
+        *object = retimed;
+    }
     let progress = writer.on_key_ready(ticket, current, cx);
     operations.settle(ticket, progress);
 }

@@ -176,6 +176,11 @@ pub const CLOCK_LEAD_MAX: Duration = CLOCK_SKEW_MAX.saturating_mul(2);
 /// A sweep or a clock bound that is further in the future than this comes from a wrong clock, and may be taken back.
 /// The bound of a slow disk leads by less, and a shorter wait is not worth a new epoch or actor.
 pub const CLOCK_REWIND_MIN: Duration = Duration::from_secs(5);
+/// How far the time of a correction is ahead of the clock that chooses it. Most members then know it before its time, and
+/// no member refuses a write for it unless its clock is behind by as much.
+pub const TIME_CORRECTION_LEAD: Duration = Duration::from_millis(250);
+/// The corrections of the time that may await their sweeps. Each one is tried on every object.
+pub const TIME_CORRECTIONS_MAX: usize = 8;
 /// Maximum number of peers whose clocks are compared with this node's: enough for large clusters.
 pub const CLOCK_PEERS_MAX: usize = 1024;
 /// Longest body of a handshake between nodes, in bytes.

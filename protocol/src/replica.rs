@@ -109,6 +109,7 @@ fn merge(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
+    let object = cx.members.view().retimed(key.keyspace(), &object).unwrap_or(object);
     match admit(merge_source, &key, &object, operations, cx) {
         Err(refusal) => merge_source.reply(Err(refusal), cx),
         Ok((policy, group)) => {
@@ -132,6 +133,9 @@ fn admit(
         if question.epoch < cx.members.epoch() {
             return Err(Refusal::EpochTooOld);
         }
+        if cx.members.epoch() < question.epoch && has_unknown_mark(object, cx) {
+            return Err(Refusal::Busy);
+        }
         if cx.state.local_replica().is_recovering(group, key.token()) {
             return Err(Refusal::Unreadable);
         }
@@ -153,4 +157,11 @@ fn admit(
         return Err(Refusal::ClockSkew);
     }
     Ok((policy, group))
+}
+
+/// True if `object` was written after a correction of the time that this shard does not know. A stored version from the
+/// future could win against it.
+fn has_unknown_mark(object: &EncodedObject, cx: &Context<'_>) -> bool {
+    let is_known = |mark| cx.members.view().corrections.as_ref().is_some_and(|known| known.has_mark(mark));
+    object.correction_mark().is_some_and(|mark| !is_known(mark))
 }

@@ -30,6 +30,7 @@ use crate::operations::{answers, wake};
 use crate::planted::{Planted, is_planted};
 use crate::register::voting::{Ask, Asker};
 use crate::register::{Registers, acceptor};
+use crate::repair::future_keys::state::FutureSearches;
 use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
 use crate::repair::trims::state::Trims;
@@ -72,13 +73,14 @@ pub struct ShardCore {
 impl ShardCore {
     pub fn new(boot: Boot) -> ShardCore {
         let mut clock = ShardClock::new(boot.actor, boot.hlc_bound);
-        clock.follow_sweep(boot.view.sweeps.latest.time.max(boot.view.site.writes_from));
+        clock.follow_sweep(boot.view.time_floor());
         clock.change_term(0, boot.view.site.term);
         let state = CoreState {
             repair: RepairState::new(&boot),
             read_repairs: ReadRepairs::default(),
             dropped_keyspaces: DroppedKeyspaces::new(&boot.view),
             trims: Trims::new(boot.repair.sweep_interval),
+            future_keys: FutureSearches::default(),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
             clock,
             clock_skew: ClockSkew::default(),
@@ -200,7 +202,7 @@ impl ShardCore {
         let before = self.members.adopt(Arc::clone(&view));
         let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         let change = ViewChange::new(&before, &view);
-        cx.state.clock.follow_sweep(view.sweeps.latest.time.max(view.site.writes_from));
+        cx.state.clock.follow_sweep(view.time_floor());
         cx.state.standby.on_role(&before.site.role, &view.site.role, now.instant);
         if view.site.term != before.site.term {
             cx.state.clock.change_term(before.site.term, view.site.term);
@@ -403,7 +405,9 @@ impl ShardCore {
     /// hold no hints and no keys of dropped keyspaces. All operations started before the last topology change must have
     /// ended.
     pub fn is_settled(&self) -> bool {
-        self.state.repair.is_settled(|ticket| self.operations.has(ticket)) && self.state.dropped_keyspaces.are_gone()
+        self.state.repair.is_settled(|ticket| self.operations.has(ticket))
+            && self.state.dropped_keyspaces.are_gone()
+            && !self.state.future_keys.has_unretimed(self.view())
     }
 
     /// Returns the wounded virtual nodes, each with the replicas from which it must still be repaired.
@@ -523,6 +527,16 @@ impl ShardCore {
     /// The keys that this shard stores without being their replica. `None` until they are counted after a start.
     pub fn foreign_keys(&self) -> Option<repair::ForeignKeys> {
         self.state.repair.foreign_keys()
+    }
+
+    /// The times in the future that this shard has stored.
+    pub fn future(&self, now: Now) -> repair::ShardFuture {
+        self.state.future(self.view(), now)
+    }
+
+    /// True if [`ShardCore::handle_deadline`] would begin a search for such times. A step of the wall clock has no deadline.
+    pub fn is_future_search_due(&self, now: Now) -> bool {
+        self.state.due_future_search(self.view(), self.state.clock_skew.credible(now)).is_some()
     }
 
     /// True if the ring change waits for disk space on this shard.

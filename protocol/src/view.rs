@@ -3,10 +3,11 @@
 use crate::access::Access;
 use crate::causality::Hlc;
 use crate::node::NodeId;
+use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
-use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps, TopologyOptions, UsedFeatures};
+use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps, TimeCorrections, TopologyOptions, UsedFeatures};
 pub use rondo_wire::view::{ConflictPolicy, Keyspace, KeyspaceOptions, Keyspaces};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ pub struct ClusterView {
     pub quotas: Arc<Quotas>,
     pub site: Arc<Site>,
     pub options: TopologyOptions,
+    pub corrections: Option<Arc<TimeCorrections>>,
     pub features: UsedFeatures,
     /// [`Site::writable_from`] and [`Site::is_copying`], which each request checks.
     pub writable_from: Hlc,
@@ -86,6 +88,7 @@ impl ClusterView {
             quotas,
             site: Arc::default(),
             options: TopologyOptions::default(),
+            corrections: None,
             features: UsedFeatures::default(),
             writable_from: Hlc(0),
             is_copying: false,
@@ -291,6 +294,24 @@ impl ClusterView {
         let Sweeps { latest, horizon, .. } = self.sweeps;
         let until = if is_planted(Planted::GoneAtFirstSweep) { latest.time } else { horizon.time };
         purge_at <= until && purge_at != Hlc::default()
+    }
+
+    /// The time that each new version must pass.
+    pub(crate) fn time_floor(&self) -> Hlc {
+        let mark = self.corrections.as_ref().map_or(Hlc(0), |corrections| corrections.mark());
+        self.sweeps.latest.time.max(self.site.writes_from).max(mark)
+    }
+
+    /// Returns `object` as the corrections of the time leave it, or `None` if they leave it as it is.
+    #[inline]
+    pub fn retimed(&self, keyspace: &[u8], object: &EncodedObject) -> Option<EncodedObject> {
+        self.corrections.as_ref()?.apply(object, self.keyspace(keyspace)?.policy)
+    }
+
+    /// True while stored objects may differ from their retimed form.
+    #[inline]
+    pub fn is_retiming(&self) -> bool {
+        self.corrections.as_ref().is_some_and(|corrections| corrections.are_applied())
     }
 
     pub fn keyspace(&self, name: &[u8]) -> Option<&Keyspace> {

@@ -141,7 +141,7 @@ impl ShardCore {
     pub fn is_lww_replica(&self, key: KeyRef<'_>) -> bool {
         let is_it =
             |(keyspace, group): (&Keyspace, _)| keyspace.policy == ConflictPolicy::Lww && self.view().is_replica(group);
-        self.members().place(key).is_some_and(is_it)
+        self.members().place(key).is_some_and(is_it) && !self.view().is_retiming()
     }
 
     /// Records a peer's wall clock for skew detection. Call it for a message that bypasses [`ShardCore::handle`].

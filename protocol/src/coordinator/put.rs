@@ -39,7 +39,7 @@ use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
 use operation::{Put, PutStage, WhenStuck};
 use resend::Resend;
-use version::check_possible;
+use version::{check_possible, retimed_context};
 
 /// Starts coordinating a put or delete whose replicas, quorum and deadline are already selected.
 pub(crate) fn start(
@@ -63,6 +63,7 @@ pub(crate) fn start(
         }
     };
     let admitted = decode_context(&context, key.token()).map_err(|_| Refusal::BadContext).and_then(|seen| {
+        let seen = retimed_context(seen, cx);
         cx.observe(seen.latest()).map_err(|_| Refusal::ContextFromFuture)?;
         check_possible(&plan, value.is_none(), cx)?;
         if is_planted(Planted::BusyWhileMemberIsDown) {
@@ -113,6 +114,11 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     ) else {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     };
+    // A correction of the time makes the write earlier than those that others have acknowledged before it began.
+    if matches!(&stage, PutStage::Storing { object, .. } if cx.members.view().retimed(key.keyspace(), object).is_some())
+    {
+        return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
+    }
     let put = Put { requester, plan, key, stage, resend: Resend::default(), when_stuck: WhenStuck::Waits };
     let wake = put.next_wake(cx);
     let ticket = operations.insert(Operation::Put(put), Some(wake));

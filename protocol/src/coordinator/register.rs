@@ -92,6 +92,7 @@ pub(crate) fn start(
                 return cx.refuse(requester, Refusal::EpochTooOld);
             }
             Ok(Version { written, seen }) => {
+                let written = cx.members.view().corrections.as_ref().map_or(written, |known| known.version(written));
                 let since = Ballot { epoch: site.ballot_epoch_since(change.since), ..Ballot::default() };
                 (key, Purpose::Change(requester, change, Version { written, seen: seen.max(since) }))
             }

@@ -276,3 +276,10 @@ pub const TRIMS_AT_ONCE: usize = 32;
 pub const TRIM_BYTES_AT_ONCE: u64 = 1024 * 1024;
 /// The pause between two such batches. It allows 16,000 trims a second.
 pub const TRIM_PAUSE: Duration = Duration::from_millis(2);
+/// The bytes of the names that a shard keeps of its keys with versions from the future. It counts the others.
+pub const FUTURE_KEYS_LISTED_BYTES: usize = 256 * 1024;
+/// The objects that a shard loads at a time to retime them, and the pause between two such batches.
+pub const RETIMES_AT_ONCE: usize = 32;
+pub const RETIME_PAUSE: Duration = Duration::from_millis(2);
+/// The pause before a search for such keys is repeated, if it could not store all results.
+pub const FUTURE_SEARCH_AGAIN_AFTER: Duration = Duration::from_secs(5);

@@ -21,6 +21,7 @@ use crate::key_list::scan::KeyScan;
 use crate::key_queue::load::KeyLoad;
 use crate::node::NodeId;
 use crate::register::voting::Voting;
+use crate::repair::future_keys::operation::Retime;
 use crate::repair::pull::operation::Pull;
 use crate::repair::read_repair::operation::ReadRepair;
 use crate::repair::store_scan::operation::StoreScan;
@@ -435,6 +436,25 @@ impl OperationKind for ObjectCopy {
 }
 
 impl OperationKind for Trim {
+    fn written_key(&self) -> Option<(&ObjectKey, bool)> {
+        Some((&self.key, true))
+    }
+
+    fn on_key_ready(&mut self, _ticket: Ticket, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Progress {
+        self.apply(current, cx);
+        Progress::Settled
+    }
+
+    fn on_timer(&mut self, _cx: &mut Context<'_>) -> Progress {
+        Progress::Settled
+    }
+
+    fn on_local_failure(&mut self, _refusal: Refusal, _cx: &mut Context<'_>) -> Progress {
+        Progress::Settled
+    }
+}
+
+impl OperationKind for Retime {
     fn written_key(&self) -> Option<(&ObjectKey, bool)> {
         Some((&self.key, true))
     }

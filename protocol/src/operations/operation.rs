@@ -18,6 +18,7 @@ use crate::key_list::scan::KeyScan;
 use crate::key_queue::load::KeyLoad;
 use crate::node::NodeId;
 use crate::register::voting::Voting;
+use crate::repair::future_keys::operation::Retime;
 use crate::repair::pull::operation::Pull;
 use crate::repair::read_repair::operation::ReadRepair;
 use crate::repair::store_scan::operation::StoreScan;
@@ -79,6 +80,8 @@ pub(crate) enum Operation {
     StandbyCopy(ObjectCopy),
     /// The replacement of an expired object with a tombstone.
     Trim(Trim),
+    /// The replacement of an object from the future with its retimed form.
+    Retime(Retime),
 }
 
 /// Evaluates `$call` with the content of any variant. Unlike a trait object, this lets the compiler inline each call.
@@ -107,6 +110,7 @@ macro_rules! each_kind {
             Operation::StandbyPull($kind) => $call,
             Operation::StandbyCopy($kind) => $call,
             Operation::Trim($kind) => $call,
+            Operation::Retime($kind) => $call,
         }
     };
 }

@@ -26,6 +26,7 @@ mod digest_sums;
 mod disk_space;
 mod dropped_keyspaces;
 mod fingerprints;
+pub(crate) mod future_keys;
 mod hints;
 mod history;
 mod ingest;
@@ -56,6 +57,7 @@ use crate::ring::ReplicaGroup;
 use crate::shard_state::context::Context;
 pub use behind_cause::BehindCause;
 pub use command::RepairCommand;
+pub use future_keys::state::{FutureKeys, ShardFuture};
 pub use hints::foreign_keys::ForeignKeys;
 use state::RepairState;
 use store_scan::operation::Task;
@@ -99,6 +101,9 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::offer(operations, cx);
     if trims::begin_pass(cx) {
         store_scan::begin_own(Task::Trim, operations, cx);
+    }
+    if future_keys::begin_search(cx) {
+        store_scan::begin_own(Task::FindFuture, operations, cx);
     }
 }
 
@@ -174,6 +179,10 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
     repair.sources.keep(|node| view.ring.node(node).is_some());
     repair.keyspaces.clear();
     repair.fingerprints.excuse_all();
+    // Objects that counted as purged count again.
+    if view.sweeps.horizon.time < before.sweeps.horizon.time {
+        repair.fingerprints.forget_all(view.ring.bits());
+    }
     cx.state.dropped_keyspaces.adopt(before, view);
     if view.has_regrouped(before) || !view.keeps_as(before) {
         adopt_ring(change, &fills, cx);

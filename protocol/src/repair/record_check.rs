@@ -51,9 +51,10 @@ pub struct RecordCheck {
 impl RecordCheck {
     pub fn new(chunks: &[RecordChunk], view: Arc<ClusterView>, now: Now, time_max: Hlc) -> RecordCheck {
         let time_max = time_max.min(now.wall.plus(CLOCK_SKEW_MAX));
-        let page =
-            |chunk: &RecordChunk| (chunk.tokens, chunk.group.copies, chunk.latest.filter(|time| *time <= time_max));
-        RecordCheck { view, pages: chunks.iter().map(page).collect(), time_max }
+        let page = |chunk: &RecordChunk| {
+            (chunk.tokens, chunk.group.copies, chunk.latest.filter(|time| *time <= time_max && !view.is_retiming()))
+        };
+        RecordCheck { pages: chunks.iter().map(page).collect(), view, time_max }
     }
 
     /// True if the compressed objects of the chunk with index `page` must be decompressed for their check.
@@ -86,6 +87,7 @@ impl RecordCheck {
         }
         let Some(object) = object else { return latest };
         let object = EncodedObject::decode(object.clone()).ok().filter(|object| object.check_limits().is_ok())?;
-        Some(object.latest())
+        // A comparison brings the retimed object instead.
+        self.view.retimed(key.keyspace(), &object).is_none().then(|| object.latest())
     }
 }

@@ -1,5 +1,5 @@
 //! Scans of the local store: for the repairs of this shard and of its peers, for counting and removing hints, for
-//! removing dropped keyspaces, and for trimming expired objects.
+//! removing dropped keyspaces, for trimming expired objects, and for versions from the future.
 //!
 //! ```text
 //! begun ──all fingerprints are known────────────┬──► answered, for a peer when everything is durable
@@ -20,10 +20,12 @@ use super::change_scan::ChangeScan;
 use super::messages::SourceState;
 use super::rate_limiter::RepairTraffic;
 use super::tree_node::{mark_of, part_of};
-use super::{SelfCheck, dropped_keyspaces, hints, pull, trims};
+use super::{SelfCheck, dropped_keyspaces, future_keys, hints, pull, trims};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
-use crate::limits::{ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, TRIM_PAUSE};
+use crate::limits::{
+    ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, RETIME_PAUSE, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, TRIM_PAUSE,
+};
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
@@ -137,6 +139,11 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             return operations.wake_at(ticket, rested.max(now + TRIM_PAUSE));
         }
     }
+    if matches!(operations.get_mut(ticket), Some(Operation::StoreScan(scan)) if matches!(scan.task, Task::FindFuture))
+        && future_keys::step(operations, cx)
+    {
+        return operations.wake_at(ticket, cx.now.instant + RETIME_PAUSE);
+    }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
     if let Some(until) = store_scan.export_waits_until(&cx.state.repair.rate_limiter, cx.now.instant) {
         return operations.wake_at(ticket, until);
@@ -157,7 +164,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         let keyspaces = match &store_scan.task {
             Task::RemoveDropped => return dropped_keyspaces::scan(ticket, ranges, operations, cx),
             Task::Count { keyspaces, .. } => keyspaces.clone(),
-            Task::Trim => None,
+            Task::Trim | Task::FindFuture => None,
             _ => cx.state.repair.keyspaces_among(cx.members.view(), store_scan.group.copies),
         };
         if is_planted(Planted::HintsReadNeighbours)
@@ -176,7 +183,8 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     // The pages of a fill come from runs, which are durable.
     let is_for_peer =
         matches!(store_scan.requester, ScanRequester::Peer(_)) && !matches!(store_scan.task, Task::Export(_));
-    let speaks_of_disk = is_for_peer || matches!(store_scan.task, Task::RemoveDropped | Task::Forget { .. });
+    let speaks_of_disk =
+        is_for_peer || matches!(store_scan.task, Task::RemoveDropped | Task::Forget { .. } | Task::FindFuture);
     // A scan for this shard's own repair session need not wait for durability here. The session waits once, at its end.
     if !speaks_of_disk || cx.await_all_durable(ticket) {
         answer(ticket, operations, cx);
@@ -233,6 +241,7 @@ fn end_own(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
         Task::Count { .. } => hints::on_count_ended(cx),
         Task::RemoveDropped => cx.state.dropped_keyspaces.on_scan_ended(),
         Task::Trim => cx.state.trims.on_scan_ended(),
+        Task::FindFuture => cx.state.future_keys.on_scan_ended(cx.now.instant),
         Task::Compare(_)
         | Task::Changes(_)
         | Task::RefuseCursor
@@ -276,7 +285,9 @@ impl StoreScan {
                 (ranges, *keyspaces) = parts.pop().unwrap_or_default();
                 ranges
             }
-            Task::RemoveDropped | Task::Trim => cx.members.own_vnodes().map(|vnode| bits.tokens(vnode)).collect(),
+            Task::RemoveDropped | Task::Trim | Task::FindFuture => {
+                cx.members.own_vnodes().map(|vnode| bits.tokens(vnode)).collect()
+            }
         };
     }
 
@@ -309,6 +320,8 @@ impl StoreScan {
                 dropped_keyspaces::found(&found.key, cx);
             } else if let Task::Trim = self.task {
                 trims::on_found(found, cx);
+            } else if let Task::FindFuture = self.task {
+                future_keys::on_found(found, cx);
             } else if cx.members.group(&found.key) == Some(self.group) && !self.note(found, bits, cx) {
                 return self.rest.clear();
             }
@@ -346,7 +359,7 @@ impl StoreScan {
             return true;
         }
         if let Some(object) = &found.object {
-            cx.state.clock_skew.on_stored(object.latest(), cx.now);
+            cx.state.future_keys.on_met(object.latest());
         }
         let mark = mark_of(&found.key, found.digest);
         let token = found.key.token();
@@ -397,7 +410,8 @@ impl StoreScan {
             | Task::Start
             | Task::Count { .. }
             | Task::RemoveDropped
-            | Task::Trim => {}
+            | Task::Trim
+            | Task::FindFuture => {}
         }
         true
     }

@@ -114,6 +114,13 @@ impl Merge {
                 return self.refuse(Refusal::Unreadable, cx);
             }
             Some(LoadResult::Nothing | LoadResult::Lost) | None => (self.object.clone(), None),
+            // The standby's clocks were ahead too. Its version from the future would hide the primary's later writes.
+            Some(LoadResult::Object { object, .. })
+                if matches!(self.merge_source, MergeSource::Standby(_))
+                    && cx.state.clock_skew.is_in_future(object.latest(), cx.now) =>
+            {
+                return self.refuse(Refusal::ClockSkew, cx);
+            }
             Some(LoadResult::Object { object, lsn }) => {
                 let overwrites =
                     matches!(self.merge_source, MergeSource::Pull(_)) && is_planted(Planted::PullOverwrites);
@@ -200,7 +207,9 @@ impl Merge {
             || replica.is_recovering(self.group, token)
             || replica.is_damaged(&self.key);
         // Neither is one that a sweep has purged since the source sent its own.
-        let is_purged = self.object.purge_at().is_some_and(|purge_at| cx.members.view().is_gone(purge_at));
+        // A correction of the time may have set the horizon back, after this replica had purged it.
+        let view = cx.members.view();
+        let is_purged = self.object.purge_at().is_some_and(|purge_at| view.is_gone(purge_at) || view.is_retiming());
         if !is_lost && !is_purged {
             cx.state.replica_counters.cursor_misses += 1;
             cx.report_failed_check(SelfCheck::Cursor, TokenRange::single(token));

@@ -23,7 +23,7 @@ use core::time::Duration;
 use crate::causality::Hlc;
 use crate::deadline::RATE_ERROR_PART;
 use crate::limits::{
-    CLOCK_HEARD_WITHIN, CLOCK_LEAD_MAX, CLOCK_PEERS_MAX, CLOCK_REWIND_MIN, CLOCK_SKEW_MAX, CLOCK_STEP_MIN, CLOCK_WINDOW,
+    CLOCK_HEARD_WITHIN, CLOCK_LEAD_MAX, CLOCK_PEERS_MAX, CLOCK_SKEW_MAX, CLOCK_STEP_MIN, CLOCK_WINDOW,
 };
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
@@ -54,8 +54,6 @@ pub(crate) struct ClockSkew {
     peers: Vec<PeerClock>,
     /// The last received wall time plus [`CLOCK_LEAD_MAX`]. Earlier times are credible without a look at `peers`.
     credible_until: Hlc,
-    /// When this shard last found a version in its store that is far in the future.
-    future_version_found: Option<Instant>,
 }
 
 /// The time that a wall clock showed at the origin of the monotonic clock, if it shows `wall` at `instant`.
@@ -151,19 +149,6 @@ impl ClockSkew {
     pub(crate) fn is_in_future(&self, time: Hlc, now: Now) -> bool {
         let is_ahead_of = |reached: Hlc| reached.plus(CLOCK_LEAD_MAX) < time;
         is_ahead_of(now.wall) && self.majority_time(now).is_none_or(is_ahead_of)
-    }
-
-    /// Notes the `latest` timestamp of a stored object that repair offers to a peer, or that has refused a write.
-    pub(crate) fn on_stored(&mut self, latest: Hlc, now: Now) {
-        if now.wall.plus(CLOCK_REWIND_MIN) < latest && !self.is_ours_off(now) {
-            self.future_version_found = Some(now.instant);
-        }
-    }
-
-    /// True if a stored version was recently found to be far in the future. Peers keep asking for a version that they
-    /// refuse, so it is found again and again.
-    pub(crate) fn has_future_versions(&self, now: Instant) -> bool {
-        self.future_version_found.is_some_and(|found| now <= found + CLOCK_HEARD_WITHIN)
     }
 
     /// Forgets the clock offsets of nodes that are not members, so that there is at most one entry per member.
@@ -299,18 +284,6 @@ mod tests {
         assert!(skew.is_in_future(at(60_000).wall, at(0)) && !skew.is_in_future(at(900).wall, at(0)));
         heard(&mut skew, 2, at(0), 60_000);
         assert!(!skew.is_in_future(at(60_000).wall, at(0)), "the own clock is behind");
-    }
-
-    #[test]
-    fn a_stored_version_in_the_future_is_reported_for_a_while_unless_the_own_clock_is_behind() {
-        let mut skew = ClockSkew::default();
-        skew.on_stored(at(2000).wall, at(0));
-        assert!(!skew.has_future_versions(at(0).instant));
-        skew.on_stored(at(60_000).wall, at(0));
-        assert!(skew.has_future_versions(at(9000).instant) && !skew.has_future_versions(at(11_000).instant));
-        heard(&mut skew, 1, at(11_000), 60_000);
-        skew.on_stored(at(60_000).wall, at(11_000));
-        assert!(!skew.has_future_versions(at(11_000).instant));
     }
 
     #[test]

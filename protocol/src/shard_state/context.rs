@@ -32,6 +32,7 @@ use crate::now::{Instant, Now};
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
+use crate::repair::future_keys::state::FutureSearches;
 use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
 use crate::repair::trims::state::Trims;
@@ -67,6 +68,7 @@ pub(crate) struct CoreState {
     pub(crate) read_repairs: ReadRepairs,
     pub(crate) dropped_keyspaces: DroppedKeyspaces,
     pub(crate) trims: Trims,
+    pub(crate) future_keys: FutureSearches,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
     /// This shard's answers to its own key listing requests, for when it is both coordinator and replica. They are
@@ -400,7 +402,7 @@ impl CoreState {
             (Trouble::DiskFailing, self.durability.is_failing()),
             (Trouble::ClockApart, self.clock_skew.is_ours_off(now)),
             (Trouble::ClockAhead, self.clock.is_ahead(now)),
-            (Trouble::FutureVersions, self.clock_skew.has_future_versions(now.instant)),
+            (Trouble::FutureVersions, self.future_keys.known(now.wall).is_some() && !self.clock_skew.is_ours_off(now)),
             (Trouble::MovePaused, self.repair.is_move_paused(members.view())),
             (Trouble::Stopping, self.is_stopping),
             (Trouble::NonVoting, self.repair.is_non_voting() && has_registers()),

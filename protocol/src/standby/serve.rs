@@ -75,7 +75,7 @@ fn admit(query: &PullQuery, cx: &Context<'_>) -> Result<(), Refusal> {
     if !is_meant {
         return Err(Refusal::EpochTooOld);
     }
-    if cx.state.standby.is_in_grace(view, cx.now.instant) {
+    if cx.state.standby.is_in_grace(view, cx.now.instant) || cx.state.future_keys.has_unretimed(view) {
         return Err(Refusal::Busy);
     }
     // A replica that has lost data must not count either: it may lack a write that it has acknowledged.

@@ -114,6 +114,11 @@ pub enum TopologyChange {
         epoch: u64,
         time: Hlc,
     },
+    /// Gives `time` to all versions and sweeps that are later. `latest` is the time of the last such version that is known.
+    CorrectTime {
+        time: Hlc,
+        latest: Hlc,
+    },
     /// Replaces the users, their rights and the certificate authorities. Every member must have a node key afterwards,
     /// so that the links between nodes use TLS.
     SetAccess {
@@ -266,6 +271,11 @@ pub enum ChangeError {
     OldMember { name: String, features: String, release: &'static str },
     #[error("nothing was changed, because the options of the cluster were changed concurrently: try again")]
     OptionsChangedBefore,
+    #[error(
+        "nothing was changed, because the standby at {address} may have copied sweeps from the future, and would miss \
+         new writes: run `rondo standby forget` for it first, and let it follow again with empty directories afterwards"
+    )]
+    StandbyHasFutureSweeps { address: String },
     #[error(transparent)]
     Access(#[from] AccessError),
     #[error(transparent)]
@@ -362,12 +372,13 @@ impl Topology {
                 if self.steps_left() != 0 && !self.is_resting() {
                     return Err(ChangeError::KeysMove);
                 }
-                topology.sweeps = self.sweeps.with(topology.epoch, *time);
+                topology.sweeps = self.sweeps.with(topology.epoch, self.correction_mark().max(*time));
             }
             TopologyChange::RetractSweep { epoch, time } => {
                 check_plan(*epoch, self.epoch)?;
                 topology.sweeps = self.sweeps.retracted(*time).unwrap_or(self.sweeps);
             }
+            TopologyChange::CorrectTime { time, latest } => topology.correct_time(*time, *latest)?,
             TopologyChange::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
             TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
             TopologyChange::SetCompression { name, is_on } => topology.set_compression(name, *is_on)?,
@@ -381,12 +392,14 @@ impl Topology {
         if topology.next != self.next {
             topology.options.move_suspended_in = None;
         }
+        topology.remove_spent_corrections();
         topology.remove_unowned_quotas();
         topology.assign_keyspace_ids();
         topology.assert_sweep_is_copied(self, change);
         debug_assert!(
             topology.sweeps == self.sweeps
                 || matches!(change, TopologyChange::RetractSweep { .. } | TopologyChange::Follow { .. })
+                || matches!(change, TopologyChange::CorrectTime { .. })
                 || (self.next.is_none() || self.is_resting())
                     && matches!(change, TopologyChange::Sweep { epoch, .. } if *epoch == self.epoch),
             "invariant 1 of sweeps: only a sweep of the current epoch advances the times, and not during a step of a move"

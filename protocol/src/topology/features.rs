@@ -111,6 +111,13 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::bit(4),
         is_used: |topology| topology.options.move_suspended_in.is_some(),
     },
+    Feature {
+        name: "a correction of the time",
+        release: "0.6.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(5),
+        is_used: |topology| topology.options.time_corrections.is_some(),
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);

@@ -28,6 +28,8 @@ mod space;
 pub mod sweeps;
 #[cfg(test)]
 mod tests;
+mod time_corrections;
+mod with_corrections;
 mod with_options;
 
 pub use crate::wire::{BackupAge, MoveProgress};
@@ -46,6 +48,7 @@ pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
 pub use site::{Release, Site};
 pub use space::{MemberDisk, MemberSpace, MemberTraffic, SpaceDemand, SpaceNeed, SpaceVerdict};
 pub use sweeps::{Sweep, Sweeps};
+pub use time_corrections::{DecidedCorrection, TimeCorrections};
 
 use crate::access::{Access, NodeKey};
 use crate::encoding::{DecodeError, Field, Reader, fields};
@@ -342,6 +345,7 @@ impl Topology {
             compressed,
             quotas,
             options: self.options.clone(),
+            corrections: self.time_corrections(),
             features: self.features(),
             writable_from: self.site.writable_from(),
             is_copying: self.site.is_copying(),

@@ -9,6 +9,7 @@
 use core::time::Duration;
 
 use super::site::Enrolment;
+use super::time_corrections::DecidedCorrection;
 use crate::encoding::{DecodeError, Reader, fields, tagged};
 use crate::view::{Keyspace, KeyspaceOptions};
 
@@ -24,6 +25,8 @@ tagged! {
         suspended_users: Vec<String> = 6,
         /// The epoch in which the current step of the move was suspended for sweeps.
         move_suspended_in: u64 = 7,
+        /// The corrections of the time that are in force, oldest first. Not empty.
+        time_corrections: Vec<DecidedCorrection> = 8,
     }
 }
 

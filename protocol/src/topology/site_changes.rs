@@ -206,6 +206,7 @@ impl Topology {
 fn is_mirrored(change: &TopologyChange) -> bool {
     match change {
         TopologyChange::CreateKeyspace(_) | TopologyChange::DropKeyspace { .. } | TopologyChange::SetQuota(_) => true,
+        TopologyChange::CorrectTime { .. } => true,
         // With equal users the change only sets the keys of the members, or authorities that are the standby's own.
         TopologyChange::SetAccess { known, wanted, .. } => !known.is_own_change(wanted),
         // The replication factor and the options are the standby's own too.

@@ -37,8 +37,8 @@
 //!    later proposers to repeat what one voter has accepted, so voters that refuse it would block all other changes.
 //! 7. A `latest` in the future may be *retracted* to an earlier time, but not before `swept`. It keeps its epoch. The
 //!    result is a sweep that could have been proposed: all that `latest` promises is invariant 3, which holds for any
-//!    earlier time too. `swept` and `horizon` are never retracted, because a shard that still has the old ones would
-//!    drop the writes and tombstones that others then make before them.
+//!    earlier time too. `swept` and `horizon` are set back only by a correction of the time (`time_corrections`),
+//!    because a shard that still has the old ones would drop the writes and tombstones that others then make before them.
 //!
 //! `Topology::amended` asserts the epoch in invariant 1, and `Sweeps::with` asserts invariant 2. `Put::make` and a
 //! register's `write` assert invariant 3. Repair's `on_objects` asserts its part of invariant 5.

@@ -52,6 +52,10 @@ impl Topology {
             for member in self.present().filter(|member| member.id() != me) {
                 let name = member.name.clone();
                 let Some(abilities) = abilities_of(member.id()) else {
+                    // The keys cannot wait for a member that is down. If it is too old, its links are refused.
+                    if matches!(change, TopologyChange::CorrectTime { .. }) {
+                        continue;
+                    }
                     return Err(ChangeError::UnknownVersion { name });
                 };
                 if let Some((features, release)) = amended.features().lacking(abilities) {
@@ -99,7 +103,7 @@ impl TopologyChange {
     fn has_options(&self) -> bool {
         match self {
             TopologyChange::SetOptions { wanted, .. } => !wanted.is_empty(),
-            TopologyChange::SuspendMove { .. } => true,
+            TopologyChange::SuspendMove { .. } | TopologyChange::CorrectTime { .. } => true,
             TopologyChange::CreateKeyspace(wanted) | TopologyChange::AlterKeyspace { wanted, .. } => {
                 !wanted.options.is_empty()
             }

@@ -18,6 +18,7 @@
 use super::operation::Get;
 use crate::coordinator::counted_cover::CountedCover;
 use crate::limits::COVERS_PER_CHECK;
+use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::SelfCheck;
@@ -108,7 +109,9 @@ impl Get {
         cx.state.read_counters.covers_checked += 1;
         // `told` is empty if all answers are equal.
         let held_by = |wanted: usize| self.told.iter().find(|(place, _)| *place == wanted)?.1.as_ref();
-        let Some(theirs) = held_by(place) else { return };
+        // A correction of the time may have set the horizon back, after this replica had purged the object.
+        let is_revived = |theirs: &EncodedObject| theirs.purge_at().is_some() && cx.members.view().is_retiming();
+        let Some(theirs) = held_by(place).filter(|theirs| !is_revived(theirs)) else { return };
         if held_by(me).is_none_or(|own| own.merge(theirs, self.plan.policy, &mut cx.state.arena) != *own) {
             cx.state.read_counters.cover_misses += 1;
             cx.report_failed_check(SelfCheck::Cover, TokenRange::single(self.key.token()));

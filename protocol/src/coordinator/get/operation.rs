@@ -216,6 +216,7 @@ impl Get {
         }
         self.whole.set(place);
         self.plan.quorum.record_answer(place);
+        let object = object.map(|object| cx.members.view().retimed(self.key.keyspace(), &object).unwrap_or(object));
         if self.is_merging {
             self.told.push((place, object.clone()));
         }

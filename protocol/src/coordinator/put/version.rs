@@ -6,7 +6,7 @@ use crate::coordinator::plan::Plan;
 use crate::event::LoadResult;
 use crate::limits::SIBLINGS_WARN;
 use crate::object::{EncodedObject, SiblingKind};
-use crate::planted::is_any_planted;
+use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::shard_state::context::Context;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
@@ -21,6 +21,15 @@ pub(super) fn check_possible(plan: &Plan, is_tombstone: bool, cx: &Context<'_>) 
         return Err(Refusal::DeadlinePassed);
     }
     Ok(())
+}
+
+/// The causal context `seen` as the corrections of the time leave it.
+#[inline]
+pub(super) fn retimed_context(seen: VersionVector, cx: &Context<'_>) -> VersionVector {
+    match &cx.members.view().corrections {
+        Some(corrections) => corrections.context(seen),
+        None => seen,
+    }
 }
 
 impl Put {
@@ -43,7 +52,7 @@ impl Put {
         if let Some(before) = before
             && cx.observe(before.latest()).is_err()
         {
-            cx.state.clock_skew.on_stored(before.latest(), cx.now);
+            cx.state.future_keys.on_met(before.latest());
             return Err(Refusal::ClockSkew);
         }
         if !self.plan.is_by_replica() {
@@ -85,7 +94,20 @@ impl Put {
         let deletes_all = kind == SiblingKind::Tombstone && seen.is_empty() && policy == ConflictPolicy::Siblings;
         let seen_here = deletes_all.then(|| before.map(EncodedObject::seen)).flatten();
         let seen = seen_here.as_ref().unwrap_or(seen);
-        let outcome = EncodedObject::put(before, policy, dot, seen, kind, &mut cx.state.arena).ok()?;
+        let mut outcome = match cx.members.view().corrections.as_deref() {
+            None => EncodedObject::put(before, policy, dot, seen, kind, &mut cx.state.arena).ok()?,
+            // The correction may have come while the write waited.
+            Some(corrections) => {
+                EncodedObject::put(before, policy, dot, &corrections.context(seen.clone()), kind, &mut cx.state.arena)
+                    .ok()?
+            }
+        };
+        if let Some(corrections) = &cx.members.view().corrections
+            && !is_planted(Planted::WriteLacksCorrectionMark)
+        {
+            outcome.object =
+                Some(outcome.object.marked(corrections.mark())).filter(|marked| marked.check_limits().is_ok())?;
+        }
         cx.state.write_counters.lww_discarded += outcome.discarded as u64;
         if policy == ConflictPolicy::Siblings {
             let is_crowded = SIBLINGS_WARN < outcome.object.siblings().count();

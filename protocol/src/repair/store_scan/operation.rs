@@ -71,6 +71,8 @@ pub(crate) enum Task {
     RemoveDropped,
     /// Finds the expired objects that a standby keeps from being purged.
     Trim,
+    /// Finds the objects with versions from the future.
+    FindFuture,
 }
 
 /// A scan of the local store that is in progress.
@@ -114,7 +116,7 @@ impl Task {
         match self {
             Task::Changes(scan) => scan.reads_objects(),
             Task::Survey(survey) => survey.doubted_until.is_some(),
-            Task::Give { .. } | Task::Doubt { .. } => true,
+            Task::Give { .. } | Task::Doubt { .. } | Task::FindFuture => true,
             Task::Compare(_)
             | Task::List { .. }
             | Task::Export(_)
@@ -141,7 +143,8 @@ impl Task {
             | Task::Start
             | Task::Survey(_)
             | Task::RemoveDropped
-            | Task::Trim => None,
+            | Task::Trim
+            | Task::FindFuture => None,
         }
     }
 

@@ -177,7 +177,8 @@ pub(super) fn answer(question: PeerRequest, scan: StoreScan, cx: &mut Context<'_
         | Task::Forget { .. }
         | Task::Count { .. }
         | Task::RemoveDropped
-        | Task::Trim => {
+        | Task::Trim
+        | Task::FindFuture => {
             return;
         }
     };

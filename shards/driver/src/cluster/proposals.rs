@@ -102,8 +102,9 @@ impl Proposals {
         }
         let said = |node| gossip.said_by(node);
         let is_settled = |member: &Member| said(member.id()).is_some_and(|said| said.settled == view.epoch);
-        // Sweeps limit how many objects a standby reads again after a move.
+        // Sweeps limit how many objects a standby reads again after a move, and end a correction of the time.
         let has_dead = topology.site.enrolled().next().is_some()
+            || view.corrections.is_some()
             || topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
         // A standby that was given up has left a backlog, which takes three sweeps.
         let is_urgent = disk_pressure.is_full

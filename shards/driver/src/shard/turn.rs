@@ -42,6 +42,10 @@ impl Shard {
         self.disk.log_move_pause(self.index, self.core.is_move_paused());
         self.look_at_disk(now, out);
         self.reserve_for_checkpoints(now);
+        if !self.log.is_sealing() && self.core.is_future_search_due(now) {
+            self.core.handle_deadline(now, &mut self.effects);
+            self.perform_all(now, out);
+        }
         self.wake(now, out);
         self.core.announce_stop(now, &mut self.effects);
         if self.peers.look_if_due(now.instant) {
