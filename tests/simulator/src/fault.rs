@@ -75,6 +75,8 @@ pub enum Fault {
     Join { node: Seat },
     /// Redistributes the keys over all members.
     Rebalance,
+    /// Gives the current time to all versions in the future, as `rondo cluster retime` does.
+    Retime,
     /// An operator halves each virtual node.
     Split,
     /// A member hands its keys to the others and leaves.
@@ -276,6 +278,7 @@ impl fmt::Display for Fault {
             Fault::NewView => write!(f, "new-view"),
             Fault::Join { node } => write!(f, "join {node}"),
             Fault::Rebalance => write!(f, "rebalance"),
+            Fault::Retime => write!(f, "retime"),
             Fault::Split => write!(f, "split"),
             Fault::Leave { node } => write!(f, "leave {node}"),
             Fault::SetRack { node, rack } => write!(f, "set-rack {node} {rack}"),
@@ -341,6 +344,7 @@ impl Fault {
             ("new-view", []) => Ok(Fault::NewView),
             ("join", [node]) => Ok(Fault::Join { node: seat(node)? }),
             ("rebalance", []) => Ok(Fault::Rebalance),
+            ("retime", []) => Ok(Fault::Retime),
             ("split", []) => Ok(Fault::Split),
             ("leave", [node]) => Ok(Fault::Leave { node: seat(node)? }),
             ("set-rack", [node, rack]) => Ok(Fault::SetRack { node: seat(node)?, rack: (*rack).to_owned() }),
@@ -447,6 +451,7 @@ mod tests {
             "new-view",
             "join n4",
             "rebalance",
+            "retime",
             "leave n1",
             "set-rack n1 r2",
             "replace n1 n4",

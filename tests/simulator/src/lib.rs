@@ -14,6 +14,7 @@
 //! - [`gossip`] simulates only the gossip of up to a thousand members.
 //! - [`sites`] runs a primary and its standby, with switches and promotions.
 //! - [`size`] runs repair on stores that take minutes to read, and over slow links.
+//! - [`retiming`] runs clusters whose clocks were ahead, and whose keys are given the current time.
 //! - [`scenario`] runs scenarios from text files; [`planted`] proves that the checkers detect bugs.
 //!
 //! The node's I/O layer is not simulated: an event queue replaces its sockets and I/O rings.
@@ -46,6 +47,7 @@ pub mod profile;
 pub mod random;
 pub mod redis;
 pub mod registers;
+pub mod retiming;
 pub mod scenario;
 pub mod schedule;
 pub mod shard;

@@ -19,7 +19,7 @@ use rondo_simulator::objective::{self, Event, Figures, Scale};
 use rondo_simulator::planted::{Bug, Hunt, SEEDS_MAX};
 use rondo_simulator::scenario::Scenario;
 use rondo_simulator::simulation::{self, Report};
-use rondo_simulator::{sites, size};
+use rondo_simulator::{retiming, sites, size};
 
 /// A faster allocator, because allocation takes a tenth of the run time.
 #[global_allocator]
@@ -128,6 +128,18 @@ enum Command {
         #[arg(long)]
         trace: bool,
     },
+    /// Put all clocks ahead, retime the keys, and check each value. Prints each violation.
+    Retiming {
+        /// The number of seeds.
+        #[arg(long, default_value_t = 10)]
+        seeds: u64,
+        /// The first seed.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+        /// On a violation, show the scenario and the trace.
+        #[arg(long)]
+        trace: bool,
+    },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
         /// The cluster sizes to measure, one after the other. The traffic of a member is highest at 333.
@@ -178,6 +190,7 @@ fn main() -> ExitCode {
         ),
         Command::Sites { seeds, from, trace } => each_seed(sites::run, from..from + seeds, trace),
         Command::Size { seeds, from, trace } => each_seed(size::run, from..from + seeds, trace),
+        Command::Retiming { seeds, from, trace } => each_seed(retiming::run, from..from + seeds, trace),
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, seed, plant, trace, tail } => {
             plant.into_iter().for_each(Bug::plant);

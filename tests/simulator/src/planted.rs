@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 167] = [
+    pub const ALL: [Bug; 170] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -100,6 +100,9 @@ impl Bug {
         Bug::Protocol(ProtocolBug::QueueTakenForOffset),
         Bug::Protocol(ProtocolBug::RetractedSweepBinds),
         Bug::Protocol(ProtocolBug::RewoundClockWritesBlindly),
+        Bug::Protocol(ProtocolBug::RetimeForgetsOrder),
+        Bug::Protocol(ProtocolBug::WriteLacksCorrectionMark),
+        Bug::Protocol(ProtocolBug::CorrectionNotStored),
         Bug::Protocol(ProtocolBug::DoubtIgnored),
         Bug::Protocol(ProtocolBug::StrangerAdmitted),
         Bug::Protocol(ProtocolBug::OldVersionAdmitted),
@@ -228,6 +231,12 @@ impl Bug {
         }
         if self.needs_two_sites() {
             return sites::run(seed, trace);
+        }
+        if let Bug::Protocol(
+            ProtocolBug::RetimeForgetsOrder | ProtocolBug::WriteLacksCorrectionMark | ProtocolBug::CorrectionNotStored,
+        ) = self
+        {
+            return crate::retiming::run(seed, trace);
         }
         match self.story().map(Scenario::parse) {
             Some(Ok(story)) => story.play(seed, trace),

@@ -50,6 +50,8 @@ pub struct Profile {
     pub clock_jump: Duration,
     /// Whether the nodes start with `rewind-clock`.
     pub rewinds_clocks: bool,
+    /// True if the story retimes versions. A dot then does not identify a write, so the story states each reply.
+    pub retimes: bool,
     pub steps: StepWeights,
     /// The maximum time between two fault steps.
     pub step_gap: Duration,
@@ -128,6 +130,7 @@ impl Profile {
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             rewinds_clocks: false,
+            retimes: false,
             checks_status: false,
             has_costs: false,
             has_old_peers: false,
@@ -278,6 +281,7 @@ impl Profile {
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             rewinds_clocks: false,
+            retimes: false,
             checks_status: false,
             has_costs: false,
             has_old_peers: false,

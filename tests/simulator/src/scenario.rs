@@ -15,6 +15,7 @@
 //! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`. [`WatchStep`] has the steps of watchers.
 //! The step `status` checks the verdict of `rondo status`; leave it a few seconds before the next step.
 //! `paused n4` checks that the node reports a paused move and has fetched nothing; `moved`, that no move is under way.
+//! `retimed` checks that no correction of the time is in force, and that no stored version is in the future.
 //! `swept 10s` checks that three sweeps have begun after that time of the story.
 //! `reached MergeOvertaken` checks that the run has taken that [rare branch](Probe), in a build that has probes.
 //!
@@ -27,12 +28,13 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::now::Instant;
 use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::wire::request::{Action, Condition, Level};
 
 use crate::checkers::progress::{ProgressStep, WRITER};
-use crate::checkers::{Violation, status};
+use crate::checkers::{Copy, Violation, status};
 use crate::client::PlannedRequest;
 use crate::fault::{self, Fault, Seat};
 use crate::history::{History, Key, Kind, OpId, Outcome};
@@ -66,6 +68,7 @@ enum Step {
     CheckStatus,
     CheckPaused { line: usize, node: Seat },
     CheckMoved { line: usize },
+    CheckRetimed { line: usize },
     CheckSwept { line: usize, after: Instant },
     CheckReached { line: usize, probe: Probe },
 }
@@ -148,6 +151,7 @@ impl Scenario {
                 Step::Load(load) => load.perform(world)?,
                 Step::Progress(step) => step.check(world)?,
                 Step::CheckStatus => status::check_now(world)?,
+                Step::CheckRetimed { line } => check_retimed(world, *line)?,
                 Step::CheckPaused { line, node } => check_paused(world, *line, *node)?,
                 Step::CheckMoved { line } if world.cluster.latest_view().next.is_some() => {
                     return Err(broken(*line, "keys are still moving"));
@@ -223,6 +227,7 @@ impl Scenario {
                     segment_bytes: 64 << 10,
                 });
             }
+            ["retimes"] => self.profile.retimes = true,
             ["rewind-clock"] => self.profile.rewinds_clocks = true,
             ["clock-jump", time] => self.profile.clock_jump = fault::time(time)?,
             ["disk", quickest, slowest] => self.profile.disk.latency = (fault::time(quickest)?, fault::time(slowest)?),
@@ -243,6 +248,7 @@ impl Scenario {
             None if words.first() == Some(&"load") => Step::Load(LoadKeys::parse(line, &words[1..])?),
             None if words.first() == Some(&"progress") => Step::Progress(ProgressStep::parse(&words[1..])?),
             None if words == ["status"] => Step::CheckStatus,
+            None if words == ["retimed"] => Step::CheckRetimed { line },
             None if words == ["moved"] => Step::CheckMoved { line },
             None if matches!(words, ["swept", _]) => {
                 Step::CheckSwept { line, after: Instant(0) + fault::time(words[1])? }
@@ -262,6 +268,18 @@ fn check_paused(world: &World, line: usize, node: Seat) -> Result<(), Violation>
         return Err(broken(line, "the node has fetched objects"));
     }
     if cores().any(|core| !core.is_move_paused()) { Err(broken(line, "the move is not paused")) } else { Ok(()) }
+}
+
+fn check_retimed(world: &mut World, line: usize) -> Result<(), Violation> {
+    let latest = world.nodes[0].now(world.now()).wall.plus(CLOCK_SKEW_MAX);
+    let is_future = |copy: &Copy| copy.object.as_ref().is_some_and(|object| latest < object.latest());
+    match simulation::collect(world).into_iter().find(is_future) {
+        Some(copy) => Err(broken(line, &format!("{} has {} from the future", copy.node, copy.key))),
+        None if world.cluster.latest_view().corrections.is_some() => {
+            Err(broken(line, "a correction is still in force"))
+        }
+        None => Ok(()),
+    }
 }
 
 impl LoadKeys {

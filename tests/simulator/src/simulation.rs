@@ -190,6 +190,9 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     for shard in world.shards() {
         limits::check_quiet(shard)?;
     }
+    if world.profile.retimes {
+        return checkers::convergence::check(&evidence(world, &copies, is_swept, healed_at));
+    }
     let expired = checkers::check(&evidence(world, &copies, is_swept, healed_at))?;
     world.coverage.expired += expired;
     Ok(())
@@ -329,7 +332,8 @@ fn wait_for_all(world: &mut World, what: &str, is_so: fn(&SimShard) -> bool) -> 
 
 /// Whatever is deleted goes. False where sweeps are rare.
 fn sweep(world: &mut World) -> Result<bool, Violation> {
-    if SWEEP_INTERVAL <= world.profile.sweep_interval {
+    // The count of dead objects includes retimed tombstones until their files are merged.
+    if SWEEP_INTERVAL <= world.profile.sweep_interval || world.profile.retimes {
         return Ok(false);
     }
     let has_dead = |shard: &SimShard| 0 < shard.driver.dead_objects();
@@ -375,7 +379,8 @@ fn check_registers(world: &mut World) -> Result<(), Violation> {
     }
     world.coverage.register_operations += world.registers.history.len() as u64;
     // With a majority of replicas goes what they had agreed on.
-    if world.has_lost_majority {
+    // A retimed register changes its version without a write.
+    if world.has_lost_majority || world.profile.retimes {
         return Ok(());
     }
     versions::check(&world.registers.history)?;
@@ -452,7 +457,7 @@ fn must(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<(), Viola
     }
 }
 
-fn collect(world: &mut World) -> Vec<Copy> {
+pub(crate) fn collect(world: &mut World) -> Vec<Copy> {
     let mut copies = Vec::new();
     for key in world.history.keys() {
         let (object_key, replicas) = (key.object_key(), world.cluster.replicas(key));

@@ -1,7 +1,7 @@
 //! A few seeds keep every promise, and a seed means the same run every time.
 
 use rondo_simulator::simulation::run_seed;
-use rondo_simulator::{availability, sites, size};
+use rondo_simulator::{availability, retiming, sites, size};
 
 fn check(seed: u64) {
     let report = run_seed(seed, false);
@@ -29,6 +29,13 @@ fn a_readable_run_is_the_same_run() {
     let (silent, readable) = (run_seed(5, false), run_seed(5, true));
     assert_eq!(silent.hash, readable.hash);
     assert!(silent.tail.is_empty() && !readable.tail.is_empty());
+}
+
+#[test]
+fn retimed_keys_keep_their_values() {
+    for seed in [1, 5] {
+        assert_eq!(retiming::run(seed, false).violation, None, "seed {seed}");
+    }
 }
 
 #[test]

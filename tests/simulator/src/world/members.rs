@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use rondo_driver::{JoinRefusal, ProbedVersion};
 use rondo_protocol::access::{PasswordHash, Rights, User};
+use rondo_protocol::limits::TIME_CORRECTION_LEAD;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::topology::detour::MoveObstacles;
 use rondo_protocol::topology::{DurableState, Goal, Member, Topology, TopologyChange, Voters};
@@ -318,6 +319,15 @@ impl World {
             return;
         }
         self.deal(goal);
+    }
+
+    /// Corrects the time, with the keys that the running members have found.
+    pub(super) fn retime(&mut self) {
+        let running = || self.nodes.iter().filter(|node| !node.is_down());
+        let Some(now) = running().next().map(|node| node.now(self.now())) else { return };
+        let found = running().flat_map(|node| node.shards()).map(|shard| shard.core().future(now).keys.latest);
+        let (time, latest) = (now.wall.plus(TIME_CORRECTION_LEAD), found.max().unwrap_or_default());
+        self.request(TopologyChange::CorrectTime { time, latest });
     }
 
     /// Changes the rack of a member.

@@ -151,6 +151,7 @@ impl World {
             }
             Fault::Join { node } => self.knock(*node),
             Fault::Rebalance => self.rebalance(None),
+            Fault::Retime => self.retime(),
             Fault::Split => self.split(),
             Fault::Leave { node } => self.rebalance(Some(*node)),
             Fault::SetRack { node, rack } => self.set_rack(*node, rack),

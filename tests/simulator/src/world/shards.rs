@@ -179,7 +179,7 @@ impl World {
         let shard = self.nodes[of.seat.0].shards().get(usize::from(of.shard.0));
         let actors = [before, shard.map_or(before, |shard| shard.core().actor())];
         for (key, object) in &output.appended {
-            let Some(key) = Key::of(key) else { continue };
+            let Some(key) = Key::of(key).filter(|_| !self.profile.retimes) else { continue };
             self.trace.note(self.schedule.now(), "append", &[object.digest()], || {
                 let dots: Vec<_> = object.siblings().map(|sibling| sibling.dot).collect();
                 format!("{}/{} {key} {dots:?}", of.seat, of.shard.0)
