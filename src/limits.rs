@@ -263,6 +263,10 @@ pub(crate) const USERS_LISTED_MAX: usize = 500;
 pub(crate) const KEYS_LISTED_MAX: usize = 50;
 /// Maximum bytes of a list of keys in a member's answer. Two such lists fit into one call.
 pub(crate) const KEY_LIST_BYTES_MAX: usize = 100 << 10;
+/// The bytes of the names in a page of keys from the future, and those that each key adds. As JSON a byte may take
+/// eight, and the page must fit into one call.
+pub(crate) const FUTURE_KEYS_PAGE_BYTES: u64 = 24 << 10;
+pub(crate) const FUTURE_KEY_BYTES_EXTRA: usize = 16;
 /// Maximum characters of a client's name in a report.
 pub(crate) const CLIENT_NAME_CHARACTERS_MAX: usize = 64;
 /// A request with this many bytes is huge: it costs a shard as much as hundreds of usual ones.

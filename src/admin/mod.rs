@@ -26,6 +26,7 @@ pub(crate) mod refusals;
 mod replicas;
 mod restart;
 mod restore;
+mod retime;
 mod rights;
 mod ring;
 mod socket;
@@ -58,6 +59,7 @@ use rondo_common::admin_api::log_levels::LOG_LEVELS;
 use rondo_common::admin_api::overview::OVERVIEW;
 use rondo_common::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
 use rondo_common::admin_api::restart::{END_RESTART, RESTART_STATE, RESTART_STEP};
+use rondo_common::admin_api::retime::FUTURE_KEYS;
 use rondo_common::admin_api::ring::RING;
 use rondo_common::admin_api::space::SPACE;
 use rondo_common::admin_api::standby::SITE;
@@ -175,6 +177,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         (QUOTAS.path, get(quotas::list)),
         (LIMIT_USER.path, post(quotas::limit_user)),
         (LIMIT_KEYSPACE.path, post(quotas::limit_keyspace)),
+        (FUTURE_KEYS.path, get(retime::list).post(retime::retime)),
         (JOBS.path, get(jobs::list)),
         (CANCEL_JOB.path, post(jobs::cancel)),
         (BACKUP.path, post(jobs::backup)),

@@ -53,6 +53,8 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/admin/quotas", MONITOR),
     (Method::POST, "/admin/quotas/user", ADMINISTER),
     (Method::POST, "/admin/quotas/keyspace", ADMINISTER),
+    (Method::GET, "/admin/retime", ADMINISTER),
+    (Method::POST, "/admin/retime", ADMINISTER),
     (Method::GET, "/admin/jobs", MONITOR),
     (Method::POST, "/admin/jobs/{id}/cancel", ADMINISTER),
     (Method::POST, "/admin/backup", ADMINISTER),

@@ -60,6 +60,9 @@ pub(crate) enum Question {
     BigKeys {
         starts: bool,
     },
+    FutureKeys {
+        page: u64,
+    },
     Load,
     Trend,
     Space,

@@ -11,6 +11,7 @@ pub(crate) mod clients;
 pub(crate) mod commands;
 mod diagnosis;
 mod evidence;
+pub(crate) mod future_keys;
 pub(crate) mod hot_keys;
 pub(crate) mod load;
 mod questions;

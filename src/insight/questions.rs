@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Insight, big_keys, clients, evidence, hot_keys, load, slow, space, trend};
+use super::{Insight, big_keys, clients, evidence, future_keys, hot_keys, load, slow, space, trend};
 use crate::calls::json::ask_meanwhile;
 use crate::calls::{CallKind, Question, RestartCall};
 use crate::limits::{INSIGHT_COMMAND_WITHIN, INSIGHT_WITHIN};
@@ -41,6 +41,7 @@ impl Insight {
             Question::Close { connection } => clients::close_here(self, node, *connection).ok_or(SILENT_SHARD)?.into(),
             Question::HotKeys => json_of(&hot_keys::of_node(node).ok_or(SILENT_SHARD)?),
             Question::BigKeys { starts } => json_of(&big_keys::of_node(self, node, *starts)?),
+            Question::FutureKeys { page } => json_of(&future_keys::of_node(node, *page).ok_or(SILENT_SHARD)?),
             Question::Load => json_of(&load::of_node(self, node).ok_or(SILENT_SHARD)?),
             Question::Trend => json_of(&trend::of_node(self, node).ok_or(SILENT_SHARD)?),
             Question::Space => json_of(&space::of_node(node)),

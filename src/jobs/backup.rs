@@ -264,6 +264,14 @@ fn look(
     for _ in 0..BACKUP_LOOKS_MAX {
         let before = view()?;
         check_has_all_keys(&before.site).map_err(BackupError::unfit)?;
+        // A restore merges the members' objects without the corrections of the time.
+        let is_retiming =
+            |node: &Node| node.future_keys().is_none_or(|shards| shards.iter().any(|shard| shard.has_unretimed));
+        if before.is_retiming() && lifecycle.with_node(is_retiming).ok_or(BackupError::Cut)? {
+            return Err(BackupError::unfit(
+                "the node still stores its retimed keys; retry when `rondo cluster retime` finds none".to_owned(),
+            ));
+        }
         let starts = after_checkpoint(lifecycle, job);
         if starts.len() < plan.lineages.len() {
             return Err(BackupError::Cut);

@@ -86,6 +86,10 @@ pub(crate) const REDIS_HASH_SCANS_AT_ONCE: usize = 256;
 /// If a node has blocked tombstone removal for this many seconds, the status output reports it. Shorter delays are
 /// normal, because a full anti-entropy repair takes about this long.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
+/// How often `cluster retime` asks whether the members have read their stores.
+pub(crate) const RETIME_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The corrections of one such command. Each one takes back at least 57 years.
+pub(crate) const RETIME_ROUNDS_MAX: usize = 4;
 
 /// Time between two reports that `rondo bigkeys` requests.
 pub(crate) const SEARCH_LOOK_INTERVAL: Duration = Duration::from_millis(250);

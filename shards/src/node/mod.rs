@@ -40,6 +40,7 @@ use flume::Sender;
 use rondo_driver::ShardJob;
 use rondo_protocol::hot_keys::Hottest;
 use rondo_protocol::node::ShardIndex;
+use rondo_protocol::repair::ShardFuture;
 use rondo_protocol::topology::{DurableState, MemberSpace};
 use rondo_storage::{Keyring, NodeDir, Wound};
 
@@ -173,6 +174,11 @@ impl Node {
     /// answer in time.
     pub fn hottest_keys(&self) -> Option<Vec<Hottest>> {
         self.ask_each(|reactor| reactor.hottest())
+    }
+
+    /// Returns each shard's keys with versions from the future, or `None` if a shard does not answer in time.
+    pub fn future_keys(&self) -> Option<Vec<ShardFuture>> {
+        self.ask_each(|reactor| reactor.driver.core().future(reactor.now))
     }
 
     /// Reports damaged data to a shard, which treats the data as unreadable from then on, also after restarts.

@@ -396,7 +396,7 @@ mod tests {
         for ([used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds], end, remedy) in [
             ([7100, 0, 0], "refused there for 118 minutes", "rewind-clock = true"),
             ([0, 31_536_000, 0], "the last sweep 365 days into the future", "correct the sweep"),
-            ([0, 20_000, 10_800], "for at least 3 hours", "rondo export"),
+            ([0, 20_000, 10_800], "for at least 3 hours", "rondo cluster retime"),
         ] {
             let clock = ClockReport { ahead_millis: 0, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds };
             let said = of_clocks([(&[Trouble::ClockAhead], clock); 3]);
@@ -408,8 +408,8 @@ mod tests {
     fn versions_from_the_future_are_named_before_the_replicas_that_wait_for_them() {
         let behind = (WELL, SyncState { comparisons_left: 1, ..IN_SYNC });
         let text = "A clock that was ahead has left versions from the future on n1: their keys refuse writes, and \
-                    replicas that lack them do not get in sync. There is 1 other problem.";
-        check([(&[Trouble::FutureVersions], IN_SYNC), behind, behind], 0, text, "Wait until that time");
+                    they block moves, refills, standbys and switches. There is 1 other problem.";
+        check([(&[Trouble::FutureVersions], IN_SYNC), behind, behind], 0, text, "rondo cluster retime");
     }
 
     #[test]

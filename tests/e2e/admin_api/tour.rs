@@ -41,12 +41,13 @@ impl Tour {
         }
         tour.post_if_known("/admin/log-levels", &json!({ "levels": "info" }));
         tour.post_if_known("/admin/backup/schedule", &json!({ "do": "off" }));
+        tour.post_if_known("/admin/retime", &json!({}));
         let settings = STANDARD.encode(ClusterSettings::default().encode());
         tour.post_if_known("/admin/restore", &json!({ "settings": settings }));
         tour.get_until("/overview", |overview| overview["history"]["reads"] != json!([]));
         tour.get_until("/status", |status| status["peers"][0]["said"].is_object());
         let others = "/ring /key?key=key /keys /values?key=key /hotkeys /admin/backup/schedule /admin/cluster \
-                      /admin/damage /admin/log-levels /cluster/space";
+                      /admin/damage /admin/log-levels /cluster/space /admin/retime";
         for target in others.split(' ') {
             tour.get_if_known(target);
         }

@@ -9,6 +9,7 @@ mod listings;
 mod partition;
 mod registers;
 mod restart;
+mod retime;
 pub mod self_checks;
 mod single_faults;
 mod size;

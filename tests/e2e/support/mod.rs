@@ -38,3 +38,6 @@ pub use node::TestNode;
 pub use rondo_test_common::{SOON, eavesdrop, eventually, http, http_get, prometheus, raw, skip};
 pub use scrape::{http_json, metric, metric_in};
 pub use signals::{end_of, send};
+
+/// The library that gives a process another wall clock.
+pub const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";

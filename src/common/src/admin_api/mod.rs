@@ -29,6 +29,7 @@ pub mod move_report;
 pub mod overview;
 pub mod quotas;
 pub mod restart;
+pub mod retime;
 pub mod ring;
 mod route;
 #[cfg(any(test, feature = "samples"))]

@@ -60,6 +60,8 @@ fn checks() -> Vec<Check> {
         check("GET /admin/quotas", quotas::QUOTAS, nothing),
         check("POST /admin/quotas/user", quotas::LIMIT_USER, whole),
         check("POST /admin/quotas/keyspace", quotas::LIMIT_KEYSPACE, whole),
+        check("GET /admin/retime", super::retime::FUTURE_KEYS, |_| Some(0)),
+        check("POST /admin/retime", super::retime::RETIME, whole),
         check("GET /admin/jobs", jobs::JOBS, nothing),
         check("POST /admin/jobs/{id}/cancel", jobs::CANCEL_JOB, |_| Some(7)),
         check("POST /admin/backup", jobs::BACKUP, without_do),

@@ -44,8 +44,7 @@ pub(super) fn ahead(names: &Names<'_>, clocks: &[ClockReport]) -> (String, Strin
              {}.",
             span(seconds)
         );
-        let remedy = "Check that the clocks are right. Reads work: wait, or copy the data to a new cluster with `rondo \
-                      export` and `rondo import`.";
+        let remedy = "Check that the clocks are right, and run `rondo cluster retime --yes`. Reads work meanwhile.";
         return (text, remedy.to_owned());
     }
     if let Some(seconds) = most(|clock| clock.sweep_ahead_seconds) {

@@ -82,9 +82,9 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
         Trouble::ClockAhead => clocks::ahead(names, &clock_reports),
         Trouble::FutureVersions => (
             format!("A clock that was ahead has left versions from the future on {list}: their keys refuse writes, and \
-                 replicas that lack them do not get in sync."),
-            "Wait until that time has come. If only one node has them, start it with an empty data directory instead, \
-             which discards those writes and any that reached no other replica."
+                 they block moves, refills, standbys and switches."),
+            "Check that the clocks are right. `rondo cluster retime` lists the keys, and with --yes gives them the current \
+             time."
                 .into(),
         ),
         Trouble::StoreDown => (
@@ -141,7 +141,7 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
         Trouble::ObjectsRefused => (
             format!("Repair on {list} has fetched all but some keys, which are refused there: their time is in the future, \
                  or they would have too many siblings."),
-            "Other keys are not affected, but sweeps and moves wait. Correct the clock that is wrong, or merge the \
+            "Other keys are not affected, but sweeps and moves wait. Correct the clocks and run `rondo cluster retime`, or merge the \
              siblings of the keys that `rondo bigkeys` lists."
                 .into(),
         ),

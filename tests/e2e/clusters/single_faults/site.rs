@@ -7,9 +7,8 @@ use rustix::process::Signal;
 
 use crate::disk_faults::{Throttle, Volume};
 use crate::support::switch::Switch;
-use crate::support::{TestCluster, metric};
+use crate::support::{FAKETIME, TestCluster, metric};
 
-const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 const LOSS: &str = "add table inet loss; add chain inet loss input { type filter hook input priority 0; }; \
     add rule inet loss input numgen random mod 10 0 drop";
 
