@@ -4,11 +4,13 @@
 //! Each document is checksummed or encrypted as a whole. It is then stored in small pieces, because sled puts large
 //! values into files that it never syncs. A partly updated document fails its checksum and counts as missing.
 
+use super::codec::Codec;
 use super::engine::damaged;
 use super::names::NameTable;
 use super::ranges::TokenRanges;
 use super::sampling::LEVEL_MAX;
 use super::sizes::BYTE_LEVEL_MAX;
+use crate::cluster_keys::Keyring;
 use crate::record::{Lsn, LsnNumber};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -76,6 +78,12 @@ impl NameTable {
     pub(super) fn header(&self) -> io::Result<CatalogueHeader> {
         let pieces = self.engine.range(&[HEADER], &[VALUE]).map(|pair| Ok(pair?.1)).collect::<io::Result<Vec<_>>>()?;
         CatalogueHeader::decode(&self.codec.verify(&pieces.concat())?)
+    }
+
+    /// True if the header is intact, but was written under an earlier key of `keyring`, or before there was a key.
+    pub(super) fn has_earlier_key(&self, keyring: &Keyring) -> bool {
+        let opens = |key| NameTable { engine: self.engine.clone(), codec: Codec::new(key) }.header().is_ok();
+        keyring.encrypts() && keyring.all().iter().skip(1).map(Some).chain([None]).any(opens) && self.header().is_err()
     }
 
     pub(super) fn put_header(&self, header: &CatalogueHeader) -> io::Result<()> {

@@ -62,7 +62,6 @@ use crate::limits::CatalogueLimits;
 use crate::panics::lock;
 use crate::sorted_store::{PageLimits, ScanPage, SortedStore, SortedStoreError};
 use bytes::Bytes;
-use codec::Codec;
 use engine::guarded;
 use listed::Listed;
 use rondo_protocol::probe::{self, Probe};
@@ -94,7 +93,7 @@ impl CataloguedStore {
         limits: CatalogueLimits,
         keyring: &Keyring,
     ) -> CataloguedStore {
-        let writer = Mutex::new(CatalogueWriter::open(home, &*store, limits, Codec::new(keyring.first())));
+        let writer = Mutex::new(CatalogueWriter::open(home, &*store, limits, keyring));
         let catalogue = Arc::new(Catalogue { writer, listed: Mutex::default() });
         // Run one step of the background work right away. For a new or small store, that is enough to index all key
         // names.

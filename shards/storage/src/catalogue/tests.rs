@@ -510,3 +510,16 @@ fn under_a_cluster_key_no_file_has_a_name_or_a_token() {
         assert_eq!(found, [!keyring.encrypts(); 4]);
     }
 }
+
+#[test]
+fn a_new_cluster_key_is_no_failure_but_an_unknown_one_is() {
+    let (directory, runs) = (tempfile::tempdir().expect("a directory"), Watched::default());
+    let keyrings = [&[1][..], &[2, 1], &[2], &[3]].map(Keyring::of_test_keys);
+    for (keyring, failures) in [Keyring::PLAIN].iter().chain(&keyrings).zip([0, 0, 0, 0, 1]) {
+        let home = Box::new(DirectoryHome::new(directory.path(), Engine::Sled, 1 << 20));
+        let mut store = CataloguedStore::open(Box::new(runs.clone()), home, LIMITS, keyring);
+        write(&mut store, "payroll", 0..30, "value");
+        assert_eq!(listed(&store, "payroll"), Some(stored(&runs, "payroll")));
+        assert_eq!(store.step(0, None).failures, failures);
+    }
+}

@@ -10,6 +10,7 @@ use super::names::NameTable;
 use super::recent::{RecentChanges, RecentKeys};
 use super::refresh::OpenCatalogue;
 use super::report::{CatalogueReport, count};
+use crate::cluster_keys::Keyring;
 use crate::limits::{
     CATALOGUE_REST_STEPS_MAX, CATALOGUE_UNSEALED_STEPS_MAX, CATALOGUE_VALUE_BYTES_MAX, CATALOGUE_VALUES_MAX,
     CatalogueLimits,
@@ -51,11 +52,11 @@ impl CatalogueWriter {
         home: Box<dyn CatalogueHome>,
         store: &dyn SortedStore,
         limits: CatalogueLimits,
-        codec: Codec,
+        keyring: &Keyring,
     ) -> CatalogueWriter {
         let mut writer = CatalogueWriter {
             home,
-            codec,
+            codec: Codec::new(keyring.first()),
             limits,
             open: None,
             is_sealed: true,
@@ -69,7 +70,7 @@ impl CatalogueWriter {
             horizon: 0,
             is_full: false,
         };
-        if let Err(error) = guarded(|| writer.resume(store)) {
+        if let Err(error) = guarded(|| writer.resume(store, keyring)) {
             writer.lose(&error);
             writer.rest_steps = 0;
         }
@@ -79,9 +80,13 @@ impl CatalogueWriter {
     /// Reopens the existing database of the catalogue, but only if an on-disk marker says that it is up to date. The
     /// marker is removed first. If damaged files then crash the process, the next startup finds no marker and does not
     /// open them again.
-    fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
+    fn resume(&mut self, store: &dyn SortedStore, keyring: &Keyring) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
+        if table.has_earlier_key(keyring) {
+            tracing::info!("the cluster key has changed; rebuilding the key catalogue in the background");
+            return Ok(());
+        }
         self.values = table.values()?;
         let (mut open, is_whole) = OpenCatalogue::load(table, self.limits)?;
         let upto = store.durable_upto().map_err(io::Error::other)?;
