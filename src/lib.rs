@@ -24,6 +24,8 @@ mod metrics;
 mod move_progress;
 mod page;
 mod restart;
+#[cfg(test)]
+mod seeded;
 mod service_manager;
 mod standby;
 mod supervisor;

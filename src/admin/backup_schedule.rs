@@ -15,7 +15,7 @@ use super::context::Admin;
 use super::params::Params;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::backups::BackupRecord;
-use crate::backups::schedule::as_of;
+use crate::backups::turns::as_of;
 use crate::calls::CallKind;
 use crate::calls::json::{CallError, ask};
 use crate::jobs::check_target;

@@ -25,7 +25,7 @@ use rondo_storage::backup::{
 use rondo_storage::planted::{StorageBug, plant};
 
 use super::BackupRecord;
-use super::schedule::is_turn_of;
+use super::turns::is_turn_of;
 
 const HOUR: u64 = 3_600_000;
 const MEMBERS: [&str; 3] = ["a", "b", "c"];

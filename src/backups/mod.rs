@@ -7,6 +7,9 @@ mod history_tests;
 mod record;
 pub(crate) mod schedule;
 mod scheduled_place;
+pub(crate) mod turns;
+#[cfg(test)]
+mod turns_tests;
 
 pub(crate) use record::{BackupRecord, RecordFile};
 pub(crate) use scheduled_place::ScheduledPlace;

@@ -43,9 +43,9 @@ pub(crate) struct RecordFile {
 
 impl BackupRecord {
     /// Creates a status record for a backup that has just failed. `member` is the node that started the backup.
-    pub(crate) fn of_failure(member: &str, failure: &str) -> BackupRecord {
+    pub(crate) fn of_failure(member: &str, failure: &str, now: u64) -> BackupRecord {
         let failure = failure.chars().take(FAILURE_CHARACTERS_MAX).collect();
-        BackupRecord { failed_at: unix_millis(), failed_on: member.to_owned(), failure, ..BackupRecord::default() }
+        BackupRecord { failed_at: now, failed_on: member.to_owned(), failure, ..BackupRecord::default() }
     }
 
     /// Returns the record without the times that are far ahead of `now`.

@@ -115,7 +115,11 @@ impl Jobs {
             if ended.state == JobState::Failed {
                 let name = lifecycle.with_node(|node| node.status().name).unwrap_or_default();
                 let failure = format!("{name} cannot prune: {}", ended.message);
-                announce(lifecycle, &record, &BackupRecord::of_failure(&name, &failure));
+                announce(
+                    lifecycle,
+                    &record,
+                    &BackupRecord::of_failure(&name, &failure, rondo_common::clock::unix_millis()),
+                );
             }
             ended
         })

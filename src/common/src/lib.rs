@@ -25,6 +25,7 @@ pub mod limits;
 pub mod logging;
 pub mod operations;
 pub mod pem;
+pub mod planted;
 pub mod quorums;
 pub mod signals;
 pub mod site_connections;
