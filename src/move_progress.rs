@@ -2,6 +2,9 @@
 //!
 //! The topology only lists the steps that are left, so a node counts from the time when it first saw the move.
 
+#[cfg(test)]
+mod detour_tests;
+mod detour_timing;
 mod detours;
 
 use std::time::{Duration, Instant};
