@@ -66,7 +66,7 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     let (stopper, stop) = flume::bounded(2);
     let at_start = toml::Table::try_from(&settings.keys).expect("they are plain values");
     let program = InstalledProgram::of_process(flags.config.clone(), at_start);
-    let restarter = Arc::new(Restarter::new(program, stopper.clone()));
+    let restarter = Arc::new(Restarter::new(program, &settings.node.data, stopper.clone()));
     let insight = Arc::new(Insight::new(
         Arc::clone(&jobs),
         Arc::clone(&rest_totals),

@@ -10,7 +10,8 @@ use rondo_common::admin_api::restart::{
 use super::context::Admin;
 use super::params::Params;
 use super::refusals::{conflict, refusal};
-use crate::insight::restart::{self, NotRestarted};
+use crate::insight::restart;
+use crate::restart::step::NotRestarted;
 
 pub(super) async fn state(State(admin): State<Admin>) -> Response {
     admin.ask_insight(|it, node| RESTART_STATE.respond(&restart::state(it, node))).await
@@ -25,7 +26,7 @@ pub(super) async fn step(State(admin): State<Admin>, Params(step): Params<Restar
 }
 
 pub(super) async fn end(State(admin): State<Admin>) -> Response {
-    admin.ask_insight(|it, node| restart::set_unfinished(it, node, false).map(|all| END_RESTART.respond(&all))).await
+    admin.ask_insight(|it, node| restart::end(it, node).map(|all| END_RESTART.respond(&all))).await
 }
 
 impl IntoResponse for NotRestarted {

@@ -49,7 +49,7 @@ impl Insight {
             Question::Reload => json_of(&self.settings.as_ref().ok_or("the node has no settings")?.reload(Some(node))),
             Question::Restart(call) => {
                 let restarter = self.restarter.as_ref().ok_or("the node has no program")?;
-                restarter.answer(*call, &node.status(), self.jobs.is_backing_up())?
+                restarter.answer(*call, node, self.jobs.is_backing_up())?
             }
         })
     }

@@ -7,34 +7,19 @@ use rondo_shards::Node;
 use super::Insight;
 use super::questions::Answers;
 use crate::calls::{Question, RestartCall};
-use crate::restart::member::CheckedMember;
-use crate::restart::plan;
-
-pub(crate) enum NotRestarted {
-    /// No member stops, and an operator must act.
-    Refused(String),
-    /// No member stops, and the same request may succeed later.
-    Waits(String),
-    /// Some members of the step may stop. The request can be repeated.
-    Unknown(String),
-}
+use crate::restart::plan::{self, CheckedMember};
+use crate::restart::step::{NotRestarted, StepCalls, all_answered, refusal_of_downtime};
 
 pub(crate) fn plan(insight: &Insight, node: &Node, params: RestartParams) -> Result<RestartPlan, NotRestarted> {
-    let (checked, view) = (check_all(insight, node)?, node.view());
-    let downtime = plan::unavoidable_downtime(&view);
-    if let Some(downtime) = downtime.as_ref().filter(|_| params.commit && !params.allow_downtime) {
+    let checked = check_all(insight, node)?;
+    let plan = plan::plan(&node.view(), checked, params);
+    if let Some(downtime) = plan.downtime.as_ref().filter(|_| params.commit && !params.allow_downtime) {
         return Err(refusal_of_downtime(downtime));
     }
-    let continues = !params.from_start && checked.iter().any(|member| member.is_unfinished);
-    if params.commit && !continues {
-        complete(call(insight, node, RestartCall::Begin, |_| true)).map_err(NotRestarted::Waits)?;
+    if params.commit && !plan.is_continued {
+        all_answered(&call(insight, node, RestartCall::Begin, |_| true)).map_err(NotRestarted::Waits)?;
     }
-    let (due, restarted): (Vec<_>, Vec<_>) = checked.into_iter().partition(|member| member.is_due || !continues);
-    Ok(RestartPlan {
-        steps: plan::steps(&view, due.into_iter().map(|checked| checked.member).collect(), params.one_by_one),
-        restarted: restarted.into_iter().map(|checked| checked.member.name).collect(),
-        downtime,
-    })
+    Ok(plan)
 }
 
 pub(crate) fn state(insight: &Insight, node: &Node) -> RestartState {
@@ -43,37 +28,19 @@ pub(crate) fn state(insight: &Insight, node: &Node) -> RestartState {
 
 /// Makes the members of `step` restart, and returns without waiting for them.
 pub(crate) fn take_step(insight: &Insight, node: &Node, step: &RestartStep) -> Result<(), NotRestarted> {
-    let calm_state = || {
-        let state = state(insight, node);
-        state.obstacle_to(step).map_or(Ok(state), |obstacle| Err(NotRestarted::Waits(obstacle)))
-    };
-    let before = calm_state()?;
-    let (names, view) = (before.pending(step), node.view());
-    match names[..] {
-        [] => return Ok(()),
-        [_] if step.allow_downtime => {}
-        [_] => plan::downtime(&view, &names).map_or(Ok(()), |downtime| Err(refusal_of_downtime(&downtime)))?,
-        _ if plan::may_stop_together(&view, &names) => {}
-        _ => return Err(NotRestarted::Refused(format!("the current ring cannot spare {} at once", names.join(", ")))),
+    let mut calls = StepCalls::new(step.clone());
+    loop {
+        let answers = call(insight, node, calls.call(), |name| calls.is_called(name));
+        if let Some(outcome) = calls.on_answers(&answers, &node.view()) {
+            return outcome;
+        }
     }
-    let call_step = |what| complete(call(insight, node, what, |name| names.contains(&name)));
-    let stop = || {
-        call_step(RestartCall::Reserve).map_err(NotRestarted::Refused)?;
-        calm_state()?;
-        set_unfinished(insight, node, true)?;
-        call_step(RestartCall::Stop).map(drop).map_err(NotRestarted::Unknown)
-    };
-    // A reservation that is not released expires.
-    stop().inspect_err(|_| drop(call_step(RestartCall::Release)))
 }
 
-/// Sets whether the next command continues this restart, instead of beginning a new one.
-pub(crate) fn set_unfinished(
-    insight: &Insight,
-    node: &Node,
-    is_unfinished: bool,
-) -> Result<RestartState, NotRestarted> {
-    complete(call(insight, node, RestartCall::SetUnfinished { is_unfinished }, |_| true)).map_err(NotRestarted::Waits)
+/// Makes the next command begin a new restart, instead of continuing this one.
+pub(crate) fn end(insight: &Insight, node: &Node) -> Result<RestartState, NotRestarted> {
+    let state = call(insight, node, RestartCall::SetUnfinished { is_unfinished: false }, |_| true);
+    all_answered(&state).map(|()| state).map_err(NotRestarted::Waits)
 }
 
 /// Makes all members check their installed programs. The error names each member with a problem.
@@ -100,14 +67,4 @@ fn check_all(insight: &Insight, node: &Node) -> Result<Vec<CheckedMember>, NotRe
 fn call(insight: &Insight, node: &Node, call: RestartCall, is_asked: impl Fn(&str) -> bool) -> RestartState {
     let Answers { of, unanswered } = insight.ask(node, &Question::Restart(call), is_asked);
     RestartState { members: of.into_iter().map(|(_, member)| member).collect(), unanswered }
-}
-
-/// Fails unless each member that was called has answered.
-fn complete(state: RestartState) -> Result<RestartState, String> {
-    let problems: Vec<_> = state.unanswered.iter().map(|Unanswered { node, why }| format!("{node}: {why}")).collect();
-    if problems.is_empty() { Ok(state) } else { Err(problems.join("\n")) }
-}
-
-fn refusal_of_downtime(downtime: &str) -> NotRestarted {
-    NotRestarted::Refused(format!("while a node restarts, {downtime}; pass --allow-downtime to accept failed requests"))
 }

@@ -6,8 +6,9 @@
 //!   step        State ─► Reserve ─► State ─► SetUnfinished ─► Stop     then the command polls until all are in sync
 //!   end         SetUnfinished
 //! ```
-//! The command (`cluster::restart` of `rondo-commands`) holds the loop, because every member is down at some time. The member that it
-//! asks decides ([`plan`], `insight::restart`). Each member ([`member`]) stops as on SIGTERM, and then executes the
+//! The command holds the loop, because every member is down at some time. It decides when to go on, and when to give up
+//! ([`rondo_common::rollout`]). The member that it asks decides which members may stop ([`plan`], [`step`]), and
+//! `insight::restart` makes its calls. Each member ([`member`], [`marks`]) stops as on SIGTERM, and then executes the
 //! installed [`program`] in its own process, so it needs no supervisor, and a supervisor sees no exit.
 //!
 //! Invariants:
@@ -18,8 +19,12 @@
 //!    reservations, so at least one sees the other.
 //! 3. A step names a member by its *start ID*, which changes with each start. So a step can be repeated.
 //! 4. Progress needs no file. Being *due* is a flag in a member's memory, which any restart clears, also one by hand.
+//! 5. A member stops only for the installation that the plan has checked.
 
 pub(crate) mod limits;
+mod marks;
 pub(crate) mod member;
+mod next_start;
 pub(crate) mod plan;
 pub(crate) mod program;
+pub(crate) mod step;

@@ -2,14 +2,35 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rondo_common::admin_api::restart::PlannedMember;
+use rondo_common::admin_api::restart::{PlannedMember, RestartParams, RestartPlan, begin_with_one};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::{ReplicaGroup, VNode};
 use rondo_protocol::topology::Availability;
 use rondo_protocol::view::ClusterView;
+use serde::{Deserialize, Serialize};
 
-/// Divides `members` into steps. This node is in the last one, so that it can report on all others.
-pub(crate) fn steps(view: &ClusterView, members: Vec<PlannedMember>, one_by_one: bool) -> Vec<Vec<PlannedMember>> {
+/// A member's answer to the check of its installed program.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct CheckedMember {
+    pub(crate) member: PlannedMember,
+    pub(crate) is_due: bool,
+    pub(crate) is_unfinished: bool,
+}
+
+/// Plans a new restart, or the rest of an unfinished one. All members must be made due before a new one takes a step.
+pub(crate) fn plan(view: &ClusterView, checked: Vec<CheckedMember>, params: RestartParams) -> RestartPlan {
+    let is_continued = !params.from_start && checked.iter().any(|member| member.is_unfinished);
+    let (due, restarted): (Vec<_>, Vec<_>) = checked.into_iter().partition(|member| member.is_due || !is_continued);
+    RestartPlan {
+        steps: steps(view, due.into_iter().map(|checked| checked.member).collect(), params.one_by_one),
+        restarted: restarted.into_iter().map(|checked| checked.member.name).collect(),
+        downtime: unavoidable_downtime(view),
+        is_continued,
+    }
+}
+
+/// Divides `members` into steps. The first has one member. This node is in the last, so that it can report on all others.
+fn steps(view: &ClusterView, members: Vec<PlannedMember>, one_by_one: bool) -> Vec<Vec<PlannedMember>> {
     let mut racks: BTreeMap<String, Vec<PlannedMember>> = BTreeMap::new();
     members.into_iter().for_each(|member| racks.entry(member.rack.clone()).or_default().push(member));
     let mut steps = Vec::new();
@@ -22,6 +43,8 @@ pub(crate) fn steps(view: &ClusterView, members: Vec<PlannedMember>, one_by_one:
         }
     }
     steps.sort_by_key(|step| step.iter().any(|member| NodeId::of_name(&member.name) == view.me));
+    steps.iter_mut().for_each(|step| step.sort_by_key(|member| NodeId::of_name(&member.name) == view.me));
+    begin_with_one(&mut steps);
     steps
 }
 
@@ -31,7 +54,7 @@ pub(crate) fn may_stop_together(view: &ClusterView, names: &[&str]) -> bool {
 }
 
 /// Describes the requests that can fail even if only one member is down at a time.
-pub(crate) fn unavoidable_downtime(view: &ClusterView) -> Option<String> {
+fn unavoidable_downtime(view: &ClusterView) -> Option<String> {
     // All virtual nodes have the same number of replicas, so one owner stands for all.
     let owner = view.ring.preference_list(VNode(0)).iter().find(|node| !view.written_off.contains(node));
     downtime_without(view, &owner.into_iter().copied().collect())
@@ -89,8 +112,9 @@ mod tests {
 
     fn planned(view: &ClusterView, one_by_one: bool) -> Vec<String> {
         let member = |node: &RingNode| {
-            let (start_id, running, installed, program) = Default::default();
-            PlannedMember { name: node.name.clone(), rack: node.rack.clone(), start_id, running, installed, program }
+            let (start_id, running, installed, program, installation) = Default::default();
+            let (name, rack) = (node.name.clone(), node.rack.clone());
+            PlannedMember { name, rack, start_id, running, installed, program, installation }
         };
         let steps = steps(view, view.ring.nodes().iter().map(member).collect(), one_by_one);
         steps.into_iter().map(|step| step.into_iter().map(|member| member.name).collect()).collect()
@@ -99,7 +123,7 @@ mod tests {
     #[test]
     fn a_rack_is_one_step_only_where_the_ring_proves_it() {
         let mut spread = view("a1 a2 b1 b2 c1 c2", carts(3));
-        assert_eq!(planned(&spread, false), ["b1b2", "c1c2", "a1a2"]);
+        assert_eq!(planned(&spread, false), ["b1", "b2", "c1c2", "a2a1"]);
         assert_eq!(planned(&spread, true), ["a2", "b1", "b2", "c1", "c2", "a1"]);
         assert_eq!(planned(&view("a1 a2 a3 b1", carts(3)), false), ["a2", "a3", "b1", "a1"]);
         spread.next = Some(NextRing::new(&spread.ring, spread.ring.clone(), vec![3]));

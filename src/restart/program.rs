@@ -8,14 +8,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use rondo_shards::Node;
 use toml::Table;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::limits::{CHECK_ERROR_CHARACTERS_MAX, CHECK_OUTPUT_BYTES_MAX, CHECK_POLL_INTERVAL, CHECK_WITHIN};
+use super::next_start;
 
 /// The file that this process runs, even if it has been replaced or deleted.
 const RUNNING: &str = "/proc/self/exe";
 /// With another value of one of these settings, a node does not return as the same member.
 const IDENTITY: [&str; 3] = ["cluster", "name", "data"];
+/// The variable by which a process learns that a restart has executed it.
+const RESTARTED: &str = "RONDO_RESTARTED";
 
 pub(crate) struct InstalledProgram {
     /// Symbolic links are not resolved, because an upgrade may point one at a new version.
@@ -26,11 +31,15 @@ pub(crate) struct InstalledProgram {
     config: Option<PathBuf>,
     /// The settings with which this process has started.
     settings: Table,
+    /// The hash of the keys and the certificate with which it has started.
+    secrets: u64,
 }
 
 pub(super) struct CheckedProgram {
     pub(super) version: String,
-    /// True if the program or its settings differ from those of this process.
+    /// A hash of the program's file, its settings, keys and certificate. Any reader of JSON keeps its 32 bits exactly.
+    pub(super) installation: u64,
+    /// True if any of these differ from those of this process.
     pub(super) is_changed: bool,
 }
 
@@ -40,11 +49,17 @@ impl InstalledProgram {
         let mut words = std::env::args_os();
         let name = words.next().unwrap_or_default();
         let path = locate(&name, &std::env::var_os("PATH").unwrap_or_default());
-        InstalledProgram { path, name, arguments: words.collect(), config, settings }
+        let secrets = next_start::hash_of_secrets(&settings);
+        InstalledProgram { path, name, arguments: words.collect(), config, settings, secrets }
+    }
+
+    /// True if a restart has started this process.
+    pub(super) fn is_restarted() -> bool {
+        std::env::var_os(RESTARTED).is_some()
     }
 
     /// Makes the installed program read this node's flags and settings. The error says why the node would not return.
-    pub(super) fn check(&self) -> Result<CheckedProgram, String> {
+    pub(super) fn check(&self, node: &Node) -> Result<CheckedProgram, String> {
         let (path, until) = (self.path.display(), Instant::now() + CHECK_WITHIN);
         // A pipe is empty the second time, which would reset all settings to their defaults.
         if let Some(file) = self.config.as_ref().filter(|file| file.exists() && !file.is_file()) {
@@ -66,13 +81,19 @@ impl InstalledProgram {
         if let Some(name) = IDENTITY.into_iter().find(|name| settings.get(*name) != self.settings.get(*name)) {
             return Err(format!("the setting `{name}` has changed: change it back, or restart the node by hand"));
         }
-        Ok(CheckedProgram { version, is_changed: settings != self.settings || !is_running(&self.path) })
+        next_start::check(node, &self.settings, &settings)?;
+        let file = self.path.metadata().map_err(|why| format!("cannot read {path}: {why}"))?;
+        let (file, secrets) =
+            ((file.dev(), file.ino(), file.size(), file.mtime()), next_start::hash_of_secrets(&settings));
+        let installation = xxh3_64(format!("{version} {file:?} {secrets} {settings}").as_bytes()) >> 32;
+        let is_changed = settings != self.settings || secrets != self.secrets || !is_running(&self.path);
+        Ok(CheckedProgram { version, installation, is_changed })
     }
 
     /// Replaces this process with the installed program, and returns only if that fails. The main thread must call it,
     /// because the program inherits the caller's cores and priority.
     pub(crate) fn execute(&self) -> String {
-        let error = Command::new(&self.path).arg0(&self.name).args(&self.arguments).exec();
+        let error = Command::new(&self.path).arg0(&self.name).args(&self.arguments).env(RESTARTED, "1").exec();
         format!("cannot restart as {}: {error}", self.path.display())
     }
 }

@@ -138,3 +138,5 @@ pub(crate) const DIFFERENCES_SHOWN_MAX: usize = 20;
 
 /// How often `rondo cluster restart` asks for the members' state. It is short beside a restart, which takes seconds.
 pub(crate) const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How many members that command probes as a client at once. Each probe has a thread.
+pub(crate) const RESTART_PROBES_MAX: usize = 32;

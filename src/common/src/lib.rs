@@ -6,6 +6,7 @@
 //! | [`admin_api`] | the requests and responses of the admin port |
 //! | [`config`] | the settings of a node, which `rondo dev` writes and `rondo health` reads |
 //! | [`backups`] | the places of backups, which nodes write and commands read |
+//! | [`rollout`], [`planted`] | the decisions of `rondo cluster restart`, and the bugs that tests plant in such decisions |
 //! | [`site_connections`], [`pem`] | connections to another cluster |
 //! | [`summary`], [`behind`], [`quorums`], [`text`], [`operations`] | texts and JSON forms that must be equal in both |
 //! | [`exit`], [`logging`], [`signals`], [`core_dumps`], [`clock`], [`version`] | the process |
@@ -27,6 +28,7 @@ pub mod operations;
 pub mod pem;
 pub mod planted;
 pub mod quorums;
+pub mod rollout;
 pub mod signals;
 pub mod site_connections;
 pub mod summary;

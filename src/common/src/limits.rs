@@ -113,3 +113,5 @@ pub(crate) const STANDBY_COMMAND_WITHIN: Duration = Duration::from_secs(180);
 
 /// How long a command waits for a plan or a step of a restart. It covers the six rounds of calls of a step that fails.
 pub const RESTART_COMMAND_WITHIN: Duration = Duration::from_secs(50);
+/// How long a restarted member may show a symptom that a busy machine also causes. No further member stops meanwhile.
+pub const RESTART_SYMPTOM_MAX: Duration = Duration::from_secs(15);

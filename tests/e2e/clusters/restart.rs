@@ -1,13 +1,14 @@
 //! `rondo cluster restart` with real nodes.
 
+mod checks;
+mod harm;
+mod signals;
+
 use std::fs;
-use std::net::TcpListener;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::process::Output;
-
-use rustix::process::Signal;
+use std::process::{Child, Output};
 
 use crate::released::{released, unpack_program};
 use crate::support::account::{Account, Load, patient};
@@ -17,8 +18,14 @@ const RONDO: &str = env!("CARGO_BIN_EXE_rondo");
 const REFUSED: i32 = 3;
 const STOPPED: i32 = 6;
 
+/// Runs the command at the first node. The watch is short unless `flags` set it.
 fn restart(cluster: &TestCluster, flags: &[&str]) -> Output {
-    cluster.nodes()[0].order(&[&["cluster", "restart"], flags].concat())
+    let watch: &[&str] = if flags.contains(&"--watch") { &[] } else { &["--watch", "300ms"] };
+    cluster.nodes()[0].order(&[&["cluster", "restart"], watch, flags].concat())
+}
+
+fn spawn_restart(asked: &TestNode, watch: &str) -> Child {
+    spawn(&["cluster", "restart", "--yes", "--watch", watch, "--admin", &asked.admin.to_string()])
 }
 
 #[track_caller]
@@ -39,9 +46,30 @@ fn install(cluster: &TestCluster, program: impl AsRef<Path>) -> PathBuf {
     link
 }
 
+/// Installs a script that passes all checks, and runs the shell's `commands` before it serves.
+fn install_script(cluster: &TestCluster, commands: &str) {
+    let script = cluster.directory.path().join("script");
+    let text =
+        format!("#!/bin/sh\ncase \"$*\" in *--print-config*) ;; serve*) {commands} ;; esac\nexec {RONDO} \"$@\"\n");
+    // A file that this process has written may still be open in the child of another test, and could not be executed.
+    let written =
+        std::process::Command::new("sh").args(["-c", "printf %s \"$1\" > \"$0\""]).arg(&script).arg(text).status();
+    assert!(written.expect("sh starts").success());
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("the file is ours");
+    install(cluster, script);
+}
+
+/// A running cluster whose nodes were started through the link of [`install`].
+fn linked_cluster(count: usize) -> TestCluster {
+    let mut cluster = TestCluster::lay_out(count, 1);
+    (0..count).for_each(|index| cluster.node(index).program = install(&cluster, RONDO));
+    cluster.found();
+    cluster
+}
+
 /// Gives a node a file of settings of its own. Returns a function that puts lines before the common ones.
 fn own_settings(cluster: &mut TestCluster, index: usize) -> impl Fn(&str) + use<> {
-    let [common, own] = ["keyspaces.toml", "own.toml"].map(|name| cluster.directory.path().join(name));
+    let [common, own] = ["keyspaces.toml", &format!("own{index}.toml")].map(|name| cluster.directory.path().join(name));
     cluster.node(index).set("--config", own.to_str().expect("the path is text"));
     let common = fs::read_to_string(common).expect("it was written");
     move |lines| fs::write(&own, format!("{lines}\n{common}")).expect("the directory is ours")
@@ -112,18 +140,6 @@ fn a_node_checks_the_installed_program_and_starts_it_unnoticed_by_its_supervisor
 
 #[test]
 #[ignore = "second tier: slow"]
-fn a_signal_during_a_restart_ends_the_node() {
-    let mut cluster = TestCluster::lay_out(1, 1);
-    cluster.node(0).set("--unready-seconds", "8");
-    cluster.found();
-    expect(restart(&cluster, &["--yes", "--allow-downtime", "--timeout", "1s"]), STOPPED, "n0 is stopping");
-    cluster.node(0).signal(Signal::TERM);
-    assert!(cluster.node(0).wait().success());
-    assert_eq!(restarts(&cluster), [0]);
-}
-
-#[test]
-#[ignore = "second tier: slow"]
 fn racks_restart_under_load_and_a_second_command_fails_no_request_either() {
     let mut cluster = TestCluster::lay_out(4, 1);
     cluster.node(3).set("--rack", "r2");
@@ -132,7 +148,7 @@ fn racks_restart_under_load_and_a_second_command_fails_no_request_either() {
     assert_eq!([0, 1, 2].map(|step| plan["steps"][step].as_array().map_or(0, Vec::len)), [1, 2, 1]);
     under_load(&cluster, || {
         // This plan has another order, because another node is asked.
-        let other = spawn(&["cluster", "restart", "--yes", "--admin", &cluster.nodes()[1].admin.to_string()]);
+        let other = spawn_restart(&cluster.nodes()[1], "300ms");
         let outputs = [restart(&cluster, &["--yes"]), other.wait_with_output().expect("it ends")];
         assert!(outputs.iter().any(|output| output.status.success()), "{outputs:?}");
     });
@@ -142,24 +158,19 @@ fn racks_restart_under_load_and_a_second_command_fails_no_request_either() {
 #[test]
 #[ignore = "second tier: slow"]
 fn it_stops_at_a_node_that_does_not_return_and_continues_from_there() {
-    let mut cluster = TestCluster::lay_out(3, 1);
-    let (configure, http) = (own_settings(&mut cluster, 1), cluster.nodes()[1].http);
-    cluster.node(1).unset("--http-listen");
-    configure(&format!("http-listen = '{http}'"));
-    cluster.found();
-    let taken = TcpListener::bind((http.ip(), 0)).expect("a port");
-    configure(&format!("http-listen = '{}'", taken.local_addr().expect("it is bound")));
-    expect(restart(&cluster, &["--yes", "--timeout", "8s"]), STOPPED, "n1 does not answer");
+    let mut cluster = linked_cluster(3);
+    install_script(&cluster, "exit 69");
+    expect(restart(&cluster, &["--yes", "--timeout", "8s"]), STOPPED, "Asked to stop, and not back: n1");
     assert_eq!(cluster.node(1).wait().code(), Some(69));
     expect(restart(&cluster, &["--yes"]), REFUSED, "n1: it is unreachable");
     assert_eq!(restarts(&cluster), [0, 1, 0]);
 
-    drop(taken);
+    install(&cluster, RONDO);
     cluster.node(1).restart();
     cluster.wait_until_in_sync();
     let steps = |flags| json_of(&restart(&cluster, flags))["steps"].as_array().map_or(0, Vec::len);
     assert_eq!((steps(&["--json"]), steps(&["--json", "--from-start"])), (2, 3));
-    expect(cluster.nodes()[1].order(&["cluster", "restart", "--yes"]), 0, "Already restarted: n1.");
+    expect(cluster.nodes()[1].order(&["cluster", "restart", "--yes", "--watch", "1s"]), 0, "Already restarted: n1.");
     assert_eq!((restarts(&cluster), steps(&["--json"])), (vec![1; 3], 3));
 }
 
@@ -179,7 +190,7 @@ fn a_restart_does_not_wait_for_a_move() {
     cluster.node(3).restart();
     expect(cluster.nodes()[0].order(&["cluster", "add", "--yes"]), 0, "has started");
     under_load(&cluster, || {
-        let command = spawn(&["cluster", "restart", "--yes", "--admin", &cluster.nodes()[0].admin.to_string()]);
+        let command = spawn_restart(&cluster.nodes()[0], "300ms");
         assert!(eventually(|| restarts(&cluster)[1] == 1));
         expect(cluster.nodes()[0].order(&["cluster", "status"]), 6, "Keys are moving");
         expect(command.wait_with_output().expect("it ends"), 0, "All members have restarted");
@@ -208,4 +219,34 @@ fn members_and_installed_programs_that_are_too_old_are_named() {
         install(&cluster, &old);
         expect(restart(&cluster, &["--yes"]), REFUSED, "downgrade by hand");
     }
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn members_of_0_5_0_are_upgraded_with_the_same_care_and_can_go_back() {
+    let Some(folder) = released("75cc1762") else { return };
+    let mut cluster = TestCluster::lay_out(4, 1);
+    let old = unpack_program(&folder, cluster.directory.path());
+    let configure = own_settings(&mut cluster, 1);
+    configure("");
+    cluster.node(2).set("--rack", "r1");
+    (0..4).for_each(|index| cluster.node(index).program = install(&cluster, &old));
+    cluster.found();
+    under_load(&cluster, || {
+        install(&cluster, RONDO);
+        configure(&format!("advertise = '{}'", cluster.nodes()[1].http));
+        expect(restart(&cluster, &["--yes"]), STOPPED, "n1 cannot be used by clients");
+        assert_eq!(restarts(&cluster), [0, 1, 0, 0]);
+        configure("");
+        expect(restart(&cluster, &["--yes"]), 0, "All members have restarted");
+        assert_eq!(restarts(&cluster), [1, 2, 1, 1]);
+        install(&cluster, &old);
+        expect(restart(&cluster, &["--yes", "--only", "n1"]), 0, "The named members have restarted");
+        // The command of 0.5.0 works with newer members.
+        let admin = cluster.nodes()[0].admin.to_string();
+        let output = std::process::Command::new(&old).args(["cluster", "restart", "--yes", "--admin", &admin]).output();
+        expect(output.expect("it starts"), 0, "All members have restarted");
+    });
+    // The old program has not inherited blocked signals.
+    (0..4).for_each(|index| cluster.node(index).stop());
 }

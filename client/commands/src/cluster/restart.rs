@@ -1,29 +1,36 @@
-//! `rondo cluster restart`: shows the plan of a rolling restart, and takes its steps. The server's module `restart`
-//! has the invariants.
+//! `rondo cluster restart`: shows the plan of a rolling restart, and performs what [`rondo_common::rollout`] decides.
 
-use std::io::{self, Write};
+mod observe;
+mod texts;
+
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
+use rondo_client::Login;
+use rondo_common::admin_api::json_of;
 use rondo_common::admin_api::restart::{
-    END_RESTART, PLAN_RESTART, PlannedMember, RESTART_STATE, RESTART_STEP, RestartParams, RestartPlan, RestartState,
-    RestartStep, TOO_OLD,
+    END_RESTART, PLAN_RESTART, RESTART_STEP, RestartParams, RestartPlan, RestartState, RestartStep, TOO_OLD,
+    begin_with_one,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
+use rondo_common::rollout::{CLIENTS_FAIL, Rollout, RolloutAction, RolloutNews, RolloutOptions};
+use rondo_protocol::trouble::Trouble;
 
-use crate::connection::admin_client::{call, send};
+use crate::connection::admin_client::{Answered, call, send};
 use crate::connection::admin_port::AdminTarget;
-use crate::connection::http_client::AdminAddress;
+use crate::connection::http_client::{self, AdminAddress};
 use crate::limits::RESTART_POLL_INTERVAL;
-use crate::output::table::{Table, cells};
 use crate::output::{bar_of, eprint_line};
 
 pub(super) const HELP: &str = "Examples, after a new program or new settings are installed on all machines:
   rondo cluster restart
   rondo cluster restart --yes
+  rondo cluster restart --yes --only n2
 
-Without --yes it only checks the programs and settings, and prints the plan. Each node starts the program that is installed at
-its path, with the same flags and environment. The next node or rack follows when all members are in sync.
+Without --yes it only checks the programs and settings, and prints the plan. Each node starts the \
+program that is installed at its path, with the same flags and environment. One node goes first, and is watched. The next \
+node or rack follows when all members are in sync. The restart stops if a restarted member crashes, gets a trouble, or \
+cannot be used by clients.
 
 Exits with 3 if it cannot begin, and with 6 if it stops on the way. The same command then continues.";
 
@@ -31,147 +38,156 @@ Exits with 3 if it cannot begin, and with 6 if it stops on the way. The same com
 pub(crate) struct RestartArguments {
     #[command(flatten)]
     params: RestartParams,
+    // A restarting node recognises a program that unblocks signals by this flag in the help.
+    /// Watch the first node for this long before the others follow
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = rondo_command_line::parse_duration)]
+    watch: Duration,
     /// Stop after waiting this long for a member; the time begins again while repair makes progress
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_timeout)]
     timeout: Duration,
+    /// Restart only these members, one at a time, even if they have a trouble
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    only: Vec<String>,
+    /// Go on although a restarted member has one of these troubles, or clients-fail; to go on while another member has
+    /// one that weakens a quorum, also pass --allow-downtime
+    #[arg(long, value_name = "TROUBLE,…", value_delimiter = ',', value_parser = parse_trouble)]
+    despite: Vec<String>,
     #[command(flatten)]
     target: AdminTarget,
 }
 
-enum StepProgress {
-    /// The members of the step have restarted, and all members are in sync.
-    Done,
-    /// The step waits for this reason.
-    Waits(String),
-}
-
-/// The time since a step has last made progress.
-struct StallTimer {
-    since: Instant,
-    /// The most repairs that were left, and the fewest since then. A number that only swings is no progress.
-    most: u64,
-    fewest: u64,
-}
-
 pub(super) fn restart(arguments: &RestartArguments) -> Outcome {
-    let RestartArguments { params, target, .. } = arguments;
-    let admin = target.admin.find()?;
-    let reply = send(&admin, &PLAN_RESTART, *params)?;
-    if reply.http.status == 404 && reply.http.body.starts_with("rondo\n") {
-        return Err(Failure::new(
-            Exit::Refused,
-            format!("{admin}: {TOO_OLD}. An upgraded node names all such members"),
-        ));
-    }
-    let plan = reply.answer()?;
-    plan.show(target.json, |out, plan| print(out, plan, *params))?;
-    if !params.commit {
+    let (admin, login) = (arguments.target.admin.find()?, http_client::login()?);
+    let (mut plan, state) = fetch_plan(&admin, arguments)?;
+    let addresses = state.members.iter().filter_map(|member| Some((member.name.clone(), member.advertised.clone()?)));
+    let probes = observe::probe(&addresses.collect::<Vec<_>>(), &login);
+    let options = RolloutOptions {
+        watch: arguments.watch,
+        timeout: arguments.timeout,
+        allow_downtime: arguments.params.allow_downtime,
+        is_remedy: !arguments.only.is_empty(),
+        despite: arguments.despite.iter().cloned().collect(),
+    };
+    let mut rollout = Rollout::new(&plan.value, options, &state, &probes);
+    let obstacles = rollout.obstacles(&state, &probes);
+    (plan.json["steps"], plan.json["obstacles"]) = (json_of(&plan.value.steps), json_of(&obstacles));
+    plan.show(arguments.target.json, |out, plan| texts::print_plan(out, plan, (&rollout, &obstacles), arguments))?;
+    if !arguments.params.commit {
         return Ok(Exit::Done);
     }
     let bar =
         bar_of(plan.value.steps.iter().flatten().count() as u64, "{bar:20} {pos}/{len} nodes, {elapsed}: {wide_msg}");
-    let taken = plan.value.steps.iter().try_for_each(|members| take_step(&admin, members, arguments, &bar));
+    let outcome = roll_out(&mut rollout, (&admin, &login), arguments, &bar);
     bar.finish_and_clear();
-    taken?;
-    call(&admin, &END_RESTART, ()).map_err(|failure| stopped("after the last member", &failure.message))?;
-    eprint_line("All members have restarted, and are in sync.");
+    outcome.map_err(|why| texts::stopped(&why, &rollout.tally(), &plan.value))?;
+    eprint_line(match arguments.only.is_empty() {
+        true => "All members have restarted, and are in sync.",
+        false => "The named members have restarted, and all are in sync.",
+    });
     Ok(Exit::Done)
 }
 
-fn take_step(
+/// Returns the plan as this command takes it, and the state of the members.
+fn fetch_plan(
     admin: &AdminAddress,
-    members: &[PlannedMember],
+    arguments: &RestartArguments,
+) -> Result<(Answered<RestartPlan>, RestartState), Failure> {
+    let RestartArguments { mut params, ref only, .. } = *arguments;
+    if !only.is_empty() {
+        // A wrong name must be found before the members are made due.
+        check_names(only, &ask_plan(admin, RestartParams { from_start: true, ..RestartParams::default() })?.value)?;
+        (params.from_start, params.one_by_one) = (true, true);
+    }
+    let (mut plan, state) = (ask_plan(admin, params)?, observe::poll(admin)?);
+    let steps = &mut plan.value.steps;
+    if !only.is_empty() {
+        steps.retain(|step| step.iter().all(|member| only.contains(&member.name)));
+        // A member with a trouble would block the steps of the others.
+        steps.sort_by_key(|step| {
+            step.iter().all(|member| state.member(&member.name).is_some_and(|it| it.obstacle.is_none()))
+        });
+    }
+    // Version 0.5.0 may plan a whole rack first.
+    begin_with_one(steps);
+    Ok((plan, state))
+}
+
+fn ask_plan(admin: &AdminAddress, params: RestartParams) -> Result<Answered<RestartPlan>, Failure> {
+    let reply = send(admin, &PLAN_RESTART, params)?;
+    if reply.http.status == 404 && reply.http.body.starts_with("rondo\n") {
+        let what = format!("{admin}: {TOO_OLD}. An upgraded node names all such members");
+        return Err(Failure::new(Exit::Refused, what));
+    }
+    reply.answer()
+}
+
+fn check_names(names: &[String], plan: &RestartPlan) -> Result<(), Failure> {
+    let mut members: Vec<&str> = plan.steps.iter().flatten().map(|member| member.name.as_str()).collect();
+    members.sort_unstable();
+    let Some(unknown) = names.iter().find(|name| !members.contains(&name.as_str())) else { return Ok(()) };
+    Err(Failure::new(
+        Exit::BadInput,
+        format!("--only: {unknown:?} is not a member; choose from {}", members.join(", ")),
+    ))
+}
+
+/// Performs the actions of `rollout` until it ends. The error says why it has stopped.
+fn roll_out(
+    rollout: &mut Rollout,
+    (admin, login): (&AdminAddress, &Login),
     arguments: &RestartArguments,
     bar: &ProgressBar,
-) -> Result<(), Failure> {
-    let names = members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
-    let step = RestartStep {
-        members: members.iter().map(|member| (member.name.clone(), member.start_id)).collect(),
-        allow_downtime: arguments.params.allow_downtime,
-    };
-    let (began, at, timeout) = (Instant::now(), format!("at {names}"), arguments.timeout);
-    let mut timer = StallTimer::new(began);
-    while let StepProgress::Waits(why) = advance(admin, &step, &mut timer).map_err(|why| stopped(&at, &why))? {
-        if timeout <= timer.since.elapsed() {
-            let help = "`rondo status` explains the state, and the log of a node that has exited ends with the cause.";
-            return Err(stopped(&at, &format!("after {timeout:?} without progress, {why}\n{help}")));
+) -> Result<(), String> {
+    let began = Instant::now();
+    let mut step_began = None;
+    loop {
+        let state = observe::poll(admin);
+        let action = rollout.on_poll(began.elapsed(), state.as_ref().map_err(|failure| failure.message.as_str()));
+        for news in rollout.take_news() {
+            let line = match news {
+                RolloutNews::Restarted(names) => {
+                    bar.inc(names.len() as u64);
+                    let time = step_began.take().unwrap_or(began).elapsed();
+                    format!("{}: restarted and in sync after {time:.1?}", names.join(", "))
+                }
+                RolloutNews::Left(name) => format!("{name}: has left the cluster, and is skipped"),
+                RolloutNews::Joined(name) => format!("{name}: has joined after the plan was made, and is skipped"),
+                RolloutNews::WatchBegins => format!("Watching the restarted members for {:?}.", arguments.watch),
+            };
+            bar.suspend(|| eprint_line(line));
         }
-        bar.set_message(format!("{names}: {why}"));
+        match action {
+            RolloutAction::Wait(why) => bar.set_message(why),
+            RolloutAction::Probe(members) => {
+                observe::probe(&members, login).into_iter().for_each(|(name, probe)| rollout.on_probe(&name, probe));
+            }
+            RolloutAction::Step(step) => {
+                step_began.get_or_insert_with(Instant::now);
+                if let Some(why) = request_step(admin, step).inspect_err(|_| rollout.on_step_refused())? {
+                    rollout.on_step_delayed(why);
+                }
+            }
+            RolloutAction::End => return call(admin, &END_RESTART, ()).map(drop).map_err(|failure| failure.message),
+            RolloutAction::Harmed(harm) => return Err(harm),
+            RolloutAction::Stalled(why) => {
+                return Err(format!("after {:?} without progress, {why}", arguments.timeout));
+            }
+        }
         std::thread::sleep(RESTART_POLL_INTERVAL);
     }
-    bar.suspend(|| eprint_line(format!("{names}: restarted and in sync after {:.1?}", began.elapsed())));
-    bar.inc(members.len() as u64);
-    Ok(())
 }
 
-/// Reads the state of the members, and requests the step if it is due. The error is a refusal that waiting cannot end.
-fn advance(admin: &AdminAddress, step: &RestartStep, timer: &mut StallTimer) -> Result<StepProgress, String> {
-    let state: RestartState = match call(admin, &RESTART_STATE, ()) {
-        Ok(state) => state.value,
-        // The node that is asked restarts too.
-        Err(failure) => return Ok(StepProgress::Waits(failure.message)),
-    };
-    if state.unanswered.is_empty() {
-        timer.note(state.members.iter().map(|member| member.repairs_left).sum(), Instant::now());
+/// Returns why the step is delayed, if it is. The error is a refusal that waiting cannot end.
+fn request_step(admin: &AdminAddress, step: RestartStep) -> Result<Option<String>, String> {
+    let excuses = !step.excused.is_empty();
+    match send(admin, &RESTART_STEP, step) {
+        Err(failure) => Ok(Some(failure.message)),
+        Ok(reply) if matches!(reply.http.status, 503 | 504) => Ok(Some(reply.http.body.trim().to_owned())),
+        Ok(reply) if reply.http.status == 400 && excuses => Err(format!(
+            "{admin} runs 0.5.0, which restarts no member with a trouble: ask a newer member, or restart by hand"
+        )),
+        Ok(reply) => reply.answer().map(|_| None).map_err(|failure| failure.message),
     }
-    if state.pending(step).is_empty() {
-        return Ok(state.unwell().map_or(StepProgress::Done, StepProgress::Waits));
-    }
-    if let Some(obstacle) = state.obstacle_to(step) {
-        return Ok(StepProgress::Waits(obstacle));
-    }
-    match send(admin, &RESTART_STEP, step.clone()) {
-        Err(failure) => Ok(StepProgress::Waits(failure.message)),
-        Ok(reply) if matches!(reply.http.status, 503 | 504) => {
-            Ok(StepProgress::Waits(reply.http.body.trim().to_owned()))
-        }
-        Ok(reply) => {
-            reply.answer().map_err(|failure| failure.message)?;
-            *timer = StallTimer::new(Instant::now());
-            Ok(StepProgress::Waits("the stop has begun".to_owned()))
-        }
-    }
-}
-
-impl StallTimer {
-    fn new(now: Instant) -> StallTimer {
-        StallTimer { since: now, most: 0, fewest: 0 }
-    }
-
-    fn note(&mut self, repairs_left: u64, now: Instant) {
-        if !(self.fewest..=self.most).contains(&repairs_left) {
-            *self = StallTimer { since: now, most: self.most.max(repairs_left), fewest: repairs_left };
-        }
-    }
-}
-
-fn stopped(place: &str, why: &str) -> Failure {
-    let remedy = "When that is fixed, `rondo cluster restart --yes` continues.";
-    Failure::new(Exit::Unwell, format!("the restart has stopped {place}: {why}\n{remedy}"))
-}
-
-fn print(out: &mut dyn Write, plan: &RestartPlan, params: RestartParams) -> io::Result<()> {
-    if !plan.restarted.is_empty() {
-        let names = plan.restarted.join(", ");
-        writeln!(
-            out,
-            "This continues an unfinished restart; --from-start begins a new one. Already restarted: {names}."
-        )?;
-    }
-    let rows: Vec<(usize, &PlannedMember)> =
-        (1..).zip(&plan.steps).flat_map(|(step, members)| members.iter().map(move |member| (step, member))).collect();
-    let table = Table::of(["step", "name", "rack", "running", "installed", "program"], &rows, |(step, member)| {
-        cells![step, member.name, member.rack, member.running, member.installed, member.program]
-    });
-    if !rows.is_empty() {
-        writeln!(out, "{table}")?;
-    }
-    match &plan.downtime {
-        Some(downtime) => writeln!(out, "Requests can fail: while a node restarts, {downtime}.")?,
-        None => writeln!(out, "All keys keep their quorum in each step.")?,
-    }
-    let flags = if plan.downtime.is_some() { "--yes --allow-downtime" } else { "--yes" };
-    if params.commit { Ok(()) } else { writeln!(out, "Nothing has changed yet; pass {flags} to restart.") }
 }
 
 fn parse_timeout(typed: &str) -> Result<Duration, String> {
@@ -179,19 +195,7 @@ fn parse_timeout(typed: &str) -> Result<Duration, String> {
     if timeout.is_zero() { Err("the timeout must be greater than 0, such as 10m".to_owned()) } else { Ok(timeout) }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn repair_that_advances_is_progress_and_repair_that_begins_again_is_not() {
-        let mut now = Instant::now();
-        let mut timer = StallTimer::new(now);
-        let is_progress = [9, 9, 5, 9, 5, 4].map(|left| {
-            now += Duration::from_secs(1);
-            timer.note(left, now);
-            timer.since == now
-        });
-        assert_eq!(is_progress, [true, false, true, false, false, true]);
-    }
+fn parse_trouble(typed: &str) -> Result<String, String> {
+    let words: Vec<&str> = Trouble::ALL.into_iter().map(Trouble::word).chain([CLIENTS_FAIL]).collect();
+    if words.contains(&typed) { Ok(typed.to_owned()) } else { Err(format!("choose from {}", words.join(", "))) }
 }

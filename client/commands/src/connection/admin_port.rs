@@ -214,7 +214,7 @@ fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
 }
 
 /// The host and the port of HOST:PORT.
-fn parts_of(node: &str) -> (&str, &str) {
+pub(crate) fn parts_of(node: &str) -> (&str, &str) {
     node.rsplit_once(':').unwrap_or((node, ""))
 }
 
@@ -281,7 +281,7 @@ pub(crate) fn needs_login(node: &str) -> bool {
 }
 
 /// Connects to the first resolved address that accepts the connection.
-fn connect(address: &str) -> io::Result<TcpStream> {
+pub(crate) fn connect(address: &str) -> io::Result<TcpStream> {
     let mut last = io::ErrorKind::AddrNotAvailable.into();
     for address in look_up(address)? {
         match TcpStream::connect_timeout(&address, GREETING_WITHIN) {

@@ -65,7 +65,8 @@ fn gets_backups_and_feeds_outlast_a_split_a_restart_in_the_move_and_a_replacemen
     shell.expect("rondo cluster add --yes", 0, "first split");
     let has_restarted = |node: &TestNode| node.log().contains("restarting with the installed program");
     std::thread::scope(|scope| {
-        let restart = scope.spawn(|| shell.expect("rondo cluster restart --yes", 0, "All members have restarted"));
+        let restart =
+            scope.spawn(|| shell.expect("rondo cluster restart --yes --watch 1s", 0, "All members have restarted"));
         assert!(eventually(|| cluster.nodes().iter().any(has_restarted) || restart.is_finished()));
         let found = members(&cluster);
         assert!(matches!(found, Some((1.., _))), "the move has ended too early: {found:?}");
