@@ -36,6 +36,7 @@ use crate::jobs::{self, Jobs};
 use crate::key_watch::KeyWatch;
 use crate::limits::REST_PORT;
 use crate::live_settings::LiveSettings;
+use crate::restart::exec_signals::StopSignalGuard;
 use crate::restart::limits::RESTART_UNREADY_MIN;
 use crate::restart::member::{RESTART, Restarter};
 use crate::restart::program::InstalledProgram;
@@ -45,12 +46,14 @@ use crate::supervisor::{self, Lifecycle, LifecycleStage};
 
 /// Runs a node until a signal ends it.
 pub fn serve(flags: &ServeFlags) -> Outcome {
-    let settings = Settings::load(flags)?;
     if flags.print_config {
-        let settings = toml::to_string(&settings.keys).expect("they are plain values");
+        let settings = toml::to_string(&Settings::load(flags)?.keys).expect("they are plain values");
         std::io::stdout().write_all(settings.as_bytes())?;
         return Ok(Exit::Done);
     }
+    // A SIGHUP that arrives after the settings are read must reload them.
+    let hangups = signals::catch_hangup()?;
+    let settings = Settings::load(flags)?;
     logging::begin(settings.keys.log_format).map_err(failed("cannot start logging"))?;
     let log_levels = logging::start(&settings.keys.log, settings.keys.log_format);
     rondo_common::core_dumps::forbid_with(&settings.node.keyring());
@@ -74,7 +77,9 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
         Some(Arc::clone(&restarter)),
     ));
     let reloaded = (Arc::clone(&lifecycle), Arc::clone(&live), Arc::clone(&insight));
-    signals::forward(Hangup::Reloads(Box::new(move || reload(&reloaded.0, &reloaded.1, &reloaded.2))), stopper)?;
+    let on_hangup = Hangup::Reloads(Box::new(move || reload(&reloaded.0, &reloaded.1, &reloaded.2)));
+    signals::forward(hangups, on_hangup, stopper)?;
+    let stop_signals = StopSignalGuard::install().map_err(failed("cannot listen for signals"))?;
 
     let names = OwnNames(settings.keys.http_hosts.clone());
     let entrance = Arc::new(HttpEntrance::new(Arc::clone(&lifecycle), names, &settings.node));
@@ -150,9 +155,10 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     if signal == RESTART && stop.is_empty() {
         tracing::info!("restarting with the installed program");
         logging::flush();
-        let error = restarter.program.execute();
-        tracing::error!("{error}");
-        exit_at_once(Exit::Failed);
+        if let Err(error) = restarter.program.execute(&stop_signals) {
+            tracing::error!("{error}");
+            exit_at_once(Exit::Failed);
+        }
     }
     if has_running_shards {
         exit_at_once(exit);

@@ -21,6 +21,7 @@
 //! 4. Progress needs no file. Being *due* is a flag in a member's memory, which any restart clears, also one by hand.
 //! 5. A member stops only for the installation that the plan has checked.
 
+pub(crate) mod exec_signals;
 pub(crate) mod limits;
 mod marks;
 pub(crate) mod member;

@@ -12,6 +12,7 @@ use rondo_shards::Node;
 use toml::Table;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::exec_signals::StopSignalGuard;
 use super::limits::{CHECK_ERROR_CHARACTERS_MAX, CHECK_OUTPUT_BYTES_MAX, CHECK_POLL_INTERVAL, CHECK_WITHIN};
 use super::next_start;
 
@@ -90,11 +91,21 @@ impl InstalledProgram {
         Ok(CheckedProgram { version, installation, is_changed })
     }
 
-    /// Replaces this process with the installed program, and returns only if that fails. The main thread must call it,
-    /// because the program inherits the caller's cores and priority.
-    pub(crate) fn execute(&self) -> String {
+    /// Replaces this process with the installed program. Returns only if that fails, or if a signal has asked the node
+    /// to stop. The main thread must call it, because the program inherits the caller's cores and priority.
+    pub(crate) fn execute(&self, signals: &StopSignalGuard) -> Result<(), String> {
+        if !signals.prepare_exec(self.unblocks_signals()) {
+            return Ok(());
+        }
         let error = Command::new(&self.path).arg0(&self.name).args(&self.arguments).env(RESTARTED, "1").exec();
-        format!("cannot restart as {}: {error}", self.path.display())
+        Err(format!("cannot restart as {}: {error}", self.path.display()))
+    }
+
+    /// The versions that unblock signals at their start are those whose restart has the flag `--watch`.
+    fn unblocks_signals(&self) -> bool {
+        let help =
+            output_of(Command::new(&self.path).args(["cluster", "restart", "--help"]), Instant::now() + CHECK_WITHIN);
+        help.is_ok_and(|help| help.contains("--watch"))
     }
 }
 

@@ -19,17 +19,19 @@ pub enum Hangup {
 pub fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Failure> {
     // Only one signal is ever sent, so one slot is enough.
     let (sender, receiver) = flume::bounded(1);
-    forward(hangup, sender).map(|()| receiver)
+    forward(Signals::new([SIGTERM]).map_err(failed)?, hangup, sender).map(|()| receiver)
 }
 
-/// Like [`listen`], for a channel that has other senders too. It must have a free slot for the signal.
-pub fn forward(hangup: Hangup, sender: flume::Sender<&'static str>) -> Result<(), Failure> {
-    let failed = |error| Failure::new(Exit::Failed, format!("cannot listen for signals: {error}"));
-    let mut signals = Signals::new(termination_signals()).map_err(failed)?;
-    // `nohup` only asks that SIGHUP does not end the process.
-    if matches!(hangup, Hangup::Reloads(_)) {
-        signals.add_signal(SIGHUP).map_err(failed)?;
-    }
+/// Queues SIGHUP from now on, for a process that must read its settings before it can call [`forward`]. `nohup` only
+/// asks that SIGHUP does not end the process, so it is caught even if it was ignored.
+pub fn catch_hangup() -> Result<Signals, Failure> {
+    Signals::new([SIGHUP]).map_err(failed)
+}
+
+/// Like [`listen`], for a channel that has other senders too. It must have a free slot for the signal. `signals` are
+/// those that are caught already.
+pub fn forward(mut signals: Signals, hangup: Hangup, sender: flume::Sender<&'static str>) -> Result<(), Failure> {
+    termination_signals().iter().try_for_each(|signal| signals.add_signal(*signal)).map_err(failed)?;
     let pass_on = move || {
         let mut ends = signals.forever().filter(|&signal| match &hangup {
             Hangup::Reloads(reload) if signal == SIGHUP => {
@@ -69,6 +71,10 @@ pub fn die_of(signal: i32) -> ! {
         let _ = signal_hook::low_level::emulate_default_handler(signal);
     }
     signal_hook::low_level::exit(128 + signal)
+}
+
+fn failed(error: std::io::Error) -> Failure {
+    Failure::new(Exit::Failed, format!("cannot listen for signals: {error}"))
 }
 
 /// True if this process ignores `signal`.
