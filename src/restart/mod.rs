@@ -25,6 +25,8 @@ pub(crate) mod exec_signals;
 pub(crate) mod limits;
 mod marks;
 pub(crate) mod member;
+#[cfg(test)]
+mod model;
 mod next_start;
 pub(crate) mod plan;
 pub(crate) mod program;
