@@ -33,6 +33,8 @@ pub(super) async fn open<D: Disk>(
 ) -> Result<Directory, StorageError> {
     disk.create_dir(WAL_DIR).await.map_err(StorageError::io("create", WAL_DIR))?;
     disk.sync_dir("").await.map_err(StorageError::io("sync", "the shard's directory"))?;
+    // A segment that the last process has removed must not return after a power cut.
+    disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync", WAL_DIR))?;
     let mut choice = Manifest::read_copies(disk).await?;
     let is_rebuilt;
     let manifest = match choice.value.take() {
