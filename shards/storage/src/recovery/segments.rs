@@ -157,6 +157,11 @@ pub(super) async fn read<D: Disk>(disk: &D, live: &mut Live) -> Result<Vec<u8>, 
     let bytes = usize::try_from(bytes).expect("a segment fits into memory");
     let (segment, hole) = read_around(&file, bytes).await.map_err(StorageError::io("read", path))?;
     file.close().await.map_err(StorageError::io("close", path))?;
+    // An encrypted file whose keys cannot be read opens as a plain one, whose content would count as a torn write.
+    if hole.is_none() && SegmentHeader::decode(&segment).is_err() {
+        let error = io::Error::other("its header was intact a moment ago; the disk may be failing");
+        return Err(StorageError::io("read", path)(error));
+    }
     if let Some(what) = hole {
         live.has_holes = true;
         live.fault.get_or_insert(Fault { reason: "unreadable", what: format!("{path}: {what}") });
