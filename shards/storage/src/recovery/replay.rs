@@ -167,14 +167,15 @@ impl<'a> Replay<'a> {
         }
         if !is_last {
             self.lose_to(Lsn(limit.0 - 1), WoundCause::LogRot, &what);
-        } else if (is_short || live.has_holes) && self.may_have_gone_on(reader, behind) {
+        } else if (is_short || live.has_holes) && self.may_have_gone_on(live, reader, behind) {
             self.lose_unknown(WoundCause::LogEnd, &what);
         }
     }
 
     /// True if the log segment may have had more batches after the last one found, which would then be lost.
-    fn may_have_gone_on(&self, reader: &SegmentReader<'_>, behind: usize) -> bool {
-        let is_exact = self.is_sealed && self.next == self.end.next();
+    fn may_have_gone_on(&self, live: &Live, reader: &SegmentReader<'_>, behind: usize) -> bool {
+        // A seal says nothing about a segment that was begun after that stop.
+        let is_exact = self.is_sealed && self.next == self.end.next() && live.header.first_lsn <= self.end;
         // If the page after the last good batch is all zeros, no further batch was written. A batch would start right
         // there, with non-zero bytes.
         let next_page = reader.bytes_from(behind.next_multiple_of(PAGE_BYTES)).get(..PAGE_BYTES);
