@@ -18,6 +18,8 @@ struct Style {
     laggard: Option<Actor>,
     /// True if fills meet read errors.
     fails_reads: bool,
+    /// True if the history is short, and has many restarts and losses. Faults of recovery need several of them in a row.
+    restarts_often: bool,
     endings: Vec<Ending>,
     meanwhile: Vec<Option<Meanwhile>>,
 }
@@ -73,10 +75,12 @@ impl History {
         let weights =
             KINDS.map(|(weight, share, _)| weight * dice.pick(&[1, 2, 2, 5]) * u64::from(dice.percent(share)));
         let (mut ops, length, sequel_percent) = (Vec::new(), dice.pick(&[50, 100, 200]), dice.pick(&[0, 40, 80]));
+        let length = if style.restarts_often { length / 3 } else { length };
         while ops.len() < length {
             let mut left = dice.roll(weights.iter().sum());
             let kind = weights.iter().position(|weight| left.checked_sub(*weight).map(|rest| left = rest).is_none());
             let op = KINDS[kind.expect("the roll is below the sum")].2(dice, &style);
+            let op = if style.restarts_often && dice.percent(15) { restart(dice, &style) } else { op };
             ops.push(op);
             if dice.percent(sequel_percent) {
                 ops.extend(sequel(op, dice, &style));
@@ -155,13 +159,16 @@ fn style(dice: &mut Dice) -> Style {
         (if setup.is_only_copy { 60 } else { 0 }, Meanwhile::AcceptLosses),
         (if setup.vnode_bits == 2 { 60 } else { 0 }, Meanwhile::Reshard(2 + dice.byte(2))),
     ];
-    let meanwhile = events.into_iter().filter(|(share, _)| dice.percent(*share)).map(|(_, event)| Some(event));
+    let restarts_often = dice.percent(15);
+    let mut is_drawn = |share: u64| dice.percent(if restarts_often && share != 0 { share.max(30) } else { share });
+    let meanwhile = events.into_iter().filter(|(share, _)| is_drawn(*share)).map(|(_, event)| Some(event));
     let meanwhile = meanwhile.chain([None]).collect();
     let laggard = dice.pick(&[Actor::Housekeeper, Actor::Housekeeper, Actor::Executor, Actor::Flush, Actor::Merge]);
     Style {
         setup,
         laggard: dice.percent(50).then_some(laggard),
         fails_reads,
+        restarts_often,
         diligence: core::array::from_fn(|_| dice.pick(&[30, 70, 90, 100])),
         endings,
         meanwhile,
