@@ -289,6 +289,22 @@ pub enum Planted {
     SelfSignedRefused,
     /// Planted bug: a client accepts every self-signed certificate that is marked as a CA.
     SelfSignedTrusted,
+    /// Planted bug: a resumed restore does not look at the keys before its saved position.
+    RestoreTrustsPosition,
+    /// Planted bug: a restore writes the siblings of a key without noting the key in its progress file.
+    RestoreForgetsSiblings,
+    /// Planted bug: a resumed import does not look for the records that it has stored.
+    ImportTrustsPosition,
+    /// Planted bug: a resumed export keeps the lines of keys that have changed since the interruption.
+    ExportIgnoresChanges,
+    /// Planted bug: a resumed command checks only the length of a file that it has written.
+    OutputTrustedByLength,
+    /// Planted bug: the progress of a comparison of two clusters does not identify their keyspaces.
+    ComparisonIgnoresKeyspaces,
+    /// Planted bug: a resumed scrub skips a run that has changed since it was checked.
+    ScrubTrustsChangedRun,
+    /// Planted bug: a resumed load does not look for the keys that it has written.
+    LoadTrustsPosition,
     /// Planted bug: a get sends a cursor that is later than the load of its own copy.
     CursorTakenAtHedge,
     /// Planted bug: a covered answer counts although the coordinator's own copy does not.
