@@ -1,12 +1,13 @@
 //! One job: its progress, its cancellation and its result.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use rondo_common::admin_api::jobs::{JobReport, JobResult, JobState, ProgressReport};
 use rondo_common::admin_api::json_of;
 use rondo_common::clock::unix_millis;
 use rondo_storage::JobProgress;
+use rondo_storage::scrub::ScrubWork;
 
 /// The kinds of job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,6 +41,8 @@ pub(crate) struct Job {
     is_cancelled: AtomicBool,
     /// Set by a backup once later changes of the topology cannot affect it.
     pub(super) has_snapshot: AtomicBool,
+    /// The part of a resumed scrub's result that an earlier job has checked.
+    pub(super) scrubbed_earlier: OnceLock<ScrubWork>,
     /// The progress of each shard; empty until the number of shards is known.
     progress: Mutex<Vec<Arc<JobProgress>>>,
     end: Mutex<Option<(u64, Ended)>>,
@@ -54,6 +57,7 @@ impl Job {
             stop: Arc::default(),
             is_cancelled: AtomicBool::new(false),
             has_snapshot: AtomicBool::new(false),
+            scrubbed_earlier: OnceLock::new(),
             progress: Mutex::default(),
             end: Mutex::default(),
         }

@@ -184,7 +184,7 @@ impl Jobs {
                 at_work.stop.store(true, Ordering::Release);
                 Ended::failed("internal error: the job panicked; see the node's log")
             });
-            totals.count(kind, &ended);
+            totals.count(&at_work, &ended);
             at_work.end(ended);
         };
         let thread = std::thread::Builder::new().name(format!("job-{}", job.id)).spawn(body);

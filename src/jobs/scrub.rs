@@ -12,7 +12,7 @@ use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
 use rondo_storage::scrub::{
     Damage, ScrubOptions, Scrubbed, ScrubbedCache, check_shard_cache, check_shard_files, check_shard_log,
-    check_shard_store, forget_scrub_position, rest_times,
+    check_shard_store, forget_scrub_position, rest_times, save_scrub_findings,
 };
 use rondo_storage::{CacheProbe, CachedKey, Keyring, Wound, damaged_parts};
 
@@ -68,7 +68,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         let report = |wounds: &[Wound]| {
             lifecycle.with_node(|node| node.add_wounds(shard, wounds.to_vec()));
         };
-        let options = ScrubOptions { rest_times: plan.rest_times, resumes, on_wounds: Some(&report) };
+        let covers_changes = plan.origin != ScrubOrigin::Schedule;
+        let options = ScrubOptions { rest_times: plan.rest_times, resumes, covers_changes, on_wounds: Some(&report) };
         let mut found = check_shard_store(&directory, &plan.keyring, &wounds, options, progress, &job.stop);
         if found.damaged != 0 {
             lifecycle.with_node(|node| node.check_dictionaries(shard));
@@ -76,12 +77,16 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         found.add(check_shard_cache(&ShardCache { lifecycle, shard }, plan.rest_times, &job.stop));
         found.add(check_shard_files(&directory, &plan.keyring));
         let of_log = check_shard_log(&directory, &plan.keyring, plan.rest_times, &job.stop);
-        if of_log.damaged > 0 {
+        let is_log_damaged = of_log.damaged > 0;
+        found.add(of_log);
+        if resumes {
+            save_scrub_findings(&directory, &plan.keyring, &found);
+        }
+        if is_log_damaged {
             // Repair the damaged write-ahead log segment with a checkpoint. Its records are still in memory, so the
             // checkpoint writes them to the data files and deletes the segment.
             after_checkpoint(lifecycle, job);
         }
-        found.add(of_log);
         found
     });
     let ended = of_shards.len();
@@ -145,7 +150,10 @@ fn check_directory(plan: &Plan, found: &mut Scrubbed) {
 }
 
 fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
-    let Scrubbed { objects, files, bytes, damaged, .. } = found;
+    let Scrubbed { earlier, damaged, .. } = found;
+    let (objects, files, bytes) =
+        (earlier.objects + found.objects, earlier.files + found.files, earlier.bytes + found.bytes);
+    job.scrubbed_earlier.get_or_init(|| earlier);
     let damage = found.damage.iter().map(|Damage { place, what, routed }| DamagedPlace {
         place: place.clone(),
         what: what.clone(),

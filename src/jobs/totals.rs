@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rondo_common::admin_api::jobs::JobResult;
 use rondo_common::clock::unix_millis;
 
-use super::{Ended, JobKind, JobState};
+use super::{Ended, Job, JobKind, JobState};
 
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
@@ -23,14 +23,15 @@ pub(crate) struct Totals {
 
 impl Totals {
     /// Counts a job that has ended.
-    pub(super) fn count(&self, kind: JobKind, ended: &Ended) {
+    pub(super) fn count(&self, job: &Job, ended: &Ended) {
         let is_whole = matches!(ended.state, JobState::Done | JobState::Damaged);
         let now = unix_millis() / 1000;
-        match kind {
+        match job.kind {
             JobKind::Scrub => {
                 if let Some(JobResult::Scrub(result)) = &ended.result {
-                    self.scrub_objects.fetch_add(result.objects, Ordering::Relaxed);
-                    self.scrub_bytes.fetch_add(result.bytes, Ordering::Relaxed);
+                    let earlier = job.scrubbed_earlier.get().copied().unwrap_or_default();
+                    self.scrub_objects.fetch_add(result.objects - earlier.objects, Ordering::Relaxed);
+                    self.scrub_bytes.fetch_add(result.bytes - earlier.bytes, Ordering::Relaxed);
                     self.scrub_damaged.fetch_add(result.damaged, Ordering::Relaxed);
                 }
                 if is_whole {

@@ -89,7 +89,7 @@ fn a_scheduled_scrub_reports_a_wound_at_once_and_continues_where_it_was_interrup
     let resume = || {
         let stop = AtomicBool::new(false);
         let interrupt = |_: &[Wound]| stop.store(true, Ordering::Release);
-        let options = ScrubOptions { rest_times: 0, resumes: true, on_wounds: Some(&interrupt) };
+        let options = ScrubOptions { resumes: true, on_wounds: Some(&interrupt), ..ScrubOptions::default() };
         check_shard_store(path, &keyring(), &Wounds::default(), options, &JobProgress::default(), &stop)
     };
     let first = resume();
@@ -108,6 +108,47 @@ fn a_scheduled_scrub_reports_a_wound_at_once_and_continues_where_it_was_interrup
     assert_eq!(resume().objects, first.objects);
     fs::write(path.join(STORE_DIR).join("scrubbed"), "nonsense").expect("writable");
     assert_eq!(resume().objects, first.objects);
+}
+
+#[test]
+fn a_resumed_manual_scrub_checks_changed_and_new_runs_and_names_each_place_once() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    shard(path);
+    let mut keys: Vec<u64> = (0..1000).collect();
+    keys.sort_by_key(|key| token(*key));
+    rot(path, keys[300]);
+    let resume = |is_interrupted: bool| {
+        let stop = AtomicBool::new(false);
+        let interrupt = |_: &[Wound]| stop.store(is_interrupted, Ordering::Release);
+        let options = ScrubOptions { rest_times: 0, resumes: true, covers_changes: true, on_wounds: Some(&interrupt) };
+        check_shard_store(path, &keyring(), &Wounds::default(), options, &JobProgress::default(), &stop)
+    };
+    let (first, rest) = (resume(true), resume(false));
+    assert_eq!((rest.earlier.objects, rest.objects), (first.objects, 1000 - first.objects));
+    assert_eq!((rest.damaged, &rest.damage[0].place), (1, &first.damage[0].place));
+
+    rot(path, keys[0]);
+    let mut runs = RunStore::on(StdDisk::open(path.join(STORE_DIR), &keyring()).expect("a disk")).expect("a store");
+    let object = Bytes::from_static(b"later");
+    let entry = SortedEntry { token: token(5000), routed: b"key-5000", object: Some(&object), lsn: Lsn(5000) };
+    write_checkpoint(&mut runs, &table_of([entry], Lsn(5000))).expect("written");
+    let (resumed, whole) = (resume(false), check_store(path, &Wounds::default()));
+    assert_eq!((whole.objects, whole.damaged), (1001, 2));
+    assert_eq!((resumed.earlier.objects + resumed.objects, resumed.damaged), (1001, 2), "{}", said(&resumed));
+}
+
+#[test]
+fn the_position_of_a_released_version_keeps_its_findings_and_skips_nothing() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    shard(path);
+    let body = "RONDO scrubbed 1\n{\"run\":100,\"token\":0,\"last_run\":99,\"damaged\":3}\n";
+    let file = format!("{body}crc32c {:08x}\n", rondo_checksum::crc32c(body.as_bytes()));
+    fs::write(path.join(STORE_DIR).join("scrubbed"), file).expect("writable");
+    let (options, stop) = (ScrubOptions { resumes: true, ..ScrubOptions::default() }, AtomicBool::new(false));
+    let found = check_shard_store(path, &keyring(), &Wounds::default(), options, &JobProgress::default(), &stop);
+    assert_eq!((found.objects, found.damaged), (1000, 3));
 }
 
 /// Changes a byte of the record of `key` in the runs of a [`shard`].

@@ -388,7 +388,7 @@ fn a_manual_scrub_continues_after_a_killed_command_and_a_restart_only_on_request
     cluster.node(0).kill();
     cluster.node(0).restart();
     shell.run("rondo scrub --share 100 --resume");
-    assert_eq!(objects(), Some(150 - checked));
+    assert_eq!((objects(), last()["progress"]["keys"].as_u64()), (Some(150), Some(150 - checked)));
     interrupt();
     shell.run("rondo scrub --share 100");
     assert_eq!(objects(), Some(150));

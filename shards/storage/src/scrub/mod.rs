@@ -11,16 +11,16 @@ mod store;
 
 pub use cache::{ScrubbedCache, check_shard_cache};
 pub use files::{check_shard_files, check_shard_log, missing_files};
-pub use position::forget_scrub_position;
+pub use position::{forget_scrub_position, save_scrub_findings};
 pub(crate) use store::StretchCheck;
 pub use store::{ScrubOptions, check_shard_store};
 
 use crate::limits::BACKUP_LOSSES_MAX;
 use crate::wounds::Wound;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// One piece of damage found by a scrub.
-#[derive(Serialize, Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
     /// The location of the damage: a file and byte offset, and the token of a record. It names no key.
     pub place: String,
@@ -46,6 +46,26 @@ pub struct Scrubbed {
     /// Why the scrub stopped early, if it did. The unchecked data may be damaged too.
     #[serde(skip)]
     pub cut_short: Option<String>,
+    /// The work before an interruption that still counts. `objects`, `files` and `bytes` do not include it.
+    #[serde(skip)]
+    pub earlier: ScrubWork,
+    /// The entries of `damage` from before an interruption that were not found again. Each place counts once.
+    #[serde(skip)]
+    unconfirmed: Vec<Damage>,
+}
+
+/// The amount of data that a part of a scrub has checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ScrubWork {
+    pub objects: u64,
+    pub files: u64,
+    pub bytes: u64,
+}
+
+impl Damage {
+    fn is_same(&self, other: &Damage) -> bool {
+        self.place == other.place && self.what == other.what
+    }
 }
 
 impl Scrubbed {
@@ -54,6 +74,12 @@ impl Scrubbed {
     }
 
     fn note_damage(&mut self, damage: Damage) {
+        if let Some(index) = self.unconfirmed.iter().position(|known| known.is_same(&damage)) {
+            self.unconfirmed.swap_remove(index);
+            // The saved entry lacks the key.
+            self.damage.iter_mut().filter(|known| known.is_same(&damage)).for_each(|known| known.clone_from(&damage));
+            return;
+        }
         self.damaged += 1;
         if self.damage.len() < BACKUP_LOSSES_MAX {
             self.damage.push(damage);
@@ -65,9 +91,11 @@ impl Scrubbed {
         self.objects += other.objects;
         self.files += other.files;
         self.bytes += other.bytes;
-        self.damaged += other.damaged;
-        let room = BACKUP_LOSSES_MAX.saturating_sub(self.damage.len());
-        self.damage.extend(other.damage.into_iter().take(room));
+        self.earlier.objects += other.earlier.objects;
+        self.earlier.files += other.earlier.files;
+        self.earlier.bytes += other.earlier.bytes;
+        self.damaged += other.damaged.saturating_sub(other.damage.len() as u64);
+        other.damage.into_iter().for_each(|damage| self.note_damage(damage));
         self.wounds.extend(other.wounds);
         self.cut_short = self.cut_short.take().or(other.cut_short);
     }

@@ -1,6 +1,6 @@
 //! Scrubs a sorted store: verifies the checksums in its runs.
 
-use super::position::ScrubPosition;
+use super::position::{CheckedRun, FileStamp, ScrubPosition};
 use super::{Damage, Scrubbed};
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
@@ -18,6 +18,7 @@ use crate::wounds::{Wound, Wounds};
 use core::cell::OnceCell;
 use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicBool, Ordering};
+use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,8 @@ pub struct ScrubOptions<'a> {
     pub rest_times: u32,
     /// True if the scrub continues at the saved position, and saves its own; see [`super::forget_scrub_position`].
     pub resumes: bool,
+    /// True if a resumed scrub also checks the runs that were written or changed since it began.
+    pub covers_changes: bool,
     /// Receives the new wounds after each block, so that their repair does not wait for the end of the scrub.
     pub on_wounds: Option<WoundReceiver<'a>>,
 }
@@ -46,8 +49,7 @@ struct StoreScrub<'a> {
     progress: &'a JobProgress,
     is_cancelled: &'a AtomicBool,
     rate_limiter: SpareThrottle,
-    /// `None` until the runs are listed, unless a position was saved.
-    position: Option<ScrubPosition>,
+    position: ScrubPosition,
     /// The value of `found.bytes` when the position was last saved.
     saved_at_bytes: u64,
     found: Scrubbed,
@@ -66,12 +68,9 @@ pub fn check_shard_store(
     is_cancelled: &AtomicBool,
 ) -> Scrubbed {
     let path = shard_path.join(STORE_DIR);
-    let (disk, mut found) = (StdDisk::of_existing(path.clone(), keyring), Scrubbed::default());
-    let position = options.resumes.then(|| ScrubPosition::read(&disk)).flatten();
-    if let Some(ScrubPosition { damaged: damaged @ 1.., .. }) = position {
-        found.note(path.display().to_string(), format!("{damaged} damaged places were found before an interruption"));
-        found.damaged = damaged;
-    }
+    let disk = StdDisk::of_existing(path.clone(), keyring);
+    let position = options.resumes.then(|| ScrubPosition::read(&disk)).flatten().unwrap_or_default();
+    let found = position.findings(&path);
     let rate_limiter = SpareThrottle::new(SharedDevice::of(shard_path));
     let mut scrub = StoreScrub {
         path,
@@ -107,26 +106,45 @@ impl StoreScrub<'_> {
         }
         let mut names: Vec<RunName> = live_runs(&self.disk)?.into_iter().map(|(name, _)| name).collect();
         names.sort_unstable_by_key(|name| name.number);
-        let last_run = names.last().map_or(0, |name| name.number);
-        let start = *self.position.get_or_insert(ScrubPosition { run: 0, token: Token::MIN, last_run, damaged: 0 });
-        names.retain(|name| name.number <= start.last_run);
-        for (place, name) in (0..).zip(&names).filter(|(_, name)| start.run <= name.number) {
-            let first = if name.number == start.run { start.token } else { Token::MIN };
+        self.set_out(&mut names);
+        for (place, name) in (0..).zip(&names) {
             let is_missing = missing.iter().any(|(file, _)| *file == name.to_string());
-            if !is_missing && self.check_run(*name, first, (place, names.len() as u64))?.is_break() {
+            if !is_missing && self.check_run(*name, (place, names.len() as u64))?.is_break() {
                 return Ok(());
             }
         }
-        self.set_position(start.last_run.saturating_add(1), Token::MIN);
         self.progress.advance(0, 0, 1, 1);
         Ok(())
     }
 
-    /// Checks a run from the token `first` on. It is number `place` of `all`. Breaks if the scrub is cancelled.
-    fn check_run(&mut self, name: RunName, first: Token, (place, all): (u64, u64)) -> io::Result<ControlFlow<()>> {
-        self.set_position(name.number, first);
-        let file = self.path.join(name.to_string());
-        let run = match Run::open(&self.disk, &name.to_string(), name) {
+    /// Limits the live runs `names` to those of this scrub, and forgets the earlier checks that do not count.
+    fn set_out(&mut self, names: &mut Vec<RunName>) {
+        let (ScrubPosition { last_run, runs, .. }, covers_changes) = (&mut self.position, self.options.covers_changes);
+        if covers_changes || runs.is_empty() {
+            *last_run = names.last().map_or(0, |name| name.number);
+        }
+        names.retain(|name| name.number <= *last_run);
+        let mut saved = core::mem::take(runs);
+        for name in names.iter().map(RunName::to_string) {
+            let is_unchanged = |run: &CheckedRun| {
+                run.stamp.is_some() && run.stamp == FileStamp::of(&self.path.join(&name))
+                    || is_planted(Planted::ScrubTrustsChangedRun)
+            };
+            let Some(run) = saved.remove(&name).filter(|run| !covers_changes || is_unchanged(run)) else { continue };
+            self.found.earlier.objects += run.objects;
+            self.found.earlier.files += u64::from(run.next.is_none());
+            self.found.earlier.bytes += run.bytes;
+            runs.insert(name, run);
+        }
+    }
+
+    /// Checks the rest of a run. It is number `place` of `all`. Breaks if the scrub is cancelled.
+    fn check_run(&mut self, name: RunName, (place, all): (u64, u64)) -> io::Result<ControlFlow<()>> {
+        let (text, file) = (name.to_string(), self.path.join(name.to_string()));
+        let unchecked = || CheckedRun { stamp: FileStamp::of(&file), next: Some(Token::MIN.0), objects: 0, bytes: 0 };
+        let mut checked = *self.position.runs.entry(text.clone()).or_insert_with(unchecked);
+        let Some(first) = checked.next.map(Token) else { return Ok(ControlFlow::Continue(())) };
+        let run = match Run::open(&self.disk, &text, name) {
             // Skip a file that compaction has removed in the meantime. It needs no scrub, because compaction has just
             // read it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ControlFlow::Continue(())),
@@ -149,20 +167,23 @@ impl StoreScrub<'_> {
         let mut check = StretchCheck::new(&run, file);
         let stretches = |tokens: TokenRange| run.stretches_in(tokens).map(move |stretch| (stretch, tokens));
         let ranges = live.into_iter().flatten().filter_map(|live| live.intersection(rest));
-        for (stretch, tokens) in ranges.flat_map(stretches) {
-            self.set_position(name.number, tokens.first.max(run.tokens_of(stretch).first));
+        let mut blocks = ranges.flat_map(stretches).peekable();
+        while let Some((stretch, tokens)) = blocks.next() {
             if self.is_cancelled.load(Ordering::Acquire) {
                 return Ok(ControlFlow::Break(()));
             }
-            if self.saved_at_bytes + SCRUB_SAVE_BYTES <= self.found.bytes {
-                self.save_position();
-            }
             let (began, sources, mut found) = (Instant::now(), OnceCell::new(), Scrubbed::default());
             let sources = || sources.get_or_init(|| look(&self.disk).unwrap_or_default());
-            let checked = check.check(stretch, tokens, &mut found, &|key, lsn| has_newer(sources(), name, key, lsn));
+            let ended = check.check(stretch, tokens, &mut found, &|key, lsn| has_newer(sources(), name, key, lsn));
             let (objects, bytes) = (found.objects, found.bytes);
+            if ended.is_ok() {
+                let next = blocks.peek().map(|(stretch, tokens)| tokens.first.max(run.tokens_of(*stretch).first).0);
+                checked =
+                    CheckedRun { next, objects: checked.objects + objects, bytes: checked.bytes + bytes, ..checked };
+                self.position.runs.insert(text.clone(), checked);
+            }
             self.add(found);
-            checked?;
+            ended?;
             self.progress.advance(objects, bytes, place, all);
             thread::sleep(began.elapsed() * self.options.rest_times);
             self.rate_limiter.spend(objects, bytes);
@@ -173,21 +194,21 @@ impl StoreScrub<'_> {
     /// Adds the findings of one block.
     fn add(&mut self, mut found: Scrubbed) {
         found.wounds.retain(|wound| self.known.covers(wound.from).is_none_or(|known| known.to < wound.to));
-        if let Some(on_wounds) = self.options.on_wounds.filter(|_| !found.wounds.is_empty()) {
-            on_wounds(&found.wounds);
-        }
+        let (wounds, listed) = (found.wounds.clone(), self.found.damage.len());
         self.found.add(found);
-    }
-
-    fn set_position(&mut self, run: u32, token: Token) {
-        let damaged = self.found.damaged;
-        self.position = self.position.map(|position| ScrubPosition { run, token, damaged, ..position });
+        // Save a finding before its repair begins, after which no scrub could find it again.
+        if listed < self.found.damage.len() || self.saved_at_bytes + SCRUB_SAVE_BYTES <= self.found.bytes {
+            self.save_position();
+        }
+        if let Some(on_wounds) = self.options.on_wounds.filter(|_| !wounds.is_empty()) {
+            on_wounds(&wounds);
+        }
     }
 
     fn save_position(&mut self) {
         self.saved_at_bytes = self.found.bytes;
-        if let Some(position) = self.position.filter(|_| self.options.resumes) {
-            position.write(&self.disk);
+        if self.options.resumes {
+            self.position.write(&self.disk, &self.found);
         }
     }
 }
