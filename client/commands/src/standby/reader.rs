@@ -16,6 +16,7 @@ use rondo_common::site_connections::SiteConnections;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::object::{EncodedObject, KeyedObject};
+use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::limits::{PASS_INTERVAL, PULL_BYTES_MAX, PULL_BYTES_MIN};
 use rondo_protocol::standby::{
@@ -206,6 +207,15 @@ impl SiteReader {
 }
 
 impl SiteLayout {
+    /// Identifies the data of the site. It differs after a keyspace was created or dropped, a data directory was
+    /// declared lost, or the site has taken over.
+    pub(super) fn identity(&self) -> String {
+        let Topology { cluster_id, site, lost, .. } = &self.topology;
+        let keyspaces = Some(&site.keyspace_ids).filter(|_| !is_planted(Planted::ComparisonIgnoresKeyspaces));
+        let lost: Vec<u64> = lost.iter().map(|lost| lost.disk).collect();
+        format!("{cluster_id:x} {} {keyspaces:?} {lost:x?}", site.term)
+    }
+
     fn of(described: SiteDescription, given: &BTreeMap<NodeId, Arc<str>>) -> Result<SiteLayout, String> {
         let topology = *described.topology.ok_or("a node has not described its cluster")?;
         let routes = described

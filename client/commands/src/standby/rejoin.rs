@@ -188,13 +188,13 @@ async fn save_unsent(
     directory: &Path,
 ) -> Result<(UnsentOutcome, ProgressFile), Failure> {
     let (own, other) = (former.layout(), primary.layout());
-    let (Topology { cluster_id, site, .. }, epoch) = (&other.topology, own.topology.epoch);
-    let job = format!("{:x} {cluster_id:x} {} {:?}", own.topology.cluster_id, site.term, site.keyspace_ids);
+    let (epoch, job) = (own.topology.epoch, format!("{:x} {}", own.topology.cluster_id, other.identity()));
     let file = ProgressFile::new(directory.join(PROGRESS), job);
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot resume in {}: {why}", directory.display()));
-    let changed = || unusable(&"a cluster has changed since the interruption, or the progress file is damaged");
-    let (comparison, saved) = match file.load::<RejoinProgress<ComparisonProgress>>().map_err(|_| changed())? {
-        Some(progress) if progress.epoch != epoch => return Err(changed()),
+    let (comparison, saved) = match file.read::<RejoinProgress<ComparisonProgress>>().map_err(|why| unusable(&why))? {
+        Some(progress) if progress.epoch != epoch => {
+            return Err(unusable(&"this cluster has changed since the interruption"));
+        }
         Some(RejoinProgress { comparison, files, .. }) => {
             eprint_line(format!(
                 "rondo: the comparison continues after {}",
@@ -210,7 +210,7 @@ async fn save_unsent(
     let save = |comparison: &ComparisonProgress| {
         let files = unsent.files().sync().map_err(|error| unsent.unwritable(&error))?;
         let progress = RejoinProgress { epoch: unsent.former.layout().topology.epoch, comparison, files };
-        file.save(&progress).map(|()| progress.files).map_err(|error| unsent.unwritable(&error))
+        file.save_durably(&progress).map(|()| progress.files).map_err(|error| unsent.unwritable(&error))
     };
     let refused = |why| Failure::new(Exit::Refused, why);
     save(&comparison).map_err(refused)?;

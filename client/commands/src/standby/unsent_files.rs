@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use rondo_protocol::standby::unsent::UnsentKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::transfer::written_file::{WrittenFile, WrittenPart};
+
 pub(super) struct UnsentFiles {
     directory: PathBuf,
-    open: BTreeMap<PathBuf, (BufWriter<File>, SavedFile)>,
+    open: BTreeMap<PathBuf, (BufWriter<WrittenFile>, SavedFile)>,
 }
 
 /// The durable part of a file.
@@ -22,22 +24,20 @@ pub(super) struct SavedFile {
     pub(super) kind: UnsentKind,
     keyspace: String,
     pub(super) keys: u64,
-    bytes: u64,
+    part: WrittenPart,
 }
 
 impl UnsentFiles {
-    /// Takes the files in `directory` back to the state `saved`. Changes nothing if one of them is missing or too short.
+    /// Takes the files in `directory` back to the state `saved`. Changes nothing if one of them is missing or changed.
     pub(super) fn open(directory: &Path, saved: Vec<SavedFile>) -> io::Result<UnsentFiles> {
         let mut open = BTreeMap::new();
         for state in saved {
             let path = state.path_in(directory);
-            let file = File::options().append(true).open(&path)?;
-            if file.metadata()?.len() < state.bytes {
-                return Err(io::Error::other(format!("{} was truncated since the interruption", path.display())));
-            }
+            let named = |error| io::Error::other(format!("{}: {error}", path.display()));
+            let file = WrittenFile::reopen(&path, state.part).map_err(named)?;
             open.insert(path, (BufWriter::new(file), state));
         }
-        open.values().try_for_each(|(file, state)| file.get_ref().set_len(state.bytes))?;
+        open.values().try_for_each(|(file, _)| file.get_ref().cut())?;
         let folders = UnsentKind::ALL.map(|kind| directory.join(kind.directory()));
         for folder in folders.iter().filter(|folder| folder.exists()) {
             for entry in fs::read_dir(folder)? {
@@ -51,13 +51,13 @@ impl UnsentFiles {
     }
 
     /// Counts one key, and returns the file for its line.
-    pub(super) fn for_key(&mut self, kind: UnsentKind, keyspace: &str) -> io::Result<&mut BufWriter<File>> {
-        let empty = SavedFile { kind, keyspace: keyspace.to_owned(), keys: 0, bytes: 0 };
+    pub(super) fn for_key(&mut self, kind: UnsentKind, keyspace: &str) -> io::Result<&mut BufWriter<WrittenFile>> {
+        let empty = SavedFile { kind, keyspace: keyspace.to_owned(), keys: 0, part: WrittenPart::default() };
         let (file, state) = match self.open.entry(empty.path_in(&self.directory)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 DirBuilder::new().recursive(true).mode(0o700).create(self.directory.join(kind.directory()))?;
-                let file = BufWriter::new(File::create_new(new.key())?);
+                let file = BufWriter::new(WrittenFile::new(File::create_new(new.key())?));
                 new.insert((file, empty))
             }
         };
@@ -69,10 +69,9 @@ impl UnsentFiles {
     pub(super) fn sync(&mut self) -> io::Result<Vec<SavedFile>> {
         for (path, (file, state)) in &mut self.open {
             file.flush()?;
-            file.get_ref().sync_all()?;
+            state.part = file.get_ref().sync()?;
             let path = std::path::absolute(path)?;
             path.ancestors().skip(1).take(3).try_for_each(|folder| File::open(folder)?.sync_all())?;
-            state.bytes = file.get_ref().metadata()?.len();
         }
         Ok(self.open.values().map(|(_, state)| state.clone()).collect())
     }

@@ -84,18 +84,26 @@ pub(super) fn verify(arguments: &VerifyArguments, target: &AdminTarget) -> Outco
         standby.keyspaces.clone_from(&link.keyspaces);
         // A new link begins a new copy.
         let name = format!("verify-{:016x}.progress", own.topology.cluster_id);
-        let file = ProgressFile::new(name, format!("{:x} {}", link.cluster_id, link.since));
+        let job = format!("{} {} {}", link.since, primary.layout().identity(), own.identity());
+        let file = ProgressFile::new(name, job);
         Ok(compare(Verification { primary, standby, found: Mutex::default() }, &file, arguments.resume).await)
     });
-    let (keys, Differences { count, shown }) = outcome??;
+    let (keys, earlier, Differences { count, shown }) = outcome??;
     let json_of = |DifferingKey { keyspace, key, lacking }: &DifferingKey| {
         set_bytes(json!({ "keyspace": keyspace, "lacking": lacking }), "key", key)
     };
-    let object =
-        json!({ "keys": keys, "differing": count, "first": shown.iter().map(json_of).collect::<Vec<Value>>() });
+    let first: Vec<Value> = shown.iter().map(json_of).collect();
+    let object = json!({ "keys": keys, "differing": count, "first": first, "compared_earlier": earlier });
     show(target.json, &object, |out| {
         for DifferingKey { keyspace, key, lacking } in &shown {
             writeln!(out, "the {lacking} lacks a write of {} in {keyspace}", key_text(key))?;
+        }
+        if 0 < earlier {
+            let earlier = counted(HumanCount(earlier), "key");
+            writeln!(
+                out,
+                "For {earlier} the result is from before the interruption. Omit --resume to compare all again."
+            )?;
         }
         match count {
             0 => writeln!(out, "The clusters agree. Keys compared, including deleted ones: {}.", HumanCount(keys)),
@@ -110,12 +118,12 @@ pub(super) fn verify(arguments: &VerifyArguments, target: &AdminTarget) -> Outco
     Ok(if count == 0 { Exit::Done } else { Exit::Unwell })
 }
 
-/// Returns the number of the primary's keys, and the differences.
+/// Returns the number of the primary's keys, how many of them an interrupted command has read, and the differences.
 async fn compare(
     verification: Verification,
     file: &ProgressFile,
     resumes: bool,
-) -> Result<(u64, Differences), Failure> {
+) -> Result<(u64, u64, Differences), Failure> {
     let (verification, mut progress) = (Arc::new(verification), ComparisonProgress::at_start());
     if !resumes {
         file.remove();
@@ -123,15 +131,16 @@ async fn compare(
         (progress, *verification.found()) = saved;
         eprint_line(format!("rondo: the comparison continues after {}", counted(HumanCount(progress.keys()), "key")));
     }
+    let earlier = progress.keys();
     let save = |progress: &ComparisonProgress| {
-        file.save_or_warn((progress, &*verification.found()));
+        file.save((progress, &*verification.found())).unwrap_or_else(|error| file.warn(&error));
         Ok(())
     };
     let stopped = |why| Failure::new(Exit::Refused, format!("{why}\n  then repeat the command with --resume"));
     let keys = progress.compare(&verification, save).await.map_err(stopped)?.keys();
     file.remove();
     let found = std::mem::take(&mut *verification.found());
-    Ok((keys, found))
+    Ok((keys, earlier, found))
 }
 
 impl KeyJudge for Verification {

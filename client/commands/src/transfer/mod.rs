@@ -1,15 +1,14 @@
-//! The parts that `rondo import` and `rondo export` share: records and their JSON lines, and the progress file.
-//! `rondo backup restore` also uses [`bulk`], [`retry`] and [`fence_counter`].
+//! The parts that the commands which copy keys share. This file has records and their JSON lines.
 
 pub(super) mod bulk;
 pub(super) mod fence_counter;
+mod progress_file;
 pub(super) mod redis_server;
 pub(super) mod retry;
+pub(super) mod written_file;
 
 use std::borrow::Cow;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use base64::Engine;
@@ -20,11 +19,10 @@ use rondo_client::blocking::Client;
 use rondo_common::exit::{Exit, Failure};
 use rondo_common::text::{parse_base64, unix_millis_of};
 use rondo_protocol::view::Keyspace;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::eprint_line;
 use super::output::refusal::explain;
+pub(super) use progress_file::ProgressFile;
 
 /// A key with its values.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -145,69 +143,6 @@ pub(super) fn find_keyspace(client: &Client, name: &str) -> Result<Keyspace, Fai
         let unknown = rondo_client::Error::Refused { refusal: Refusal::UnknownKeyspace, retry_after: None };
         Failure::new(Exit::Refused, explain(&unknown, &routing, name.as_bytes(), None).unwrap_or_default())
     })
-}
-
-/// The file in which a long command saves its progress for `--resume`. It is removed on completion.
-pub(super) struct ProgressFile {
-    path: PathBuf,
-    /// Identifies the cluster, keyspace and options of the command. A resumed run must use the same ones.
-    job: String,
-    has_warned: AtomicBool,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Saved<T> {
-    job: String,
-    position: T,
-}
-
-impl ProgressFile {
-    pub(super) fn new(path: impl Into<PathBuf>, job: String) -> ProgressFile {
-        ProgressFile { path: path.into(), job, has_warned: AtomicBool::new(false) }
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// Reads the saved progress of an interrupted command. Returns `None` if there is no progress file.
-    pub(super) fn load<T: DeserializeOwned>(&self) -> Result<Option<T>, Failure> {
-        let unusable = |why: &dyn std::fmt::Display| {
-            bad_input(format!("cannot resume from {}: {why}; omit --resume to start again", self.path.display()))
-        };
-        let text = match std::fs::read(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read.map_err(|error| unusable(&error))?,
-        };
-        let Saved { job, position } = serde_json::from_slice(&text).map_err(|error| unusable(&error))?;
-        if job != self.job {
-            return Err(unusable(
-                &"the progress file was written for another cluster or keyspace, or with other options",
-            ));
-        }
-        Ok(Some(position))
-    }
-
-    /// Saves `position` as the progress of the command, replacing the progress file atomically.
-    pub(super) fn save(&self, position: impl Serialize) -> io::Result<()> {
-        let next = self.path.with_added_extension("next");
-        std::fs::write(&next, serde_json::to_vec(&Saved { job: self.job.clone(), position })?)?;
-        std::fs::rename(next, &self.path)
-    }
-
-    /// Like [`ProgressFile::save`], for a command that must also run in a read-only directory. It warns once.
-    pub(super) fn save_or_warn(&self, position: impl Serialize) {
-        if let Err(error) = self.save(position)
-            && !self.has_warned.swap(true, Ordering::Relaxed)
-        {
-            eprint_line(format!("rondo: cannot save the progress for --resume in {}: {error}", self.path.display()));
-        }
-    }
-
-    pub(super) fn remove(&self) {
-        // Ignore errors: a short command may never have created the progress file.
-        let _ = std::fs::remove_file(&self.path);
-    }
 }
 
 #[cfg(test)]
