@@ -99,6 +99,11 @@ pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
 /// The size limit of one batch of keys in a restore, in bytes of values. The last key added may exceed it. Together
 /// with `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
+/// The bytes that a restore reads before it also writes the groups that are not full. A waiting key keeps a buffer of
+/// the backup's reader in memory, so this bounds the memory of all waiting keys.
+pub(crate) const RESTORE_WINDOW_BYTES: u64 = 32 << 20;
+/// Maximum number of refused keys with siblings that the progress of a restore lists. It is written for each group.
+pub(crate) const RESTORE_UNFINISHED_MAX: usize = 4096;
 /// The longest time between two checks of the members' free space during a restore.
 pub(crate) const RESTORE_SPACE_INTERVAL: Duration = Duration::from_secs(5);
 /// The time within which a write shows in the free space that a member reports.

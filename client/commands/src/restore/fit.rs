@@ -14,7 +14,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 
-use super::merged::{Merged, Restored, now};
+use super::merged::{Merged, Restored, now, records_in};
 use super::selection::Selection;
 use super::slice::Slice;
 use crate::bar_of;
@@ -59,8 +59,8 @@ pub(super) fn check(
     if !rules.values().any(|rule| may_misfit(keyspaces, rule)) {
         return Ok(());
     }
-    let mut merged = Merged::open(chains, selection, slice)?;
-    let bar = bar_of(merged.records, "comparing with the keyspaces {bar:40} {pos}/{len} records {eta} left");
+    let mut merged = Merged::open(chains, selection, selection.tokens(slice))?;
+    let bar = bar_of(records_in(chains, slice), "comparing with the keyspaces {bar:40} {pos}/{len} records {eta} left");
     let mut found: BTreeMap<Vec<u8>, Misfits> = BTreeMap::new();
     while let Some(next) = merged.next()? {
         if let Ok(restored) = next {

@@ -11,13 +11,14 @@ use rondo_common::config::keyspaces::parse_policy;
 use rondo_common::exit::{Exit, Failure};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::{ObjectKey, Token};
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::view::ConflictPolicy;
 use rondo_storage::backup::{BackupManifest, Chain, ChainReader, Losses};
 use rondo_storage::sorted_store::ScanEntry;
 
 use super::selection::{SelectedKeys, Selection};
 use super::slice::Slice;
+use crate::limits::RESTORE_VALUE_OVERHEAD_BYTES;
 
 /// A key and the values to restore.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +30,14 @@ pub(super) struct Restored {
     pub(super) has_expired_value: bool,
 }
 
+impl Restored {
+    /// The disk space of one copy of the key.
+    pub(super) fn disk_bytes(&self) -> u64 {
+        let key_bytes = self.key.routed().len() as u64 + RESTORE_VALUE_OVERHEAD_BYTES;
+        self.values.iter().map(|(value, _)| key_bytes + value.len() as u64).sum()
+    }
+}
+
 /// Merging iterator over the keys of all backups.
 pub(super) struct Merged {
     sources: Vec<(ChainReader, Option<ScanEntry>)>,
@@ -36,23 +45,19 @@ pub(super) struct Merged {
     /// For a single-keyspace restore, the name under which it is restored, and its keys. The readers skip the other
     /// keyspaces.
     only: Option<(String, SelectedKeys)>,
-    /// The total number of records in all backups, or the share of one slice. A key may appear in several backups, so
-    /// this is an upper estimate of the number of keys.
-    pub(super) records: u64,
     read: u64,
     arena: BytesMut,
 }
 
 impl Merged {
-    /// Opens every backup chain (a backup and its parents), positioned at its first key in `slice`.
-    pub(super) fn open(chains: &[Chain], selection: &Selection<'_>, slice: Slice) -> Result<Merged, Failure> {
+    /// Opens every backup chain (a backup and its parents), positioned at its first key in `tokens`.
+    pub(super) fn open(chains: &[Chain], selection: &Selection<'_>, tokens: TokenRange) -> Result<Merged, Failure> {
         let cluster = chains.first().map(|chain| chain.newest().cluster.clone()).unwrap_or_default();
         if let Some(other) = chains.iter().map(Chain::newest).find(|manifest| manifest.cluster != cluster) {
             let text =
                 format!("{} belongs to cluster {}, but the first backup belongs to {cluster}", other.id, other.cluster);
             return Err(Failure::new(Exit::BadInput, text));
         }
-        let records: u64 = chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum();
         let mut merged = Merged {
             sources: Vec::new(),
             policies: policies_of(chains),
@@ -60,12 +65,11 @@ impl Merged {
                 Selection::All => None,
                 Selection::One { new_name, keys, .. } => Some(((*new_name).to_owned(), keys.clone())),
             },
-            records: (records as f64 * slice.share()) as u64,
             read: 0,
             arena: BytesMut::new(),
         };
         for chain in chains {
-            let mut reader = chain.read_keys(selection.tokens(slice), &selection.routed_prefix())?;
+            let mut reader = chain.read_keys(tokens, &selection.routed_prefix())?;
             let head = reader.next_entry()?;
             merged.sources.push((reader, head));
         }
@@ -78,7 +82,7 @@ impl Merged {
     }
 
     /// The token that the next key has in the backups. `None` after the last key, and once data was found to be
-    /// unreadable: a restore that began there would not report that loss.
+    /// unreadable: a restore that began there could report that loss twice.
     pub(super) fn resume_token(&self) -> Option<Token> {
         let is_intact = self.sources.iter().all(|(reader, _)| reader.losses().is_empty());
         self.sources.iter().filter_map(|(_, head)| Some(head.as_ref()?.token)).min().filter(|_| is_intact)
@@ -128,6 +132,11 @@ impl Merged {
         let has_expired_value = values.len() < object.siblings().filter(|one| one.kind.value().is_some()).count();
         Ok(Some(Ok(Restored { key, values, has_expired_value })))
     }
+}
+
+/// Estimates the records of `slice` in all backups. A key may appear in several of them.
+pub(super) fn records_in(chains: &[Chain], slice: Slice) -> u64 {
+    chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum::<u64>() / u64::from(slice.count)
 }
 
 /// Merges the copies of one key from the backups of several replicas. Skips copies that cannot be decoded, and returns

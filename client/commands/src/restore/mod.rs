@@ -3,8 +3,8 @@
 
 mod data_dir;
 mod fit;
-mod groups;
 mod lost;
+mod machine;
 mod merged;
 mod moment;
 mod progress;
@@ -54,8 +54,8 @@ kept and the command exits with 3, unless --existing says what to do. A restore 
 Through the ring (all but the last): every value is put as a client would put it, so the cluster may have any number of nodes. A
 backup is of one node; list those of all nodes with --with, and each key is merged from all of them before it is put. If they do not
 hold every key, the command warns first and exits with 5. It may be interrupted and repeated: existing values are not put
-again, and with --resume not read again. Values expire when they would have, or never. If the cluster's keyspaces do not allow that,
-the command says so before it puts anything.
+again. With --resume it first writes the keys that it had not reached, and then checks the others. Values expire when they
+would have, or never. If the cluster's keyspaces do not allow that, the command says so before it puts anything.
 
 With --cluster the keyspaces, the users and the CA are restored too, so existing logins keep working. Users that exist keep
 their passwords and rights.

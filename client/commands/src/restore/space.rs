@@ -12,7 +12,7 @@ use rondo_storage::DiskSpace;
 use rondo_storage::backup::{BackupManifest, Chain};
 
 use super::RestoreArguments;
-use super::merged::{Merged, Restored};
+use super::merged::Merged;
 use super::selection::{SelectedKeys, Selection};
 use super::slice::Slice;
 use crate::connection::admin_client::call;
@@ -187,21 +187,15 @@ fn sharing<'a>(member: &'a ReportedDisk, members: &'a [ReportedDisk]) -> impl It
         .filter(move |other| other.name == *name || file_system.is_some() && other.file_system == *file_system)
 }
 
-/// The disk space of one copy of a key.
-pub(super) fn disk_bytes(restored: &Restored) -> u64 {
-    let key_bytes = restored.key.routed().len() as u64 + RESTORE_VALUE_OVERHEAD_BYTES;
-    restored.values.iter().map(|(value, _)| key_bytes + value.len() as u64).sum()
-}
-
 /// Estimates the bytes of one copy of each keyspace in the whole ring, from the first keys of `slice`. Tokens are
 /// hashes, so any range of them is a fair sample.
 fn sample(chains: &[Chain], selection: &Selection<'_>, slice: Slice) -> Result<BTreeMap<Vec<u8>, f64>, Failure> {
-    let mut merged = Merged::open(chains, selection, slice)?;
+    let mut merged = Merged::open(chains, selection, selection.tokens(slice))?;
     let mut sampled = slice.tokens();
     let (mut sizes, mut read_bytes) = (BTreeMap::<Vec<u8>, f64>::new(), 0);
     while let Some(next) = merged.next()? {
         let Ok(restored) = next else { continue };
-        let bytes = disk_bytes(&restored);
+        let bytes = restored.disk_bytes();
         *sizes.entry(restored.key.keyspace().to_vec()).or_default() += bytes as f64;
         read_bytes += bytes.max(RESTORE_VALUE_OVERHEAD_BYTES);
         if RESTORE_SAMPLE_BYTES <= read_bytes {

@@ -4,7 +4,6 @@ use rondo_common::backups::coverage::Coverage;
 use rondo_common::exit::{Exit, Outcome};
 use rondo_common::text::{counted, key_text};
 use rondo_storage::backup::Losses;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::RestoreArguments;
@@ -15,7 +14,7 @@ use crate::limits::RESTORE_TROUBLES_NAMED;
 use crate::show;
 
 /// The results of a restore: the number of keys with each outcome.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tally {
     /// The number of keys that were written successfully, with the durability that their keyspace requires.
     pub(super) restored: u64,
@@ -23,6 +22,8 @@ pub(super) struct Tally {
     pub(super) already: u64,
     /// The number of keys that were not restored because the cluster already had different values for them.
     pub(super) left_alone: u64,
+    /// The part of `left_alone` that has only its oldest siblings, and that an interrupted restore may have written.
+    pub(super) partial: u64,
     /// The number of keys that were already deleted when the backup was made, or have expired since.
     pub(super) deleted: u64,
     /// The part of `deleted` that has expired.
@@ -34,16 +35,10 @@ pub(super) struct Tally {
     /// Descriptions of the first few keys that the restore could not write or decode.
     pub(super) troubles: Vec<String>,
     /// The data that could not be read because the backup itself is damaged.
-    #[serde(skip)]
     pub(super) lost: Losses,
 }
 
 impl Tally {
-    /// The number of keys with any outcome.
-    pub(super) fn keys(&self) -> u64 {
-        self.restored + self.already + self.left_alone + self.deleted + self.refused + self.undecodable
-    }
-
     /// Records a message about a key that could not be restored, for the final report. Only the first few messages are
     /// kept.
     pub(super) fn name(&mut self, trouble: String) {
@@ -58,6 +53,7 @@ impl Tally {
         self.restored += other.restored;
         self.already += other.already;
         self.left_alone += other.left_alone;
+        self.partial += other.partial;
         self.deleted += other.deleted;
         self.expired += other.expired;
         self.refused += other.refused;
@@ -74,9 +70,10 @@ pub(super) fn report(
     keys: &SelectedKeys,
     arguments: &RestoreArguments,
 ) -> Outcome {
-    let Tally { restored, already, left_alone, deleted, expired, refused, undecodable, troubles, lost } = tally;
+    let Tally { restored, already, left_alone, partial, deleted, expired, refused, undecodable, troubles, lost } =
+        tally;
     let object = json!({
-        "restored": restored, "already": already, "left_alone": left_alone, "deleted": deleted,
+        "restored": restored, "already": already, "left_alone": left_alone, "partial": partial, "deleted": deleted,
         "backup": backup, "expired": expired, "refused": refused, "undecodable": undecodable, "troubles": troubles,
         "lost_records": lost.records, "withheld": lost.withheld, "lost": lost_json(lost),
         "whole": coverage.is_whole(), "coverage": coverage,
@@ -104,6 +101,13 @@ pub(super) fn report(
     if is_undecided {
         eprint_line(format!("rondo: {}", left_alone_text(*left_alone, keys)));
     }
+    if *partial > 0 {
+        eprint_line(format!(
+            "rondo: only the oldest siblings of {} are in the cluster, as after an interrupted restore; --existing \
+             overwrite adds the others",
+            counted(partial, "key")
+        ));
+    }
     Ok(match () {
         () if *refused > 0 => Exit::Unknown,
         () if *undecodable > 0 || !lost.is_empty() => Exit::Damaged,
@@ -111,6 +115,7 @@ pub(super) fn report(
             eprint_line("rondo: the backups did not hold every key (see the warning above)");
             Exit::Damaged
         }
+        () if *partial > 0 && is_undecided => Exit::Refused,
         () => match keys {
             SelectedKeys::All => Exit::Done,
             SelectedKeys::Key(_) | SelectedKeys::Prefix(_) if is_undecided => Exit::Refused,

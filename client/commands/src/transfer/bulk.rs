@@ -1,4 +1,5 @@
-//! The bulk writer of import and restore: writes many keys in batches, and retries those that fail.
+//! The bulk writer of an import: writes many keys in batches, and retries those that fail. A restore shares the rule
+//! by which a [`Round`] ends.
 //!
 //! ```text
 //! keys ──► get ──► the caller chooses the puts ──► put ──► failed keys ──► next round, or given up
@@ -9,10 +10,10 @@
 use bytes::Bytes;
 use rondo_client::{Changed, Error, Get, Operation, Outcome};
 
-use super::retry::{Next, Retrier};
+use super::retry::{Attempt, Next, Retrier, Retry};
 
 /// The results of a batch, one for each operation and in the same order.
-type Answers = Vec<Result<Outcome, Error>>;
+pub(crate) type Answers = Vec<Result<Outcome, Error>>;
 
 /// One attempt to write a set of keys. It collects the keys that fail. `K` is a key with the caller's data for it.
 pub(crate) struct Round<K> {
@@ -28,28 +29,19 @@ pub(crate) fn write_all<K, E>(
     mut give_up: impl FnMut(K, Error) -> Result<(), E>,
 ) -> Result<(), E> {
     retrier.run(|attempt| {
-        let (mut round, mut next, count) = (Round { failed: Vec::new() }, Next::Done(()), keys.len());
+        let (mut round, count) = (Round::new(), keys.len());
         write(core::mem::take(&mut keys), &mut round)?;
-        let has_advanced = round.failed.len() < count;
-        // Unknown outcomes come first, because a command may report only the first error.
-        round.failed.sort_by_key(|(_, error)| error.changed() == Changed::Nothing);
-        for (key, error) in round.failed {
-            match attempt.retry_after(&error) {
-                Some(retry) => {
-                    keys.push(key);
-                    next = Next::Retry(retry);
-                }
-                None => give_up(key, error)?,
-            }
-        }
-        if let (Next::Retry(retry), true) = (&mut next, has_advanced) {
-            retry.forgive();
-        }
-        Ok(next)
+        let (again, retry) = round.end(count, attempt, &mut give_up)?;
+        keys = again;
+        Ok(retry.map_or(Next::Done(()), Next::Retry))
     })
 }
 
 impl<K> Round<K> {
+    pub(crate) fn new() -> Round<K> {
+        Round { failed: Vec::new() }
+    }
+
     /// Reads `keys` in one batch, and returns each with its current state. A key that cannot be read fails, and is not
     /// returned.
     pub(crate) fn get(
@@ -110,6 +102,30 @@ impl<K> Round<K> {
     /// The errors of the keys that have failed in this round.
     pub(crate) fn errors(&self) -> impl Iterator<Item = &Error> {
         self.failed.iter().map(|(_, error)| error)
+    }
+
+    /// Ends a round of `count` keys. Returns the keys of the next round, and the permission for it if there are any.
+    /// Passes the other failed keys to `give_up`.
+    pub(crate) fn end<E>(
+        &mut self,
+        count: usize,
+        attempt: Attempt,
+        mut give_up: impl FnMut(K, Error) -> Result<(), E>,
+    ) -> Result<(Vec<K>, Option<Retry>), E> {
+        let (mut keys, mut next, has_advanced) = (Vec::new(), None, self.failed.len() < count);
+        // Unknown outcomes come first, because a command may report only the first error.
+        self.failed.sort_by_key(|(_, error)| error.changed() == Changed::Nothing);
+        for (key, error) in self.failed.drain(..) {
+            match attempt.retry_after(&error) {
+                Some(retry) => {
+                    keys.push(key);
+                    next = Some(retry);
+                }
+                None => give_up(key, error)?,
+            }
+        }
+        next.iter_mut().filter(|_| has_advanced).for_each(Retry::forgive);
+        Ok((keys, next))
     }
 }
 

@@ -83,10 +83,6 @@ impl ProgressFile {
         }
     }
 
-    pub(crate) fn save_or_warn(&self, position: impl Serialize) {
-        self.save(position).unwrap_or_else(|error| self.warn(&error));
-    }
-
     pub(crate) fn remove(&self) {
         // Ignore errors: a short command may never have created the progress file.
         let _ = fs::remove_file(&self.path);

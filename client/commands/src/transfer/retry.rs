@@ -18,6 +18,13 @@ pub(crate) struct Retrier {
     sleep: fn(Duration),
 }
 
+/// Counts the failed attempts of one piece of work.
+#[derive(Debug)]
+pub(crate) struct Attempts {
+    pauses: &'static [u64],
+    failures: usize,
+}
+
 /// One attempt of [`Retrier::run`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt {
@@ -53,17 +60,31 @@ impl Retrier {
 
     /// Calls `attempt` until it is done or fails.
     pub(crate) fn run<T, E>(self, mut attempt: impl FnMut(Attempt) -> Result<Next<T>, E>) -> Result<T, E> {
-        let (pauses, mut failures) = (&TRANSFER_PAUSES_MILLIS[..self.attempts_max - 1], 0);
+        let mut attempts = self.attempts();
         loop {
-            match attempt(Attempt { pause: pauses.get(failures).copied().map(Duration::from_millis) })? {
+            match attempt(attempts.current())? {
                 Next::Done(result) => return Ok(result),
-                Next::Continue => failures = 0,
-                Next::Retry(Retry { pause, is_failure }) => {
-                    (self.sleep)(pause);
-                    failures += usize::from(is_failure);
-                }
+                Next::Continue => attempts = self.attempts(),
+                Next::Retry(retry) => (self.sleep)(attempts.fail(retry)),
             }
         }
+    }
+
+    /// The count of attempts, for a caller that has a loop of its own.
+    pub(crate) fn attempts(self) -> Attempts {
+        Attempts { pauses: &TRANSFER_PAUSES_MILLIS[..self.attempts_max - 1], failures: 0 }
+    }
+}
+
+impl Attempts {
+    pub(crate) fn current(&self) -> Attempt {
+        Attempt { pause: self.pauses.get(self.failures).copied().map(Duration::from_millis) }
+    }
+
+    /// Ends the current attempt, and returns the pause before the next one.
+    pub(crate) fn fail(&mut self, Retry { pause, is_failure }: Retry) -> Duration {
+        self.failures += usize::from(is_failure);
+        pause
     }
 }
 

@@ -226,7 +226,7 @@ fn a_restore_reads_only_the_parts_of_the_files_that_it_needs() {
 
 #[test]
 #[ignore = "second tier: slow"]
-fn a_killed_restore_continues_unless_its_keys_are_gone() {
+fn a_killed_restore_continues_and_checks_its_earlier_keys() {
     let (cluster, kept) = (TestCluster::start(1, 1), Account::open("kept", 6000, 10));
     let mut shell = shell_of(&cluster);
     kept.write_all(&cluster.connect(), &patient());
@@ -235,17 +235,20 @@ fn a_killed_restore_continues_unless_its_keys_are_gone() {
     shell.kill_when("RESTORE COPY", || shell.try_run("cp restore-*.progress saved").0 == 0);
     shell.run("rondo quota set --user anonymous --requests none");
     let name = shell.run("ls restore-*.progress");
-    let saved = shell.run(&format!("cp saved {name} grep -o '\"copy\":[^}}]*' saved | cut -d: -f2"));
-    let sample = String::from_utf8(serde_json::from_str(&saved).expect("bytes")).expect("text");
-
-    // A restore that read this key again would count it as one with a different value.
-    shell.run(&format!("rondo put {sample} changed --keyspace copy"));
     shell.expect("RESTORE COPY --resume --existing overwrite", 2, "with other options");
-    let said = shell.expect("RESTORE COPY --resume", 0, "0 have a different value");
-    let counts = said.split_whitespace().filter_map(|word| word.parse::<usize>().ok());
-    assert_eq!(counts.take(2).sum::<usize>(), kept.len(), "{said}");
+    shell.run(&format!("sed 's/\"version\":2,//' saved > {name}"));
+    shell.expect("RESTORE COPY --resume", 2, "omit --resume to start again");
 
-    shell.run(&format!("! ls {} && cp saved {name} rondo delete {sample} --keyspace copy", name.trim()));
+    let keys = shell.run("rondo keys copy --all");
+    let [changed, deleted] = [0, 1].map(|index| keys.lines().nth(index).expect("a group is restored"));
+    shell.run(&format!(
+        "cp saved {name} rondo put {changed} changed --keyspace copy && rondo delete {deleted} --keyspace copy"
+    ));
+    let said = shell.expect("RESTORE COPY --resume", 0, "1 has a different value");
+    let counts = said.split_whitespace().filter_map(|word| word.parse::<usize>().ok());
+    assert!(counts.take(3).sum::<usize>() == kept.len() && said.contains("continues after"), "{said}");
+
+    shell.run(&format!("! ls {} && rondo delete {changed} --keyspace copy", name.trim()));
     shell.expect("RESTORE COPY --resume", 0, "1 key restored; 5999 already existed");
     kept.check_all(&cluster.connect(), &patient().keyspace("copy"));
 }
