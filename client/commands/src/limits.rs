@@ -75,6 +75,18 @@ pub(crate) const IMPORT_KEYS_REMEMBERED_MAX: usize = 14_000_000;
 pub(crate) const REJECTS_SHOWN: usize = 20;
 /// How often an export saves its position for `--resume`. Each save requires a sync of the output file.
 pub(crate) const EXPORT_SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of changed keys that a resumed export writes again, and their bytes. With more it starts again.
+pub(crate) const EXPORT_CHANGED_KEYS_MAX: usize = 2_000_000;
+pub(crate) const EXPORT_CHANGED_BYTES_MAX: usize = 128 << 20;
+/// How often a command renews the cursor from which it would learn the changes after an interruption. A cursor is valid
+/// for one sweep interval, which is an hour by default.
+pub(crate) const CHANGES_MARK_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a command waits for that cursor. Its work stalls meanwhile.
+pub(crate) const CHANGES_MARKED_WITHIN: Duration = Duration::from_secs(3);
+/// How long a resumed command waits for the next changed key. It is three of the feed's longest requests.
+pub(crate) const CHANGES_SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long a resumed command reads changed keys in all. Under constant writes a feed that is behind never goes silent.
+pub(crate) const CHANGES_READ_WITHIN: Duration = Duration::from_secs(600);
 /// Timeout of each step of a conversation with a Redis server.
 pub(crate) const REDIS_SERVER_WITHIN: Duration = Duration::from_secs(30);
 /// The number of keys that an import requests from a Redis server per `SCAN`. The Redis server handles no other command

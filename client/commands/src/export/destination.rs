@@ -2,18 +2,22 @@
 //!
 //! A file is written as `NAME.partial` and renamed when it is complete, so that no incomplete export has the final name.
 
+use std::collections::HashSet;
 use std::fs::{File, OpenOptions};
-use std::io::{self, IsTerminal, Seek, SeekFrom, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use flate2::Compression;
+use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use rondo_common::exit::{Exit, Failure};
 use rondo_redis::{hash_of, text_of};
 
+use crate::limits::TRANSFER_CHUNK_BYTES;
 use crate::transfer::redis_server::{RedisServer, is_redis_url};
+use crate::transfer::written_file::{WrittenFile, WrittenPart};
 use crate::transfer::{Record, bad_input, now_millis};
 
 pub(super) struct Destination {
@@ -28,7 +32,7 @@ enum Place {
         /// True if the file is written as `NAME.partial` and then renamed. False for a device, a pipe or a symbolic
         /// link, which is written directly.
         is_renamed: bool,
-        file: Option<File>,
+        file: Option<WrittenFile>,
     },
     Redis(Box<RedisServer>),
 }
@@ -56,11 +60,8 @@ impl Destination {
         }
     }
 
-    pub(super) fn redis_server(&mut self) -> Option<&mut RedisServer> {
-        match &mut self.place {
-            Place::Redis(server) => Some(server),
-            Place::StandardOutput | Place::File { .. } => None,
-        }
+    pub(super) fn is_redis(&self) -> bool {
+        matches!(self.place, Place::Redis(_))
     }
 
     /// True if the export is written to a terminal, where a progress bar would garble the records.
@@ -74,34 +75,59 @@ impl Destination {
             Place::File { path, is_renamed: true, .. } if !self.is_dry_run => {
                 Some(path.with_added_extension("progress"))
             }
-            Place::Redis(server) if !self.is_dry_run => {
-                Some(format!("redis-{}.export.progress", server.database).into())
-            }
             Place::StandardOutput | Place::File { .. } | Place::Redis(_) => None,
         }
     }
 
-    /// Opens the output file, if there is one. Keeps the first `bytes` bytes, which an interrupted export has already
-    /// written.
-    pub(super) fn open(&mut self, bytes: u64) -> Result<(), Failure> {
+    /// Creates the output file, if there is one.
+    pub(super) fn create(&mut self) -> Result<(), Failure> {
         let (Place::File { path, is_renamed, file }, false) = (&mut self.place, self.is_dry_run) else { return Ok(()) };
         let written = if *is_renamed { path.with_added_extension("partial") } else { path.clone() };
-        let open = || {
-            let mut file =
-                OpenOptions::new().write(true).create(true).truncate(bytes == 0).mode(0o600).open(&written)?;
-            if 0 < bytes {
-                if file.metadata()?.len() < bytes {
-                    return Err(io::Error::other(
-                        "the file was truncated since the interrupted export; omit --resume to start again",
-                    ));
-                }
-                file.set_len(bytes)?;
-                file.seek(SeekFrom::End(0))?;
-            }
-            Ok(file)
-        };
-        *file = Some(open().map_err(|error| bad_input(format!("cannot write {}: {error}", written.display())))?);
+        let created =
+            create(&written).map_err(|error| bad_input(format!("cannot write {}: {error}", written.display())));
+        *file = Some(created?);
         Ok(())
+    }
+
+    /// Opens the output file of an interrupted export, and continues after `part`.
+    pub(super) fn reopen(&mut self, part: WrittenPart) -> Result<(), Failure> {
+        let Place::File { path, file, .. } = &mut self.place else { return Ok(()) };
+        let partial = path.with_added_extension("partial");
+        let reopened = WrittenFile::reopen(&partial, part).and_then(|file| file.cut().map(|()| file));
+        *file = Some(reopened.map_err(|error| {
+            bad_input(format!("cannot resume {}: {error}; omit --resume to start again", partial.display()))
+        })?);
+        Ok(())
+    }
+
+    /// Replaces the output file with a copy that lacks the lines of `keys`. Returns the number of those lines.
+    pub(super) fn remove(&mut self, keys: &HashSet<Bytes>) -> Result<u64, Failure> {
+        let Place::File { path, file, .. } = &mut self.place else { return Ok(0) };
+        let partial = path.with_added_extension("partial");
+        let next = partial.with_added_extension("next");
+        let copy = || {
+            let (old, mut new) = (File::open(&partial)?, create(&next)?);
+            let old: Box<dyn Read> = if is_gzip(path) { Box::new(MultiGzDecoder::new(old)) } else { Box::new(old) };
+            let (mut kept, mut removed) = (Vec::new(), 0);
+            for line in BufReader::new(old).lines() {
+                let line = line?;
+                if keys.contains(&Record::parse(&line).map_err(io::Error::other)?.key) {
+                    removed += 1;
+                } else {
+                    writeln!(kept, "{line}")?;
+                }
+                if TRANSFER_CHUNK_BYTES <= kept.len() {
+                    append(path, &mut new, &core::mem::take(&mut kept))?;
+                }
+            }
+            append(path, &mut new, &kept)?;
+            new.sync().and_then(|_| std::fs::rename(&next, &partial)).map(|()| (new, removed))
+        };
+        // Ignore a failed removal: the next attempt overwrites the copy.
+        let (new, removed) =
+            copy().inspect_err(|_| drop(std::fs::remove_file(&next))).map_err(|error| unwritable(&next, &error))?;
+        *file = Some(new);
+        Ok(removed)
     }
 
     /// Writes `records`, and returns the keys that the destination cannot store, each with the reason.
@@ -121,10 +147,12 @@ impl Destination {
         Ok(Vec::new())
     }
 
-    /// Syncs the output file to disk, and returns its length in bytes.
-    pub(super) fn sync(&mut self) -> Result<u64, Failure> {
-        let Place::File { path, is_renamed: true, file: Some(file) } = &mut self.place else { return Ok(0) };
-        file.sync_data().and_then(|()| file.stream_position()).map_err(|error| unwritable(path, &error))
+    /// Syncs the output file to disk, and returns what it holds.
+    pub(super) fn sync(&mut self) -> Result<WrittenPart, Failure> {
+        let Place::File { path, is_renamed: true, file: Some(file) } = &self.place else {
+            return Ok(WrittenPart::default());
+        };
+        file.sync().map_err(|error| unwritable(path, &error))
     }
 
     pub(super) fn finish(&mut self) -> Result<(), Failure> {
@@ -138,11 +166,19 @@ impl Destination {
     }
 }
 
+fn create(path: &Path) -> io::Result<WrittenFile> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).map(WrittenFile::new)
+}
+
+fn is_gzip(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "gz")
+}
+
 /// Appends `lines` to the file. If the file name ends with `.gz`, each call writes a complete gzip stream, and
 /// concatenated streams are valid gzip. A resumed export can therefore safely truncate the file at the end of any
 /// append.
-fn append(path: &Path, file: &mut File, lines: &[u8]) -> io::Result<()> {
-    if path.extension().is_none_or(|extension| extension != "gz") {
+fn append(path: &Path, file: &mut WrittenFile, lines: &[u8]) -> io::Result<()> {
+    if !is_gzip(path) {
         return file.write_all(lines);
     }
     let mut member = GzEncoder::new(file, Compression::fast());

@@ -8,24 +8,30 @@
 //! main thread:             ╭──────────────────────────────────────╯
 //!                          ╰─► write ──► after a page, save its cursor
 //! ```
+//! A resumed export checks the content of its file, and writes the keys again that have changed since the interruption.
 
 mod destination;
 mod pages;
 
+use std::collections::HashSet;
 use std::time::Instant;
 
+use bytes::Bytes;
 use indicatif::HumanCount;
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{counted, key_bytes, key_text};
 use rondo_protocol::key_list::KeyCursor;
+use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::ring::ObjectKey;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::connection::target::{ReadLevel, Target};
-use super::transfer::redis_server::STARTING_AGAIN;
+use super::transfer::changes::{KeyspaceChanges, starting_again};
+use super::transfer::written_file::WrittenPart;
 use super::transfer::{ProgressFile, bad_input, find_keyspace};
 use super::{bar_of, eprint_line};
-use crate::limits::EXPORT_SAVE_INTERVAL;
+use crate::limits::{EXPORT_CHANGED_BYTES_MAX, EXPORT_CHANGED_KEYS_MAX, EXPORT_SAVE_INTERVAL};
 use destination::Destination;
 use pages::{Pages, Part};
 
@@ -60,7 +66,7 @@ pub(crate) struct ExportArguments {
     /// Read and count the keys, and write nothing
     #[arg(long, conflicts_with = "resume")]
     dry_run: bool,
-    /// Continue an interrupted export to the same place
+    /// Continue an interrupted export to the same file
     #[arg(long, requires = "to")]
     resume: bool,
     #[command(flatten)]
@@ -72,15 +78,15 @@ pub(crate) struct ExportArguments {
 /// The content of the progress file, from which an interrupted export resumes.
 #[derive(Serialize, Deserialize, Clone, Default, Debug)]
 struct Progress {
-    /// The cursor of the next page of keys to export. It is empty before the first page.
-    cursor: String,
-    /// The length of the output file in bytes, after all keys before `cursor` were written.
-    bytes: u64,
+    /// The number of the cursor of the next page of keys.
+    cursor: u64,
+    /// The output file, after all keys before `cursor` were written.
+    output: WrittenPart,
+    /// See [`KeyspaceChanges`].
+    mark: Option<String>,
     keys: u64,
     /// The number of keys that the destination Redis server could not store.
     rejected: u64,
-    /// The process id of the destination Redis server. Another process may lack the keys that were written.
-    server: Option<String>,
 }
 
 pub(crate) fn export(arguments: &ExportArguments) -> Outcome {
@@ -92,27 +98,23 @@ pub(crate) fn export(arguments: &ExportArguments) -> Outcome {
     let job =
         format!("{:x} {keyspace} {} {}", client.routing().cluster_id(), prefix.escape_ascii(), destination.name());
     let file = destination.progress_path().map(|path| ProgressFile::new(path, job));
-    let mut progress: Progress = match &file {
-        Some(file) if arguments.resume => file.load()?.unwrap_or_default(),
-        None if arguments.resume => {
-            return Err(bad_input("only an export to a regular file or to Redis can be resumed"));
+    let mut changes = KeyspaceChanges::new(client.clone(), &keyspace, &prefix);
+    let resumed = match &file {
+        Some(file) if arguments.resume => resume(file, &mut destination, &changes, &keyspace)?,
+        None if arguments.resume && destination.is_redis() => {
+            starting_again("--resume cannot tell which of the exported keys a Redis server still has");
+            None
         }
-        Some(_) | None => Progress::default(),
+        None if arguments.resume => return Err(bad_input("only an export to a regular file can be resumed")),
+        Some(_) | None => None,
     };
-    if let Some(server) = destination.redis_server() {
-        let server = server.process_id()?;
-        if !progress.cursor.is_empty() && (server.is_none() || server != progress.server) {
-            eprint_line(STARTING_AGAIN);
-            progress = Progress::default();
-        }
-        progress.server = server;
+    if resumed.is_none() {
+        file.iter().for_each(ProgressFile::remove);
+        destination.create()?;
     }
-    file.iter().filter(|_| !arguments.resume).for_each(ProgressFile::remove);
-    let cursor = if progress.cursor.is_empty() { Ok(KeyCursor::START) } else { progress.cursor.parse() };
-    let pages = Pages::new(client, &keyspace, prefix, arguments);
-    destination.open(progress.bytes)?;
-    let parts = pages.read_from(cursor.map_err(bad_input)?)?;
-    copy(&parts, &mut destination, &mut progress, file.as_ref()).map_err(|failure| match &file {
+    let (mut progress, changed) = resumed.unwrap_or_default();
+    let parts = Pages::new(client, &keyspace, prefix, arguments).read_from(changed, progress.cursor()?)?;
+    copy(&parts, &mut destination, &mut progress, file.as_ref(), &mut changes).map_err(|failure| match &file {
         Some(_) => Failure { message: format!("{}\n  repeat the command with --resume", failure.message), ..failure },
         None => failure,
     })?;
@@ -132,11 +134,52 @@ pub(crate) fn export(arguments: &ExportArguments) -> Outcome {
     Ok(if rejected == 0 { Exit::Done } else { Exit::BadInput })
 }
 
+impl Progress {
+    fn cursor(&self) -> Result<KeyCursor, Failure> {
+        let damaged = || bad_input("the progress file is damaged; omit --resume to start again");
+        KeyCursor::from_number(self.cursor).ok_or_else(damaged)
+    }
+}
+
+/// Reopens the output of an interrupted export, and removes the keys from it that have changed since. Returns the
+/// progress and those keys, or `None` if the export starts at the beginning.
+fn resume(
+    file: &ProgressFile,
+    destination: &mut Destination,
+    changes: &KeyspaceChanges,
+    keyspace: &str,
+) -> Result<Option<(Progress, Vec<Bytes>)>, Failure> {
+    let Some(mut progress) = file.load::<Progress>()? else { return Ok(None) };
+    destination.reopen(progress.output)?;
+    let (mut changed, mut bytes, next) = (HashSet::new(), 0, progress.cursor()?.token());
+    let known = changes.since(progress.mark.as_deref(), |key, _| {
+        let is_passed = ObjectKey::new(keyspace.as_bytes(), &key).is_some_and(|key| key.token() < next);
+        // The copy frees the buffer of the reply.
+        if is_passed && !is_planted(Planted::ExportIgnoresChanges) && changed.insert(Bytes::copy_from_slice(&key)) {
+            bytes += key.len();
+        }
+        let fits = changed.len() <= EXPORT_CHANGED_KEYS_MAX && bytes <= EXPORT_CHANGED_BYTES_MAX;
+        if fits { Ok(()) } else { Err("too many keys have changed since the interruption") }
+    })?;
+    if known.map_err(starting_again).is_err() {
+        return Ok(None);
+    }
+    if !changed.is_empty() {
+        progress.keys -= destination.remove(&changed)?;
+        progress.output = destination.sync()?;
+        // The mark stays until the keys are written, so another interruption finds them again.
+        file.save(&progress)?;
+    }
+    eprint_line(format!("rondo: the export continues after {}", counted(HumanCount(progress.keys), "unchanged key")));
+    Ok(Some((progress, changed.into_iter().collect())))
+}
+
 fn copy(
     parts: &flume::Receiver<Result<Part, Failure>>,
     destination: &mut Destination,
     progress: &mut Progress,
     file: Option<&ProgressFile>,
+    changes: &mut KeyspaceChanges,
 ) -> Result<(), Failure> {
     let (bar, mut save_at) = (bar_of(0, "{spinner} {human_pos} keys, {elapsed}"), Instant::now());
     for part in parts {
@@ -154,7 +197,8 @@ fn copy(
             }
             Part::PageEnd(cursor) => {
                 let Some(file) = file.filter(|_| save_at <= Instant::now()) else { continue };
-                (progress.cursor, progress.bytes) = (cursor.to_string(), destination.sync()?);
+                changes.renew(&mut progress.mark);
+                (progress.cursor, progress.output) = (cursor.number(), destination.sync()?);
                 file.save(&*progress)?;
                 save_at = Instant::now() + EXPORT_SAVE_INTERVAL;
             }

@@ -50,23 +50,32 @@ impl Pages {
         Pages { client, addresses, keyspace: keyspace.to_owned(), level, options, wanted, chunk_keys: FIRST_CHUNK_KEYS }
     }
 
-    /// Starts the thread that reads the keyspace from `cursor` on. The thread's last message is [`Part::End`] or an
-    /// error.
-    pub(super) fn read_from(mut self, cursor: KeyCursor) -> Result<Receiver<Result<Part, Failure>>, Failure> {
+    /// Starts the thread that reads the keys `first`, and then the keyspace from `cursor` on. Its last message is
+    /// [`Part::End`] or an error.
+    pub(super) fn read_from(
+        mut self,
+        first: Vec<Bytes>,
+        cursor: KeyCursor,
+    ) -> Result<Receiver<Result<Part, Failure>>, Failure> {
         let (sender, parts) = flume::bounded(2);
         std::thread::Builder::new().name("cluster".to_owned()).spawn(move || {
-            let end = self.read(cursor, &sender).map(|()| Part::End);
+            let end = self.read(first, cursor, &sender).map(|()| Part::End);
             // Ignore a send error: it means that the export has stopped.
             let _ = sender.send(end);
         })?;
         Ok(parts)
     }
 
-    fn read(&mut self, mut cursor: KeyCursor, sender: &Sender<Result<Part, Failure>>) -> Result<(), Failure> {
+    fn read(
+        &mut self,
+        mut first: Vec<Bytes>,
+        mut cursor: KeyCursor,
+        sender: &Sender<Result<Part, Failure>>,
+    ) -> Result<(), Failure> {
         let send = |part| sender.send(Ok(part)).map_err(|_| Failure::new(Exit::Failed, "the export has stopped"));
         loop {
             let Keys { keys, next } = self.list(cursor)?;
-            let mut left = VecDeque::from(keys);
+            let mut left: VecDeque<Bytes> = first.drain(..).chain(keys).collect();
             Retrier::READS.run(|attempt| {
                 if left.is_empty() {
                     return Ok(Next::Done(()));

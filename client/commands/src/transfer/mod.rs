@@ -1,6 +1,7 @@
 //! The parts that the commands which copy keys share. This file has records and their JSON lines.
 
 pub(super) mod bulk;
+pub(super) mod changes;
 pub(super) mod fence_counter;
 mod progress_file;
 pub(super) mod redis_server;
