@@ -53,7 +53,7 @@ fn start_proxy(server: SocketAddr) -> (SocketAddr, Arc<AtomicU64>) {
 
 #[test]
 #[ignore = "second tier: needs redis-server"]
-fn a_transfer_resumes_only_with_the_same_redis_process() {
+fn an_import_resumes_only_if_the_redis_server_and_the_keyspace_are_unchanged() {
     let (cluster, mut shell) = one_node();
     let Some((process, redis)) = start_redis(&cluster) else { return };
     repeat(redis, 10_000, "'SET', 'k' .. i, 'v'");
@@ -67,18 +67,22 @@ fn a_transfer_resumes_only_with_the_same_redis_process() {
     let (import, export) = ("rondo import --from SERVER --resume", "rondo export db0 --to SERVER/1 --resume");
     run(import, 300_000, 3, "--resume");
     drop(process);
-    let (process, _) = start_redis(&cluster).expect("it has started before");
+    let _process = start_redis(&cluster).expect("it has started before");
     assert!(eventually(|| ask(redis, "DBSIZE").starts_with(":10000")));
     run(import, 300_000, 3, "starting again");
+    ask(redis, "SET k1 w");
+    run(import, 300_000, 3, "starting again at the beginning: the Redis server has taken writes");
     assert!(!run(import, 300_000, 0, "stored").contains("starting again"));
     shell.expect("rondo export db0 --dry-run", 0, "10,000 keys");
 
     run(export, 40_000, 3, "--resume");
-    drop(process);
-    let _process = start_redis(&cluster).expect("it has started before");
-    assert!(eventually(|| ask(redis, "DBSIZE").starts_with(":10000")));
+    ask(redis, "SELECT 1\nFLUSHDB");
     run(export, u64::MAX, 0, "starting again");
     assert!(ask(redis, "SELECT 1\nDBSIZE").contains(":10000"));
+
+    run(import, 300_000, 3, "--resume");
+    shell.run("rondo delete $(rondo keys db0 --all | head -1) --keyspace db0");
+    run(import, 300_000, 3, "starting again at the beginning: a key was deleted");
 }
 
 #[test]

@@ -45,17 +45,15 @@ pub(super) struct Position {
     /// How far the import has read its input. For a file, this is the number of items read. For a Redis server, it is
     /// the `SCAN` cursor.
     pub(super) cursor: u64,
-    /// A hash of the records read so far. A resumed import uses it to detect that the input file has changed.
+    /// A hash of the items read so far. A resumed import uses it to detect that the input file has changed.
     digest: u64,
-    /// A hash of what `digest` leaves out: lengths, expiry times and rejected rows. Version 0.2.0 did not save it.
-    details: Option<u64>,
     /// The Redis server that has issued `cursor`.
     pub(super) scan: Option<Scan>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Scan {
-    /// Identifies the processes of all servers of the source.
+    /// Identifies the processes of all servers of the source, and their data when the scan began.
     pub(super) identity: Option<u64>,
     /// The index of the server among them.
     pub(super) server: usize,
@@ -69,18 +67,10 @@ pub(super) struct Sink {
     bytes: usize,
     count: u64,
     digest: Xxh3,
-    details: Xxh3,
     /// The cursor at which reading the input can resume. `None` if the input is not seekable; the number of items read
     /// then serves as the position.
     cursor: Option<(u64, Scan)>,
     chunks: Sender<Chunk>,
-}
-
-impl Position {
-    /// True if a file has had the same content up to this position as up to `saved`.
-    pub(super) fn matches(self, saved: Position) -> bool {
-        self == Position { details: saved.details.or(self.details), ..saved }
-    }
 }
 
 impl Reject {
@@ -100,8 +90,7 @@ impl Sink {
     /// Creates a sink that prepends `prefix` to every key, and the receiver of its chunks.
     pub(super) fn new(prefix: &str) -> (Sink, Receiver<Chunk>) {
         let ((chunks, receiver), prefix) = (flume::bounded(1), Bytes::copy_from_slice(prefix.as_bytes()));
-        let (digest, details) = (Xxh3::new(), Xxh3::new());
-        (Sink { prefix, items: Vec::new(), bytes: 0, count: 0, digest, details, cursor: None, chunks }, receiver)
+        (Sink { prefix, items: Vec::new(), bytes: 0, count: 0, digest: Xxh3::new(), cursor: None, chunks }, receiver)
     }
 
     /// Creates a sink that never waits for its receiver.
@@ -126,12 +115,12 @@ impl Sink {
                     self.digest.update(&value.bytes);
                     let details =
                         [record.key.len() as u64, value.bytes.len() as u64, value.expires_at.unwrap_or(u64::MAX)];
-                    self.details.update(details.map(u64::to_le_bytes).as_flattened());
+                    self.digest.update(details.map(u64::to_le_bytes).as_flattened());
                 }
                 self.bytes += record.bytes();
             }
             Err(reject) => {
-                self.details.update(&reject.row);
+                self.digest.update(&reject.row);
                 self.bytes += reject.row.len();
             }
         }
@@ -153,8 +142,8 @@ impl Sink {
             return Ok(());
         }
         self.bytes = 0;
-        let ((cursor, scan), details) = (self.cursor.unzip(), Some(self.details.digest()));
-        let position = Position { cursor: cursor.unwrap_or(self.count), digest: self.digest.digest(), details, scan };
+        let (cursor, scan) = self.cursor.unzip();
+        let position = Position { cursor: cursor.unwrap_or(self.count), digest: self.digest.digest(), scan };
         let chunk = Chunk { items: core::mem::take(&mut self.items), position };
         self.chunks.send(chunk).map_err(|_| Failure::new(Exit::Failed, "the import has stopped"))
     }

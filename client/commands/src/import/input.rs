@@ -121,11 +121,6 @@ impl FileFlags {
         if self.value.is_some() { IMPORT_LONG_ROW_BYTES_MAX } else { IMPORT_ROW_BYTES_MAX }
     }
 
-    /// Identifies the flags in a progress file. Progress files of version 0.2.0 do not name the table flags.
-    pub(super) fn describe(&self) -> String {
-        format!("{self:?}").replace(&format!(", table: {:?}", TableFlags::default()), "")
-    }
-
     fn are_for_tables(&self) -> bool {
         self.delimiter.is_some() || self.no_header || self.no_quotes || self.table != TableFlags::default()
     }
@@ -317,14 +312,6 @@ pub(super) mod tests {
         assert!(read(*b"PK\x03\x04....", "").expect_err("a workbook").contains("save it as CSV"));
         let whole = gzip(b"key,value\na,1\n");
         assert!(read(&whole[..whole.len() - 4], "").expect_err("cut off").contains("cannot read"));
-    }
-
-    #[test]
-    fn flags_are_described_as_in_released_progress_files() {
-        let released = "FileFlags { key: None, value: None, format: None, delimiter: None, no_header: false, \
-            no_quotes: false, encoding: None }";
-        assert_eq!(FileFlags::default().describe(), released);
-        assert_ne!(Flags::parse_from(["import", "--quotes"]).flags.describe(), released);
     }
 
     #[test]

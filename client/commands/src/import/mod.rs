@@ -9,9 +9,11 @@
 //!                       ╰─► check ──► put ──► set bad items aside ──► save the position
 //! ```
 //! One chunk is stored at a time, so the last of several records with the same key wins. Storing a chunk is idempotent,
-//! so an interrupted import can continue at the last saved position.
+//! so an interrupted import can continue at the last saved position. It first checks that the input is the same, up to
+//! the end of the chunk that it was storing, and that the keyspace still has the earlier records.
 
 mod chunks;
+mod earlier;
 mod input;
 mod json;
 mod redis_source;
@@ -26,20 +28,25 @@ use std::time::{Duration, Instant};
 
 use indicatif::{HumanCount, ProgressBar};
 use rondo_common::exit::{Exit, Failure, Outcome};
-use rondo_common::text::parse_ttl;
+use rondo_common::text::{counted, parse_ttl};
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::view::Keyspace;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::connection::target::{Target, WriteLevel};
-use super::transfer::redis_server::{STARTING_AGAIN, is_redis_url};
+use super::transfer::changes::{KeyspaceChanges, StartAgain, starting_again};
+use super::transfer::redis_server::is_redis_url;
+use super::transfer::written_file::WrittenPart;
 use super::transfer::{ProgressFile, Record, bad_input, find_keyspace};
 use super::{bar_of, eprint_line, show};
 use crate::limits::IMPORT_KEYS_REMEMBERED_MAX;
 use chunks::{Chunk, Item, Origin, Position, Sink};
+use earlier::EarlierRecords;
 use input::{FileFlags, Input};
 use redis_source::RedisSource;
-use rejects::{Rejects, RejectsWritten};
+use rejects::Rejects;
 use store::Store;
 
 pub(super) const HELP: &str = "Examples:
@@ -108,25 +115,32 @@ struct Tally {
 }
 
 /// The content of the progress file, from which an interrupted import resumes.
-#[derive(Serialize, Deserialize, Clone, Copy, Default, Debug)]
+#[derive(Serialize, Deserialize, Default, Debug)]
 struct Progress {
     position: Position,
+    /// The end of the next chunk of a file, while some of its records may be stored.
+    begun: Option<Position>,
     tally: Tally,
-    #[serde(flatten)]
-    rejects: RejectsWritten,
+    rejects: WrittenPart,
+    /// See [`Store::written_at`].
+    written_at: u64,
+    /// See [`KeyspaceChanges`].
+    mark: Option<String>,
 }
 
 struct Import {
     store: Store,
     rejects: Rejects,
-    tally: Tally,
+    progress: Progress,
+    earlier: EarlierRecords,
+    /// `None` for a file. A Redis server is not read twice, so the changes of the keyspace show what it still holds.
+    changes: Option<KeyspaceChanges>,
     /// Hashes of the keys seen so far, used to count duplicates. Holds at most [`IMPORT_KEYS_REMEMBERED_MAX`].
     seen: HashSet<u64>,
     /// The progress file. `None` in a dry run, or if the file cannot be written.
-    progress: Option<ProgressFile>,
-    /// The input position that the interrupted import had reached. A resumed import skips the items before it, because
-    /// they are already stored. `None` once the skipping is done.
-    skip_to: Option<Position>,
+    file: Option<ProgressFile>,
+    /// True while a resumed import reads the items up to the saved position, which are already stored.
+    is_skipping: bool,
 }
 
 pub(crate) fn import(arguments: &ImportArguments) -> Outcome {
@@ -141,16 +155,17 @@ pub(crate) fn import(arguments: &ImportArguments) -> Outcome {
         std::thread::Builder::new().name("input".to_owned()).spawn(move || source.read(&flags, start, sink))?;
     let stored = chunks.iter().try_for_each(|chunk| {
         import.take(chunk)?;
-        bar.set_message(format!("{} records", HumanCount(import.tally.read)));
+        bar.set_message(format!("{} records", HumanCount(import.progress.tally.read)));
         Ok(())
     });
     bar.finish_and_clear();
     // Join the reader thread only on success. After a failure it may be blocked reading from a pipe.
     let panicked = |_| Err(Failure::new(Exit::Failed, "internal error: the thread that reads the input panicked"));
     let notes = stored.and_then(|()| reader.join().unwrap_or_else(panicked));
-    let notes = notes.and_then(|notes| if import.skip_to.is_some() { Err(changed_input()) } else { Ok(notes) });
+    let is_short = import.is_skipping || import.progress.begun.is_some();
+    let notes = notes.and_then(|notes| if is_short { Err(changed_input()) } else { Ok(notes) });
     let notes = notes.map_err(|failure| import.explain_stop(failure))?;
-    import.progress.iter().for_each(ProgressFile::remove);
+    import.file.iter().for_each(ProgressFile::remove);
     import.report(arguments, notes, began.elapsed())
 }
 
@@ -200,82 +215,119 @@ impl Import {
             ..failure
         };
         let keyspace = find_keyspace(&client, keyspace).map_err(create)?;
-        let (cluster, flags) = (client.routing().cluster_id(), flags.describe());
-        let job = format!("{cluster:x} {} {name} {prefix:?} {ttl:?} {flags}", keyspace.name);
-        let progress = (!dry_run).then(|| ProgressFile::new(format!("{stem}.progress"), job));
-        let mut saved: Option<Progress> = match &progress {
-            Some(progress) if arguments.resume => progress.load()?,
-            Some(progress) if progress.path().exists() => {
+        let (cluster, Keyspace { policy, ttl: usual_ttl, ttl_max, .. }) = (client.routing().cluster_id(), &keyspace);
+        let target = format!("{cluster:x} {} {policy:?} {usual_ttl:?} {ttl_max:?}", keyspace.name);
+        let job = format!("{target} {name} {prefix:?} {ttl:?} {flags:?}");
+        let file = (!dry_run).then(|| ProgressFile::new(format!("{stem}.progress"), job));
+        let mut saved: Option<Progress> = match &file {
+            Some(file) if arguments.resume => file.load()?,
+            Some(file) if file.read::<Progress>().is_ok_and(|saved| saved.is_some()) => {
                 eprint_line("rondo: starting again at the beginning; --resume would continue the interrupted import");
-                progress.remove();
                 None
             }
             Some(_) | None => None,
         };
-        if let Source::Redis(redis) = source
-            && saved.take_if(|saved| !redis.can_resume_at(saved.position)).is_some()
-        {
-            eprint_line(STARTING_AGAIN);
+        let mut changes = None;
+        if let Source::Redis(redis) = source {
+            let changes = changes.insert(KeyspaceChanges::new(client.clone(), &keyspace.name, prefix.as_bytes()));
+            if let Some(Err(why)) = saved.as_ref().map(|saved| check_scan(saved, redis, changes)).transpose()? {
+                starting_again(why);
+                saved = None;
+            }
         }
-        let Progress { tally, rejects: rejects_written, .. } = saved.unwrap_or_default();
+        file.iter().filter(|_| saved.is_none()).for_each(ProgressFile::remove);
         let rejects = arguments.rejects.clone().or_else(|| (!dry_run).then(|| format!("{stem}.rejected.jsonl").into()));
-        let ttl = ttl.or(has_expiry_times.then_some(Duration::MAX));
-        let start = saved.map(|saved| saved.position);
+        let store = Store::new(client, keyspace, ttl.or(has_expiry_times.then_some(Duration::MAX)), arguments);
+        let (start, progress) = (saved.as_ref().map(|saved| saved.position), saved.unwrap_or_default());
+        store.written_at.set(Hlc(progress.written_at));
         let import = Import {
-            store: Store::new(client, keyspace, ttl, arguments),
-            rejects: Rejects::new(rejects, rejects_written, name)?,
-            tally,
-            seen: HashSet::new(),
+            store,
+            rejects: Rejects::new(rejects, progress.rejects, name)?,
             progress,
-            skip_to: start.filter(|_| matches!(source, Source::File(_))),
+            earlier: EarlierRecords::default(),
+            is_skipping: start.is_some() && changes.is_none(),
+            changes,
+            seen: HashSet::new(),
+            file,
         };
         Ok((import, start))
     }
 
     fn take(&mut self, Chunk { items, position }: Chunk) -> Result<(), Failure> {
-        if let Some(end) = self.skip_to {
-            return self.skip(&items, position, end);
+        if self.is_skipping {
+            return self.skip(items, position);
         }
-        let mut tally = Tally { read: self.tally.read + items.len() as u64, ..self.tally };
+        let was_begun = self.progress.begun;
+        if was_begun.is_some_and(|begun| begun != position) {
+            return Err(changed_input());
+        }
+        // Before the first chunk there is no progress, and a repeated command is a new import.
+        if self.changes.is_none() && 0 < self.progress.tally.read {
+            self.progress.begun = Some(position);
+            self.save();
+        }
+        let mut tally = Tally { read: self.progress.tally.read + items.len() as u64, ..self.progress.tally };
         let (mut records, mut bad) = (Vec::<(Origin, Record)>::with_capacity(items.len()), Vec::new());
         for Item { origin, content } in items {
             match content.and_then(|record| self.store.check(record)) {
                 Ok(Some(record)) => {
                     tally.duplicates += u64::from(self.is_duplicate(&record));
+                    self.earlier.forget(&record.key);
                     records.push((origin, record));
                 }
                 Ok(None) => tally.expired += 1,
                 Err(reject) => bad.push((origin, reject)),
             }
         }
+        if was_begun.is_some() {
+            // The keys of this chunk may differ from their earlier rows, because the interrupted import wrote them.
+            self.earlier.conclude()?;
+        }
         tally.stored += records.len() as u64;
         let refused = self.store.put(records)?;
         tally.stored -= refused.len() as u64;
         bad.extend(refused);
         tally.rejected += bad.len() as u64;
-        self.tally = tally;
         self.rejects.add(bad)?;
-        let progress = Progress { position, tally, rejects: self.rejects.written() };
-        if let Some(Err(error)) = self.progress.as_ref().map(|file| file.save(progress)) {
+        let (rejects, written_at, mut mark) =
+            (self.rejects.written(), self.store.written_at.get().0, self.progress.mark.take());
+        self.changes.iter_mut().filter(|_| self.file.is_some()).for_each(|changes| changes.renew(&mut mark));
+        self.progress = Progress { position, begun: None, tally, rejects, written_at, mark };
+        self.save();
+        Ok(())
+    }
+
+    fn save(&mut self) {
+        let Some(file) = &self.file else { return };
+        if let Err(error) = file.save(&self.progress) {
             eprint_line(format!(
                 "rondo: cannot save the progress in the current directory, so --resume cannot continue from this \
                  point: {error}"
             ));
-            self.progress = None;
+            // The earlier progress does not know which chunks follow it.
+            file.remove();
+            self.file = None;
         }
-        Ok(())
     }
 
-    /// Skips a chunk that the interrupted import has already stored, and checks that the input has not changed.
-    fn skip(&mut self, items: &[Item], position: Position, end: Position) -> Result<(), Failure> {
-        for record in items.iter().filter_map(|item| item.content.as_ref().ok()) {
-            self.is_duplicate(record);
-        }
-        if position.matches(end) {
-            self.skip_to = None;
-        } else if end.cursor <= position.cursor {
+    /// Skips a chunk that the interrupted import has stored, and checks that input and keyspace have not changed.
+    fn skip(&mut self, items: Vec<Item>, position: Position) -> Result<(), Failure> {
+        let end = self.progress.position;
+        if position != end && end.cursor <= position.cursor {
             return Err(changed_input());
         }
+        let mut rows = Vec::with_capacity(items.len());
+        for Item { origin, content } in items {
+            if let Ok(Some(record)) = content.and_then(|record| self.store.check(record)) {
+                self.is_duplicate(&record);
+                rows.push((origin, record));
+            }
+        }
+        self.earlier.compare(&self.store, &rows)?;
+        if position == end && self.progress.begun.is_none() {
+            self.earlier.conclude()?;
+        }
+        self.is_skipping = position != end;
         Ok(())
     }
 
@@ -285,12 +337,12 @@ impl Import {
     }
 
     fn explain_stop(&self, failure: Failure) -> Failure {
-        if self.tally.stored == 0 || self.skip_to.is_some() || self.store.is_dry_run {
+        if self.progress.tally.stored == 0 || self.is_skipping || self.store.is_dry_run {
             return failure;
         }
-        let can_resume = self.progress.is_some() && failure.exit != Exit::BadInput;
+        let can_resume = self.file.is_some() && failure.exit != Exit::BadInput;
         let remedy = if can_resume { "repeat the command with --resume" } else { "the command can be repeated" };
-        let stored = match self.tally.stored {
+        let stored = match self.progress.tally.stored {
             1 => "1 record was".to_owned(),
             count => format!("{} records were", HumanCount(count)),
         };
@@ -299,7 +351,12 @@ impl Import {
     }
 
     fn report(&self, arguments: &ImportArguments, mut notes: Vec<String>, time: Duration) -> Outcome {
-        let Tally { read, stored, expired, rejected, duplicates } = self.tally;
+        let Tally { read, stored, expired, rejected, duplicates } = self.progress.tally;
+        let overwritten = self.earlier.overwritten();
+        if 0 < overwritten {
+            let keys = counted(HumanCount(overwritten as u64), "key");
+            notes.push(format!("clients have overwritten {keys} since the interruption; their values are kept"));
+        }
         if IMPORT_KEYS_REMEMBERED_MAX <= self.seen.len() {
             notes
                 .push(format!("only duplicates of the first {} keys were counted", HumanCount(self.seen.len() as u64)));
@@ -307,7 +364,8 @@ impl Import {
         let (keyspace, rejects) = (&self.store.keyspace.name, self.rejects.path().filter(|_| 0 < rejected));
         let summary = json!({
             "keyspace": keyspace, "dry_run": arguments.dry_run, "read": read, "stored": stored, "duplicates": duplicates,
-            "expired": expired, "rejected": rejected, "rejects": rejects, "notes": notes, "seconds": time.as_secs_f64(),
+            "expired": expired, "rejected": rejected, "rejects": rejects, "notes": notes, "overwritten": overwritten,
+            "seconds": time.as_secs_f64(),
         });
         show(arguments.target.json, &summary, |out| {
             let verb = if arguments.dry_run { "would be stored" } else { "stored" };
@@ -326,6 +384,20 @@ impl Import {
         })?;
         Ok(if rejected == 0 { Exit::Done } else { Exit::BadInput })
     }
+}
+
+/// Checks that the scan of a Redis server can continue: the server is unchanged, and the keyspace has lost no key.
+fn check_scan(
+    saved: &Progress,
+    redis: &RedisSource,
+    changes: &KeyspaceChanges,
+) -> Result<Result<(), StartAgain>, Failure> {
+    if !redis.can_resume_at(saved.position) {
+        return Ok(Err("the Redis server has taken writes, restarted or failed over, or does not tell"));
+    }
+    changes.since(saved.mark.as_deref(), |_, found| {
+        if found.is_found() { Ok(()) } else { Err("a key was deleted from the keyspace since the interruption") }
+    })
 }
 
 fn changed_input() -> Failure {

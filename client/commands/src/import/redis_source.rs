@@ -24,6 +24,8 @@ pub(super) struct RedisSource {
     slots: Option<Vec<SlotRange>>,
     /// A hash of the servers' process ids and slots. `None` if a server does not tell its id.
     identity: Option<u64>,
+    /// A hash of `identity` and the servers' counts of writes at the start.
+    state: Option<u64>,
     notes: Vec<String>,
 }
 
@@ -51,12 +53,14 @@ impl RedisSource {
             notes.push(format!("the source is a Redis Cluster; its {} primaries were read", servers.len()));
         }
         let identity = identity_of(&mut servers, slots.as_deref())?;
-        Ok(RedisSource { database, name, servers, slots, identity, notes })
+        let writes = servers.iter_mut().map(RedisServer::write_counter).collect::<Result<Option<Vec<_>>, _>>()?;
+        let state = identity.zip(writes).map(|state| xxh3_64(format!("{state:?}").as_bytes()));
+        Ok(RedisSource { database, name, servers, slots, identity, state, notes })
     }
 
-    /// True if the same server processes have issued `position`.
+    /// True if the same server processes have issued `position`, and have taken no write since that scan began.
     pub(super) fn can_resume_at(&self, position: Position) -> bool {
-        self.identity.is_some() && position.scan.is_some_and(|scan| scan.identity == self.identity)
+        self.state.is_some() && position.scan.is_some_and(|scan| scan.identity == self.state)
     }
 
     /// Passes every key from `start` on to `sink`. Returns notes to print in the import's final summary.
@@ -69,7 +73,7 @@ impl RedisSource {
             }
             let mut reader = ValueReader::new(server);
             loop {
-                sink.set_cursor(cursor, Scan { identity: self.identity, server: index });
+                sink.set_cursor(cursor, Scan { identity: self.state, server: index });
                 cursor = reader.read_page(cursor, sink)?;
                 if cursor == 0 {
                     break;

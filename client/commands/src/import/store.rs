@@ -1,14 +1,18 @@
 //! Validates records against the keyspace's limits and writes them, replacing all existing values of each key.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rondo_client::blocking::Client;
-use rondo_client::{BadInput, Changed, Context, Error, Level, Operation, Options, Refusal};
+use rondo_client::{BadInput, Changed, Context, Error, Get, Level, Operation, Options, Outcome, Refusal};
 use rondo_common::exit::Failure;
 use rondo_common::text::ttl_word;
+use rondo_protocol::causality::{Hlc, decode_context};
 use rondo_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use rondo_protocol::register::Version;
+use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
 use super::ImportArguments;
@@ -19,7 +23,7 @@ use crate::transfer::retry::Retrier;
 use crate::transfer::{ExpiringValue, Record, fence_counter, now_millis};
 
 /// A record, and its position in the input.
-type Row = (Origin, Record);
+pub(super) type Row = (Origin, Record);
 
 pub(super) struct Store {
     client: Client,
@@ -29,12 +33,22 @@ pub(super) struct Store {
     level: Option<Level>,
     /// The TTL for values without an expiry time. `None` means the keyspace's default.
     ttl: Option<Duration>,
+    /// The time of the import's latest write, by the cluster's clocks.
+    pub(super) written_at: Cell<Hlc>,
 }
 
 impl Store {
     pub(super) fn new(client: Client, keyspace: Keyspace, ttl: Option<Duration>, arguments: &ImportArguments) -> Store {
         let reads = Options::new().keyspace(&keyspace.name).timeout(arguments.target.timeout);
-        Store { client, keyspace, is_dry_run: arguments.dry_run, reads, level: arguments.write.w, ttl }
+        Store {
+            client,
+            keyspace,
+            is_dry_run: arguments.dry_run,
+            reads,
+            level: arguments.write.w,
+            ttl,
+            written_at: Cell::default(),
+        }
     }
 
     /// Validates a record against the keyspace's limits, and returns it without its expired values. Returns `None` if
@@ -129,11 +143,51 @@ impl Store {
             rows.into_iter().map(|row| with_puts(row, Context::default())).collect()
         };
         let writes = self.reads.clone().level(self.level.unwrap_or_default());
-        round.put(puts, |puts| self.client.batch(puts, &writes));
+        round.put(puts, |puts| {
+            let keys: Vec<Bytes> = puts.iter().map(|put| put.key().clone()).collect();
+            let answers = self.client.batch(puts, &writes);
+            for (key, answer) in keys.iter().zip(&answers) {
+                if let Ok(Outcome::Written(written)) = answer {
+                    self.written_at
+                        .set(self.written_at.get().max(self.time_of(key, &written.context).unwrap_or_default()));
+                }
+            }
+            answers
+        });
         // Stop if a node has rejected the connection or violated the protocol. An import reports only its last error,
         // so a refusal of the retry would hide that this outcome is unknown.
         let broken = round.errors().find(|error| error.changed() == Changed::Perhaps && !error.is_retryable());
         broken.map_or(Ok(()), |error| Err(self.failure(error)))
+    }
+
+    /// Reads the current state of the keys of `rows`. Of several rows with the same key, only the last is returned.
+    pub(super) fn get<'a>(&self, rows: &'a [Row]) -> Result<Vec<(&'a Row, Get)>, Failure> {
+        let last: HashMap<&Bytes, &Row> = rows.iter().map(|row| (&row.1.key, row)).collect();
+        let mut states = Vec::with_capacity(last.len());
+        let get = |rows, round: &mut Round<&'a Row>| {
+            states.extend(round.get(
+                rows,
+                |(_, record)| record.key.clone(),
+                |gets| self.client.batch(gets, &self.reads),
+            ));
+            Ok(())
+        };
+        write_all(Retrier::WRITES, last.into_values().collect(), get, |_, error| Err(Failure::of_read(&error)))?;
+        Ok(states)
+    }
+
+    /// The time of the latest version that a context of `key` covers.
+    pub(super) fn time_of(&self, key: &[u8], context: &Context) -> Option<Hlc> {
+        let token = ObjectKey::new(self.keyspace.name.as_bytes(), key)?.token();
+        let context = Bytes::copy_from_slice(context.as_bytes());
+        match self.keyspace.policy {
+            ConflictPolicy::Register => {
+                Version::of_context(&context, token).ok().map(|version| version.written.dot.hlc)
+            }
+            ConflictPolicy::Lww | ConflictPolicy::Siblings => {
+                decode_context(&context, token).ok().map(|seen| seen.latest())
+            }
+        }
     }
 
     fn failure(&self, error: &Error) -> Failure {

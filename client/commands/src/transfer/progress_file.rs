@@ -35,10 +35,6 @@ impl ProgressFile {
         ProgressFile { path: path.into(), job, has_warned: AtomicBool::new(false) }
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// Reads the saved progress of an interrupted command. Returns `None` if there is no progress file.
     pub(crate) fn load<T: DeserializeOwned>(&self) -> Result<Option<T>, Failure> {
         self.read().map_err(|why| {

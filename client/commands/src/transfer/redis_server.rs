@@ -7,10 +7,6 @@ use tokio_rustls::rustls::crypto::aws_lc_rs;
 use super::bad_input;
 use crate::limits::REDIS_SERVER_WITHIN;
 
-/// The message of a transfer that cannot resume, because the server's process id differs or is unknown.
-pub(crate) const STARTING_AGAIN: &str =
-    "rondo: starting again at the beginning: the Redis server has restarted or failed over, or does not tell";
-
 pub(crate) struct RedisServer {
     connection: Connection,
     info: ConnectionInfo,
@@ -81,6 +77,15 @@ impl RedisServer {
     pub(crate) fn process_id(&mut self) -> Result<Option<String>, Failure> {
         let info = self.info("server")?.unwrap_or_default();
         Ok(info.lines().find_map(|line| line.strip_prefix("run_id:")).map(str::to_owned))
+    }
+
+    /// A text that differs after each write to the server. `None` if the server does not tell it.
+    pub(crate) fn write_counter(&mut self) -> Result<Option<String>, Failure> {
+        let info = self.info("persistence")?.unwrap_or_default();
+        let field = |name: &str| info.lines().find(|line| line.starts_with(name));
+        // Each save of the server's database sets the count back.
+        let fields = field("rdb_changes_since_last_save:").zip(field("rdb_last_save_time:"));
+        Ok(fields.map(|(changes, saved_at)| format!("{changes} {saved_at}")))
     }
 
     /// A section of `INFO`. `None` if the server refuses it, as it may for restricted users.
