@@ -100,6 +100,8 @@ pub(crate) const WINDOWS_MAX: u64 = 100_000;
 pub(crate) const KEYS_FILE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The keys that a thread of `load` or `verify` takes at once, so that the threads rarely meet at their counter.
 pub(crate) const KEYS_TAKEN: u64 = 16;
+/// The number of earlier keys that a resumed load reads before it continues. It reads all of them at its end.
+pub(crate) const RESUME_PROBE_KEYS: u64 = 16;
 /// Maximum length of a line in a record or a progress file, in bytes. The longest one has an escaped key prefix.
 pub(crate) const LINE_BYTES_MAX: usize = 64 * 1024;
 /// The writes of a record that are sorted in memory at once: 8 MiB.

@@ -287,6 +287,10 @@ impl Plan {
         }
     }
 
+    pub(crate) fn is_load(&self) -> bool {
+        matches!(self.work, Work::Load { .. })
+    }
+
     /// The progress file of `load --resume`.
     pub(crate) fn resume(&self) -> Option<&Path> {
         match &self.work {

@@ -8,12 +8,15 @@ use rondo_client::blocking::Client;
 use rondo_client::{Error, Login, Routing};
 use rondo_command_line::LOGIN_REMEDY;
 use rondo_wire::message::TopologyReply;
+use rondo_wire::planted::{Planted, is_planted};
 use rondo_wire::ring::{Ring, RingNode, VNodeBits};
+use rondo_wire::view::ConflictPolicy;
 
-use crate::cli::CommonArguments;
+use crate::cli::{CommonArguments, ValueArguments};
 use crate::console::say;
+use crate::file_error::of_file;
 use crate::interrupt;
-use crate::limits::{CONNECT_AHEAD, STAMP_BYTES, WINDOWS_MAX};
+use crate::limits::{CONNECT_AHEAD, RESUME_PROBE_KEYS, STAMP_BYTES, WINDOWS_MAX};
 use crate::plan::expectations::Expectations;
 use crate::plan::{Plan, Work};
 use crate::record::file::RecordWriter;
@@ -28,6 +31,7 @@ use crate::transport::dialogue::try_redis;
 use crate::transport::server_clock;
 use crate::units::wall_clock;
 use crate::workload::ValueSizes;
+use crate::workload::pass::Pass;
 
 /// Runs the load that `plan` describes.
 pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
@@ -43,7 +47,10 @@ pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
     let progress = plan.resume().map(|path| LoadProgress::open(path, &setup, plan.common.part)).transpose()?;
     if let (Work::Load { pass, .. }, Some(progress)) = (&mut plan.work, &progress) {
         pass.skip(progress.written);
+        let policy = routing.keyspace(plan.common.keyspace()).map(|keyspace| keyspace.policy);
+        pass.replaces = progress.is_resumed && policy == Some(ConflictPolicy::Siblings);
     }
+    check_skipped(&plan, RESUME_PROBE_KEYS)?;
     let path = plan.values.record.as_deref();
     let record = path.map(|path| RecordWriter::open(path, &plan.record_header())).transpose()?;
     let is_closed_part = plan.common.part.count != 1 && plan.run().is_some_and(|run| run.rate.is_none());
@@ -61,7 +68,36 @@ pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
     let plan = Arc::new(plan);
     let threads = Threads::start(&plan, &routing)?;
     let summary = Watch::new(&plan, record, progress).follow(&threads, setup)?;
+    if summary.problems().is_empty() {
+        check_skipped(&plan, u64::MAX)?;
+    }
     Ok(Summary { clocks: clocks.unwrap_or_default(), ..summary })
+}
+
+/// Reads the first `count_max` of the keys that a resumed load skips, and fails unless each has an intact value.
+///
+/// A few keys at the start reveal an emptied keyspace. All are read last, so that a series of short runs advances.
+fn check_skipped(load: &Plan, count_max: u64) -> io::Result<()> {
+    let count = load.pass().map_or(0, |pass| pass.skipped).min(count_max);
+    let Some(path) = load.resume().filter(|_| count != 0 && !is_planted(Planted::LoadTrustsPosition)) else {
+        return Ok(());
+    };
+    let quiet = load.common.quiet || count <= RESUME_PROBE_KEYS;
+    if !quiet {
+        say(&format!("reading the {count} keys that were written before this load resumed"));
+    }
+    let common = CommonArguments { start_at: None, quiet, ..load.common.clone() };
+    let mut plan = Plan::of_verify(common, ValueArguments { record: None, ..load.values.clone() }, None)?;
+    plan.work = Work::Verify { pass: Pass::new(count, None, plan.common.part), record: None, sample: None };
+    let found = measure(plan)?;
+    let problems = found.problems();
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let are_changed = !found.wrong_data().is_empty() || found.is_undecided() && found.tally.own_limit().is_none();
+    let remedy = if are_changed { "delete this file to begin again" } else { "repeat the command" };
+    let why = format!("of the keys that were written before this load resumed, {}; {remedy}", problems.join(", "));
+    Err(of_file(path, &io::Error::other(why)))
 }
 
 /// Connects to the cluster, checks that the keyspace exists, and returns the topology.

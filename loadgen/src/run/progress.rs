@@ -19,16 +19,19 @@ pub(super) struct LoadProgress {
     setup: Setup,
     part: Part,
     pub(super) written: u64,
+    /// True if an earlier process has used the file. It may have written any of the later keys too.
+    #[serde(skip)]
+    pub(super) is_resumed: bool,
 }
 
 impl LoadProgress {
     /// Reads or creates the file. Refuses that of another load, whose keys would be taken for written.
     pub(super) fn open(path: &Path, setup: &Setup, part: Part) -> io::Result<LoadProgress> {
         let wrong = |why: String| of_file(path, &io::Error::other(format!("{why}; give --resume another file")));
-        let written = match read_text_file(path, LINE_BYTES_MAX) {
-            Err(TextFileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => 0,
+        let saved = match read_text_file(path, LINE_BYTES_MAX) {
+            Err(TextFileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(wrong(error.to_string())),
-            Ok(text) if text.is_empty() => 0,
+            Ok(text) if text.is_empty() => None,
             Ok(text) => {
                 let saved: LoadProgress = serde_json::from_str(&text)
                     .map_err(|error| wrong(format!("this is not the progress of a load: {error}")))?;
@@ -37,10 +40,11 @@ impl LoadProgress {
                 if !differences.is_empty() {
                     return Err(wrong(format!("its load and this one differ: {}", differences.join(", "))));
                 }
-                saved.written
+                Some(saved.written)
             }
         };
-        let mut progress = LoadProgress { path: path.to_owned(), setup: setup.clone(), part, written };
+        let (written, is_resumed) = (saved.unwrap_or(0), saved.is_some());
+        let mut progress = LoadProgress { path: path.to_owned(), setup: setup.clone(), part, written, is_resumed };
         progress.save(written)?;
         Ok(progress)
     }

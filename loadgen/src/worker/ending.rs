@@ -105,12 +105,17 @@ impl Worker {
     /// Verifies the values that a get returned. For a read-modify-write, then sends the write; otherwise completes the
     /// operation.
     fn got(&mut self, operation: Operation, read: ReadValues<'_>, now: u64) {
-        if let Work::Verify { .. } = &self.plan.work {
-            self.verify(read, now);
-        } else if let Err(wrong) = self.check(&operation, read) {
-            return self.end_failed(operation, failure_of(wrong), now);
+        match &self.plan.work {
+            Work::Verify { .. } => self.verify(read, now),
+            Work::Run(..) => {
+                if let Err(wrong) = self.check(&operation, read) {
+                    return self.end_failed(operation, failure_of(wrong), now);
+                }
+            }
+            // A load reads a key only for its context.
+            Work::Load { .. } => {}
         }
-        if read.values.is_empty() {
+        if read.values.is_empty() && !self.plan.is_load() {
             self.tally_of(&operation).not_found += 1;
         }
         if operation.kind == Kind::Modify {
@@ -124,7 +129,7 @@ impl Worker {
         let latency = Duration::from_nanos(now.saturating_sub(operation.intended));
         self.tally_of(&operation).record_done(operation.kind, latency);
         self.last_done_at = now;
-        if operation.kind == Kind::Put {
+        if operation.kind == Kind::Put || self.plan.is_load() {
             self.source.on_stored(operation.stamp.key_index);
         }
         self.end(operation, now);

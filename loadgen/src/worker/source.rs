@@ -77,7 +77,7 @@ impl OperationSource {
     pub(super) fn next(&mut self) -> Option<(Kind, u64)> {
         let (kind, pass) = match &self.plan.work {
             Work::Run(..) => return Some(self.draw_operation()),
-            Work::Load { pass, .. } => (Kind::Put, pass),
+            Work::Load { pass, .. } => (if pass.replaces { Kind::Modify } else { Kind::Put }, pass),
             Work::Verify { pass, record: None, .. } => (Kind::Get, pass),
             Work::Verify { pass, record: Some(record), .. } => {
                 // The step is taken under the lock, because the record is read in order.

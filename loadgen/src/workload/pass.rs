@@ -23,6 +23,8 @@ pub(crate) struct Pass {
     pub(crate) steps: u64,
     /// The steps that an earlier process has finished.
     pub(crate) skipped: u64,
+    /// True if each key is read before it is written, so that the value of an earlier process is no sibling of it.
+    pub(crate) replaces: bool,
     next: AtomicU64,
     is_stopped: AtomicBool,
 }
@@ -34,7 +36,14 @@ impl Pass {
             Some(SampleSize::Share(share)) => (keys as f64 * share).ceil() as u64,
             Some(SampleSize::Count(count)) => part.among(count),
         };
-        Pass { keys, steps: steps.min(keys), skipped: 0, next: AtomicU64::new(0), is_stopped: AtomicBool::new(false) }
+        Pass {
+            keys,
+            steps: steps.min(keys),
+            skipped: 0,
+            replaces: false,
+            next: AtomicU64::new(0),
+            is_stopped: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn skip(&mut self, steps: u64) {
