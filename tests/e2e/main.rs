@@ -15,6 +15,7 @@ mod disk_faults;
 mod documents;
 mod grafana;
 mod http;
+mod interruptions;
 mod node;
 mod redis_port;
 mod released;

@@ -1,7 +1,7 @@
 //! Runs shell commands as an operator would on the machine of a test cluster's first node.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use super::{TestCluster, eventually};
 
@@ -51,6 +51,11 @@ impl Shell {
         let was_due = eventually(|| is_due() || child.try_wait().expect("it is a child").is_some());
         child.kill().expect("it is a child");
         assert_eq!((was_due, child.wait().expect("it is a child").code()), (true, None), "{line}");
+    }
+
+    /// Starts a program, and discards its output.
+    pub fn spawn(&self, line: &str) -> Child {
+        self.command(&format!("exec {line}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("bash starts")
     }
 
     fn command(&self, line: &str) -> Command {
