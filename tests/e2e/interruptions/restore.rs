@@ -8,7 +8,7 @@ use super::Story;
 use super::stage::{Content, Stage, compare, ensure, numbered, resume_flag, summary_in};
 use crate::support::TestCluster;
 
-const KEYS: u64 = 700;
+const KEYS: u64 = 2000;
 /// Name, policy and the siblings of each key.
 const KEYSPACES: [(&str, &str, u64); 3] =
     [("sessions", "lww", 1), ("baskets", "siblings", 3), ("counts", "register", 1)];

@@ -45,6 +45,8 @@ pub(super) use group::{GroupEnd, GroupMachine, GroupStep};
 pub(super) struct RestoreMachine {
     keyspaces: Keyspaces,
     existing: Existing,
+    /// The keys of a full group.
+    group_keys: usize,
     /// The ranges that are not opened yet, the next one last.
     ranges: Vec<TokenRange>,
     is_reading: bool,
@@ -127,6 +129,7 @@ impl RestoreMachine {
         RestoreMachine {
             keyspaces,
             existing,
+            group_keys: RESTORE_GROUP_KEYS,
             ranges,
             is_reading: false,
             filling: BTreeMap::new(),
@@ -239,7 +242,7 @@ impl RestoreMachine {
         let (keys, group_bytes) = group.get_mut();
         keys.push(restored);
         *group_bytes += bytes;
-        if RESTORE_GROUP_KEYS <= keys.len() || RESTORE_GROUP_BYTES as u64 <= *group_bytes {
+        if self.group_keys <= keys.len() || RESTORE_GROUP_BYTES as u64 <= *group_bytes {
             self.full.push_back(group.remove().0);
         }
     }

@@ -21,6 +21,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::*;
 
 const SEEDS: core::ops::Range<u64> = 0..150;
+/// Small groups, so that a small backup has many.
+const GROUP_KEYS: usize = 48;
 const POLICIES: [ConflictPolicy; 3] = [ConflictPolicy::Siblings, ConflictPolicy::Lww, ConflictPolicy::Register];
 /// Longer than the pauses of any run, so that values expire only between runs.
 const DAY: Duration = Duration::from_secs(86_400);
@@ -102,6 +104,7 @@ impl World {
         let progress = RestoreProgress::after(earlier.unwrap_or(EarlierRun::None), resumes, true);
         let mut machine =
             RestoreMachine::new(self.keyspaces.clone(), existing, TokenRange::new(0, u128::MAX), progress);
+        machine.group_keys = GROUP_KEYS;
         let (mut unread, mut groups) = (VecDeque::<Restored>::new(), Vec::<(Box<GroupMachine>, GroupStep)>::new());
         loop {
             while groups.len() < RESTORE_GROUPS_AT_ONCE {
@@ -329,5 +332,5 @@ fn a_resumed_restore_begins_with_the_keys_that_it_has_not_reached() {
         assert!(world.run(Existing::Skip, true, 25).is_none());
         writes.push(world.writes);
     }
-    assert!(writes[0] + 500 < writes[1] && writes[1] + 500 < writes[2], "{writes:?}");
+    assert!(writes[0] + 200 < writes[1] && writes[1] + 200 < writes[2], "{writes:?}");
 }
