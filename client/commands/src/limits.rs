@@ -129,6 +129,8 @@ pub(crate) const RESTORE_VALUE_OVERHEAD_BYTES: u64 = 64;
 pub(crate) const RESTORE_FREE_MIN_BYTES: u64 = 256 << 20;
 /// The shortest time between two saves of the progress of a restore.
 pub(crate) const RESTORE_SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of keyspaces that a restore creates concurrently. Each takes a connection and a thread of the admin port.
+pub(crate) const RESTORE_KEYSPACES_AT_ONCE: usize = 12;
 /// The number of groups of keys that a restore writes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
 /// A restore treats two expiry times as equal if they differ by at most this much. The tolerance covers the clock skew

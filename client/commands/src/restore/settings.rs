@@ -24,6 +24,7 @@ use crate::connection::admin_client::call;
 use crate::connection::http_client::AdminAddress;
 use crate::connection::target::Target;
 use crate::eprint_line;
+use crate::limits::RESTORE_KEYSPACES_AT_ONCE;
 
 /// The maximum number of users restored per admin request. A base64-encoded request is limited to 16 KiB, and each user
 /// takes up to 5 KiB.
@@ -102,17 +103,23 @@ impl Destination {
     /// Creates the missing keyspaces. When restoring into a new cluster, also applies the backed-up settings to
     /// existing keyspaces.
     pub(super) fn restore_keyspaces(&self, settings: &Settings, even_if_full: bool) -> Result<(), Failure> {
-        let replaces = self.is_new && settings.is_complete;
-        let restore = |keyspace: &Keyspace| {
-            restore_keyspace(
-                &self.admin,
-                keyspace.clone(),
-                settings.is_compressed(&keyspace.name),
-                replaces,
-                even_if_full,
-            )
+        let restore = |keyspace: &Keyspace, replaces: bool| {
+            let is_compressed = settings.is_compressed(&keyspace.name);
+            restore_keyspace(&self.admin, keyspace.clone(), is_compressed, replaces, even_if_full)
         };
-        settings.saved.keyspaces.iter().try_for_each(restore)
+        let keyspaces = &settings.saved.keyspaces;
+        // Each creation waits until all members know of it, so they wait together. The second pass repeats a failed one.
+        for chunk in keyspaces.chunks(RESTORE_KEYSPACES_AT_ONCE) {
+            let are_created = std::thread::scope(|scope| {
+                let threads: Vec<_> = chunk.iter().map(|keyspace| scope.spawn(|| restore(keyspace, false))).collect();
+                threads.into_iter().all(|thread| thread.join().is_ok_and(|created| created.is_ok()))
+            });
+            if !are_created {
+                break;
+            }
+        }
+        // A higher N is checked against the free space, so these changes follow each other.
+        keyspaces.iter().try_for_each(|keyspace| restore(keyspace, self.is_new && settings.is_complete))
     }
 
     /// Connects to the cluster with the login from the environment. If that fails and the cluster requires a login,
