@@ -409,7 +409,8 @@ mod tests {
         let behind = (WELL, SyncState { comparisons_left: 1, ..IN_SYNC });
         let text = "A clock that was ahead has left versions from the future on n1: their keys refuse writes, and \
                     they block moves, refills, standbys and switches. There is 1 other problem.";
-        check([(&[Trouble::FutureVersions], IN_SYNC), behind, behind], 0, text, "rondo cluster retime");
+        let advice = "Check that the clocks are right. `rondo cluster retime`";
+        check([(&[Trouble::FutureVersions], IN_SYNC), behind, behind], 0, text, advice);
     }
 
     #[test]
