@@ -126,6 +126,7 @@ fn a_cluster_is_secured_and_its_members_are_changed() {
         "rondo scrub",
         "rondo scrub --resume",
         "rondo repair [--keyspace NAME] [--node NAME]",
+        "rondo cluster retime --yes",
         "rondo log-level info,rondo_storage=debug",
         "rondo cluster ca --add --out ca.pem",
         "rondo cluster ca --retire --out ca.pem",
