@@ -15,6 +15,7 @@ use crate::causality::Hlc;
 use crate::event::ScannedPage;
 use crate::limits::{LEAVES_READ_MAX, LEAVES_SUMMED_MAX, PART_LEVEL_MAX};
 use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::view::ClusterView;
 
@@ -169,7 +170,9 @@ impl DigestSums {
         let is_first = !core::mem::replace(&mut self.has_read_page, true);
         // A page of an earlier epoch may lack keyspaces that the group has now, and one of an earlier tree may lack the
         // keys of a fill. New leaves would cache that gap, and hide those keys from every later comparison.
-        if self.planned_in != (view.epoch, fingerprints.generation(self.group)) {
+        if self.planned_in != (view.epoch, fingerprints.generation(self.group))
+            && !is_planted(Planted::OutdatedPageCached)
+        {
             return false;
         }
         let bits = view.ring.bits();

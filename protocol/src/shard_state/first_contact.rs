@@ -9,6 +9,7 @@
 use crate::event::ClientRequest;
 use crate::limits::FIRST_CONTACT_AWAITED_FOR;
 use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
 
 #[derive(Debug, Default)]
 pub(crate) struct FirstContact {
@@ -21,7 +22,7 @@ pub(crate) struct FirstContact {
 
 impl FirstContact {
     pub(crate) fn awaited() -> FirstContact {
-        FirstContact { is_awaited: true, ..FirstContact::default() }
+        FirstContact { is_awaited: !is_planted(Planted::FirstContactSkipped), ..FirstContact::default() }
     }
 
     #[inline]

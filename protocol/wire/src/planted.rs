@@ -92,6 +92,14 @@ pub enum Planted {
     InheritedCursorsLate,
     /// Planted bug: a replica starts from the base of a filled replica without having merged that replica's origin.
     BaseTakenUnmerged,
+    /// Planted bug: a page that predates a new epoch or a fill becomes the leaves of a resized Merkle tree.
+    OutdatedPageCached,
+    /// Planted bug: a piece from before a split is credited to the fill that has its virtual node's number afterwards.
+    OldPieceCredited,
+    /// Planted bug: a replica that is being filled takes its cursor for a former replica as proof of the old objects.
+    FormerCursorProves,
+    /// Planted bug: a restarted shard answers reads with R = 1 before a peer has confirmed its topology.
+    FirstContactSkipped,
     /// Planted bug: after a split, only the first half of a wounded virtual node is wounded.
     SplitForgetsHalf,
     /// Planted bug: a message of another epoch is served, although a split has given its virtual node another number.

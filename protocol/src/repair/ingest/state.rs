@@ -288,7 +288,7 @@ impl Ingest {
             write.is_outdated = true;
             write.changed = write.changed.iter().flat_map(|vnode| vnode.parts(split)).collect();
             // A split has ended the fills of the step, and their numbers now belong to other virtual nodes.
-            if let Some(step) = write.import.as_mut().filter(|_| split != 0) {
+            if let Some(step) = write.import.as_mut().filter(|_| split != 0 && !is_planted(Planted::OldPieceCredited)) {
                 debug_assert!(self.fills.is_empty(), "a fill outlives a split");
                 step.sent.clear();
                 step.placed.clear();

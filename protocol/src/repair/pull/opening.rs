@@ -96,7 +96,7 @@ pub(crate) fn on_start(
 /// those objects anyway, but one that is still being filled does not.
 fn may_rely_on(group: ReplicaGroup, origin: NodeId, cx: &Context<'_>) -> bool {
     let view = cx.members.view();
-    view.is_present(group) || view.is_present_at(group, origin)
+    view.is_present(group) || view.is_present_at(group, origin) || is_planted(Planted::FormerCursorProves)
 }
 
 /// True if this replica has all that `origin` had in `group` up to the cursor `upto`.
