@@ -50,6 +50,7 @@ use crate::event::Imported;
 use crate::limits::FILL_SLOTS;
 use crate::now::Instant;
 use crate::operations::in_flight::InFlight;
+use crate::probe::{self, Probe};
 use crate::ring::VNode;
 use crate::shard_state::context::Context;
 use crate::ticket::Lsn;
@@ -138,6 +139,7 @@ pub(super) fn write_next(cx: &mut Context<'_>) {
         cx.raise_bound();
     }
     let (import, write) = step.begin(cx.state.clock.bound_appended());
+    probe::reach(Probe::ImportStepBegun);
     cx.effects.push(Effect::Import(Box::new(import)));
     cx.state.repair.ingest.under_way = Some(write);
 }
@@ -163,6 +165,7 @@ fn end_fill(fill: Fill, cx: &mut Context<'_>) {
     if !is_done {
         return;
     }
+    probe::reach(Probe::FillPlaced);
     let Some(WholeFill { cursor: Some(cursor), lsn_max, own }) = fill.whole else { return };
     // Even a fill that is not exact knows where all its objects came from. Other replicas then need no comparison.
     let imported = Some((task.source, cursor.at(lsn_max)));
@@ -187,6 +190,7 @@ fn end_fill(fill: Fill, cx: &mut Context<'_>) {
 /// Asks the store to drop all its data in `vnodes`. No other bulk write may be in progress.
 pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     let ranges = vnodes.iter().map(|vnode| cx.members.view().ring.bits().tokens(*vnode)).collect();
+    probe::reach(Probe::DropBegun);
     cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });
     let write = BulkWrite { changed: vnodes, import: None, is_outdated: false };
     let before = cx.state.repair.ingest.under_way.replace(write);

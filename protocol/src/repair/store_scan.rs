@@ -174,6 +174,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             return cx.scan(ticket, ranges, true);
         }
         let whole = store_scan.task.reads_objects();
+        probe::reach(if whole { Probe::ObjectPageRequested } else { Probe::DigestPageRequested });
         return cx.effects.push(match (keyspaces, store_scan.task.since()) {
             (Some(keyspaces), since) => Effect::ScanAmong { ticket, ranges, whole, since, keyspaces },
             (None, Some(since)) => Effect::ScanSince { ticket, ranges, whole, since },

@@ -21,6 +21,7 @@ use crate::coordinator::plan::{Access, Plan};
 use crate::effect::Effect;
 use crate::object::{EncodedObject, KeyedObject};
 use crate::operations::in_flight::{InFlight, Operation};
+use crate::probe::{self, Probe};
 use crate::replica;
 use crate::shard_state::context::Context;
 use crate::ticket::Origin;
@@ -80,6 +81,7 @@ fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     let Some(batch) = cx.state.standby.batches.get_mut(&number) else { return false };
     match planned {
         Err(refusal) => {
+            probe::reach(Probe::StandbyCopyRefused);
             batch.failed.push(keyed);
             batch.refusal = Some(refusal);
         }

@@ -32,6 +32,7 @@ use crate::causality::Hlc;
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::ring::TokenRange;
 use crate::topology::site::{LinkStage, PrimaryLink};
 use crate::topology::{Member, Topology};
@@ -241,7 +242,10 @@ impl StandbyFollower {
         let per_member = (COPIERS_WANTED / members.len().max(1)).clamp(1, COPIERS_PER_MEMBER_MAX);
         let count = members.len() * per_member;
         let follower_of = |index: usize| match (members[index / per_member], alive) {
-            (owner, Some(alive)) if !alive.contains(&owner) => alive[index % alive.len()],
+            (owner, Some(alive)) if !alive.contains(&owner) => {
+                probe::reach(Probe::CopierTakenOver);
+                alive[index % alive.len()]
+            }
             (owner, _) => owner,
         };
         let own = (0..count).filter(|index| follower_of(*index) == self.me);

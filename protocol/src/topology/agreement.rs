@@ -32,6 +32,7 @@ use crate::limits::{
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -267,6 +268,7 @@ impl Agreement {
             AgreementMessage::Accept { ballot, topology } => {
                 let epoch = topology.epoch;
                 if self.may_vote(from, epoch, ballot, now, actions) {
+                    probe::reach(Probe::TopologyAccepted);
                     let recovery = if is_decided_by_members(epoch, known) { epoch } else { 0 };
                     self.durable_state.vote =
                         TopologyVote { recovery, promised: ballot, accepted: Some((ballot, topology)) };
@@ -283,6 +285,7 @@ impl Agreement {
                 self.accepted(from, ballot, now, actions)
             }
             AgreementMessage::Refused { epoch, ballot, promised } if is_proposed(epoch) => {
+                probe::reach(Probe::ProposalOverruled);
                 self.latest = self.latest.max(promised);
                 let pause = Duration::from_nanos(self.draw() % AGREE_PAUSE_MAX.as_nanos() as u64);
                 if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot == ballot) {
@@ -406,6 +409,7 @@ impl Agreement {
                 }
             }
             Some((taken, topology)) if proposal.taken < taken && !is_planted(Planted::ProposerIgnoresOthers) => {
+                probe::reach(Probe::ProposalTakenOver);
                 (proposal.taken, proposal.topology) = (taken, topology);
             }
             Some(_) | None => {}
@@ -456,6 +460,9 @@ impl Agreement {
         // A node that still wants to join asks again.
         let known = &self.durable_state.topology;
         let has_missed_some = known.epoch + 1 < topology.epoch;
+        if has_missed_some {
+            probe::reach(Probe::EpochSkipped);
+        }
         let joining = self.pending.iter().filter_map(|pending| match &pending.change {
             TopologyChange::Join(member) => Some(&member.name),
             _ => None,

@@ -11,6 +11,7 @@
 use super::pass::{Pass, PassContext, PassMemory};
 use super::problem::LinkProblem;
 use crate::now::Instant;
+use crate::probe::{self, Probe};
 use crate::ring::TokenRange;
 use crate::standby::limits::{CURSORS_APART_MAX, HURRIED_INTERVAL, PASS_INTERVAL};
 use crate::standby::{CopyOutcome, StandbyReply};
@@ -93,6 +94,7 @@ impl RangeCopier {
     /// Drops the pass in progress. The cursors that it has set stay.
     pub(super) fn abort(&mut self, now: Instant) {
         let Some(_aborted) = self.pass.take() else { return };
+        probe::reach(Probe::StandbyPassAborted);
         // Without `begun`, the next pass starts at once.
         let begun = self.begun.take();
         // After a long pass these cursors are far better than the positions from before it.

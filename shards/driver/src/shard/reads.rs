@@ -8,6 +8,7 @@ use rondo_protocol::Event;
 use rondo_protocol::event::LoadResult;
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
+use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ClusterView;
@@ -50,6 +51,7 @@ impl Shard {
             ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true }
                 if self.store.has_unrecorded_loss() || is_only_copy(self.view()) =>
             {
+                probe::reach(Probe::DoubtfulReadRefused);
                 self.unreadable()
             }
             ReadResult::Object { object, lsn, .. } => {
@@ -97,7 +99,10 @@ impl Shard {
             }
             ColdStep::Done(stored) => self.take_cold(now, get.read, Ok(stored), out),
             ColdStep::Slow if self.store_thread.has_ended() => self.fail_load(now, ticket, out),
-            ColdStep::Slow => self.cold_reads.ask(get.read),
+            ColdStep::Slow => {
+                probe::reach(Probe::GetNeedsStoreThread);
+                self.cold_reads.ask(get.read);
+            }
         }
     }
 
@@ -177,6 +182,7 @@ impl Shard {
 
     /// Handles corruption found while reading the store. Ranges already known to be damaged are not recorded again.
     fn meet_damage(&mut self, now: Now, mut wounds: Vec<Wound>, keys: Vec<ObjectKey>, out: &mut Outputs) {
+        probe::reach(Probe::DamageMet);
         wounds.iter_mut().for_each(|wound| wound.found_at_unix = now.wall.millis() / 1000);
         let ranges = ranges_of(wounds.iter());
         if self.store.meet_damage(wounds) {

@@ -2,6 +2,7 @@
 
 use crate::store::wounds;
 use rondo_protocol::now::Now;
+use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ticket::Ticket;
 use rondo_storage::CacheProbe;
 use rondo_storage::{StoreAnswer, StoreJob, StoreRequest};
@@ -106,11 +107,13 @@ impl Shard {
                 self.take_findings(now, &self.store.compare_cache(probe, &stored), out)
             }
             StoreAnswer::UnreadableRemoved { report } => {
+                probe::reach(Probe::UnreadableBlocksRemoved);
                 if self.store.unreadable_removed(report) {
                     wounds::notify_repair(self.index, &self.store, &mut self.core);
                 }
             }
             StoreAnswer::Down(reason) => {
+                probe::reach(Probe::FlushFailed);
                 tracing::error!(shard, reason, "cannot flush recent writes to the data files; retrying");
                 self.counters.store_failures += 1;
                 self.store_thread.set_trouble(Some(reason));
@@ -128,6 +131,9 @@ impl Shard {
     /// Handles the store's report that the pending bulk operation (an ingest, import or range drop) has ended.
     /// `is_whole` is false if the operation was not fully applied.
     fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
+        if !is_whole {
+            probe::reach(Probe::BulkChangeFailed);
+        }
         self.maintenance.expect_rewrite();
         if let Some(event) = self.bulk.end_change(is_whole, &mut self.store) {
             self.handle(now, event, out);

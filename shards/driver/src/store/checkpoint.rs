@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::now::Instant;
+use rondo_protocol::probe::{self, Probe};
 use rondo_storage::{FrozenMemtable, ShardStore, StoreRequest};
 
 use super::overwrites::Floor;
@@ -60,6 +61,7 @@ impl Checkpoint {
         self.wanted = store.freeze();
         self.begun_at = now;
         if self.wanted.is_some() {
+            probe::reach(Probe::CheckpointBegun);
             floor.raise(clock);
         }
     }
