@@ -153,6 +153,16 @@ impl ShardStore {
         self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
     }
 
+    /// The records of the memtables in `tokens`, oldest table first, for use by tests. A removal has no object.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn unflushed(&self, tokens: rondo_protocol::ring::TokenRange) -> Vec<(Token, Arc<[u8]>, Option<Stored>)> {
+        let record = |entry: &Entry| {
+            let stored = entry.object.clone().map(|object| Stored { object, lsn: entry.lsn });
+            (entry.token, Arc::clone(&entry.routed), stored)
+        };
+        self.tables().flat_map(Memtable::entries).filter(|entry| tokens.contains(entry.token)).map(record).collect()
+    }
+
     /// Starts a get that reads from the runs on disk, and returns its state and first step. The get ends either with
     /// [`ColdStep::Done`], which holds the result, or with [`ColdStep::Slow`], after which the store thread must read
     /// the key. In both cases the caller must pass the result to [`ShardStore::loaded`].
