@@ -355,9 +355,13 @@ impl ShardCore {
         self.state.counted_covers.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Like [`ShardCore::take_counted_covers`], for group and source of each fill that has ended without a comparison.
-    pub fn take_ended_fills(&mut self) -> Vec<(crate::ring::ReplicaGroup, crate::node::NodeId)> {
-        self.state.repair.take_ended_fills()
+    /// Like [`ShardCore::take_counted_covers`], for the successful pulls from replicas.
+    pub fn take_ended_pulls(&mut self) -> Vec<repair::EndedPull> {
+        self.state.repair.take_ended_pulls()
+    }
+
+    pub fn repair_claims(&self) -> repair::RepairClaims<'_> {
+        repair::RepairClaims { repair: &self.state.repair, view: self.view() }
     }
 
     /// Advances the repair cursors for the replica group of `key` soon. A simulation is too short for the periodic pulls.

@@ -13,7 +13,7 @@
 use core::num::NonZeroU16;
 
 use super::digest_sums::DigestSums;
-use super::tree_node::{CHILDREN, place_of};
+use super::tree_node::{CHILDREN, TreeNode, place_of};
 use crate::causality::Hlc;
 use crate::limits::{FINGERPRINT_BYTES_MAX, LEAF_LEVEL_MAX, LEAF_OBJECTS, LEAVES_UNUSED_AFTER};
 use crate::node::ShardIndex;
@@ -77,6 +77,16 @@ pub(super) struct Reading {
     /// The Merkle tree leaf being rebuilt, with the hash of the objects read so far. Its write counter keeps the value
     /// from the start of the rebuild, to detect concurrent writes.
     pub(super) leaf: Leaf,
+}
+
+/// A known leaf, as a checker sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct CachedLeaf {
+    pub tokens: TokenRange,
+    pub fingerprint: u64,
+    pub objects: u32,
+    /// True if objects may have vanished from the leaf without a write.
+    pub is_excused: bool,
 }
 
 impl Fingerprints {
@@ -199,6 +209,17 @@ impl Fingerprints {
     /// True if the tree of `group` has more leaves than a new one.
     pub(super) fn is_fitted(&mut self, group: ReplicaGroup) -> bool {
         self.tree(group).is_some_and(|tree| LEVEL_MIN < tree.level)
+    }
+
+    pub(super) fn known_leaves(&self, group: ReplicaGroup, view: &ClusterView) -> Vec<CachedLeaf> {
+        let trees = self.trees.iter().find(|(copies, _)| *copies == group.copies);
+        let tree = trees.and_then(|(_, trees)| trees.get(self.bits.place_in_shard(group.vnode, self.shards)));
+        let Some(&Tree { level, ref leaves, is_excused, .. }) = tree else { return Vec::new() };
+        let cached = |(place, &Leaf { fingerprint, objects, .. })| {
+            let tokens = TreeNode::at(level, place).tokens(group.vnode, self.bits);
+            CachedLeaf { tokens, fingerprint, objects, is_excused }
+        };
+        (0..).zip(leaves).filter(|(_, leaf)| leaf.is_known(view)).map(cached).collect()
     }
 
     /// The memory used by all cached Merkle tree leaves, in bytes.

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::behind_cause::BehindCause;
+use super::ended_pull::EndedPull;
 use super::scheduler::Tally;
 use super::self_checks::kinds::{FailedCheck, SelfCheck};
 use super::stalls::Stall;
@@ -165,8 +166,8 @@ impl RepairState {
         self.stalls(now).map(|stall| stall.trouble).chain(others.into_iter().flatten()).collect()
     }
 
-    pub(crate) fn take_ended_fills(&mut self) -> Vec<(ReplicaGroup, NodeId)> {
-        self.ingest.ended_fills.replace(Vec::new()).unwrap_or_default()
+    pub(crate) fn take_ended_pulls(&mut self) -> Vec<EndedPull> {
+        self.ended_pulls.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Makes the next sweep wait for these operations, which have begun in an earlier epoch.

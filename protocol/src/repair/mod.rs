@@ -20,11 +20,13 @@
 
 mod behind_cause;
 mod change_scan;
+pub(crate) mod claims;
 mod command;
 mod complete;
 mod digest_sums;
 mod disk_space;
 mod dropped_keyspaces;
+mod ended_pull;
 mod fingerprints;
 pub(crate) mod future_keys;
 mod hints;
@@ -53,10 +55,14 @@ pub(crate) mod wounds;
 
 use crate::now::Instant;
 use crate::operations::in_flight::{InFlight, Operation};
+use crate::probe::{self, Probe};
 use crate::ring::ReplicaGroup;
 use crate::shard_state::context::Context;
 pub use behind_cause::BehindCause;
+pub use claims::RepairClaims;
 pub use command::RepairCommand;
+pub use ended_pull::EndedPull;
+pub use fingerprints::CachedLeaf;
 pub use future_keys::state::{FutureKeys, ShardFuture};
 pub use hints::foreign_keys::ForeignKeys;
 use state::RepairState;
@@ -199,6 +205,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
 
 /// Adapts the repair state to a view in which keys have other replicas, or belong to other groups.
 fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut Context<'_>) {
+    probe::reach(Probe::RingAdopted);
     let view = cx.members.view();
     let now = cx.now.instant;
     let appended = cx.appended();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::complete::Incomplete;
+use super::ended_pull::EndedPull;
 use super::fingerprints::Fingerprints;
 use super::hints::state::Hints;
 use super::history::History;
@@ -69,6 +70,8 @@ pub(crate) struct RepairState {
     pub(super) counters: RepairCounters,
     /// See [`crate::stats::Stats::pulls_done`].
     pub(super) pulls_done: [u64; 5],
+    /// `None` unless a checker asks for them.
+    pub(super) ended_pulls: Option<Vec<EndedPull>>,
 }
 
 impl RepairState {
@@ -100,6 +103,7 @@ impl RepairState {
             is_relieved: false,
             counters: RepairCounters::default(),
             pulls_done: [0; 5],
+            ended_pulls: None,
         };
         repair.resume(boot);
         repair.wound(view, wounded, None);

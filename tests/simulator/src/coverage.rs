@@ -217,6 +217,18 @@ impl Coverage {
         }
         Ok(())
     }
+
+    /// Fails if no run has reached some probe.
+    pub fn check_probes(&self) -> Result<(), Violation> {
+        match &self.unreached()[..] {
+            [] => Ok(()),
+            unreached => Err(Violation::new("coverage", format!("no run has reached {unreached:?}"))),
+        }
+    }
+
+    fn unreached(&self) -> Vec<Probe> {
+        Probe::ALL.iter().copied().filter(|probe| !self.probes.contains_key(probe)).collect()
+    }
 }
 
 impl fmt::Display for Coverage {
@@ -268,8 +280,7 @@ impl fmt::Display for Coverage {
         write!(f, "{}", self.size)?;
         write!(f, "runs that reached rare branches:")?;
         self.probes.iter().try_for_each(|(probe, runs)| write!(f, " {probe:?} {runs}"))?;
-        let unreached: Vec<&Probe> = Probe::ALL.iter().filter(|probe| !self.probes.contains_key(probe)).collect();
-        writeln!(f, "\nrare branches that no run reached: {unreached:?}")?;
+        writeln!(f, "\nrare branches that no run reached: {:?}", self.unreached())?;
         write!(f, "faults that had an effect:")?;
         for (kind, times) in &self.effects {
             write!(f, " {kind:?} {times}")?;
@@ -344,6 +355,7 @@ mod tests {
             total.add(&Coverage { probes: [(*probe, 1)].into(), ..Coverage::default() });
         }
         assert!(total.to_string().contains("no run reached: [HintsFull]"), "{total}");
+        assert!(total.check_probes().is_err_and(|violation| violation.what.contains("HintsFull")));
     }
 
     #[test]

@@ -7,6 +7,10 @@ use core::fmt;
 use core::num::NonZeroU64;
 use core::time::Duration;
 
+use clap::ValueEnum;
+use rondo_protocol::probe::Probe;
+
+use crate::handover::Handover;
 use crate::store_cost::StoreCost;
 
 /// A node's index in the cluster, counted from 0. Written `n1`, `n2`, ….
@@ -107,6 +111,35 @@ pub enum Fault {
     Detour { node: Seat },
     /// All client connections of the node break.
     Disconnect { node: Seat },
+    /// For this time, no shard of the node completes a hand-over of this kind.
+    Lag { node: Seat, handover: Handover, time: Duration },
+    /// Sets the fault mode of the disk that has the node's runs.
+    Runs { node: Seat, mood: RunsMood },
+    /// A client asks the node for the latest keys with R = 1.
+    ReadOne { node: Seat },
+    /// Waits until a node reaches the probe. Each reaction follows after its time. It is the text of a fault, in which
+    /// the word `here` stands for that node.
+    When { probe: Probe, reactions: Vec<(Duration, String)> },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
+pub enum RunsMood {
+    #[default]
+    Well,
+    /// Each operation takes a hundred times as long.
+    Slow,
+    /// No file can grow.
+    Full,
+    /// All reads of the present runs fail, as those of bad sectors do. New runs can be read.
+    Unreadable,
+    /// Likewise, but the error is no sign of damage.
+    Denied,
+}
+
+impl RunsMood {
+    pub fn fails_reads(self) -> bool {
+        matches!(self, RunsMood::Unreadable | RunsMood::Denied)
+    }
 }
 
 /// One of a node's files with data. They are counted shard by shard, newest first, and the count wraps around.
@@ -152,7 +185,7 @@ impl Mood {
 }
 
 /// The kinds of fault whose effects the coverage check counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub enum FaultKind {
     /// A peer message was lost on an open link.
     Drop,
@@ -233,6 +266,12 @@ pub enum FaultKind {
     SmallLimits,
     /// The compression of a keyspace was turned on or off.
     Compression,
+    /// A hand-over between threads was delayed.
+    Lag,
+    /// A probe has triggered a fault.
+    Trap,
+    /// The disk of a node's runs was slow, full or unreadable.
+    RunsDisk,
 }
 
 impl fmt::Display for Seat {
@@ -274,7 +313,7 @@ impl fmt::Display for Fault {
             Fault::SlowDisk { node, times } => write!(f, "slow-disk {node} {times}x"),
             Fault::Disk { node, mood } => write!(f, "disk {node} {}", mood.word()),
             Fault::ClockJump { node, millis } => write!(f, "clock {node} {millis:+}ms"),
-            Fault::Stall { node, shard, time } => write!(f, "stall {node} {shard} {}ms", time.as_millis()),
+            Fault::Stall { node, shard, time } => write!(f, "stall {node} {shard} {}", time_text(*time)),
             Fault::NewView => write!(f, "new-view"),
             Fault::Join { node } => write!(f, "join {node}"),
             Fault::Rebalance => write!(f, "rebalance"),
@@ -298,6 +337,13 @@ impl fmt::Display for Fault {
             Fault::Abort => write!(f, "abort"),
             Fault::Detour { node } => write!(f, "detour {node}"),
             Fault::Disconnect { node } => write!(f, "disconnect {node}"),
+            Fault::Lag { node, handover, time } => write!(f, "lag {node} {handover} {}", time_text(*time)),
+            Fault::Runs { node, mood } => write!(f, "runs {node} {}", format!("{mood:?}").to_lowercase()),
+            Fault::ReadOne { node } => write!(f, "read-one {node}"),
+            Fault::When { probe, reactions } => {
+                let reactions = reactions.iter().map(|(after, fault)| format!("after {} {fault}", time_text(*after)));
+                write!(f, "when {probe:?} {}", reactions.collect::<Vec<_>>().join(" "))
+            }
         }
     }
 }
@@ -366,9 +412,31 @@ impl Fault {
             ("abort", []) => Ok(Fault::Abort),
             ("detour", [node]) => Ok(Fault::Detour { node: seat(node)? }),
             ("disconnect", [node]) => Ok(Fault::Disconnect { node: seat(node)? }),
+            ("lag", [node, handover, wait]) => {
+                Ok(Fault::Lag { node: seat(node)?, handover: Handover::from_str(handover, false)?, time: time(wait)? })
+            }
+            ("runs", [node, mood]) => Ok(Fault::Runs { node: seat(node)?, mood: RunsMood::from_str(mood, false)? }),
+            ("read-one", [node]) => Ok(Fault::ReadOne { node: seat(node)? }),
+            ("when", [probe, "after", reactions @ ..]) => {
+                let reactions = reactions.split(|word| *word == "after").map(reaction).collect::<Result<_, _>>()?;
+                Ok(Fault::When { probe: probe.parse()?, reactions })
+            }
             (verb, _) => Err(format!("not a fault, or not with these words: {verb}")),
         }
     }
+
+    /// The fault that a reaction of [`Fault::When`] stands for, if `node` has reached the probe.
+    pub fn of_reaction(text: &str, node: Seat) -> Result<Fault, String> {
+        let name = node.to_string();
+        Fault::parse(&text.split(' ').map(|word| if word == "here" { &name } else { word }).collect::<Vec<_>>())
+    }
+}
+
+fn reaction(words: &[&str]) -> Result<(Duration, String), String> {
+    let [after, fault @ ..] = words else { return Err("when wants: PROBE after TIME FAULT…".into()) };
+    let text = fault.join(" ");
+    Fault::of_reaction(&text, Seat(0))?;
+    Ok((time(after)?, text))
 }
 
 /// Reads `n1`, `n2`, ….
@@ -385,12 +453,19 @@ fn stored_file(words: &[&str]) -> Result<StoredFile, String> {
     }
 }
 
-/// Reads `250ms` or `2s`.
+/// Reads `250ms`, `2s` or `50000ns`.
 pub fn time(word: &str) -> Result<Duration, String> {
-    match (word.strip_suffix("ms"), word.strip_suffix('s')) {
-        (Some(millis), _) => number(millis).map(Duration::from_millis),
-        (None, Some(seconds)) => number(seconds).map(Duration::from_secs),
-        (None, None) => Err(format!("not a time: {word} (write 250ms or 2s)")),
+    let units = [("ns", 1), ("ms", 1_000_000), ("s", 1_000_000_000)];
+    let found = units.into_iter().find_map(|(unit, nanos)| Some((word.strip_suffix(unit)?, nanos)));
+    let (digits, nanos) = found.ok_or_else(|| format!("not a time: {word} (write 250ms or 2s)"))?;
+    number::<u64>(digits)?.checked_mul(nanos).map(Duration::from_nanos).ok_or_else(|| format!("too long: {word}"))
+}
+
+/// Writes what [`time`] reads.
+pub fn time_text(time: Duration) -> String {
+    match time.subsec_nanos() % 1_000_000 {
+        0 => format!("{}ms", time.as_millis()),
+        _ => format!("{}ns", time.as_nanos()),
     }
 }
 
@@ -466,6 +541,10 @@ mod tests {
             "change-users",
             "abort",
             "detour n2",
+            "lag n2 flushed 1500ms",
+            "runs n2 unreadable",
+            "read-one n2",
+            "when DropBegun after 0ms lag here answer 900ms after 20ms split",
         ] {
             let words: Vec<&str> = line.split_whitespace().collect();
             assert_eq!(Fault::parse(&words).map(|fault| fault.to_string()).as_deref(), Ok(line));

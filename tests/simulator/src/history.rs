@@ -49,6 +49,8 @@ pub struct Operation {
     pub required: u8,
     pub replicas: u8,
     pub is_sloppy: bool,
+    /// True for a read with R = 1 at a node that has missed a move, and cannot reach a member that knows of it.
+    pub is_cut_off: bool,
     /// The TTL of the value.
     pub ttl: Option<Duration>,
     /// The version vector of the request's context; empty if it had none.
@@ -184,6 +186,11 @@ impl History {
     pub fn measure(&mut self, id: OpId, receipt: &Receipt) {
         let operation = &mut self.operations[id.0];
         (operation.required, operation.replicas) = (receipt.required, receipt.replicas);
+    }
+
+    /// Withdraws the excuse of [`Operation::is_cut_off`].
+    pub fn hold_to_account(&mut self, id: OpId) {
+        self.operations[id.0].is_cut_off = false;
     }
 
     /// Records the outcome of `id`.

@@ -15,6 +15,7 @@
 //! - [`sites`] runs a primary and its standby, with switches and promotions.
 //! - [`size`] runs repair on stores that take minutes to read, and over slow links.
 //! - [`retiming`] runs clusters whose clocks were ahead, and whose keys are given the current time.
+//! - [`search`] plays many seeds, [`shrink`] reduces a failure to a file for [`replay`], and [`strength`] measures that.
 //! - [`scenario`] runs scenarios from text files; [`planted`] proves that the checkers detect bugs.
 //!
 //! The node's I/O layer is not simulated: an event queue replaces its sockets and I/O rings.
@@ -32,32 +33,39 @@ pub mod client;
 pub mod cluster;
 pub mod costs;
 pub mod coverage;
+mod cpu_time;
 pub mod disk;
 pub mod edits;
 pub mod fault;
 pub mod gossip;
+pub mod handover;
 pub mod history;
 pub mod nemesis;
 pub mod network;
 pub mod node;
 pub mod objective;
 pub mod outbox;
+pub mod plan;
 pub mod planted;
 pub mod profile;
 pub mod random;
 pub mod redis;
 pub mod registers;
+pub mod replay;
 pub mod retiming;
 pub mod scenario;
 pub mod schedule;
+pub mod search;
 pub mod shard;
 mod shard_event;
 mod shard_life;
+pub mod shrink;
 pub mod simulation;
 pub mod sites;
 pub mod size;
 pub mod store;
 pub mod store_cost;
+pub mod strength;
 pub mod trace;
 pub mod workload;
 pub mod world;

@@ -2,33 +2,27 @@
 //!
 //! Each failure is printed with the command that reproduces it.
 
-use std::panic::{catch_unwind, resume_unwind};
+mod search_command;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use clap::{Parser, Subcommand, ValueEnum};
 use mimalloc::MiMalloc;
 use rondo_simulator::availability::{self, NodeFault};
-use rondo_simulator::coverage::{Coverage, SizeCoverage};
-use rondo_simulator::fault::FaultKind;
+use rondo_simulator::coverage::SizeCoverage;
 use rondo_simulator::gossip::GossipReport;
 use rondo_simulator::objective::{self, Event, Figures, Scale};
 use rondo_simulator::planted::{Bug, Hunt, SEEDS_MAX};
-use rondo_simulator::scenario::Scenario;
-use rondo_simulator::simulation::{self, Report};
+use rondo_simulator::replay::Replay;
+use rondo_simulator::simulation::Report;
 use rondo_simulator::{retiming, sites, size};
+use search_command::{RunOptions, StrengthOptions, TAIL_LINES, print_failure};
 
 /// A faster allocator, because allocation takes a tenth of the run time.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
-
-/// Time between two lines of progress.
-const PROGRESS_GAP: Duration = Duration::from_secs(5);
-/// The number of trace lines shown by default.
-const TAIL_LINES: usize = 120;
 
 /// Simulates a whole cluster in one thread, with fault injection.
 #[derive(Parser)]
@@ -40,30 +34,10 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run seeds until one violates a guarantee.
-    Run {
-        /// The number of seeds.
-        #[arg(long, default_value_t = 100)]
-        seeds: u64,
-        /// The first seed.
-        #[arg(long, default_value_t = 0)]
-        from: u64,
-        /// The number of threads that run seeds in parallel.
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-        /// Skip the seeds that enable none of these kinds of fault.
-        #[arg(long, value_delimiter = ',', hide_possible_values = true)]
-        with: Vec<FaultKind>,
-        /// Print a line for each seed.
-        #[arg(long)]
-        verbose: bool,
-        /// On a violation, show the faults and the end of the trace.
-        #[arg(long)]
-        trace: bool,
-        /// The number of trace lines to show.
-        #[arg(long, default_value_t = TAIL_LINES)]
-        tail: usize,
-    },
+    /// Run seeds, and save a shrunk scenario for each cause of failure.
+    Run(RunOptions),
+    /// Measure the CPU time until the ordinary mix finds each known rare fault.
+    Strength(StrengthOptions),
     /// Plant each known bug and see whether a checker finds it.
     Planted {
         /// Plant only the bug of this name, and print its whole violation.
@@ -154,11 +128,11 @@ enum Command {
         /// The scenario files.
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// The seed that draws the latencies.
-        #[arg(long, default_value_t = 0)]
-        seed: u64,
+        /// The seed that draws the latencies [default: those that the file names, or 0]
+        #[arg(long)]
+        seed: Option<u64>,
         /// Plant the bug of this name.
-        #[arg(long, value_parser = bug_named)]
+        #[arg(long)]
         plant: Option<Bug>,
         /// Show the end of the trace if a scenario fails.
         #[arg(long)]
@@ -171,13 +145,17 @@ enum Command {
 
 fn main() -> ExitCode {
     match Arguments::parse().command {
-        Command::Run { seeds, from, jobs, with, verbose, trace, tail } => {
-            run(from..from + seeds, &with, jobs.max(1), verbose, trace.then_some(tail))
-        }
-        Command::Planted { .. } | Command::Scenario { plant: Some(_), .. } if !cfg!(feature = "planted") => {
+        Command::Planted { .. }
+        | Command::Strength(_)
+        | Command::Scenario { plant: Some(_), .. }
+        | Command::Run(RunOptions { plant: Some(_), .. })
+            if !cfg!(feature = "planted") =>
+        {
             eprintln!("this build has no planted bugs: cargo simulate planted");
             ExitCode::from(2)
         }
+        Command::Run(options) => options.run(),
+        Command::Strength(options) => options.run(),
         Command::Planted { only, replay, seeds, jobs } => planted(only.as_deref(), replay, seeds, jobs.max(1)),
         Command::Objective { events, quick, seed } => {
             let events = if events.is_empty() { Event::value_variants() } else { &events };
@@ -193,99 +171,8 @@ fn main() -> ExitCode {
         Command::Retiming { seeds, from, trace } => each_seed(retiming::run, from..from + seeds, trace),
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, seed, plant, trace, tail } => {
-            plant.into_iter().for_each(Bug::plant);
-            scenarios(&files, seed, trace.then_some(tail))
+            Bug::with(plant, || scenarios(&files, seed, trace.then_some(tail)))
         }
-    }
-}
-
-fn run(seeds: core::ops::Range<u64>, with: &[FaultKind], jobs: usize, verbose: bool, tail: Option<usize>) -> ExitCode {
-    let began = Instant::now();
-    let (next, stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
-    let (sender, reports) = mpsc::channel();
-    let (total, failed) = std::thread::scope(|scope| {
-        for _ in 0..jobs {
-            let (sender, next, stop, end) = (sender.clone(), &next, &stop, seeds.end);
-            scope.spawn(move || {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end || stop.load(Ordering::Relaxed) {
-                        return;
-                    }
-                    if !with.is_empty() && !simulation::profile_of(seed).enabled().any(|kind| with.contains(&kind)) {
-                        continue;
-                    }
-                    let report = catch_unwind(|| simulation::run_seed(seed, tail.is_some())).unwrap_or_else(|panic| {
-                        stop.store(true, Ordering::Relaxed);
-                        print_repeat(seed);
-                        resume_unwind(panic)
-                    });
-                    if sender.send((seed, report)).is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        drop(sender);
-        gather(&reports, &stop, verbose, began)
-    });
-    if let Some((seed, report)) = failed {
-        print_failure(&report, tail);
-        print_repeat(seed);
-        return ExitCode::FAILURE;
-    }
-    println!("{total}");
-    println!("{:.1} s", began.elapsed().as_secs_f64());
-    match total.check() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(violation) => {
-            println!("VIOLATION {violation}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn print_repeat(seed: u64) {
-    println!("repeat: cargo simulate run --seeds 1 --from {seed} --trace");
-}
-
-fn gather(
-    reports: &mpsc::Receiver<(u64, Report)>,
-    stop: &AtomicBool,
-    verbose: bool,
-    began: Instant,
-) -> (Coverage, Option<(u64, Report)>) {
-    let mut total = Coverage::default();
-    let mut failed: Option<(u64, Report)> = None;
-    let mut progress_at = Instant::now() + PROGRESS_GAP;
-    for (seed, report) in reports {
-        total.add(&report.coverage);
-        if verbose {
-            let verdict = report.violation.as_ref().map_or("kept every promise".into(), ToString::to_string);
-            println!("seed {seed}: {:016x} {verdict}", report.hash);
-        }
-        if report.violation.is_some() && failed.as_ref().is_none_or(|(known, _)| seed < *known) {
-            stop.store(true, Ordering::Relaxed);
-            failed = Some((seed, report));
-        }
-        if Instant::now() >= progress_at {
-            progress_at += PROGRESS_GAP;
-            println!("{} seeds in {:.0} s", total.runs, began.elapsed().as_secs_f64());
-        }
-    }
-    (total, failed)
-}
-
-fn print_failure(report: &Report, tail: Option<usize>) {
-    if let Some(tail) = tail {
-        println!("faults:");
-        report.script.iter().for_each(|line| println!("  {line}"));
-        println!("diary:");
-        let skipped = report.tail.len().saturating_sub(tail);
-        report.tail[skipped..].iter().for_each(|line| println!("  {line}"));
-    }
-    if let Some(violation) = &report.violation {
-        println!("VIOLATION {violation}");
     }
 }
 
@@ -404,32 +291,31 @@ fn gossip(members: &[usize], seed: u64) -> ExitCode {
     code
 }
 
-fn bug_named(name: &str) -> Result<Bug, &'static str> {
-    let bug = Bug::ALL.into_iter().find(|bug| bug.name().eq_ignore_ascii_case(name));
-    bug.ok_or("no bug has that name; `planted` lists them")
-}
-
-fn scenarios(files: &[PathBuf], seed: u64, tail: Option<usize>) -> ExitCode {
+fn scenarios(files: &[PathBuf], seed: Option<u64>, tail: Option<usize>) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for file in files {
-        let scenario =
-            std::fs::read_to_string(file).map_err(|error| error.to_string()).and_then(|text| Scenario::parse(&text));
-        match scenario {
+        let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
+        let replay = match text.and_then(|text| Replay::parse(&text)) {
+            Ok(replay) => replay,
             Err(what) => {
                 println!("{}: {what}", file.display());
                 code = ExitCode::from(2);
+                continue;
             }
-            Ok(scenario) => {
-                let report = scenario.play(seed, tail.is_some());
-                if report.violation.is_some() {
-                    println!("{}:", file.display());
-                    print_failure(&report, tail);
-                    code = ExitCode::FAILURE;
-                } else {
-                    println!("{}: as told", file.display());
-                    print!("{}", report.coverage.size);
-                }
+        };
+        let mut size = SizeCoverage::default();
+        let seeds = seed.map_or(replay.seeds(), |seed| seed..seed.saturating_add(1));
+        let reports = seeds.map(|seed| (seed, replay.play(seed, tail.is_some())));
+        match reports
+            .inspect(|(_, report)| size.add(&report.coverage.size))
+            .find(|(_, report)| report.violation.is_some())
+        {
+            Some((seed, report)) => {
+                println!("{}, seed {seed}:", file.display());
+                print_failure(&report, tail);
+                code = ExitCode::FAILURE;
             }
+            None => print!("{}: as told\n{size}", file.display()),
         }
     }
     code

@@ -3,20 +3,17 @@
 //! The whole script is generated before the run, as [`Fault`] steps, so it can be printed and turned into a scenario.
 //! Each fault is followed by its recovery after a while; the run heals the remaining ones at its end.
 
+mod churn;
+mod lags;
+
 use core::time::Duration;
 
 use rondo_protocol::now::Instant;
 
 use crate::fault::{Fault, FaultKind, Mood, Seat, StoredFile};
+use crate::plan::Step;
 use crate::profile::{Profile, StepWeights};
 use crate::random::{Permille, Random};
-
-/// One step of the script.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
-    pub at: Instant,
-    pub fault: Fault,
-}
 
 const MILLI: Duration = Duration::from_millis(1);
 /// The kinds of step that often have no effect, for example for lack of a quorum. Each has its number of early steps.
@@ -67,7 +64,14 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     if profile.steps.has(&[FaultKind::FullDisk]) {
         draw_shortages(profile, random, &mut script);
     }
+    if profile.churns {
+        churn::draw(profile, random, end, &mut script);
+    }
+    if profile.has_lags {
+        lags::draw(profile, random, end, &mut script);
+    }
     script.sort_by_key(|step| step.at);
+    script.iter_mut().for_each(|step| step.at = Instant::from_millis(step.at.millis()));
     script.retain(|step| step.at < end);
     script
 }
@@ -134,7 +138,7 @@ fn draw_step(profile: &Profile, kinds: &StepWeights, random: &mut Random, at: In
         }
         Some(FaultKind::Stall) => {
             let shard = random.index(usize::from(profile.shards[node.0])) as u16;
-            add(at, Fault::Stall { node, shard, time: random.time(MILLI, MILLI * 600) });
+            add(at, Fault::Stall { node, shard, time: random.millis(1, 600) });
         }
         Some(FaultKind::Disconnect) => add(at, Fault::Disconnect { node }),
         Some(FaultKind::NewView) => add(at, Fault::NewView),
@@ -268,7 +272,7 @@ fn draw_copy(profile: &Profile, random: &mut Random, after: Instant, script: &mu
         add(at, Fault::Crash { nodes: nodes.clone() });
         add(at, Fault::Copy { node });
         add(at + MILLI, Fault::Start { nodes: nodes.clone() });
-        at = at + random.time(MILLI * 200, MILLI * 1500);
+        at = at + random.time(MILLI * 200, (MILLI * 1500).max(profile.step_gap));
         add(at, Fault::RollBack { node });
         // The bound of the clock is rolled back with the log.
         at = at + MILLI * 1100;
@@ -357,6 +361,9 @@ mod tests {
     fn a_seed_that_enables_replacements_or_racks_orders_one_early() {
         for seed in 0..200 {
             let profile = crate::simulation::profile_of(seed);
+            if profile.churns {
+                continue;
+            }
             let script = draw(&profile, &mut Random::from_seed(seed), Instant(0) + EARLY_TIME);
             let mut faults = script.iter().map(|step| &step.fault);
             if profile.steps.has(&[FaultKind::Replaced]) {

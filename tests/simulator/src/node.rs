@@ -22,6 +22,7 @@ use crate::client::Target;
 use crate::cluster::{first_address, first_disk};
 use crate::disk::{SimDisk, Work};
 use crate::fault::Seat;
+use crate::handover::Handover;
 use crate::network::Life;
 use crate::shard::SimShard;
 use crate::shard_event::ShardEvent;
@@ -47,6 +48,8 @@ pub struct Node {
     pub clock_off_millis: i64,
     /// The time until which each core is stalled.
     pub stalled: Vec<Instant>,
+    /// The time until which each kind of hand-over is delayed.
+    pub(crate) lags: BTreeMap<Handover, Instant>,
     /// The events queued for each stalled core.
     pub(crate) waiting: Vec<VecDeque<ShardEvent>>,
     /// The time of each core's next scheduled tick.
@@ -145,6 +148,7 @@ impl Node {
             began: Instant(0),
             clock_off_millis: 0,
             stalled: vec![Instant(0); count],
+            lags: BTreeMap::new(),
             waiting: vec![VecDeque::new(); count],
             ticks: vec![None; count],
             parts_told: vec![Instant(0); count],
@@ -168,6 +172,11 @@ impl Node {
     pub fn now(&self, world: Instant) -> Now {
         let epoch = Duration::from_millis(EPOCH_MILLIS.saturating_add_signed(self.clock_off_millis));
         Now { instant: Instant(world.0 - self.began.0), wall: Hlc::from_unix(epoch + Duration::from_nanos(world.0)) }
+    }
+
+    /// The simulation time at which the monotonic clock of the current life shows `own`.
+    pub fn true_instant(&self, own: Instant) -> Instant {
+        Instant(self.began.0 + own.0)
     }
 
     /// True if the node listens for clients. One that stops has closed its listeners.
@@ -215,6 +224,7 @@ impl Node {
             self.identity.incarnation = (self.identity.incarnation + 1).max(seconds);
         }
         self.identity.is_clean = false;
+        self.lags.clear();
         self.ticks.fill(None);
         self.store_steps.fill(None);
         self.waiting.iter_mut().for_each(VecDeque::clear);

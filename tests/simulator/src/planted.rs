@@ -211,6 +211,16 @@ impl Bug {
         Bug::Protocol(ProtocolBug::TrimTrustsOneMoment),
     ];
 
+    /// The bugs without a hunt. A file in `failures` shows each, or [`crate::strength`] searches for it.
+    const OF_SCENARIO_FILES: [Bug; 6] = [
+        Bug::Protocol(ProtocolBug::OutdatedPageCached),
+        Bug::Protocol(ProtocolBug::OldPieceCredited),
+        Bug::Protocol(ProtocolBug::FormerCursorProves),
+        Bug::Protocol(ProtocolBug::FirstContactSkipped),
+        Bug::Protocol(ProtocolBug::ChangesDiscarded),
+        Bug::Storage(StorageBug::WriteKeepsCacheEntry),
+    ];
+
     pub fn name(self) -> String {
         match self {
             Bug::Protocol(bug) => format!("{bug:?}"),
@@ -286,7 +296,8 @@ impl Bug {
             if let Some(violation) = sound.violation {
                 return Hunt::FalseAlarm { seed, violation };
             }
-            let bitten = self.run_planted(seed).filter(|violation| self.is_for(violation));
+            let bitten =
+                Bug::with(Some(self), || self.run(seed, false)).violation.filter(|violation| self.is_for(violation));
             if let Some(violation) = bitten {
                 return Hunt::Caught { seeds: seed + 1, violation };
             }
@@ -355,20 +366,27 @@ impl Bug {
         }
     }
 
-    /// Plants the bug for this thread.
-    pub fn plant(self) {
-        match self {
-            Bug::Protocol(bug) => protocol::plant(Some(bug)),
-            Bug::Storage(bug) => storage::plant(Some(bug)),
+    /// Calls `work` while `bug` is planted for this thread.
+    pub fn with<T>(bug: Option<Bug>, work: impl FnOnce() -> T) -> T {
+        match bug {
+            Some(Bug::Protocol(bug)) => protocol::plant(Some(bug)),
+            Some(Bug::Storage(bug)) => storage::plant(Some(bug)),
+            None => {}
         }
-    }
-
-    /// Runs a seed with the bug planted.
-    fn run_planted(self, seed: u64) -> Option<Violation> {
-        self.plant();
-        let report = self.run(seed, false);
+        let outcome = work();
         protocol::plant(None);
         storage::plant(None);
-        report.violation
+        outcome
+    }
+}
+
+impl core::str::FromStr for Bug {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Bug, String> {
+        let mut known = Bug::ALL.into_iter().chain(Bug::OF_SCENARIO_FILES);
+        known
+            .find(|bug| bug.name().eq_ignore_ascii_case(name))
+            .ok_or_else(|| format!("no planted bug has the name {name}"))
     }
 }

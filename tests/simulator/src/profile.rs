@@ -3,7 +3,9 @@
 //! Swarm testing: each run disables about half of the kinds of fault. The remaining ones then occur in combinations
 //! that a run with all faults would rarely reach.
 
+mod churn;
 mod faults;
+mod settings;
 mod workloads;
 
 use core::num::NonZeroU64;
@@ -69,6 +71,8 @@ pub struct Profile {
     pub is_cold: bool,
     /// Whether to check the verdict of `rondo status` before the faults are healed.
     pub checks_status: bool,
+    /// Whether each replica is [checked at each step](crate::checkers::replicas).
+    pub checks_replicas: bool,
     /// Whether cores and disks take time, so that latencies mean something: see [`crate::costs`].
     pub has_costs: bool,
     /// Whether each start of a node draws the highest version of the peer protocol that it speaks.
@@ -86,6 +90,10 @@ pub struct Profile {
     pub has_early_steps: bool,
     /// Whether the faults leave gaps in which the steps of moves can end.
     pub moves_between_faults: bool,
+    /// Whether hand-overs between threads are delayed, probes trigger faults, and the disk of the runs fails.
+    pub has_lags: bool,
+    /// Whether an operator changes the ring without a pause: see [`Profile::churn`].
+    pub churns: bool,
 }
 
 /// Limits that the few keys of a run can reach.
@@ -100,6 +108,12 @@ pub struct SmallLimits {
 }
 
 const MILLI: Duration = Duration::from_millis(1);
+
+impl Default for Profile {
+    fn default() -> Profile {
+        Profile::calm(3, 1)
+    }
+}
 
 impl Profile {
     /// Generates a random profile.
@@ -132,6 +146,7 @@ impl Profile {
             rewinds_clocks: false,
             retimes: false,
             checks_status: false,
+            checks_replicas: false,
             has_costs: false,
             has_old_peers: false,
             small_limits: None,
@@ -141,6 +156,8 @@ impl Profile {
             pull_gap: None,
             has_early_steps: false,
             moves_between_faults: false,
+            has_lags: false,
+            churns: false,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -191,8 +208,7 @@ impl Profile {
     fn move_between_faults(&mut self) {
         self.moves_between_faults = true;
         self.step_gap = MILLI * 3000;
-        // The mean pause is half of the longest one.
-        self.workload.pause = Duration::from_secs(40) * self.workload.clients as u32 / self.workload.operations as u32;
+        self.workload.spread_over(Duration::from_secs(20));
     }
 
     /// Rolls one directory back. Until that replica has caught up, a majority may lack a write. So no keys move, and no
@@ -202,6 +218,15 @@ impl Profile {
         [FaultKind::NewRing, FaultKind::NewRack, FaultKind::Replaced]
             .into_iter()
             .for_each(|kind| self.steps.set(kind, 0));
+    }
+
+    /// Makes the rollbacks so long that sweeps pass between a copy and its return, while many keys are deleted for good.
+    pub fn outlive_deletes(&mut self) {
+        (self.step_gap, self.sweep_interval, self.clones) = (MILLI * 8000, MILLI * 50, false);
+        self.network = NetworkMix { latency: self.network.latency, ..NetworkMix::default() };
+        let workload = &mut self.workload;
+        (workload.single_writes, workload.writes, workload.deletes) = (Permille(800), Permille(800), Permille(450));
+        workload.spread_over(Duration::from_secs(20));
     }
 
     /// Allows the loss of most keepers, and disables the faults that need a cluster which survives its losses.
@@ -283,6 +308,7 @@ impl Profile {
             rewinds_clocks: false,
             retimes: false,
             checks_status: false,
+            checks_replicas: false,
             has_costs: false,
             has_old_peers: false,
             small_limits: None,
@@ -292,6 +318,8 @@ impl Profile {
             pull_gap: None,
             has_early_steps: false,
             moves_between_faults: false,
+            has_lags: false,
+            churns: false,
         }
     }
 
@@ -335,6 +363,8 @@ impl Profile {
             (FaultKind::RolledBack, self.rolls_back),
             (FaultKind::Compression, self.compresses),
             (FaultKind::OldPeer, self.has_old_peers),
+            (FaultKind::Lag, self.has_lags),
+            (FaultKind::Trap, self.has_lags),
             (FaultKind::SmallLimits, self.small_limits.is_some()),
         ];
         steps.by_kind().map(|(kind, weight)| (kind, weight > 0)).into_iter().chain(beside_steps)

@@ -57,6 +57,18 @@ impl Random {
         Duration::from_nanos(self.between(low.as_nanos() as u64, high.as_nanos() as u64))
     }
 
+    /// A whole number of milliseconds from `low` to `high`, both included.
+    pub fn millis(&mut self, low: u64, high: u64) -> Duration {
+        Duration::from_millis(self.between(low, high))
+    }
+
+    /// Each of `choices` with a probability of one half, but at least one.
+    pub fn subset<T: Clone>(&mut self, choices: &[T]) -> Vec<T> {
+        let certain = self.index(choices.len());
+        let chosen = choices.iter().enumerate().filter(|(index, _)| *index == certain || self.happens(Permille(500)));
+        chosen.map(|(_, choice)| choice.clone()).collect()
+    }
+
     /// Returns true with the given probability.
     pub fn happens(&mut self, how_often: Permille) -> bool {
         // A probability of zero consumes no random number, so a disabled fault does not shift the other draws.

@@ -135,7 +135,7 @@ impl Scenario {
         let mut profile = self.profile.clone();
         profile.workload.clients = CLIENTS_MAX;
         let mut world = World::new(profile, seed, readable);
-        let verdict = self.act(&mut world);
+        let verdict = simulation::guarded(|| self.act(&mut world));
         let script = self.steps.iter().map(|(at, step)| format!("at {}ms {step:?}", at.0 / 1_000_000)).collect();
         simulation::report(world, verdict, script)
     }
@@ -227,6 +227,7 @@ impl Scenario {
                     segment_bytes: 64 << 10,
                 });
             }
+            ["set", setting @ ..] => self.profile.set(setting)?,
             ["retimes"] => self.profile.retimes = true,
             ["rewind-clock"] => self.profile.rewinds_clocks = true,
             ["clock-jump", time] => self.profile.clock_jump = fault::time(time)?,
@@ -253,7 +254,7 @@ impl Scenario {
             None if matches!(words, ["swept", _]) => {
                 Step::CheckSwept { line, after: Instant(0) + fault::time(words[1])? }
             }
-            None if matches!(words, ["reached", _]) => Step::CheckReached { line, probe: parse_probe(words[1])? },
+            None if matches!(words, ["reached", _]) => Step::CheckReached { line, probe: words[1].parse()? },
             None if matches!(words, ["paused", _]) => Step::CheckPaused { line, node: fault::seat(words[1])? },
             None => Step::Fault(Fault::parse(words)?),
         };
@@ -423,10 +424,6 @@ fn compare(line: usize, expected: &[String], mut told: Vec<String>) -> Result<()
 
 fn broken(line: usize, what: &str) -> Violation {
     Violation::new("scenario", format!("line {line}: {what}"))
-}
-
-fn parse_probe(word: &str) -> Result<Probe, String> {
-    Probe::ALL.iter().copied().find(|probe| format!("{probe:?}") == word).ok_or_else(|| format!("not a probe: {word}"))
 }
 
 fn parse_key(word: &str) -> Result<Key, String> {

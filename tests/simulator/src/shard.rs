@@ -18,7 +18,7 @@ use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, TokenRange};
 use rondo_protocol::shard_core::ShardCore;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
@@ -27,10 +27,12 @@ use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::limits::STORE_QUEUE_MAX;
 use rondo_storage::sorted_store::FlushTask;
 use rondo_storage::{
-    DeviceLimiter, DeviceWork, DiskCondition, ShardSizes, SortedStore, StoreWorker, WalLimits, Wound, WoundCause,
+    DeviceLimiter, DeviceWork, DiskCondition, ShardSizes, SortedStore, SortedStoreError, StoreWorker, WalLimits, Wound,
+    WoundCause,
 };
 
 use crate::catalogue;
+use crate::checkers::runs::Content;
 use crate::disk::{SimDisk, Work, poll};
 use crate::history::Key;
 use crate::outbox::PeerOutbox;
@@ -61,6 +63,8 @@ pub struct SimShard {
     pub reads: SlowReads,
     /// The pending flush task, which a real node runs on another thread.
     task: Option<FlushTask>,
+    /// The result of that task, until the worker gets it.
+    task_result: Option<Result<(), SortedStoreError>>,
     pub is_compaction_planned: bool,
     /// Whether the store has been overloaded since a checker last reset this flag.
     pub was_overloaded: bool,
@@ -120,6 +124,7 @@ impl SimShard {
             worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
             reads: SlowReads::default(),
             task: None,
+            task_result: None,
             is_compaction_planned: false,
             was_overloaded: false,
             sorted,
@@ -153,6 +158,28 @@ impl SimShard {
     pub fn copy_of(&mut self, key: &ObjectKey) -> Option<EncodedObject> {
         let sorted = &self.sorted;
         self.driver.look_up(key, |token, routed| sorted.find(token, routed))
+    }
+
+    /// The current objects in `tokens`. Unlike [`SimShard::copy_of`], this leaves no trace in the cache.
+    pub fn objects(&self, tokens: TokenRange) -> Content {
+        let runs = self.sorted.content();
+        let stored = runs.range((tokens.first, Bytes::new())..).take_while(|((token, _), _)| *token <= tokens.last);
+        let mut objects: Content = stored.map(|(key, stored)| (key.clone(), stored.clone())).collect();
+        for (token, routed, stored) in self.driver.store().unflushed(tokens) {
+            let key = (token, Bytes::copy_from_slice(&routed));
+            match stored {
+                Some(stored) => objects.insert(key, stored),
+                None => objects.remove(&key),
+            };
+        }
+        objects
+    }
+
+    /// Whether stored data is damaged or lost, and not yet repaired. The shard itself may not know that yet.
+    pub fn is_damaged(&self) -> bool {
+        self.sorted.is_damaged()
+            || self.core().wounded_vnodes().next().is_some()
+            || !self.driver.store().wounds().is_empty()
     }
 
     /// Reads these keys as a scrub does, and reports the unreadable ones to the driver as wounds.
@@ -237,10 +264,14 @@ impl SimShard {
         drop(self.task.take().map(|task| task()));
     }
 
-    /// Runs the flush task and passes its result to the worker.
+    pub fn run_store_task(&mut self) {
+        self.task_result = self.task.take().map(|task| task());
+    }
+
+    /// Passes the result of the flush task to the worker.
     pub fn end_store_task(&mut self, now: Now, output: &mut Output) {
-        let Some(task) = self.task.take() else { return };
-        self.worker.task_done(task(), since_start(now));
+        let Some(result) = self.task_result.take() else { return };
+        self.worker.task_done(result, since_start(now));
         self.check_catalogue(output);
         self.on_worker_answers(StoreCost::default(), now, output);
     }
@@ -338,7 +369,7 @@ impl SimShard {
             Driver::Store(request) => self.driver.take_back(request),
             Driver::Measure => {
                 // The check reads the whole store, so a large one has it only after each change.
-                if !self.reads.is_large() {
+                if !self.reads.is_large() && self.task_result.is_none() {
                     self.check_catalogue(output);
                 }
                 let mut store = self.sorted.sizes();

@@ -13,6 +13,7 @@ use rondo_protocol::wire::gossip::NodeState;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{PeerAdmitted, PeerHello};
 
+use crate::handover::Handover;
 use crate::network::End;
 
 /// An event for a shard. It is queued while the core is stalled.
@@ -41,8 +42,10 @@ pub(crate) enum ShardEvent {
     Tick,
     /// One step of the store worker.
     StoreStep,
-    /// The store worker's flush task completes.
+    /// The store worker's flush task runs.
     StoreTask,
+    /// The worker gets the result of that task.
+    StoreTaskDone,
     /// A read of a sorted run has ended.
     Read(rondo_driver::ReadId, rondo_storage::PageRead),
     /// Compaction does one step.
@@ -56,6 +59,23 @@ pub(crate) enum ShardEvent {
     SiteTask(u64, Box<StandbyTask>),
     /// A reply for a connection that the shard has.
     Reply(Origin, DataReply, RequestTimings),
+}
+
+impl ShardEvent {
+    /// The hand-over between threads that this event completes.
+    pub(crate) fn handover(&self) -> Option<Handover> {
+        match self {
+            ShardEvent::StoreStep => Some(Handover::Request),
+            ShardEvent::StoreTask => Some(Handover::Flush),
+            ShardEvent::StoreTaskDone => Some(Handover::Flushed),
+            ShardEvent::Compact => Some(Handover::Compaction),
+            ShardEvent::Read(..) => Some(Handover::Read),
+            ShardEvent::View(_) => Some(Handover::View),
+            ShardEvent::StateDurable => Some(Handover::Topology),
+            // A hung disk, a stalled core and the network delay the others.
+            _ => None,
+        }
+    }
 }
 
 /// An event that arrives at one end of a peer connection.

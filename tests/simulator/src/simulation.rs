@@ -2,6 +2,7 @@
 
 use core::cell::Cell;
 use core::time::Duration;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use rondo_protocol::causality::Ballot;
 use rondo_protocol::limits::SWEEP_INTERVAL;
@@ -15,13 +16,14 @@ use rondo_protocol::wire::request::Level;
 
 use crate::availability;
 use crate::checkers::in_sync::{self, RegisterCopy};
-use crate::checkers::{self, Copy, Evidence, Violation, limits, linearizable, liveness, status, versions};
+use crate::checkers::{self, Copy, Violation, limits, linearizable, liveness, status, versions};
 use crate::coverage::Coverage;
 use crate::fault::{FaultKind, Seat};
 use crate::history::{self, Key, Kind};
 use crate::nemesis;
+use crate::plan::Plan;
 use crate::profile::Profile;
-use crate::random::Random;
+use crate::random::{Permille, Random};
 use crate::registers::{self, Outcome, Told};
 use crate::shard::SimShard;
 use crate::world::World;
@@ -52,6 +54,9 @@ const SINGLE_FAULT_EVERY: u64 = 5;
 const SITES_EVERY: u64 = 10;
 /// One of this many seeds also plays background work on large stores.
 const SIZE_EVERY: u64 = 10;
+/// The share of seeds in which the ring changes without a pause, and the share of the others that have lags.
+const CHURNS: Permille = Permille(400);
+const LAGS: Permille = Permille(400);
 /// Answered writes and reads that a single run must have.
 const RUN_ANSWERS_MIN: u64 = 3;
 
@@ -65,8 +70,10 @@ pub struct Report {
     pub hash: u64,
     /// The diary's last lines, if it was to be readable.
     pub tail: Vec<String>,
-    /// The faults, in the words of a scenario.
+    /// The lines of a scenario that repeats the run: see [`crate::replay`].
     pub script: Vec<String>,
+    /// No later fault had an effect on the run.
+    pub faults_until: Instant,
 }
 
 /// Plays the mix of faults of a seed. Some seeds then also play the fault of a single node, two sites, or large stores.
@@ -80,6 +87,7 @@ pub fn run_seed(seed: u64, readable: bool) -> Report {
         _ => return report,
     };
     report.coverage.size.add(&further.coverage.size);
+    report.coverage.probes.extend(&further.coverage.probes);
     if further.violation.is_some() { Report { coverage: report.coverage, ..further } } else { report }
 }
 
@@ -93,20 +101,41 @@ pub fn profile_of(seed: u64) -> Profile {
     let (has_watchers, has_feeds) = ([0, 3, 4].contains(&(seed % 9)), [1, 3, 7].contains(&(seed % 9)));
     let mut profile = Profile { redis_clients, checks_status, has_watchers, has_feeds, ..Profile::draw(&mut random) };
     profile.vary(&mut Random::from_seed(seed ^ 0x7a41_57e2));
-    Profile { has_early_steps: true, ..profile }
+    (profile.has_early_steps, profile.checks_replicas) = (true, true);
+    let mut random = Random::from_seed(seed ^ 0x1a95_57e2);
+    profile.has_lags = random.happens(LAGS);
+    profile.workload.single_writes = *random.pick(&[Permille(0), Permille(100), Permille(300)]);
+    if random.happens(CHURNS) {
+        profile.churn(&mut random);
+    } else if profile.rolls_back && random.happens(Permille(700)) {
+        profile.outlive_deletes();
+    }
+    profile
 }
 
 /// Runs a mix, with everything else from the seed.
 pub fn run(profile: Profile, seed: u64, readable: bool) -> Report {
     let mut random = Random::from_seed(seed ^ 0xfa_017);
-    let script = nemesis::draw(&profile, &mut random, Instant(0) + FAULT_TIME_MAX);
-    let mut world = World::new(profile, seed, readable);
-    for step in &script {
+    let steps = nemesis::draw(&profile, &mut random, Instant(0) + FAULT_TIME_MAX);
+    play(&Plan { profile, steps }, seed, readable)
+}
+
+/// Plays a plan with random clients. The seed draws their requests, and all latencies.
+pub fn play(plan: &Plan, seed: u64, readable: bool) -> Report {
+    let mut world = World::new(plan.profile.clone(), seed, readable);
+    for step in &plan.steps {
         world.plan_fault(step.at, step.fault.clone());
     }
-    let verdict = act(&mut world);
-    let words = script.iter().map(|step| format!("at {}ms {}", step.at.0 / 1_000_000, step.fault)).collect();
-    report(world, verdict, words)
+    let verdict = guarded(|| act(&mut world));
+    report(world, verdict, ["plays clients".to_owned()].into_iter().chain(plan.lines()).collect())
+}
+
+/// Turns a panic into a violation, so that a search goes on and the run can be shrunk.
+pub(crate) fn guarded(act: impl FnOnce() -> Result<(), Violation>) -> Result<(), Violation> {
+    catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+        Err(Violation::new("panic", text.unwrap_or_default()))
+    })
 }
 
 /// Turns a finished world into its report.
@@ -135,6 +164,7 @@ pub fn report(mut world: World, verdict: Result<(), Violation>, script: Vec<Stri
     }
     Report {
         violation: verdict.err(),
+        faults_until: world.healed_at.unwrap_or(world.now()),
         hash: world.trace.hash(),
         tail: world.trace.tail().map(str::to_owned).collect(),
         coverage: world.coverage,
@@ -191,42 +221,11 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
         limits::check_quiet(shard)?;
     }
     if world.profile.retimes {
-        return checkers::convergence::check(&evidence(world, &copies, is_swept, healed_at));
+        return checkers::convergence::check(&world.evidence(&copies, is_swept, healed_at));
     }
-    let expired = checkers::check(&evidence(world, &copies, is_swept, healed_at))?;
+    let expired = checkers::check(&world.evidence(&copies, is_swept, healed_at))?;
     world.coverage.expired += expired;
     Ok(())
-}
-
-/// What the checkers read, of replicas that were healed at that moment.
-pub(crate) fn evidence<'a>(world: &'a World, copies: &'a [Copy], is_swept: bool, healed_at: Instant) -> Evidence<'a> {
-    let (profile, steps) = (&world.profile, &world.profile.steps);
-    // After a restart a node's clock goes on from the bound that it had stored, which is ahead.
-    let disturbs_clocks = [
-        FaultKind::ClockJump,
-        FaultKind::Crash,
-        FaultKind::CrashAll,
-        FaultKind::CleanRestart,
-        FaultKind::Moved,
-        FaultKind::Replaced,
-        FaultKind::LostDisk,
-        FaultKind::Recovered,
-    ];
-    let restarts = steps.has(&disturbs_clocks) || profile.loses_files || profile.clones || profile.rolls_back;
-    let clocks_agree = profile.clock_skew.is_zero() && !restarts;
-    Evidence {
-        history: &world.history,
-        dots: &world.dots,
-        copies,
-        losses: &world.losses,
-        rolled_back_at: world.rolled_back_at,
-        ring_changes: &world.ring_changes,
-        horizons: &world.horizons,
-        is_swept,
-        healed_at,
-        clocks_agree,
-        clock_difference: profile.clock_difference(),
-    }
 }
 
 /// Replicas get what they lack by themselves, and say so truthfully.
@@ -234,7 +233,7 @@ fn check_in_sync(world: &mut World) -> Result<(), Violation> {
     world.run(MISSED_TIME, |_| false)?;
     wait_for_all(world, "in sync", SimShard::is_in_sync)?;
     let copies = collect(world);
-    in_sync::check(&evidence(world, &copies, false, world.now()))?;
+    in_sync::check(&world.evidence(&copies, false, world.now()))?;
     if world.registers.are_done() {
         for key in 0..world.profile.registers.keys {
             let copies = register_copies(world, key);
@@ -327,7 +326,8 @@ fn wait_for_all(world: &mut World, what: &str, is_so: fn(&SimShard) -> bool) -> 
     world.run(HEAL_TIME_MAX, |world| world.shards().all(is_so))?;
     let Some(shard) = world.shards().find(|shard| !is_so(shard)) else { return Ok(()) };
     let (place, stats) = (shard.place, shard.core().stats());
-    Err(Violation::new("liveness", format!("{place:?} is not {what}, long after all faults: {stats:?}")))
+    let wounds: Vec<_> = world.shards().flat_map(|shard| shard.driver.store().wounds().iter().take(1)).collect();
+    Err(Violation::new("liveness", format!("{place:?} is not {what}, long after all faults: {wounds:?}; {stats:?}")))
 }
 
 /// Whatever is deleted goes. False where sweeps are rare.

@@ -49,6 +49,10 @@ struct State {
     begun_step: Option<Box<dyn FnOnce() -> std::io::Result<Compacted> + Send>>,
     /// The content at a version of the directory and a horizon. Reading it anew for each check would take a tenth of a run.
     content: Option<((u64, u64), Arc<Content>)>,
+    /// True if that content lacks records which the store cannot read.
+    has_gaps: bool,
+    /// The files in which a record was corrupted.
+    rotten: Vec<String>,
 }
 
 impl State {
@@ -67,6 +71,8 @@ impl State {
             is_compaction_due: true,
             begun_step: None,
             content: None,
+            has_gaps: false,
+            rotten: Vec::new(),
         }
     }
 
@@ -77,8 +83,16 @@ impl State {
     fn content(&mut self) -> Arc<Content> {
         let version = (self.directory.version(), self.horizon);
         self.content.take_if(|(known, _)| *known != version);
-        let read = || (version, Arc::new(runs::content(&self.runs, self.horizon)));
-        Arc::clone(&self.content.get_or_insert_with(read).1)
+        if self.content.is_none() {
+            let (content, has_gaps) = self.directory.inspect(|| runs::content(&self.runs, self.horizon));
+            (self.content, self.has_gaps) = (Some((version, Arc::new(content))), has_gaps);
+        }
+        self.content.as_ref().map(|(_, content)| Arc::clone(content)).expect("it has just been read")
+    }
+
+    fn reopen(&mut self, lives: usize) {
+        let rotten = core::mem::take(&mut self.rotten);
+        *self = State { rotten, ..State::open(self.directory.clone(), self.limits, lives) };
     }
 }
 
@@ -112,20 +126,24 @@ impl SharedStore {
         // It ends with an error if the power fails first.
         let _ = state.compact_step();
         let damage = state.directory.crash(mix, random);
-        *state = State::open(state.directory.clone(), state.limits, state.lives + 1);
+        let lives = state.lives + 1;
+        state.reopen(lives);
         damage
     }
 
     /// Opens the store again, after its files were changed from outside.
     pub fn reopen(&self) {
         let mut state = self.state();
-        *state = State::open(state.directory.clone(), state.limits, state.lives);
+        let lives = state.lives;
+        state.reopen(lives);
     }
 
     /// Another one with the same in it.
     pub fn copy(&self) -> SharedStore {
         let state = self.state();
-        SharedStore(Arc::new(Mutex::new(State::open(state.directory.copy(), state.limits, state.lives))))
+        let copy =
+            State { rotten: state.rotten.clone(), ..State::open(state.directory.copy(), state.limits, state.lives) };
+        SharedStore(Arc::new(Mutex::new(copy)))
     }
 
     /// Whether the newest record of a key is an object, intact or not.
@@ -140,8 +158,27 @@ impl SharedStore {
         let mut state = self.state();
         let found = locate(&state.runs, token, routed);
         found.iter().for_each(|(file, offset)| state.directory.rot(file, offset + AT));
+        state.rotten.extend(found.map(|(file, _)| file));
         state.runs.forget_read_ahead();
         state.backups = BackupChain::default();
+    }
+
+    /// Whether some records are damaged or cannot be read. It reads no file that has rotted, so that the store still has to
+    /// find that by itself.
+    pub fn is_damaged(&self) -> bool {
+        let state = &mut *self.state();
+        state.rotten.retain(|path| state.directory.with_contents(|contents| contents.open(path).is_ok()));
+        if !state.rotten.is_empty() || state.directory.has_unreadable_files() {
+            return true;
+        }
+        state.content();
+        state.has_gaps
+    }
+
+    /// A number that changes whenever [`SharedStore::content`] may have changed.
+    pub fn version(&self) -> (u64, u64) {
+        let state = self.state();
+        (state.directory.version(), state.horizon)
     }
 
     /// False if the newest record of a key is damaged.
@@ -169,15 +206,21 @@ impl SharedStore {
     /// Describes what either has done wrong.
     pub fn compact(&self) -> Result<Option<Compacted>, String> {
         let state = &mut *self.state();
-        let before = state.content();
+        let (before, had_gaps) = (state.content(), state.has_gaps);
         let is_outdated = state.begun_step.is_some();
         let step = state.compact_step().ok();
         state.is_compaction_due = is_outdated || step != Some(Compacted::Idle);
         if step.is_none_or(|step| step == Compacted::Piece) {
             state.content = None;
-            runs::check_compaction(&before, &state.content(), &state.runs.losses())?;
+            let after = state.content();
+            // A failed read hides records in the middle of a step, and their repair uncovers them.
+            if !state.directory.has_failed_read() || !had_gaps && !state.has_gaps {
+                runs::check_compaction(&before, &after, &state.runs.losses())?;
+            }
         }
-        if BACKUP_EVERY <= state.changes_since_backup {
+        if state.directory.has_unreadable_files() || state.directory.has_failed_read() && state.has_gaps {
+            state.backups = BackupChain::default();
+        } else if BACKUP_EVERY <= state.changes_since_backup {
             state.changes_since_backup = 0;
             let content = state.content();
             runs::check_digests(&state.runs, &content)?;

@@ -69,6 +69,11 @@ impl SlowReads {
         time
     }
 
+    /// Holds all answers back until `until`. The worker reads nothing further while one waits.
+    pub fn hold(&mut self, until: Instant) {
+        self.busy_until = self.busy_until.max(until);
+    }
+
     pub fn is_reading(&self) -> bool {
         !self.answers.is_empty()
     }

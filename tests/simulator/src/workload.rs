@@ -1,4 +1,5 @@
-//! Generates the clients' requests from the seed. There are few keys, so that requests conflict.
+//! Generates the clients' requests from the seed. Most use a few keys, so that they conflict. The others
+//! use keys with a single put, which some later delete.
 
 use core::time::Duration;
 
@@ -20,11 +21,13 @@ pub struct Workload {
     mix: WorkloadMix,
     random: Random,
     operations_left: usize,
+    /// The keys that have had their single put.
+    written_once: Vec<Key>,
 }
 
 impl Workload {
     pub fn new(mix: WorkloadMix, random: Random) -> Workload {
-        Workload { mix, random, operations_left: mix.operations }
+        Workload { mix, random, operations_left: mix.operations, written_once: Vec::new() }
     }
 
     /// The number of operations still to be generated.
@@ -36,6 +39,9 @@ impl Workload {
     pub fn draw(&mut self, cluster: &Cluster) -> Vec<PlannedRequest> {
         if self.operations_left == 0 {
             return Vec::new();
+        }
+        if self.random.happens(self.mix.single_writes) {
+            return self.draw_single(cluster);
         }
         let key = self.draw_key();
         let writes = self.random.happens(self.mix.writes);
@@ -51,6 +57,19 @@ impl Workload {
         }
         let read = self.request(cluster, vec![(key, Kind::Get)], false);
         vec![read, self.request(cluster, vec![(key, write)], true)]
+    }
+
+    fn draw_single(&mut self, cluster: &Cluster) -> Vec<PlannedRequest> {
+        let kind = if self.random.happens(self.mix.writes) { self.draw_write() } else { Kind::Get };
+        if let Kind::Put { .. } = kind {
+            let key = Key { number: self.mix.keys + self.written_once.len(), ..self.draw_key() };
+            self.written_once.push(key);
+            return vec![self.request(cluster, vec![(key, kind)], false)];
+        }
+        let key = if self.written_once.is_empty() { self.draw_key() } else { *self.random.pick(&self.written_once) };
+        let mut requests = vec![self.request(cluster, vec![(key, Kind::Get)], false)];
+        requests.extend((kind == Kind::Delete).then(|| self.request(cluster, vec![(key, kind)], true)));
+        requests
     }
 
     fn draw_write(&mut self) -> Kind {

@@ -33,8 +33,6 @@ pub(crate) struct Ingest {
     fills: BTreeMap<ReplicaGroup, Fill>,
     /// The groups whose fill was interrupted, and whose pages so far are placed.
     pub(crate) unfinished: BTreeMap<ReplicaGroup, FillRest>,
-    /// The groups whose second pull has succeeded, each with its source. `None` unless a checker asks for them.
-    pub(crate) ended_fills: Option<Vec<(ReplicaGroup, NodeId)>>,
     queue: VecDeque<QueuedStep>,
     queued_bytes: usize,
     pieces_begun: u64,

@@ -15,6 +15,7 @@ use crate::now::Instant;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::ended_pull::EndedPull;
 use crate::repair::ingest::fill::FillRest;
 use crate::repair::messages::SourceState;
 use crate::repair::scheduler::{Audit, PullPosition, PullTask, Urgency, WalkPace};
@@ -97,8 +98,10 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         repair.scheduler.hints_ended(task, true, cx.now.instant);
         return cx.send_back(pull.source, PeerMessage::HintsTaken { group: task.group, mark: hints });
     }
-    if repair.scheduler.commit(task, pull.reached()) {
-        repair.ingest.ended_fills.iter_mut().for_each(|ended| ended.push((task.group, task.source)));
+    let ends_fill = repair.scheduler.commit(task, pull.reached());
+    if let Some(ended) = &mut repair.ended_pulls {
+        let PullTask { group, source, begun, .. } = task;
+        ended.push(EndedPull { group, source, begun, is_source_intact: is_whole, ends_fill });
     }
     let was_non_voting = repair.scheduler.is_mute();
     repair.scheduler.ended(task, true, cx.now.instant);

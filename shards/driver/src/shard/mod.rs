@@ -53,6 +53,7 @@ use rondo_protocol::causality::{ActorId, Hlc};
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::EncodedObject;
+use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::shard_core::Boot;
@@ -196,6 +197,7 @@ impl Shard {
         core.set_recorded_losses(losses_of(store.wounds()));
         suspected.saved().into_iter().for_each(|tokens| core.resume_suspicion(tokens));
         if !recovered.report.is_fresh {
+            probe::reach(Probe::ShardRestarted);
             core.await_first_contact();
         }
         let mut shard = Shard {
@@ -316,8 +318,7 @@ impl Shard {
     pub fn take_shortcuts(&mut self) -> Vec<Shortcut> {
         let mut shortcuts = self.shortcuts.take();
         shortcuts.extend(self.core.take_counted_covers().into_iter().map(Shortcut::Counted));
-        shortcuts
-            .extend(self.core.take_ended_fills().into_iter().map(|(group, source)| Shortcut::Filled { group, source }));
+        shortcuts.extend(self.core.take_ended_pulls().into_iter().map(Shortcut::Pulled));
         shortcuts
     }
 

@@ -2,9 +2,10 @@
 //! against the stored object.
 
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::node::{NodeId, PeerShard};
+use rondo_protocol::node::PeerShard;
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::{ObjectKey, ReplicaGroup};
+use rondo_protocol::repair::EndedPull;
+use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::shard_core::CountedCover;
 use rondo_protocol::ticket::Ticket;
 
@@ -14,8 +15,8 @@ pub enum Shortcut {
     Covered { peer: PeerShard, ticket: Ticket, key: ObjectKey },
     /// A get of this shard has counted such an answer.
     Counted(CountedCover),
-    /// A fill of the group has ended without a comparison.
-    Filled { group: ReplicaGroup, source: NodeId },
+    /// A pull has succeeded, perhaps without a comparison.
+    Pulled(EndedPull),
     /// This shard has taken `object` as later than its stored object of `key`, because it is later than `floor`.
     Overwritten { key: ObjectKey, object: EncodedObject, floor: Hlc },
 }

@@ -64,9 +64,10 @@ pub fn run(fault: Option<NodeFault>, seed: u64, readable: bool) -> Report {
         profile.sweep_interval = MILLI * 3000;
     }
     let mut world = World::new(profile, seed, readable);
-    let verdict = prepare(&mut world).and_then(|()| play(&mut world, setting));
+    let verdict = simulation::guarded(|| prepare(&mut world).and_then(|()| play(&mut world, setting)));
     let verdict = verdict.map_err(|found| Violation::new(found.checker, format!("{}; {setting:?}", found.what)));
-    simulation::report(world, verdict, vec![format!("{setting:?}")])
+    let name = setting.fault.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
+    simulation::report(world, verdict, vec![format!("plays single-fault {name}")])
 }
 
 impl Setting {
@@ -75,6 +76,7 @@ impl Setting {
         let faulty = random.index(nodes);
         Setting {
             nodes,
+            // The draw happens in either case, so that a seed repeats its run if it is told the fault.
             fault: fault.unwrap_or(*random.pick(NodeFault::value_variants())),
             faulty: Seat(faulty),
             // The longest outlasts a timeout.

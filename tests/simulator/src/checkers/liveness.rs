@@ -30,8 +30,11 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
                     }
                     if world.now() > until {
                         let last = world.history.iter().last().map(|(_, operation)| operation.outcome.clone());
-                        let what =
-                            format!("{seat} does not answer a quorum {kind:?} of {key}, long after healing: {last:?}");
+                        let shards = world.nodes[seat.0].shards().iter();
+                        let disks: Vec<_> = shards.map(|shard| shard.driver.disk_report()).collect();
+                        let what = format!(
+                            "{seat} does not answer a quorum {kind:?} of {key}, long after healing: {last:?}; {disks:?}"
+                        );
                         return Err(Violation::new("liveness", what));
                     }
                     world.run(TRY_GAP, |_| false)?;

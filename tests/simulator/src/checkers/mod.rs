@@ -18,6 +18,7 @@ pub mod losses;
 pub mod lww;
 pub mod new_ring;
 pub mod progress;
+pub mod replicas;
 pub mod runs;
 pub mod shortcuts;
 pub mod shown;
@@ -39,6 +40,9 @@ use crate::fault::Seat;
 use crate::history::{History, Key, Operation};
 use dots::Dots;
 use losses::Losses;
+
+/// The words of a description that tell its cause. Later ones often describe the state of the cluster.
+const CAUSE_WORDS: usize = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
@@ -92,7 +96,7 @@ impl Evidence<'_> {
     pub fn must_meet(&self, write: &Operation, read: &Operation) -> bool {
         let is_left_behind =
             self.ring_changes.iter().any(|at| write.started <= *at && *at <= read.ended.unwrap_or(*at));
-        let is_kept = (write.is_of_most() || !is_left_behind) && !self.is_rolled_back(write, read);
+        let is_kept = (write.is_of_most() || !is_left_behind) && !self.is_rolled_back(write, read) && !read.is_cut_off;
         self.healed_at <= read.started || write.meets(read) && is_kept
     }
 
@@ -107,6 +111,12 @@ impl Violation {
     /// Creates a violation found by `checker`.
     pub fn new(checker: &'static str, what: impl Into<String>) -> Violation {
         Violation { checker, what: what.into() }
+    }
+
+    /// The checker and the first plain words of the description. Violations of one fault have these in common.
+    pub fn cause(&self) -> String {
+        let words = self.what.split(' ').filter(|word| word.bytes().all(|byte| byte.is_ascii_lowercase()));
+        format!("{}: {}", self.checker, words.take(CAUSE_WORDS).collect::<Vec<_>>().join(" "))
     }
 }
 

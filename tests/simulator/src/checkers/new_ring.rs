@@ -6,7 +6,6 @@
 use super::{Violation, acknowledged};
 use crate::fault::Seat;
 use crate::history::{Key, Outcome};
-use crate::simulation::evidence;
 use crate::world::World;
 use rondo_protocol::causality::VersionVector;
 
@@ -26,7 +25,7 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
             let may_be_gone = world.losses.excuses(id);
             let dot = world.dots.of_write(key, id).map(|(dot, _)| dot).next();
             let Some(dot) = dot.filter(|_| is_of_most && !may_be_gone) else { continue };
-            if evidence(world, &[], false, world.now()).buried_by(key, dot, world.now()).is_some() {
+            if world.evidence(&[], false, world.now()).buried_by(key, dot, world.now()).is_some() {
                 continue;
             }
             let lacking = held.iter().flatten().filter(|seen| !acknowledged::has_seen(key, seen, dot)).count();

@@ -8,17 +8,24 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::BackupChain;
-use rondo_storage::{PageLimits, RunDisk, ShardStore, SortedStore, Wound};
+use rondo_storage::{PageLimits, RunDisk, ShardStore, SortedStore, Stored, Wound};
 
 /// Objects by token and routed key.
-pub type Content = BTreeMap<(Token, Bytes), Bytes>;
+pub type Content = BTreeMap<(Token, Bytes), Stored>;
 
-/// The objects of a store that can be read, without those that may be purged at `horizon`.
-pub fn content(store: &dyn SortedStore, horizon: u64) -> Content {
+/// The objects of a store that can be read, without those that may be purged at `horizon`, and whether there are others
+/// that cannot be read.
+pub fn content(store: &dyn SortedStore, horizon: u64) -> (Content, bool) {
     let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
-    let entries = page.expect("reads of the simulated disk do not fail").entries.into_iter();
-    let entries = entries.filter(|entry| !(1..=horizon).contains(&entry.purge_at));
-    entries.filter_map(|ScanEntry { token, routed, object, .. }| Some(((token, routed), object?))).collect()
+    let page = page.expect("no read of a checker fails");
+    let entries = page.entries.into_iter().filter(|entry| !(1..=horizon).contains(&entry.purge_at));
+    let stored =
+        |ScanEntry { token, routed, object, lsn, .. }| Some(((token, routed), Stored { object: object?, lsn }));
+    (entries.filter_map(stored).collect(), !page.unreadable.is_empty() || !page.gaps.is_empty())
+}
+
+fn object_of<'a>(content: &'a Content, key: &(Token, Bytes)) -> Option<&'a Bytes> {
+    content.get(key).map(|stored| &stored.object)
 }
 
 fn name((_, routed): &(Token, Bytes)) -> String {
@@ -27,7 +34,7 @@ fn name((_, routed): &(Token, Bytes)) -> String {
 
 /// Checks that compaction changed no object and lost none. `losses` are the wounds that the store reports afterwards.
 pub fn check_compaction(before: &Content, after: &Content, losses: &[Wound]) -> Result<(), String> {
-    if let Some(key) = before.keys().chain(after.keys()).find(|key| before.get(key) != after.get(key)) {
+    if let Some(key) = before.keys().chain(after.keys()).find(|key| object_of(before, key) != object_of(after, key)) {
         let (before, after) = (before.get(key), after.get(key));
         return Err(format!("compaction has changed the object of {} from {before:?} to {after:?}", name(key)));
     }
@@ -39,7 +46,8 @@ pub fn check_digests(store: &dyn SortedStore, content: &Content) -> Result<(), S
     let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, false);
     for ScanEntry { token, routed, digest, .. } in page.expect("reads of the simulated disk do not fail").entries {
         let key = (token, routed);
-        if content.get(&key).is_some_and(|object| digest != Some(EncodedObject::from_checked(object.clone()).digest()))
+        if object_of(content, &key)
+            .is_some_and(|object| digest != Some(EncodedObject::from_checked(object.clone()).digest()))
         {
             return Err(format!("the key index has a wrong digest of {}", name(&key)));
         }
@@ -51,7 +59,7 @@ pub fn check_digests(store: &dyn SortedStore, content: &Content) -> Result<(), S
 pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D>) -> Result<(), String> {
     let restored = backups.objects().map_err(|error| format!("a backup cannot be read: {error}"))?;
     let has = |(token, routed): &(Token, Bytes)| restored.get(&(*token, routed.to_vec())).map(|stored| &stored.object);
-    if let Some((key, _)) = content(store, 0).iter().find(|(key, object)| has(key) != Some(object)) {
+    if let Some((key, _)) = content(store, 0).0.iter().find(|(key, stored)| has(key) != Some(&stored.object)) {
         return Err(format!("a backup lacks the object of {}", name(key)));
     }
     // A merge turns a purgeable object into a removal with the same sequence number, which incremental backups skip.
@@ -69,7 +77,7 @@ pub fn check_cache(memory: &ShardStore, stored: &Content) -> Result<(), String> 
     let is_hidden = |(token, routed): &(Token, Bytes), object| {
         memory.cached(*token, routed).is_some_and(|cached| cached.as_ref() != Some(object))
     };
-    match stored.iter().find(|(key, object)| is_hidden(key, *object)) {
+    match stored.iter().find(|(key, stored)| is_hidden(key, &stored.object)) {
         Some((key, _)) => Err(format!("the cache has another object of {} than the runs", name(key))),
         None => Ok(()),
     }

@@ -45,7 +45,7 @@ impl Covers {
 pub fn check_overwrite(key: &ObjectKey, object: &EncodedObject, floor: Hlc, runs: &Content) -> Result<(), Violation> {
     let keyspace = &key.routed()[..key.routed().len() - key.key().len()];
     for ((_, routed), stored) in runs.iter().filter(|((_, routed), _)| routed.starts_with(keyspace)) {
-        let stored = EncodedObject::from_checked(stored.clone());
+        let stored = EncodedObject::from_checked(stored.object.clone());
         let what = if routed == key.routed() && !includes(object, &stored, ConflictPolicy::Lww) {
             "an overwrite without a look-up has replaced a later object of"
         // A full disk takes small objects with a purge time early, which stay in the memtable too.

@@ -46,6 +46,7 @@ impl Told {
     fn begin(&mut self, key: Key, kind: Kind, required: u8, context: VersionVector) -> OpId {
         self.time += 1;
         self.history.begin(Operation {
+            is_cut_off: false,
             client: 0,
             key,
             kind,

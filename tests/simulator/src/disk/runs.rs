@@ -5,13 +5,17 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rondo_storage::{Disk, DiskFile, DiskSpace};
+use rustix::io::Errno;
 
 use super::contents::{Contents, CrashDamage, FileId};
+use crate::fault::RunsMood;
 use crate::profile::DiskMix;
 use crate::random::{Permille, Random};
 
 /// The share of changes that fail on a failing disk. It is low because writing a run takes about a dozen changes.
 const FAILING: Permille = Permille(60);
+/// Operations on a slow disk take this many times as long.
+const SLOWNESS: u32 = 100;
 
 #[derive(Clone, Debug, Default)]
 pub struct RunDirectory(Arc<Mutex<State>>);
@@ -31,7 +35,12 @@ struct State {
     failing: Option<Random>,
     /// True while the free space is below the reserve.
     is_tight: bool,
-    /// The number of attempted changes.
+    mood: RunsMood,
+    /// The files whose reads fail.
+    unreadable: Vec<FileId>,
+    /// True once a read has failed since the last power cut.
+    has_failed_read: bool,
+    /// The number of attempted changes and failed reads.
     version: u64,
 }
 
@@ -51,6 +60,42 @@ impl RunDirectory {
             return Err(io::Error::other("the simulated disk fails"));
         }
         change(&mut state.contents)
+    }
+
+    /// Makes a change that needs space.
+    fn grow<T>(&self, change: impl FnOnce(&mut Contents) -> io::Result<T>) -> io::Result<T> {
+        if self.state().mood == RunsMood::Full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.change(change)
+    }
+
+    pub fn set_mood(&self, mood: RunsMood) {
+        let state = &mut *self.state();
+        let names = state.contents.list("").unwrap_or_default().into_iter();
+        let runs = names.filter(|name| mood.fails_reads() && name.starts_with("run-"));
+        (state.mood, state.unreadable) = (mood, runs.filter_map(|name| state.contents.open(&name).ok()).collect());
+    }
+
+    /// The factor by which operations take longer than usual.
+    pub fn slowness(&self) -> u32 {
+        if self.state().mood == RunsMood::Slow { SLOWNESS } else { 1 }
+    }
+
+    pub fn has_unreadable_files(&self) -> bool {
+        !self.state().unreadable.is_empty()
+    }
+
+    pub fn has_failed_read(&self) -> bool {
+        self.state().has_failed_read
+    }
+
+    /// Calls `read` while no read fails, so that a checker does not find damage before the store does.
+    pub fn inspect<T>(&self, read: impl FnOnce() -> T) -> T {
+        let unreadable = core::mem::take(&mut self.state().unreadable);
+        let found = read();
+        self.state().unreadable = unreadable;
+        found
     }
 
     /// A counter that grows with each change of the files, except for changes by a power cut.
@@ -84,8 +129,9 @@ impl RunDirectory {
     }
 
     pub fn crash(&self, mix: &DiskMix, random: &mut Random) -> CrashDamage {
+        self.set_mood(RunsMood::Well);
         let state = &mut *self.state();
-        (state.changes_left, state.failing) = (None, None);
+        (state.changes_left, state.failing, state.has_failed_read) = (None, None, false);
         state.contents.crash(mix, random)
     }
 
@@ -113,7 +159,7 @@ impl Disk for RunDirectory {
     }
 
     async fn create(&self, path: &str) -> io::Result<RunFile> {
-        self.change(|contents| contents.create(path)).map(|file| RunFile { directory: self.clone(), file })
+        self.grow(|contents| contents.create(path)).map(|file| RunFile { directory: self.clone(), file })
     }
 
     async fn open(&self, path: &str) -> io::Result<RunFile> {
@@ -159,11 +205,23 @@ impl DiskFile for RunFile {
     type Buffer = Vec<u8>;
 
     async fn write_at(&self, buffer: Vec<u8>, offset: u64) -> io::Result<()> {
-        self.change(|contents, file| contents.write(file, offset, buffer))
+        let end = offset + buffer.len() as u64;
+        let grows = self.directory.state().contents.len(self.file) < end;
+        let write = |contents: &mut Contents| {
+            contents.write(self.file, offset, buffer);
+            Ok(())
+        };
+        if grows { self.directory.grow(write) } else { self.directory.change(write) }
     }
 
     async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        Ok(self.directory.state().contents.read(self.file, offset, bytes))
+        let state = &mut *self.directory.state();
+        if state.unreadable.contains(&self.file) {
+            // The store may mark the block, which changes its content.
+            (state.has_failed_read, state.version) = (true, state.version + 1);
+            return Err(if state.mood == RunsMood::Denied { Errno::ACCESS } else { Errno::IO }.into());
+        }
+        Ok(state.contents.read(self.file, offset, bytes))
     }
 
     async fn sync_data(&self) -> io::Result<()> {
@@ -171,7 +229,10 @@ impl DiskFile for RunFile {
     }
 
     async fn preallocate(&self, bytes: u64) -> io::Result<()> {
-        self.change(|contents, file| contents.preallocate(file, bytes))
+        self.directory.grow(|contents| {
+            contents.preallocate(self.file, bytes);
+            Ok(())
+        })
     }
 
     async fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {

@@ -14,6 +14,8 @@ pub struct WorkloadMix {
     pub operations: usize,
     /// The number of keys per keyspace: few, so that writers conflict.
     pub keys: usize,
+    /// The share of operations on further keys, each of which gets one put. No later write can hide the loss of that.
+    pub single_writes: Permille,
     /// The share of operations that are writes.
     pub writes: Permille,
     /// The share of writes that are deletes.
@@ -67,11 +69,18 @@ pub struct RegisterMix {
 }
 
 impl WorkloadMix {
+    /// Makes the operations take about `time`.
+    pub(super) fn spread_over(&mut self, time: Duration) {
+        // The mean pause is half of the longest one.
+        self.pause = 2 * time * self.clients as u32 / self.operations as u32;
+    }
+
     pub(super) fn draw(random: &mut Random) -> WorkloadMix {
         WorkloadMix {
             clients: random.between(3, 8) as usize,
             operations: random.between(150, 400) as usize,
             keys: random.between(1, 6) as usize,
+            single_writes: Permille(0),
             writes: Permille(random.between(300, 700) as u16),
             deletes: *random.pick(&[Permille(0), Permille(100), Permille(300)]),
             brief: perhaps(random, &[100, 500]),

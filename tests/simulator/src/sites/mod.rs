@@ -8,6 +8,7 @@ mod claims;
 mod link;
 mod losses;
 mod operator;
+mod plan;
 mod programs;
 mod rejoin;
 mod story;
@@ -16,20 +17,19 @@ mod writes;
 
 use core::time::Duration;
 
-use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::now::Instant;
 use rondo_protocol::topology::site::SiteRole;
 
 use crate::checkers::Violation;
-use crate::fault::{Fault, FaultKind, Seat};
-use crate::nemesis::{self, Step};
-use crate::profile::Profile;
+use crate::fault::Seat;
+use crate::plan::Plan;
 use crate::random::{Permille, Random};
 use crate::simulation::{self, Report};
 use crate::world::{SiteMail, World};
 use link::SiteLink;
 use losses::SiteLosses;
 use operator::{Operator, OperatorCommand};
+pub use plan::SitesPlan;
 use programs::Programs;
 use story::ClockStep;
 pub use story::SiteStory;
@@ -65,44 +65,26 @@ pub(crate) struct Sites {
 /// Runs two clusters with the faults and the commands of `seed`.
 pub fn run(seed: u64, readable: bool) -> Report {
     let story = SiteStory::ALL.get(Random::from_seed(seed).index(STORY_CHANCES));
-    run_sites(seed, story.copied(), true, readable)
+    play(&SitesPlan::draw(seed, story.copied(), true), seed, readable)
 }
 
 /// Runs a story without other faults.
 pub fn run_calm(seed: u64, story: SiteStory) -> Report {
-    run_sites(seed, Some(story), false, false)
+    play(&SitesPlan::draw(seed, Some(story), false), seed, false)
 }
 
-fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bool) -> Report {
-    let mut random = random_of(seed);
-    let mut script = Vec::new();
-    let worlds = [0, 1].map(|site| {
-        let mut profile = profile_of(site, &mut random);
-        if story == Some(SiteStory::LongOutage) {
-            profile.sweep_interval = MILLI * 100;
-        }
-        if matches!(story, Some(SiteStory::ExpiringValues | SiteStory::JumpBesideExpiry)) {
-            profile.sweep_interval = MILLI * 1000;
-        }
-        if story == Some(SiteStory::LostCopies) {
-            // The keepers are lost only while all members know the latest epoch.
-            profile.sweep_interval = SWEEP_INTERVAL;
-            profile.lose_keepers();
-        }
-        profile.has_old_peers &= has_faults;
-        let mut steps = nemesis::draw(&profile, &mut random, Instant(0) + FAULT_TIME);
-        steps.retain(|_| has_faults);
-        if profile.has_old_peers {
-            steps.extend(upgrades(&profile, &mut random));
-        }
-        script.extend(steps.iter().map(|step| format!("site {site} at {}ms {}", step.at.millis(), step.fault)));
-        let (mut world, offset) = (World::new(profile, random.draw(), readable), random.between(0, 300) as i64 - 150);
+/// Plays a plan. The seed draws the requests, the link's outages, and all latencies.
+pub fn play(plan: &SitesPlan, seed: u64, readable: bool) -> Report {
+    let mut random = Random::from_seed(seed ^ 0x91a7_57e2);
+    let worlds = plan.sites.each_ref().map(|Plan { profile, steps }| {
+        let mut world = World::new(profile.clone(), random.draw(), readable);
+        let offset = random.between(0, 300) as i64 - 150;
         world.nodes.iter_mut().for_each(|node| node.clock_off_millis += offset);
-        steps.into_iter().for_each(|step| world.plan_fault(step.at, step.fault));
+        steps.iter().for_each(|step| world.plan_fault(step.at, step.fault.clone()));
         world.begin();
         world
     });
-    let (link, operator) = (SiteLink::new(&worlds, random.fork()), Operator::new(&mut random));
+    let (link, operator) = (SiteLink::new(&worlds, random.fork()), Operator::new(&plan.commands, &mut random));
     let writes = Writes::new(random.fork());
     let mut sites = Sites {
         worlds,
@@ -118,46 +100,14 @@ fn run_sites(seed: u64, story: Option<SiteStory>, has_faults: bool, readable: bo
         turns: 0,
     };
     // A primary of 0.4.0 does not ask its standbys, and goes on writing.
-    sites.link.asks_standbys = story.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
-    story.into_iter().for_each(|story| story.arrange(&mut sites));
-    let verdict = sites.act(!has_faults && story == Some(SiteStory::ExpiringValues));
+    sites.link.asks_standbys = plan.story.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
+    plan.story.into_iter().for_each(|story| story.arrange(&mut sites));
+    let must_trim = plan.story == Some(SiteStory::ExpiringValues) && plan.is_calm;
+    let verdict = simulation::guarded(|| sites.act(must_trim));
     let [one, other] = sites.worlds.map(|world| simulation::report(world, Ok(()), Vec::new()));
     let of_site = |site: usize, tail: Vec<String>| tail.into_iter().map(move |line| format!("site {site} {line}"));
     let tail = of_site(0, one.tail).chain(of_site(1, other.tail)).collect();
-    Report {
-        violation: verdict.err(),
-        hash: one.hash ^ other.hash.rotate_left(1),
-        tail,
-        script,
-        coverage: one.coverage,
-    }
-}
-
-fn random_of(seed: u64) -> Random {
-    Random::from_seed(seed ^ 0x5173_57e2)
-}
-
-fn profile_of(site: u64, random: &mut Random) -> Profile {
-    let mut profile = Profile::draw(random);
-    // The operator renews a keyspace whose writes have a history.
-    profile.steps.set(FaultKind::NewKeyspace, 0);
-    profile.vary(random);
-    (profile.site, profile.registers.keys) = (Some(site + 1), writes::KEYS_MAX);
-    // A switch needs some moments in which all members of the primary answer.
-    profile.step_gap = profile.step_gap.max(MILLI * 200) * random.between(1, 5) as u32;
-    profile.sweep_interval = *random.pick(&[SWEEP_INTERVAL, MILLI * 300, MILLI * 1000]);
-    profile
-}
-
-/// Restarts each founder, which upgrades it. The operator tries to link the clusters meanwhile.
-fn upgrades(profile: &Profile, random: &mut Random) -> Vec<Step> {
-    let mut steps = Vec::new();
-    for seat in (0..profile.shards.len() - profile.joining).map(Seat) {
-        let at = Instant(0) + random.time(MILLI * 1000, MILLI * 5000);
-        steps.push(Step { at, fault: Fault::Crash { nodes: vec![seat] } });
-        steps.push(Step { at: at + MILLI * 100, fault: Fault::Start { nodes: vec![seat] } });
-    }
-    steps
+    Report { violation: verdict.err(), hash: one.hash ^ other.hash.rotate_left(1), tail, script: plan.lines(), ..one }
 }
 
 impl Sites {
@@ -334,8 +284,9 @@ mod tests {
     #[test]
     fn a_link_of_a_primary_with_an_old_member_is_caught() {
         plant(Some(Planted::OldVersionAdmitted));
-        let seeds = (0..).filter(|seed| profile_of(0, &mut random_of(*seed)).has_old_peers);
-        let mut violations = seeds.take(5).filter_map(|seed| run_sites(seed, None, true, false).violation);
+        let plans = (0..).map(|seed| (SitesPlan::draw(seed, None, true), seed));
+        let plans = plans.filter(|(plan, _)| plan.sites[0].profile.has_old_peers);
+        let mut violations = plans.take(5).filter_map(|(plan, seed)| play(&plan, seed, false).violation);
         assert!(violations.any(|violation| violation.what.contains("the primary has a link")));
     }
 }

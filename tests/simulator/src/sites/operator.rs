@@ -14,12 +14,12 @@ use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::PeerVersion;
 
+use super::MILLI;
 use super::link::{SiteLink, address_of};
-use super::{FAULT_TIME, MILLI};
 use crate::cluster::node_key;
 use crate::fault::{Fault, Seat};
 use crate::node::true_time;
-use crate::random::{Permille, Random};
+use crate::random::Random;
 use crate::shard_event::ShardEvent;
 use crate::world::World;
 
@@ -63,17 +63,8 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(random: &mut Random) -> Operator {
-        let mut script = Vec::new();
-        let counts = [
-            (OperatorCommand::Switch, 4),
-            (OperatorCommand::Promote(random.index(5)), 2),
-            (OperatorCommand::RenewKeyspace, 24),
-        ];
-        for (command, most) in counts {
-            let count = if random.happens(Permille(600)) { random.between(1, most) } else { 0 };
-            script.extend((0..count).map(|_| (Instant(0) + random.time(MILLI * 2000, FAULT_TIME), command)));
-        }
+    pub(super) fn new(commands: &[(Instant, OperatorCommand)], random: &mut Random) -> Operator {
+        let mut script = commands.to_vec();
         script.sort_by_key(|(at, _)| core::cmp::Reverse(*at));
         Operator {
             reigns: vec![Reign { site: 0, from_epoch: 0, writes_from: Hlc(0), lost_from: None }],

@@ -7,6 +7,7 @@ use rondo_client::{Error, Outcome as Told};
 
 use super::World;
 use crate::client::{Target, Waiting};
+use crate::fault::Seat;
 use crate::history::{OpId, Outcome};
 
 impl World {
@@ -21,7 +22,7 @@ impl World {
         loop {
             let Some(link) = self.clients[client].links.get_mut(&target) else { return };
             match link.session.next_completed(now) {
-                Ok(Some(completed)) => self.answered(client, &completed.tag, completed.answer),
+                Ok(Some(completed)) => self.answered(client, target.0, &completed.tag, completed.answer),
                 Ok(None) => break,
                 Err(error) => {
                     return self.broken("wire", format!("client {client} cannot read what {target:?} sent: {error}"));
@@ -38,7 +39,12 @@ impl World {
         }
     }
 
-    fn answered(&mut self, client: usize, operations: &[OpId], answer: Answer) {
+    fn answered(&mut self, client: usize, seat: Seat, operations: &[OpId], answer: Answer) {
+        for id in operations {
+            if self.history.operation(*id).is_cut_off && self.has_skipped_wait(seat, *id) {
+                self.history.hold_to_account(*id);
+            }
+        }
         match answer {
             Answer::Batch(answers) => {
                 for (id, answer) in operations.iter().zip(answers) {

@@ -129,6 +129,7 @@ impl World {
             required,
             replicas: self.cluster.copies(),
             is_sloppy: planned.is_sloppy,
+            is_cut_off: kind == Kind::Get && required == 1 && self.is_cut_off(planned.target.0, key),
             ttl: planned.ttl,
             context,
             started,

@@ -68,19 +68,26 @@ impl World {
 
     /// Corrupts the workload's keys and registers in a machine's sorted stores.
     pub(super) fn rot(&mut self, seat: Seat) {
+        let keys = self.endanger_runs(seat).unwrap_or_default();
+        self.coverage.met_times(FaultKind::Rot, keys.len() as u64);
+        for key in keys {
+            self.store_of(seat, &key).rot(key.token(), key.routed());
+        }
+    }
+
+    /// Records the loss of the keys and registers in a machine's runs, and returns them. `None` if there are none, or if
+    /// the fault must be skipped.
+    pub(super) fn endanger_runs(&mut self, seat: Seat) -> Option<Vec<ObjectKey>> {
         let has = |world: &World, key: &ObjectKey| world.store_of(seat, key).has_record(key.token(), key.routed());
         let keys: Vec<Key> = self.history.keys().into_iter().filter(|key| has(self, &key.object_key())).collect();
         let registers: Vec<ObjectKey> = self.register_keys().filter(|key| has(self, key)).collect();
         if keys.is_empty() && registers.is_empty() || !self.admit_loss(seat, &keys) {
-            return;
+            return None;
         }
         if !registers.is_empty() {
             self.lose_registers(seat);
         }
-        self.coverage.met_times(FaultKind::Rot, keys.len() as u64);
-        for key in keys.into_iter().map(Key::object_key).chain(registers) {
-            self.store_of(seat, &key).rot(key.token(), key.routed());
-        }
+        Some(keys.into_iter().map(Key::object_key).chain(registers).collect())
     }
 
     /// Removes the wounds from the disks of a machine that is down.
@@ -130,6 +137,7 @@ impl World {
         let losses: Vec<KeyLoss> = keys.iter().map(|key| self.loss_of(seat, *key)).collect();
         if !self.profile.survives_losses {
             losses.into_iter().for_each(|loss| self.losses.record_and_excuse(loss, &self.history, &self.dots));
+            self.forget_durable_copies(seat);
             return true;
         }
         let is_repaired = self.losses.open().next().is_none() && self.lost_registers.is_empty();
@@ -138,6 +146,7 @@ impl World {
         }
         losses.into_iter().for_each(|loss| self.losses.record(loss));
         self.coverage.survivable_losses += 1;
+        self.forget_durable_copies(seat);
         true
     }
 
@@ -186,6 +195,7 @@ impl World {
 fn is_intact(cluster: &Cluster, node: &Node, key: &ObjectKey) -> bool {
     let index = usize::from(cluster.owning_shard(node.seat, key).0);
     node.shards().get(index).is_some_and(|shard| !shard.is_wounded_at(key))
+        && !node.sorted[index].directory().has_unreadable_files()
         && node.sorted[index].is_readable(key.token(), key.routed())
 }
 

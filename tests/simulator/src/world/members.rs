@@ -188,6 +188,7 @@ impl World {
         let Some(goal) = next else { return true };
         self.count_move_step(&before, topology, goal);
         self.ring_changes.push(now);
+        self.ring_epoch = topology.epoch;
         if let Err(Violation { checker, what }) = new_ring::check(self) {
             self.broken(checker, what);
             return false;
@@ -345,6 +346,8 @@ impl World {
         let latest = self.cluster.latest();
         if let Ok(goal) = latest.replaced(&old.to_string(), &new.to_string())
             && self.nodes[old.0].is_down()
+            // In a ring of few virtual nodes, two small members can look like an aborted replacement.
+            && usize::from(REPLICAS) <= goal.weights.iter().filter(|weight| 0 < **weight).count()
         {
             self.replacements.push((old, new));
             self.begin_move(goal);

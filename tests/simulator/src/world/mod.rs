@@ -10,6 +10,7 @@ mod clients;
 mod copies;
 mod feeds;
 mod fills;
+mod lags;
 mod lists;
 mod load;
 mod losses;
@@ -19,33 +20,37 @@ mod passing;
 mod quotas;
 mod redis;
 mod registers;
+mod replicas;
 mod runs;
 mod shards;
 mod shortcuts;
 mod site;
+mod stale_reads;
 mod traffic;
 mod watch_script;
 mod watchers;
 
 use bytes::Bytes;
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rondo_protocol::causality::Hlc;
+use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
-use rondo_protocol::probe;
+use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::wire::reply::DataReply;
 
-use crate::checkers::Violation;
 use crate::checkers::dots::Dots;
 use crate::checkers::losses::Losses;
+use crate::checkers::replicas::DurableCopies;
 use crate::checkers::shortcuts::Covers;
+use crate::checkers::{Copy, Evidence, Violation};
 use crate::client::{SimClient, Target};
 use crate::cluster::Cluster;
 use crate::costs::Hardware;
 use crate::coverage::Coverage;
 use crate::disk::SimDisk;
-use crate::fault::{Fault, Seat};
+use crate::fault::{Fault, FaultKind, Seat};
 use crate::history::History;
 use crate::network::Network;
 use crate::node::Node;
@@ -100,10 +105,16 @@ pub struct World {
     pub(crate) rolled_back_at: Option<Instant>,
     /// The times at which the ring was replaced.
     pub(crate) ring_changes: Vec<Instant>,
+    /// The epoch in which that has happened last.
+    ring_epoch: u64,
     /// Each sweep horizon and the time at which it took effect. Tombstones up to the horizon may be purged.
     pub(crate) horizons: Vec<(Instant, Hlc)>,
     pub(crate) random: Random,
     pub(crate) faults_on: bool,
+    pub(crate) healed_at: Option<Instant>,
+    /// The faults that wait for a probe: see [`Fault::When`].
+    traps: Vec<(Probe, Vec<(Duration, String)>)>,
+    durable_copies: BTreeMap<(Seat, ShardIndex), DurableCopies>,
     pub(crate) registers: Registers,
     /// The mail of the shards for [`crate::sites`].
     pub(crate) mail: Vec<SiteMail>,
@@ -229,9 +240,13 @@ impl World {
             rolled_back_at: None,
             majority_loss: None,
             ring_changes: Vec::new(),
+            ring_epoch: 0,
             horizons: Vec::new(),
             random,
             faults_on: true,
+            healed_at: None,
+            traps: Vec::new(),
+            durable_copies: BTreeMap::new(),
             registers: Registers::new(profile.registers, Random::from_seed(seed ^ 0x5e91_57e2)),
             mail: Vec::new(),
             covers: Covers::default(),
@@ -275,6 +290,41 @@ impl World {
             self.happen(occurrence);
         }
         self.violation.clone().map_or(Ok(()), Err)
+    }
+
+    /// What the checkers read, of replicas that were healed at that moment.
+    pub(crate) fn evidence<'a>(&'a self, copies: &'a [Copy], is_swept: bool, healed_at: Instant) -> Evidence<'a> {
+        let (profile, steps) = (&self.profile, &self.profile.steps);
+        // After a restart a node's clock goes on from the bound that it had stored, which is ahead.
+        let disturbs_clocks = [
+            FaultKind::ClockJump,
+            FaultKind::Crash,
+            FaultKind::CrashAll,
+            FaultKind::CleanRestart,
+            FaultKind::Moved,
+            FaultKind::Replaced,
+            FaultKind::LostDisk,
+            FaultKind::Recovered,
+        ];
+        let restarts = steps.has(&disturbs_clocks)
+            || profile.loses_files
+            || profile.clones
+            || profile.rolls_back
+            || profile.churns;
+        let clocks_agree = profile.clock_skew.is_zero() && !restarts;
+        Evidence {
+            history: &self.history,
+            dots: &self.dots,
+            copies,
+            losses: &self.losses,
+            rolled_back_at: self.rolled_back_at,
+            ring_changes: &self.ring_changes,
+            horizons: &self.horizons,
+            is_swept,
+            healed_at,
+            clocks_agree,
+            clock_difference: profile.clock_difference(),
+        }
     }
 
     /// Records a violation. Only the first one is kept.

@@ -16,7 +16,7 @@ use super::{Occurrence, ShardLife, World};
 use crate::catalogue;
 use crate::cluster;
 use crate::disk::poll;
-use crate::fault::{Fault, FaultKind, Mood, Seat};
+use crate::fault::{Fault, FaultKind, Mood, RunsMood, Seat};
 use crate::node::{NodeState, Recovery};
 use crate::profile::Profile;
 use crate::random::{Permille, Random};
@@ -66,7 +66,7 @@ impl World {
 
     /// Heals all faults and disables further ones.
     pub fn heal(&mut self) {
-        self.faults_on = false;
+        (self.faults_on, self.healed_at) = (false, Some(self.now()));
         self.network.calm_down();
         self.store_cost = StoreCost::default();
         for seat in self.cluster.seats() {
@@ -79,6 +79,7 @@ impl World {
                 self.start(seat);
             }
             self.set_mood(seat, Mood::Well);
+            self.set_runs_mood(seat, RunsMood::Well);
         }
         let now = self.now();
         self.trace.note(now, "heal", &[], || "everything is whole again".into());
@@ -118,7 +119,10 @@ impl World {
             Fault::Copy { node } => self.nodes[node.0].copy_directory(),
             Fault::Clone { nodes } => self.clone_directories(nodes),
             Fault::RollBack { node } => self.roll_back(*node),
-            Fault::PutBack { node } => self.nodes[node.0].put_copy_back(),
+            Fault::PutBack { node } => {
+                self.forget_durable_copies(*node);
+                self.nodes[node.0].put_copy_back();
+            }
             Fault::Checkpoint { nodes } => {
                 let checkpoint =
                     |driver: &mut Driver| driver.run(ShardJob::new(Default::default(), drop).after_checkpoint());
@@ -177,6 +181,10 @@ impl World {
                 let broken = self.break_connections(*node);
                 self.coverage.met_times(FaultKind::Disconnect, broken);
             }
+            Fault::Lag { node, handover, time } => self.lag(*node, *handover, *time),
+            Fault::Runs { node, mood } => self.set_runs_mood(*node, *mood),
+            Fault::ReadOne { node } => self.read_one(*node),
+            Fault::When { probe, reactions } => self.traps.push((*probe, reactions.clone())),
         }
     }
 
@@ -248,6 +256,7 @@ impl World {
         node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_tight(false));
+        node.sorted.iter().for_each(|sorted| sorted.directory().set_mood(RunsMood::Well));
         let actor = node.begin_life(instant);
         let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains(&seat);
         let recover = |shard: u16| {
@@ -351,6 +360,7 @@ impl World {
             ready[index] = Some(shard);
         }
         self.serve_if_ready(of.seat);
+        self.spring_traps(of.seat);
     }
 
     fn serve_if_ready(&mut self, seat: Seat) {

@@ -26,6 +26,8 @@ impl World {
         let (quickest, slowest) = self.profile.disk.latency;
         let is_late = self.profile.is_cold && self.faults_on && self.random.happens(LATE);
         let time = self.random.time(quickest, if is_late { LATE_MAX.max(slowest) } else { slowest });
+        let slowness = self.nodes[of.seat.0].sorted[usize::from(of.shard.0)].directory().slowness();
+        let time = if is_late { time } else { time * slowness };
         let time = self.device_time(of, DeviceOperation::ColdRead).unwrap_or(time);
         self.schedule.after(time, Occurrence::Shard(of, ShardEvent::Read(id, pages)));
     }
@@ -50,8 +52,8 @@ impl World {
             return;
         }
         let node = &self.nodes[of.seat.0];
-        let checked =
-            node.shards().get(place).map(|shard| check_cache(shard.driver.store(), &node.sorted[place].content()));
+        let shard = node.shards().get(place).filter(|shard| !shard.core().repair_claims().is_changing_in_bulk());
+        let checked = shard.map(|shard| check_cache(shard.driver.store(), &node.sorted[place].content()));
         if let Some(Err(what)) = checked {
             self.broken("runs", format!("{:?}: {what}", self.place(of)));
         }
@@ -86,6 +88,8 @@ impl World {
         match node.sorted[place].compact() {
             Ok(step) => {
                 self.coverage.pieces_merged += u64::from(step == Some(Compacted::Piece));
+                self.check_replica(of);
+                self.spring_traps(of.seat);
                 self.plan_compaction(of);
             }
             Err(what) => self.broken("runs", format!("{:?}: {what}", self.place(of))),

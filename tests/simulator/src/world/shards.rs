@@ -13,6 +13,7 @@ use rondo_storage::DeviceOperation;
 use super::{Occurrence, ShardLife, World};
 use crate::checkers::limits;
 use crate::fault::{FaultKind, Seat};
+use crate::handover::Handover;
 use crate::history::Key;
 use crate::node::NodeState;
 use crate::shard::{Output, SimShard};
@@ -30,7 +31,10 @@ impl World {
         if node.life != of.life || node.is_down() {
             return;
         }
-        let place = usize::from(of.shard.0);
+        if let Some(until) = event.handover().and_then(|handover| self.lagged_until(of.seat, handover)) {
+            return self.schedule.at(until, Occurrence::Shard(of, event));
+        }
+        let (node, place) = (&self.nodes[of.seat.0], usize::from(of.shard.0));
         let free_at = node.stalled[place];
         let queued = !node.waiting[place].is_empty();
         if free_at > self.now() || queued {
@@ -118,6 +122,17 @@ impl World {
                 self.plan_compaction(of);
             }
             ShardEvent::StoreTask => {
+                let shard = self.nodes[of.seat.0].shards_mut().get_mut(usize::from(of.shard.0));
+                shard.into_iter().for_each(SimShard::run_store_task);
+                match self.lagged_until(of.seat, Handover::Flushed) {
+                    Some(until) => {
+                        self.schedule.at(until, Occurrence::Shard(of, ShardEvent::StoreTaskDone));
+                        self.plan_compaction(of);
+                    }
+                    None => self.do_at_shard(of, ShardEvent::StoreTaskDone),
+                }
+            }
+            ShardEvent::StoreTaskDone => {
                 self.act(of, "store-task", SimShard::end_store_task);
                 self.plan_compaction(of);
             }
@@ -165,6 +180,8 @@ impl World {
         if let Some(Err(violation)) = shard.map(limits::check) {
             self.broken(violation.checker, violation.what);
         }
+        self.check_replica(of);
+        self.spring_traps(of.seat);
     }
 
     /// Performs a shard's outputs. `before` is its actor at the start of the turn, which may have changed since.
@@ -313,10 +330,9 @@ impl World {
     fn plan_store(&mut self, of: ShardLife) {
         let now = self.now();
         let (quickest, slowest) = self.profile.disk.latency;
-        let time = self.random.time(quickest, slowest);
-        let node = &mut self.nodes[of.seat.0];
+        let (node, place) = (&mut self.nodes[of.seat.0], usize::from(of.shard.0));
+        let time = self.random.time(quickest, slowest) * node.sorted[place].directory().slowness();
         let clock = node.now(now);
-        let place = usize::from(of.shard.0);
         let Some(shard) = node.shards_mut().get_mut(place) else { return };
         if shard.take_store_task() {
             self.schedule.after(time, Occurrence::Shard(of, ShardEvent::StoreTask));

@@ -20,7 +20,12 @@ impl World {
                 self.coverage.covered_reads += 1;
                 self.covers.check(place, &counted, self.cluster.latest().sweeps.horizon.time)
             }
-            Shortcut::Filled { group, source } => return self.check_fill(of, group, self.cluster.seat(source)),
+            Shortcut::Pulled(pull) => {
+                if pull.ends_fill {
+                    self.check_fill(of, pull.group, self.cluster.seat(pull.source));
+                }
+                return self.check_pull(of, pull);
+            }
             Shortcut::Overwritten { key, object, floor } => {
                 self.coverage.blind_overwrites += 1;
                 check_overwrite(&key, &object, floor, &sorted.content())

@@ -1,0 +1,111 @@
+//! The faults that produce rare orders on purpose: late hand-overs between threads, a failing disk under the runs, and
+//! faults that a probe triggers.
+//!
+//! A seed chooses a few kinds of each, and repeats them, so that it tries one combination at many moments.
+
+use core::time::Duration;
+
+use clap::ValueEnum;
+use rondo_protocol::now::Instant;
+use rondo_protocol::probe::Probe;
+
+use super::churn::draw_move;
+use crate::fault::{Fault, FaultKind, RunsMood, Seat, time_text};
+use crate::handover::Handover;
+use crate::plan::Step;
+use crate::profile::Profile;
+use crate::random::{Permille, Random};
+
+/// The longest lag in milliseconds. Faults that last longer would outlast the checkers' patience.
+const LAG_MAX: u64 = 3000;
+
+/// What follows when a probe is reached.
+#[derive(Clone, Copy, Debug)]
+enum Reaction {
+    Split,
+    Move,
+    Abort,
+    NewView,
+    Crash,
+    Damage,
+    Checkpoint,
+    Compare,
+    Read,
+}
+
+pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script: &mut Vec<Step>) {
+    let handovers = random.subset(Handover::value_variants());
+    let mut probes = random.subset(&Probe::WINDOWS);
+    probes.extend([*random.pick(Probe::ALL), *random.pick(Probe::ALL)]);
+    let (reactions, moods) = (random.subset(&Reaction::allowed(profile)), random.subset(&runs_moods(profile)));
+    let gap_max = if profile.churns { 1000 } else { profile.step_gap.as_millis().max(300) as u64 };
+    let mut at = Instant(0);
+    while at < end {
+        at = at + random.millis(1, gap_max);
+        let node = Seat(random.index(profile.shards.len()));
+        let (handover, time) = (*random.pick(&handovers), draw_lag(random));
+        let fault = match random.below(10) {
+            0 => {
+                script.push(Step { at: at + time, fault: Fault::Runs { node, mood: RunsMood::Well } });
+                Fault::Runs { node, mood: *random.pick(&moods) }
+            }
+            1 | 2 => Fault::Lag { node, handover, time },
+            _ => {
+                let mut steps = vec![(Duration::ZERO, format!("lag here {handover} {}", time_text(time)))];
+                steps.retain(|_| random.happens(Permille(750)));
+                steps.extend(random.pick(&reactions).draw(profile, random));
+                Fault::When { probe: *random.pick(&probes), reactions: steps }
+            }
+        };
+        script.push(Step { at, fault });
+    }
+}
+
+fn draw_lag(random: &mut Random) -> Duration {
+    let longest = *random.pick(&[100, 1000, LAG_MAX]);
+    random.millis(longest / 4, longest)
+}
+
+fn runs_moods(profile: &Profile) -> Vec<RunsMood> {
+    let moods = [RunsMood::Slow, RunsMood::Full, RunsMood::Unreadable, RunsMood::Denied].into_iter();
+    moods.filter(|mood| !mood.fails_reads() || profile.steps.has(&[FaultKind::Rot])).collect()
+}
+
+impl Reaction {
+    /// The checkers rely on the kinds of fault that a profile disables, so no reaction may be of such a kind.
+    fn allowed(profile: &Profile) -> Vec<Reaction> {
+        let needs = [
+            (Reaction::Split, FaultKind::NewRing),
+            (Reaction::Move, FaultKind::NewRing),
+            (Reaction::Abort, FaultKind::NewRing),
+            (Reaction::Crash, FaultKind::Crash),
+            (Reaction::Damage, FaultKind::Rot),
+        ];
+        let enabled = needs.into_iter().filter(|(_, kind)| profile.steps.has(&[*kind])).map(|(reaction, _)| reaction);
+        [Reaction::NewView, Reaction::Checkpoint, Reaction::Compare, Reaction::Read]
+            .into_iter()
+            .chain(enabled)
+            .collect()
+    }
+
+    fn draw(self, profile: &Profile, random: &mut Random) -> Vec<(Duration, String)> {
+        let after = if random.happens(Permille(600)) { Duration::ZERO } else { random.millis(1, 50) };
+        let text = match self {
+            Reaction::Split => "split",
+            Reaction::Move => return vec![(after, draw_move(profile, random).to_string())],
+            Reaction::Abort => "abort",
+            Reaction::NewView => "new-view",
+            Reaction::Crash => {
+                return vec![
+                    (after, "crash here".to_owned()),
+                    (after + random.millis(1, 800), "start here".to_owned()),
+                ];
+            }
+            Reaction::Damage => "rot here",
+            Reaction::Checkpoint => "checkpoint here",
+            Reaction::Compare => "compare here",
+            Reaction::Read => "read-one here",
+        };
+        vec![(after, text.to_owned())]
+    }
+}
