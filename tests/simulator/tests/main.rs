@@ -3,6 +3,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod failures;
 mod objective;
 mod seeds;
 mod stories;
