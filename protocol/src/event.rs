@@ -191,6 +191,8 @@ pub struct ScannedPage {
     /// True if the page may lack keys, because the shard has lost data in its ranges. The loss may have been repaired
     /// for keyspaces with other replicas.
     pub has_loss: bool,
+    /// True if a read for this page has failed. A later one may return the keys that it lacks.
+    pub has_gaps: bool,
 }
 
 #[derive(Clone, Debug)]

@@ -106,7 +106,7 @@ fn a_replica_with_a_wrong_clock_leaves_deleted_and_expiring_keys_to_a_get() {
         let Some(Effect::Scan { ticket, .. }) = effects.pop() else { panic!("no scan") };
         let objects =
             vec![ScannedObject { key: key(0), digest: 1, purge_at: right, lsn: Lsn(0), object_bytes: 9, object: None }];
-        let page = ScannedPage { objects, upto: None, bytes: 0, skipped: 0, has_loss: false };
+        let page = ScannedPage { objects, ..ScannedPage::default() };
         core.handle(NOW, Event::Scanned { ticket, page }, &mut effects);
         let listed = effects.iter().find_map(|effect| match effect {
             Effect::Send { message: PeerMessage::KeysListed { answer: KeyAnswer::Held(held), .. }, .. } => Some(held),

@@ -197,6 +197,12 @@ impl DigestSums {
         is_split
     }
 
+    /// Keeps the leaves of the current step out of the cache, because a page of it has gaps. The missing keys can return
+    /// without a write, and those leaves would hide them from every later comparison.
+    pub(super) fn cache_nothing(&mut self) {
+        self.readings.clear();
+    }
+
     /// Adds the hash `mark` of a scanned object to the Merkle tree node and the leaf that contain its `token`.
     /// `purge_at` is the time from which the object can be purged; see [`crate::event::ScannedObject::purge_at`].
     pub(super) fn add(&mut self, token: Token, mark: u64, purge_at: Hlc, bits: VNodeBits) {

@@ -304,7 +304,14 @@ impl StoreScan {
                 sums.count_page((page.objects.len() + page.skipped, names_min), read, bits);
             }
             let view = cx.members.view();
-            if sums.fit_leaves((&page, view), self.rest.front(), &mut cx.state.repair.fingerprints, cx.now.instant) {
+            if page.has_gaps {
+                sums.cache_nothing();
+            } else if sums.fit_leaves(
+                (&page, view),
+                self.rest.front(),
+                &mut cx.state.repair.fingerprints,
+                cx.now.instant,
+            ) {
                 self.plan(cx);
             }
             if page.has_loss || !cx.state.repair.changes_only_by_writes(self.group.vnode) {

@@ -71,6 +71,23 @@ fn a_scan_that_has_met_damage_is_not_answered_as_intact() {
 }
 
 #[test]
+fn a_digest_includes_a_key_that_an_earlier_scan_has_failed_to_read() {
+    let mut world = shape().build();
+    world.nodes[0].keep(&kept(0), &version(1, -1000, 10));
+    let counts = [vec![kept(0).token()], Vec::new()].map(|unreadable| {
+        world.nodes[0].damaged = BTreeSet::from_iter(unreadable);
+        let parts = vec![TreeNode::WHOLE];
+        world.say("guest", 0, PeerMessage::Compare { ticket: TICKET, group: GROUP, parts, reads_store: false });
+        world.pass(Duration::from_secs(5));
+        core::mem::take(&mut world.told).into_iter().find_map(|message| match message {
+            PeerMessage::Compared { summaries, .. } => Some(summaries[0].objects),
+            _ => None,
+        })
+    });
+    assert_eq!(counts, [None, Some(1)]);
+}
+
+#[test]
 #[cfg(feature = "planted")]
 fn the_answers_to_these_scans_would_each_lack_an_object() {
     use rondo_protocol::planted::{Planted, plant};

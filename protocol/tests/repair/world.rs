@@ -596,6 +596,7 @@ impl TestNode {
                     break;
                 }
                 let lsn = self.lsns.get(token).copied().unwrap_or_default();
+                page.has_gaps |= self.damaged.contains(token);
                 if self.damaged.contains(token) || since.is_some_and(|since| lsn <= since) {
                     continue;
                 }

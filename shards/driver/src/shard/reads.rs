@@ -147,7 +147,7 @@ impl Shard {
     /// Handles a page of scan results from the store thread. Unreadable objects are recorded as wounds.
     pub(super) fn take_scanned(&mut self, now: Now, scanned: Scanned, out: &mut Outputs) {
         let mut scanned = self.store.scanned(scanned);
-        let wounds = core::mem::take(&mut scanned.wounds);
+        let wounds = scanned.wounds.clone();
         if !wounds.is_empty() {
             let keys = core::mem::take(&mut scanned.unreadable).into_iter();
             let keys = keys.filter_map(|(_, routed)| ObjectKey::from_routed(routed)).collect();
