@@ -17,7 +17,7 @@ pub struct RepairClaims<'a> {
 impl RepairClaims<'_> {
     /// The cursor up to which this replica has all objects of `source`.
     pub fn cursor(self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
-        self.repair.scheduler.cursor(group, source)
+        self.repair.scheduler.proof(group, source).map(|proof| proof.cursor)
     }
 
     /// The local record up to which this replica would send nothing to the holder of `cursor`. `None` if that is invalid.

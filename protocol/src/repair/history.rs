@@ -140,7 +140,14 @@ impl History {
         lineages.all(|other| other == first).then(|| change.carried_lineage(first))
     }
 
-    /// The base of `group` of the new view.
+    /// The base of `group` of the new view. A change of N can join several former groups in it.
+    ///
+    /// | Former groups that were served here | Those that were filled for this view | Base |
+    /// |---|---|---|
+    /// | none | none: all keyspaces are new | the end of the log |
+    /// | one in all | | that of this group |
+    /// | some, with one lineage | one | that of the filled group, with this lineage as `older` |
+    /// | any other case | | none |
     fn carried_base(&self, change: &ViewChange<'_>, group: ReplicaGroup, appended: Lsn) -> Option<CursorBase> {
         let carried = |was: ReplicaGroup| {
             let CursorBase { upto, imported, older } = self.base(was)?;

@@ -41,9 +41,10 @@ pub(crate) mod state;
 
 use std::collections::BTreeSet;
 
+use super::cursors::{Naming, PullPosition, ReplicaCursor};
 use super::messages::{CursorBase, RepairCursor, StoredRecords};
 use super::record_check::RecordChunk;
-use super::scheduler::{PullPosition, PullTask};
+use super::scheduler::PullTask;
 use super::{hints, pull};
 use crate::effect::Effect;
 use crate::event::Imported;
@@ -126,8 +127,8 @@ pub(super) fn take_page(
 }
 
 /// The planted bug `FillCursorSavedFirst`.
-pub(super) fn save_cursor_early(task: PullTask, position: Option<PullPosition>, cx: &mut Context<'_>) {
-    cx.state.repair.scheduler.set_position(task.group, task.source, position);
+pub(super) fn save_cursor_early(task: PullTask, proof: Option<ReplicaCursor>, cx: &mut Context<'_>) {
+    cx.state.repair.scheduler.set_proof(task.group, task.source, proof);
 }
 
 /// Passes the next queued step of an import to the store, unless that is busy with a bulk change.
@@ -178,10 +179,10 @@ fn end_fill(fill: Fill, cx: &mut Context<'_>) {
         !repair.ingest.unfinished.contains_key(&task.group),
         "invariant 5: an interrupted fill counts as exact"
     );
-    let saved = repair.scheduler.position(task.group, task.source);
-    repair.scheduler.continue_fill(task, PullPosition { cursor, own }, fill.hidden);
+    let saved = repair.scheduler.proof(task.group, task.source);
+    repair.scheduler.continue_fill(task, PullPosition { cursor, naming: Naming::After(own) }, fill.hidden);
     debug_assert_eq!(
-        repair.scheduler.position(task.group, task.source),
+        repair.scheduler.proof(task.group, task.source),
         saved,
         "invariant 4: the cursor of a fill counts before its second pull"
     );

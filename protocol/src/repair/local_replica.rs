@@ -60,7 +60,7 @@ impl<'a> LocalReplica<'a> {
     /// The record of `source` up to which this replica has merged everything of `group`.
     #[inline]
     pub(crate) fn cursor(self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
-        self.repair.scheduler.cursor(group, source)
+        self.repair.scheduler.proof(group, source).map(|proof| proof.cursor)
     }
 
     /// See [`RepairState::merged_upto`].

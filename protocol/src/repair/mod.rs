@@ -23,6 +23,7 @@ mod change_scan;
 pub(crate) mod claims;
 mod command;
 mod complete;
+mod cursors;
 mod digest_sums;
 mod disk_space;
 mod dropped_keyspaces;

@@ -21,6 +21,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::cursors::{Naming, RelayedCursors};
 use super::messages::{PageAsk, SourceState};
 use super::scheduler::PullTask;
 use super::store_scan;
@@ -120,7 +121,7 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
         step: Ticket { index: 0, generation: 0 },
         request: None,
         source_state: None,
-        relayed: Vec::new(),
+        relayed: RelayedCursors::default(),
         resumed,
         has_opened: false,
         is_catching_up: false,
@@ -130,7 +131,10 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
         has_gaps: false,
         own: cx.appended(),
         fetched: None,
-        own_before: position.map_or(task.since, |position| position.own),
+        own_before: match position.map(|position| position.naming) {
+            Some(Naming::After(own)) => own,
+            Some(Naming::Nothing) | None => task.since,
+        },
         blind_max: opening::blind_max(&task),
         parts: Vec::new(),
         wanted_nodes: Vec::new(),

@@ -8,10 +8,10 @@
 
 use bytes::Bytes;
 
+use super::cursors::ReplicaCursor;
 use super::hints::state::SavedHints;
 use super::history::{FormerLife, GroupHistory};
 use super::messages::{CursorBase, RepairCursor};
-use super::scheduler::PullPosition;
 use super::state::RepairState;
 use crate::boot::Boot;
 use crate::encoding::{DecodeError, Field, Reader, fields, read_body};
@@ -82,11 +82,11 @@ impl RepairState {
             GroupHistory { base: base.map(|base| CursorBase { upto: base.upto.min(durable), ..base }), ..history }
         };
         let groups = self.history.groups().filter(|history| vnodes.binary_search(&history.group.vnode).is_ok());
-        let pair = |(group, source, position): (ReplicaGroup, NodeId, PullPosition)| SavedPair {
+        let pair = |(group, source, proof): (ReplicaGroup, NodeId, ReplicaCursor)| SavedPair {
             group,
             source,
-            cursor: position.cursor,
-            own: position.own.min(durable),
+            cursor: proof.cursor,
+            own: proof.own.min(durable),
         };
         // With one replication factor, a virtual node has either hints or copies. A search for hints then reads no others.
         let has_several_factors = view.copies().any(|copies| view.copies().next() != Some(copies));
@@ -96,7 +96,7 @@ impl RepairState {
             epoch: view.epoch,
             lives: self.history.lives(durable),
             lineages: lineages.collect(),
-            pairs: self.scheduler.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
+            pairs: self.scheduler.proofs().take(SAVED_PAIRS_MAX).map(pair).collect(),
             timeline,
             later: LaterParts { groups: groups.map(settled).collect(), hints },
         };
@@ -116,7 +116,7 @@ impl RepairState {
         self.history.resume(saved.lives, saved.lineages, saved.later.groups);
         saved.later.hints.into_iter().for_each(|hints| self.hints.resume(hints));
         for SavedPair { group, source, cursor, own } in saved.pairs {
-            self.scheduler.set_position(group, source, Some(PullPosition { cursor, own }));
+            self.scheduler.set_proof(group, source, Some(ReplicaCursor { cursor, own }));
         }
     }
 }

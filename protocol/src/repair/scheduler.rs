@@ -8,6 +8,7 @@ use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::BehindCause;
+use super::cursors::{HolderCursor, PullPosition};
 use crate::limits::{CURSOR_INTERVAL, HEAR_WHOLE_AFTER, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
@@ -15,7 +16,6 @@ use crate::ring::{ReplicaGroup, VNode, VNodeBits};
 use crate::ticket::Lsn;
 
 use bursts::BurstMeter;
-pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
 use places::VNodeEnds;
@@ -108,8 +108,7 @@ pub(crate) struct RepairScheduler {
     /// The nodes whose hints this replica must fetch again, because it has lost data. They consider the hints delivered
     /// and do not offer them again. So this replica must retry a failed fetch itself.
     hints_owed: BTreeSet<(ReplicaGroup, NodeId)>,
-    /// The positions in the logs of nodes that hold hints or a former copy of a group.
-    holder_positions: BTreeMap<(ReplicaGroup, NodeId), PullPosition>,
+    holder_cursors: BTreeMap<(ReplicaGroup, NodeId), HolderCursor>,
     /// The pulls of hints that are running.
     running_hints: BTreeSet<(ReplicaGroup, NodeId)>,
     progress: BTreeMap<(ReplicaGroup, NodeId), PullProgress>,

@@ -17,6 +17,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use super::change_scan::ChangeScan;
+use super::cursors::RelayedCursors;
 use super::messages::SourceState;
 use super::rate_limiter::RepairTraffic;
 use super::tree_node::{mark_of, part_of};
@@ -64,14 +65,14 @@ pub(crate) fn begin(
         (ScanRequester::Peer(PeerRequest { peer, .. }), Task::Changes(scan))
             if scan.tokens.first != cx.members.view().ring.bits().tokens(group.vnode).first =>
         {
-            Vec::from_iter(cx.state.repair.scheduler.fetched_from(group, peer.node).map(|cursor| (peer.node, cursor)))
+            RelayedCursors { proofs: Vec::new(), hint: cx.state.repair.scheduler.fetched_from(group, peer.node) }
         }
         (ScanRequester::Peer(PeerRequest { peer, .. }), Task::Start | Task::Changes(_))
             if source_state.cursor.is_some() =>
         {
             cx.state.repair.scheduler.cursors_for(group, peer.node)
         }
-        _ => Vec::new(),
+        _ => RelayedCursors::default(),
     };
     // A damaged record gets a new one when it is repaired, so a cursor may pass it. An older requester would also let the
     // cursor pass the old objects that it refuses from a wounded source.

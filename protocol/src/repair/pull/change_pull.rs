@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 
 use crate::repair::change_scan::ChangeScan;
+use crate::repair::cursors::{Naming, PullPosition};
 use crate::repair::messages::{ChangeAsk, ChangePreview};
-use crate::repair::scheduler::{Milestone, PullPosition};
+use crate::repair::scheduler::Milestone;
 use crate::ring::{Token, TokenRange};
 use crate::shard_state::context::Context;
 
@@ -46,11 +47,16 @@ impl ChangePull {
         self.rest
     }
 
-    /// Creates a scan that collects the hashes of the next recently written local objects.
-    pub(super) fn naming(&self, cx: &Context<'_>) -> Option<ChangeScan> {
-        let mut rest = self.rest?;
+    /// Creates a scan that collects the hashes of the next recently written local objects. `None` if the next request
+    /// needs no scan.
+    pub(super) fn naming(&mut self, cx: &Context<'_>) -> Option<ChangeScan> {
+        let mut rest = self.rest.filter(|_| self.named.is_none())?;
         rest.last = self.milestones.front().map_or(rest.last, |next| Token(next.first.0 - 1));
-        let mut scan = ChangeScan::naming(self.position.own, rest, cx.now.instant);
+        let Naming::After(own) = self.position.naming else {
+            self.named = Some((Vec::new(), rest.last));
+            return None;
+        };
+        let mut scan = ChangeScan::naming(own, rest, cx.now.instant);
         if let Some(preview) = self.preview.as_ref().filter(|preview| rest.first <= preview.last) {
             scan.follow(preview);
         }

@@ -12,6 +12,7 @@ use crate::object::KeyedObject;
 use crate::operations::in_flight::InFlight;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::cursors::{FetchedHint, Naming, RelayedCursors};
 use crate::repair::messages::{ChangeAnswer, SourceState};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -53,8 +54,9 @@ pub(crate) fn on_changes(
         objects.clear();
     }
     let view = cx.members.view();
-    let for_us = cursors.iter().chain(&pull.relayed).find(|(node, _)| *node == view.me);
-    let fetched = for_us.and_then(|(_, cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, *cursor));
+    let cursors = RelayedCursors::from_wire(cursors, view.me);
+    let merged_upto = |FetchedHint(cursor)| cx.state.local_replica().merged_upto(view, pull.task.group, cursor);
+    let fetched = cursors.hint.or(pull.relayed.hint).and_then(merged_upto);
     // The next pull begins at the source's cursor of this moment, so only what the source has fetched by now is old there.
     let fetched = *pull.fetched.get_or_insert(fetched.unwrap_or_default());
     if first == Some(view.ring.bits().tokens(pull.task.group.vnode).first) {
@@ -62,10 +64,10 @@ pub(crate) fn on_changes(
     }
     pull.settle_matched(&matches, cx);
     let Phase::Changes(changes) = &mut pull.phase else { return };
-    if is_behind {
+    if is_behind && let Naming::After(named) = changes.position.naming {
         // The source replica is behind, and is about to fetch our recent objects. They will then look new in its log.
         // The next pull must name them again, but none that the source has fetched already.
-        pull.own = pull.own.min(changes.position.own.max(fetched));
+        pull.own = pull.own.min(named.max(fetched));
     }
     changes.preview = preview.or(changes.preview.take());
     if !changes.advance(next) {

@@ -18,11 +18,11 @@ use crate::probe::{self, Probe};
 use crate::repair::ended_pull::EndedPull;
 use crate::repair::ingest::fill::FillRest;
 use crate::repair::messages::SourceState;
-use crate::repair::scheduler::{Audit, PullPosition, PullTask, Urgency, WalkPace};
+use crate::repair::scheduler::{Audit, PullTask, Urgency, WalkPace};
 use crate::repair::stalls::Stall;
 use crate::repair::wounds;
 use crate::shard_state::context::Context;
-use crate::ticket::{Lsn, Ticket};
+use crate::ticket::Ticket;
 use crate::trouble::Trouble;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
@@ -91,14 +91,11 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
     repair.stalls.forget(task.group, task.source);
     repair.pulls_done[task.urgency as usize] += 1;
+    let ends_fill = repair.scheduler.commit(task, pull.result());
     if task.urgency == Urgency::Hints {
-        // The holder has few of this replica's recent objects, so later pulls name none.
-        let reached = pull.reached().map(|reached| PullPosition { own: Lsn(u64::MAX), ..reached });
-        repair.scheduler.commit(task, reached);
         repair.scheduler.hints_ended(task, true, cx.now.instant);
         return cx.send_back(pull.source, PeerMessage::HintsTaken { group: task.group, mark: hints });
     }
-    let ends_fill = repair.scheduler.commit(task, pull.reached());
     if let Some(ended) = &mut repair.ended_pulls {
         let PullTask { group, source, begun, .. } = task;
         ended.push(EndedPull { group, source, begun, is_source_intact: is_whole, ends_fill });

@@ -17,19 +17,34 @@ use crate::node::{NodeId, PeerShard};
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::cursors::{HolderCursor, KnownCursor, Naming, PullPosition, RelayedCursors};
 use crate::repair::ingest::fill::FillRest;
 use crate::repair::messages::{CursorBase, RepairCursor, SourceState, StartOffer};
-use crate::repair::scheduler::{PullPosition, PullTask, Urgency};
+use crate::repair::scheduler::{PullTask, Urgency};
 use crate::repair::store_scan::operation::Survey;
 use crate::repair::wounds;
-use crate::ring::{ReplicaGroup, TokenRange};
+use crate::ring::TokenRange;
 use crate::shard_state::context::Context;
-use crate::ticket::{Lsn, Ticket};
+use crate::ticket::Ticket;
 
 /// True if `task` may import records without merging them: no request relies on this replica for its group. That holds
 /// for a replica of the next ring alone, and for one that has lost the whole virtual node.
 pub(super) fn may_fill(task: &PullTask, cx: &Context<'_>) -> bool {
     task.may_fill && (!cx.members.view().is_present(task.group) || wounds::has_lost_all(task.group.vnode, cx))
+}
+
+/// The way in which a pull without a cursor continues after its source's offer.
+enum Route {
+    Fill,
+    /// A pass by cursor, from the source's base.
+    FromBase(PullPosition),
+    /// The source was filled from this node, whose objects this replica must merge before it can use the base.
+    AfterOrigin(NodeId),
+    /// Nothing is known to be missing, or a pull from this wounded source would not count. It offers more once it is intact.
+    AwaitSource,
+    /// The source has lost its disk, and has only the few writes since then.
+    FetchAll,
+    Compare,
 }
 
 pub(crate) fn on_start(
@@ -44,69 +59,55 @@ pub(crate) fn on_start(
     if !matches!(pull.stage, PullStage::Starting) || !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    let task = pull.task;
-    (pull.has_opened, pull.has_pages, pull.relayed) = (true, true, offer.cursors);
+    (pull.has_opened, pull.has_pages) = (true, true);
+    pull.relayed = RelayedCursors::from_wire(offer.cursors, cx.members.view().me);
     if pull.resumed.zip(source_state.cursor).is_some_and(|(pass, now)| pass.reached.cursor.lineage != now.lineage) {
         pull.give_up_cursor(cx);
     }
-    let repair = &cx.state.repair;
-    let is_wounded = repair.wounds.touch(task.group.vnode);
-    // The hints of a holder do not depend on what this replica has.
-    let is_of_hints =
-        |base: &CursorBase| task.urgency == Urgency::Hints && base.imported.is_none() && base.older.is_none();
-    let may_use =
-        |base: &CursorBase| is_of_hints(base) || !repair.wounds.is_wide(task.group.vnode) && !task.must_compare;
-    let start = offer
-        .base
-        .filter(may_use)
-        .filter(|base| base.imported.is_none_or(|(origin, _)| may_rely_on(task.group, origin, cx)))
-        .zip(source_state.cursor)
-        .and_then(|(base, cursor)| Some((base, cursor.at(repair.scheduler.start_from(task, base, cursor)?))));
-    let is_coming = repair.incomplete.has(task.group)
-        && !cx.members.view().is_present(task.group)
-        && !is_planted(Planted::WoundedSourceCounts);
-    if pull.slot.is_some() && source_state.cursor.is_some() {
-        pull.choose_fill(cx);
-    } else if let Some((base, cursor)) = start {
-        match base.imported.filter(|(origin, upto)| !has_merged(task.group, *origin, *upto, cx)) {
-            None => {
-                probe::reach(Probe::BaseUsed);
-                let own = if is_of_hints(&base) { Lsn(u64::MAX) } else { task.since };
-                pull.begin_changes(PullPosition { cursor, own }, cx);
-            }
-            Some((origin, _)) if cx.state.repair.scheduler.pull_first(task, origin, cx.now.instant) => {
-                return postpone(ticket, cx.now.instant + PULL_AGAIN_AFTER, operations, cx);
-            }
-            Some(_) => pull.begin_comparison(cx),
+    let now = cx.now.instant;
+    match pull.route(source_state, offer.base, cx) {
+        Route::Fill => pull.choose_fill(cx),
+        Route::FromBase(position) => {
+            probe::reach(Probe::BaseUsed);
+            pull.begin_changes(position, cx);
         }
-    } else if !source_state.is_whole && !is_wounded && (task.urgency == Urgency::Round || is_coming) {
-        // Nothing is known to be missing, or a pull from this source would not count. It offers more once it is intact.
-        return postpone(ticket, cx.now.instant + HEAR_WHOLE_AFTER, operations, cx);
-    } else {
-        // A source that has lost its disk has only the few writes since then.
-        pull.blind_max = pull.blind_max.or((!source_state.is_whole && !is_wounded).then_some(WOUNDED_FETCHED_MAX));
-        pull.begin_comparison(cx);
+        Route::AfterOrigin(origin) if cx.state.repair.scheduler.pull_first(pull.task, origin, now) => {
+            return postpone(ticket, now + PULL_AGAIN_AFTER, operations, cx);
+        }
+        Route::AwaitSource => return postpone(ticket, now + HEAR_WHOLE_AFTER, operations, cx),
+        Route::FetchAll => {
+            pull.blind_max.get_or_insert(WOUNDED_FETCHED_MAX);
+            pull.begin_comparison(cx);
+        }
+        Route::AfterOrigin(_) | Route::Compare => pull.begin_comparison(cx),
     }
     go_on(ticket, operations, cx);
 }
 
-/// True if a cursor for `origin` proves that this replica has the objects before it.
-///
-/// A former replica may have dropped its objects, and a pull from it leaves out the old ones. The current replicas have
-/// those objects anyway, but one that is still being filled does not.
-fn may_rely_on(group: ReplicaGroup, origin: NodeId, cx: &Context<'_>) -> bool {
-    let view = cx.members.view();
-    view.is_present(group) || view.is_present_at(group, origin) || is_planted(Planted::FormerCursorProves)
-}
-
-/// True if this replica has all that `origin` had in `group` up to the cursor `upto`.
-fn has_merged(group: ReplicaGroup, origin: NodeId, upto: RepairCursor, cx: &Context<'_>) -> bool {
-    let (view, repair) = (cx.members.view(), &cx.state.repair);
-    let reached = match origin == view.me {
-        true => repair.merged_upto(view, group, upto).map(|shared| upto.at(shared)),
-        false => repair.scheduler.position(group, origin).map(|position| position.cursor),
+/// The route of `task` by the source's `base`, given its current `cursor`. `None` if this replica cannot use the base.
+fn route_by_base(task: PullTask, base: CursorBase, cursor: RepairCursor, cx: &Context<'_>) -> Option<Route> {
+    let (view, repair, group) = (cx.members.view(), &cx.state.repair, task.group);
+    // The hints of a holder do not depend on what this replica has.
+    if task.urgency == Urgency::Hints && base.imported.is_none() && base.older.is_none() {
+        return Some(Route::FromBase(PullPosition { cursor: cursor.at(base.upto), naming: Naming::Nothing }));
+    }
+    if repair.wounds.is_wide(group.vnode) || task.must_compare {
+        return None;
+    }
+    let cursor = cursor.at(repair.scheduler.start_from(task, base, cursor)?);
+    let from_base = Route::FromBase(PullPosition { cursor, naming: Naming::After(task.since) });
+    let Some((origin, imported)) = base.imported else { return Some(from_base) };
+    let merged = match repair.scheduler.known_cursor(group, origin) {
+        Some(KnownCursor::Replica(proof)) => Some(proof.cursor),
+        Some(KnownCursor::Holder(_)) if !view.is_present(group) && !is_planted(Planted::FormerCursorProves) => {
+            return None;
+        }
+        Some(KnownCursor::Holder(HolderCursor(position))) => Some(position.cursor),
+        None if origin == view.me => repair.merged_upto(view, group, imported).map(|shared| imported.at(shared)),
+        None => None,
     };
-    reached.is_some_and(|reached| reached.covers(upto)) || is_planted(Planted::BaseTakenUnmerged)
+    let has_merged = merged.is_some_and(|merged| merged.covers(imported)) || is_planted(Planted::BaseTakenUnmerged);
+    Some(if has_merged { from_base } else { Route::AfterOrigin(origin) })
 }
 
 /// Continues a pull with the survey of its own objects.
@@ -126,6 +127,23 @@ pub(super) fn on_survey(ticket: Ticket, survey: Survey, operations: &mut InFligh
 }
 
 impl Pull {
+    fn route(&self, source: SourceState, base: Option<CursorBase>, cx: &Context<'_>) -> Route {
+        let (task, repair) = (self.task, &cx.state.repair);
+        if self.slot.is_some() && source.cursor.is_some() {
+            return Route::Fill;
+        }
+        if let Some(route) = base.zip(source.cursor).and_then(|(base, cursor)| route_by_base(task, base, cursor, cx)) {
+            return route;
+        }
+        if source.is_whole || repair.wounds.touch(task.group.vnode) {
+            return Route::Compare;
+        }
+        let is_coming = repair.incomplete.has(task.group)
+            && !cx.members.view().is_present(task.group)
+            && !is_planted(Planted::WoundedSourceCounts);
+        if task.urgency == Urgency::Round || is_coming { Route::AwaitSource } else { Route::FetchAll }
+    }
+
     /// Continues the fill or the comparison that an earlier pull has begun, or else surveys the group.
     fn choose_fill(&mut self, cx: &mut Context<'_>) {
         let Some(&FillRest { next, is_compared }) = cx.state.repair.ingest.unfinished.get(&self.task.group) else {

@@ -6,11 +6,12 @@ use std::collections::{BTreeSet, VecDeque};
 use super::change_pull::ChangePull;
 use super::walk::Walk;
 use crate::limits::PULL_ANSWER_MIN;
-use crate::node::{NodeId, PeerShard};
+use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::object::KeyedObject;
-use crate::repair::messages::{RepairCursor, SourceState};
-use crate::repair::scheduler::{Pass, PullPosition, PullTask};
+use crate::repair::cursors::{HolderCursor, KnownCursor, Naming, PullPosition, RelayedCursors, ReplicaCursor};
+use crate::repair::messages::SourceState;
+use crate::repair::scheduler::{Pass, PullTask, Urgency};
 use crate::repair::tree_node::{NodeDigest, TreeNode};
 use crate::ring::{ReplicaGroup, Token, TokenRange};
 use crate::ticket::{Lsn, Ticket};
@@ -34,8 +35,7 @@ pub(crate) struct Pull {
     pub(super) request: Option<SourceRequest>,
     /// The state that the source replica reported in its first answer to this pull.
     pub(super) source_state: Option<SourceState>,
-    /// The source's cursors for the other replicas, from before the objects of this pull were read.
-    pub(super) relayed: Vec<(NodeId, RepairCursor)>,
+    pub(super) relayed: RelayedCursors,
     /// The pass of an earlier pull that this one completes.
     pub(super) resumed: Option<Pass>,
     /// True once the source has had the chance to offer a base.
@@ -51,7 +51,7 @@ pub(crate) struct Pull {
     pub(super) has_met_epoch: bool,
     /// True if the pull has left out objects without remembering their tokens. It then proves nothing to later pulls.
     pub(super) has_gaps: bool,
-    /// The local log position to save as [`PullPosition::own`]. The next pull sends the hashes of all local objects
+    /// The local log position to save as [`ReplicaCursor::own`]. The next pull sends the hashes of all local objects
     /// written after this position, so that the source replica can skip them.
     pub(super) own: Lsn,
     /// The local record up to which the source had fetched everything when it first answered with changes.
@@ -203,7 +203,21 @@ impl Pull {
     /// The position up to which this replica has everything of the tokens that the pull has passed, except the refused
     /// ones. `None` if the source has given no cursor, or if the pull has gaps.
     pub(super) fn reached(&self) -> Option<PullPosition> {
-        Some(PullPosition { cursor: self.source_state?.cursor.filter(|_| !self.has_gaps)?, own: self.own })
+        Some(PullPosition {
+            cursor: self.source_state?.cursor.filter(|_| !self.has_gaps)?,
+            naming: Naming::After(self.own),
+        })
+    }
+
+    /// The cursor that the pull leaves if it succeeds.
+    pub(super) fn result(&self) -> Option<KnownCursor> {
+        let cursor = self.reached()?.cursor;
+        Some(match self.task.urgency {
+            Urgency::Hints => KnownCursor::Holder(HolderCursor(PullPosition { cursor, naming: Naming::Nothing })),
+            Urgency::Wounded | Urgency::Returned | Urgency::Asked | Urgency::Round => {
+                KnownCursor::Replica(ReplicaCursor { cursor, own: self.own })
+            }
+        })
     }
 
     pub(super) fn walk(&mut self) -> Option<&mut Walk> {

@@ -22,7 +22,8 @@ use super::walk::Walk;
 use crate::limits::{PULL_TIME_MAX, PULL_TURN_MAX, PULL_TURN_MIN, WANTED_OBJECTS};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::repair::scheduler::{Audit, Pass, PullPosition, PullProgress, Urgency};
+use crate::repair::cursors::PullPosition;
+use crate::repair::scheduler::{Audit, Pass, PullProgress, Urgency};
 use crate::ring::{Token, TokenRange};
 use crate::shard_state::context::Context;
 
@@ -53,10 +54,8 @@ impl Pull {
             Phase::Fill | Phase::Done => return Some(if has_filled { Step::Leave } else { Step::Settle }),
             Phase::Changes(changes) if changes.rest().is_some() => {
                 let bytes_max = cx.state.repair.sources.answer_bytes(self.source);
-                return changes
-                    .ask(bytes_max)
-                    .map(Step::FetchChanges)
-                    .or_else(|| changes.naming(cx).map(Box::new).map(Step::Name));
+                let scan = changes.naming(cx).map(Box::new);
+                return scan.map(Step::Name).or_else(|| changes.ask(bytes_max).map(Step::FetchChanges));
             }
             Phase::Changes(_) => self.end_pass(true, cx),
             Phase::Comparison(walk) => match walk.begin_slice(cx.now.instant) {

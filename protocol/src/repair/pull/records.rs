@@ -8,10 +8,10 @@ use crate::node::PeerShard;
 use crate::operations::in_flight::InFlight;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::cursors::ReplicaCursor;
 use crate::repair::ingest;
 use crate::repair::messages::{FillPage, SourceState};
 use crate::repair::record_check::RecordChunk;
-use crate::repair::scheduler::PullPosition;
 use crate::ring::{Token, TokenRange, VNodeBits};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -68,7 +68,7 @@ pub(crate) fn on_page(
     if is_planted(Planted::FillCursorSavedFirst) {
         ingest::save_cursor_early(
             pull.task,
-            source_state.cursor.map(|cursor| PullPosition { cursor, own: pull.own }),
+            source_state.cursor.map(|cursor| ReplicaCursor { cursor, own: pull.own }),
             cx,
         );
     }

@@ -5,10 +5,12 @@
 
 use super::pair::Pair;
 use super::places::VNodeEnds;
-use super::{BehindCause, Duty, PullPosition, PullTask, RepairScheduler, Tally, Urgency};
+use super::{BehindCause, Duty, PullTask, RepairScheduler, Tally, Urgency};
 use crate::limits::{CURSOR_INTERVAL, REPAIR_INTERVAL};
 use crate::node::NodeId;
 use crate::now::Instant;
+use crate::repair::cursors::{HolderCursor, KnownCursor, PartialCursor, PullPosition, ReplicaCursor};
+use crate::repair::messages::RepairCursor;
 use crate::repair::view_change::ViewChange;
 use crate::ring::{ReplicaGroup, VNode};
 use crate::ticket::Lsn;
@@ -48,10 +50,10 @@ impl RepairScheduler {
                 continue;
             }
             let earlier = || change.origins(group).map(|was| former(was, source));
-            pair.position = inherited(self, change, change.origins(group), source);
-            if pair.position.is_none() || change.is_regrouped {
+            pair.proof = self.carried_proof(change, change.origins(group), source);
+            if pair.proof.is_none() || change.is_regrouped {
                 let older = change.origins(group).filter(|was| change.before.is_present_at(*was, source));
-                pair.older = inherited(self, change, older, source).map(|position| position.cursor);
+                pair.older = self.carried_proof(change, older, source).map(|proof| PartialCursor(proof.cursor));
             }
             pair.since = earlier().flatten().map(|was| was.since).min().unwrap_or(appended);
             pair.is_asked = earlier().flatten().any(|was| was.is_asked);
@@ -107,12 +109,12 @@ impl RepairScheduler {
             let node = *node;
             change.successors(*group).filter(move |group| is_holder(*group, node)).map(move |group| (group, node))
         };
-        let holders = self.positioned().flat_map(|known| successors(&known));
-        let position = |(group, node)| (group, node, inherited(self, change, change.origins(group), node));
-        let positions: Vec<_> = holders.map(position).collect();
-        self.holder_positions.clear();
-        for (group, node, position) in positions {
-            self.set_holder_position(group, node, position);
+        let known = self.proofs().map(|(group, source, _)| (group, source)).chain(self.holder_cursors.keys().copied());
+        let cursor = |(group, node)| (group, node, self.carried_holder_cursor(change, group, node));
+        let cursors: Vec<_> = known.flat_map(|known| successors(&known)).map(cursor).collect();
+        self.holder_cursors.clear();
+        for (group, node, cursor) in cursors {
+            self.set_holder_cursor(group, node, cursor);
         }
         self.hint_holders = self.hint_holders.iter().flat_map(successors).collect();
         self.hints_owed = self.hints_owed.iter().flat_map(successors).collect();
@@ -123,6 +125,30 @@ impl RepairScheduler {
         let offers: Vec<_> = core::mem::take(&mut self.queue).into_iter().filter_map(offer).collect();
         let offers = offers.iter().flat_map(successors).chain(self.hints_owed.iter().copied());
         self.queue = offers.map(|(group, holder)| (Urgency::Hints, Instant(0), Duty::Hints(group, holder))).collect();
+    }
+
+    /// The proof for `source` that covers all keys of the groups `origins` of the former view. A holder's cursor never
+    /// becomes one.
+    fn carried_proof(
+        &self,
+        change: &ViewChange<'_>,
+        origins: impl Iterator<Item = ReplicaGroup>,
+        source: NodeId,
+    ) -> Option<ReplicaCursor> {
+        let proofs = origins.map(|was| self.proof(was, source).map(|proof| (proof.cursor, proof.own)));
+        earliest(proofs).map(|(cursor, own)| ReplicaCursor { cursor: change.carried(cursor), own })
+    }
+
+    /// The cursor for `holder` that covers all keys of `group` of the new view. The holder may have been a replica.
+    fn carried_holder_cursor(
+        &self,
+        change: &ViewChange<'_>,
+        group: ReplicaGroup,
+        holder: NodeId,
+    ) -> Option<HolderCursor> {
+        let positions = change.origins(group).map(|was| self.known_cursor(was, holder).map(KnownCursor::position));
+        let (cursor, naming) = earliest(positions.map(|known| known.map(|known| (known.cursor, known.naming))))?;
+        Some(HolderCursor(PullPosition { cursor: change.carried(cursor), naming }))
     }
 
     /// Queues pairs of which none is queued or put off. It builds the queue at once, without a search for each.
@@ -171,19 +197,12 @@ fn pairs_of(view: &ClusterView, own: impl Iterator<Item = VNode>, since: Lsn) ->
     pairs
 }
 
-/// The position at `source` that covers all keys of the groups `origins` of the former view, as `former` has them.
-fn inherited(
-    former: &RepairScheduler,
-    change: &ViewChange<'_>,
-    origins: impl Iterator<Item = ReplicaGroup>,
-    source: NodeId,
-) -> Option<PullPosition> {
-    let mut known = origins.map(|was| former.position(was, source));
+/// The earliest of some cursors, and the least of the values that go with them. `None` unless all exist, and are of one
+/// history.
+fn earliest<T: Ord>(mut known: impl Iterator<Item = Option<(RepairCursor, T)>>) -> Option<(RepairCursor, T)> {
     let first = known.next()??;
-    let earliest = known.try_fold(first, |earliest, other| {
-        let other = other?;
-        let cursor = earliest.cursor.at(earliest.cursor.upto.min(other.cursor.upto));
-        cursor.is_of_history(other.cursor).then_some(PullPosition { cursor, own: earliest.own.min(other.own) })
-    })?;
-    Some(PullPosition { cursor: change.carried(earliest.cursor), ..earliest })
+    known.try_fold(first, |(cursor, value), other| {
+        let (other, other_value) = other?;
+        cursor.is_of_history(other).then(|| (cursor.at(cursor.upto.min(other.upto)), value.min(other_value)))
+    })
 }

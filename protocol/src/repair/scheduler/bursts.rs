@@ -47,7 +47,7 @@ impl RepairScheduler {
         }
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
-            if pair.position.is_some() && pair.queued.is_none() && !pair.is_put_off {
+            if pair.proof.is_some() && pair.queued.is_none() && !pair.is_put_off {
                 self.want(place, Urgency::Round, now);
             }
         }

@@ -9,84 +9,73 @@ use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::cursors::{FetchedHint, HolderCursor, KnownCursor, PartialCursor, RelayedCursors, ReplicaCursor};
 use crate::repair::messages::{CursorBase, RepairCursor};
 use crate::ring::{ReplicaGroup, VNode};
 use crate::ticket::Lsn;
 
-/// The log positions that record how far a replica group has been repaired from one source replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct PullPosition {
-    /// A position in the source replica's log. All its objects up to that position are durably merged into this
-    /// replica. If the source only holds hints or a former copy, that excludes the objects from before a sweep.
-    pub(crate) cursor: RepairCursor,
-    /// A position in the local log. The next repair sends the hashes of the local objects written after this position.
-    /// The source replica probably has the same writes, and can omit them from its answer.
-    pub(crate) own: Lsn,
-}
-
 impl RepairScheduler {
-    /// Sets the position for `source`, which may be a holder of hints or of a former copy.
-    pub(crate) fn set_position(&mut self, group: ReplicaGroup, source: NodeId, position: Option<PullPosition>) {
-        let Some(place) = self.place(group, source) else { return self.set_holder_position(group, source, position) };
+    /// Does nothing unless `source` is another replica of `group`.
+    pub(crate) fn set_proof(&mut self, group: ReplicaGroup, source: NodeId, proof: Option<ReplicaCursor>) {
+        let Some(place) = self.place(group, source) else { return };
         self.change(place, |pair| {
-            pair.position = position;
-            pair.since = position.map_or(pair.since, |position| position.own);
+            pair.proof = proof;
+            pair.since = proof.map_or(pair.since, |proof| proof.own);
         });
     }
 
-    pub(super) fn set_holder_position(&mut self, group: ReplicaGroup, holder: NodeId, position: Option<PullPosition>) {
-        self.holder_positions.remove(&(group, holder));
-        if let Some(position) = position {
-            if SAVED_PAIRS_MAX <= self.holder_positions.len() {
-                self.holder_positions.pop_first();
+    pub(super) fn set_holder_cursor(&mut self, group: ReplicaGroup, holder: NodeId, cursor: Option<HolderCursor>) {
+        self.holder_cursors.remove(&(group, holder));
+        if let Some(cursor) = cursor {
+            if SAVED_PAIRS_MAX <= self.holder_cursors.len() {
+                self.holder_cursors.pop_first();
             }
-            self.holder_positions.insert((group, holder), position);
+            self.holder_cursors.insert((group, holder), cursor);
         }
     }
 
-    pub(crate) fn position(&self, group: ReplicaGroup, source: NodeId) -> Option<PullPosition> {
+    #[inline]
+    pub(crate) fn proof(&self, group: ReplicaGroup, source: NodeId) -> Option<ReplicaCursor> {
+        self.pairs[self.place(group, source)?].proof
+    }
+
+    pub(crate) fn proofs(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId, ReplicaCursor)> {
+        self.pairs.iter().filter_map(|pair| Some((pair.group, pair.source, pair.proof?)))
+    }
+
+    pub(crate) fn known_cursor(&self, group: ReplicaGroup, source: NodeId) -> Option<KnownCursor> {
         match self.place(group, source) {
-            Some(place) => self.pairs[place].position,
-            None => self.holder_positions.get(&(group, source)).copied(),
+            Some(place) => self.pairs[place].proof.map(KnownCursor::Replica),
+            None => self.holder_cursors.get(&(group, source)).copied().map(KnownCursor::Holder),
         }
     }
 
-    /// The groups and sources that have a position, holders included.
-    pub(super) fn positioned(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId)> {
-        self.positions().map(|(group, source, _)| (group, source)).chain(self.holder_positions.keys().copied())
+    /// This replica's cursors of `group`, as `requester` receives them.
+    pub(crate) fn cursors_for(&self, group: ReplicaGroup, requester: NodeId) -> RelayedCursors {
+        let others = self.pairs_of(group).filter(|pair| pair.source != requester);
+        let proofs = others.filter_map(|pair| Some((pair.source, pair.proof?.cursor))).collect();
+        RelayedCursors { proofs, hint: self.fetched_from(group, requester) }
     }
 
-    /// This replica's cursors for the other replicas of `group`, as `requester` receives them. It cannot inherit the one
-    /// for itself, so that is [`RepairScheduler::fetched_from`].
-    pub(crate) fn cursors_for(&self, group: ReplicaGroup, requester: NodeId) -> Vec<(NodeId, RepairCursor)> {
-        let cursor_of = |pair: &Pair| match pair.source == requester {
-            true => self.fetched_from(group, requester),
-            false => pair.position.map(|position| position.cursor),
-        };
-        self.pairs_of(group).filter_map(|pair| Some((pair.source, cursor_of(pair)?))).collect()
-    }
-
-    /// The record of `source` up to which a pass has fetched the objects of `group`, even if no pull has succeeded yet.
-    /// It tells that replica which of its objects it need not name any more, and proves nothing else.
-    pub(crate) fn fetched_from(&self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
+    pub(crate) fn fetched_from(&self, group: ReplicaGroup, source: NodeId) -> Option<FetchedHint> {
+        let proof = self.pairs[self.place(group, source)?].proof;
         let of_pass = self.progress.get(&(group, source)).and_then(|progress| progress.position);
-        of_pass.or_else(|| self.pairs[self.place(group, source)?].position).map(|position| position.cursor)
+        of_pass.map(|position| position.cursor).or(proof.map(|proof| proof.cursor)).map(FetchedHint)
     }
 
-    /// Takes over the `cursors` of a source of which this replica has merged everything. `own` is for a pair without a
-    /// position.
-    pub(crate) fn inherit(&mut self, group: ReplicaGroup, cursors: &[(NodeId, RepairCursor)], own: Lsn) {
-        for &(source, mut cursor) in cursors {
+    /// Takes over the proofs of a source of which this replica has merged everything. `own` is for a pair without one.
+    pub(crate) fn inherit(&mut self, group: ReplicaGroup, relayed: &RelayedCursors, own: Lsn) {
+        for &(source, mut cursor) in &relayed.proofs {
             cursor.upto.0 += 8 * u64::from(is_planted(Planted::InheritedCursorsLate));
-            // The end of a running pull sets the position, and that pull may have found the cursor invalid.
+            // The end of a running pull sets the proof, and that pull may have found the cursor invalid.
             let Some(place) = self.place(group, source).filter(|place| !self.pairs[*place].is_running) else {
                 continue;
             };
-            let Pair { position, must_compare, .. } = self.pairs[place];
-            if !must_compare && position.is_none_or(|known| cursor.covers(known.cursor)) {
+            let Pair { proof, must_compare, .. } = self.pairs[place];
+            if !must_compare && proof.is_none_or(|known| cursor.covers(known.cursor)) {
                 probe::reach(Probe::CursorInherited);
-                let own = position.map_or(own, |known| known.own);
-                self.change(place, |pair| pair.position = Some(PullPosition { cursor, own }));
+                let own = proof.map_or(own, |known| known.own);
+                self.change(place, |pair| pair.proof = Some(ReplicaCursor { cursor, own }));
             }
         }
     }
@@ -94,7 +83,7 @@ impl RepairScheduler {
     /// The record of the source from which `task` can pull, given the source's `base` and its current `cursor`.
     pub(crate) fn start_from(&self, task: PullTask, base: CursorBase, cursor: RepairCursor) -> Option<Lsn> {
         let Some(lineage) = base.older else { return Some(base.upto) };
-        let older = self.pairs[self.place(task.group, task.source)?].older?;
+        let PartialCursor(older) = self.pairs[self.place(task.group, task.source)?].older?;
         older.is_of_history(RepairCursor { lineage, ..cursor }).then(|| base.upto.min(older.upto))
     }
 
@@ -110,7 +99,7 @@ impl RepairScheduler {
         for place in self.places_of(vnode) {
             self.change(place, |pair| {
                 pair.older = None;
-                pair.position.take_if(|_| !is_planted(Planted::CursorOutlivesWound));
+                pair.proof.take_if(|_| !is_planted(Planted::CursorOutlivesWound));
             });
         }
     }
@@ -118,7 +107,7 @@ impl RepairScheduler {
     /// Queues a pull from `origin`, for which the pull `task` then waits. Returns false if it has waited before, or if
     /// that pull would be a comparison too.
     pub(crate) fn pull_first(&mut self, task: PullTask, origin: NodeId, now: Instant) -> bool {
-        let place = self.place(task.group, task.source).filter(|_| self.position(task.group, origin).is_some());
+        let place = self.place(task.group, task.source).filter(|_| self.known_cursor(task.group, origin).is_some());
         if place.is_none_or(|place| core::mem::replace(&mut self.pairs[place].has_deferred, true)) {
             return false;
         }
@@ -129,19 +118,13 @@ impl RepairScheduler {
         true
     }
 
-    /// The position in the log of `source` up to which this replica has merged everything of `group`.
-    #[inline]
-    pub(crate) fn cursor(&self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
-        Some(self.pairs[self.place(group, source)?].position?.cursor)
-    }
-
     /// Discards all positions of `vnode` after a failed self-check. The replica is behind until it has compared it with
     /// each source.
     pub(crate) fn distrust(&mut self, vnode: VNode, now: Instant) {
         self.note_cause(BehindCause::MissedWrites);
         self.forget_progress(|_, _| true, vnode);
         for place in self.places_of(vnode) {
-            self.change(place, |pair| (pair.position, pair.older, pair.must_compare) = (None, None, true));
+            self.change(place, |pair| (pair.proof, pair.older, pair.must_compare) = (None, None, true));
             self.ask_pair(place, now);
             self.fall_behind(place, now);
         }
@@ -156,7 +139,7 @@ impl RepairScheduler {
     /// Queues a periodic pull of `group` from each other replica, ahead of its time.
     pub(crate) fn pull_early(&mut self, group: ReplicaGroup, now: Instant) {
         for place in self.places_of(group.vnode) {
-            if self.pairs[place].group == group && self.pairs[place].position.is_some() {
+            if self.pairs[place].group == group && self.pairs[place].proof.is_some() {
                 self.want(place, Urgency::Round, now);
             }
         }
@@ -168,22 +151,16 @@ impl RepairScheduler {
         for place in self.places_of(group.vnode) {
             let pair = &self.pairs[place];
             let is_ready = !pair.is_running && !pair.is_put_off && pair.queued.is_none_or(|(_, at)| at <= now);
-            if pair.group == group && pair.source != receiver && pair.position.is_some() && is_ready {
+            if pair.group == group && pair.source != receiver && pair.proof.is_some() && is_ready {
                 self.want(place, Urgency::Returned, FRONT_OF_QUEUE);
             }
         }
     }
 
-    /// Returns the saved progress of incremental repair, as log positions for each (replica group, source replica)
-    /// pair. Pairs without saved progress are omitted.
-    pub(crate) fn positions(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId, PullPosition)> {
-        self.pairs.iter().filter_map(|pair| Some((pair.group, pair.source, pair.position?)))
-    }
-
     /// True if `group` can be repaired incrementally from each of its other replicas, because a position in each one's
     /// log (a cursor) is saved. The group then needs no periodic Merkle tree comparison.
     pub(crate) fn has_all_cursors(&self, group: ReplicaGroup) -> bool {
-        self.pairs[self.places_of(group.vnode)].iter().all(|pair| pair.group != group || pair.position.is_some())
+        self.pairs[self.places_of(group.vnode)].iter().all(|pair| pair.group != group || pair.proof.is_some())
     }
 
     /// True if this replica is known to need a repair of `group` from `source`, because it may have missed writes.
@@ -213,7 +190,7 @@ impl RepairScheduler {
 
     pub(super) fn next_place_with_cursor(&self) -> Option<usize> {
         let mut places = (1..=self.pairs.len()).map(|step| (self.cursor_round_place + step) % self.pairs.len());
-        places.find(|place| self.pairs[*place].position.is_some())
+        places.find(|place| self.pairs[*place].proof.is_some())
     }
 
     pub(super) fn next_cursor_round(&self) -> Option<Instant> {

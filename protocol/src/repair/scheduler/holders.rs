@@ -6,6 +6,7 @@ use crate::limits::{HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
+use crate::repair::cursors::HolderCursor;
 use crate::ring::{ReplicaGroup, VNode};
 
 impl RepairScheduler {
@@ -54,7 +55,7 @@ impl RepairScheduler {
         }
         self.hint_holders.insert((group, holder));
         let since = self.pairs_of(group).map(|pair| pair.since).max().unwrap_or_default();
-        let position = self.position(group, holder);
+        let position = self.holder_cursors.get(&(group, holder)).map(|HolderCursor(position)| *position);
         let task = Pair::new(group, holder, since).start(Urgency::Hints, now);
         // No other node has these hints, so giving up early would gain nothing.
         Some(PullTask { may_fill: false, position, patience: PULL_PATIENCE_MAX, ..task })
@@ -73,7 +74,7 @@ impl RepairScheduler {
 
     /// Queues pulls of all hints that this replica has fetched for `vnode`, where it has lost data.
     pub(super) fn owe_hints(&mut self, vnode: VNode) {
-        self.holder_positions.retain(|(group, _), _| group.vnode != vnode || is_planted(Planted::CursorOutlivesWound));
+        self.holder_cursors.retain(|(group, _), _| group.vnode != vnode || is_planted(Planted::CursorOutlivesWound));
         let holders: Vec<_> = self.hint_holders.extract_if(.., |(group, _)| group.vnode == vnode).collect();
         self.forget_progress(|group, source| holders.contains(&(group, source)), vnode);
         for (group, holder) in holders {

@@ -31,7 +31,7 @@ impl RepairScheduler {
             self.change(place, |pair| (pair.is_owed, pair.mute_until) = (false, None));
             // The cursors of a source that returns would pass its copies of the damaged records.
             if is_owed {
-                self.change(place, |pair| (pair.position, pair.older) = (None, None));
+                self.change(place, |pair| (pair.proof, pair.older) = (None, None));
                 self.forget_progress(|other, node| (other, node) == (group, source), vnode);
             }
         }

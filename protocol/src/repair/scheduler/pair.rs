@@ -1,9 +1,9 @@
 //! The repair state of one pair: a replica group of this shard, and another replica (the source) to pull it from.
 
-use super::{PullPosition, PullTask, Urgency};
+use super::{PullTask, Urgency};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::repair::messages::RepairCursor;
+use crate::repair::cursors::{PartialCursor, ReplicaCursor};
 use crate::ring::ReplicaGroup;
 use crate::ticket::Lsn;
 
@@ -51,10 +51,8 @@ pub(super) struct Pair {
     /// Until then, the last successful pull is at most a few rounds old.
     pub(super) fresh_until: Instant,
     pub(super) patience: u8,
-    pub(super) position: Option<PullPosition>,
-    /// After a change of N: the cursor for those keyspaces of the group that the source had before it was filled with the
-    /// others. It completes the source's base.
-    pub(super) older: Option<RepairCursor>,
+    pub(super) proof: Option<ReplicaCursor>,
+    pub(super) older: Option<PartialCursor>,
     /// The urgency and due time of the queued repair from this source replica, if any.
     pub(super) queued: Option<(Urgency, Instant)>,
 }
@@ -115,7 +113,7 @@ impl Pair {
             since,
             fresh_until: Instant(0),
             patience: 0,
-            position: None,
+            proof: None,
             older: None,
             queued: None,
         }
@@ -129,7 +127,7 @@ impl Pair {
             mute: usize::from(self.mute_until.is_some()),
             put_off: usize::from(is_behind && self.is_put_off),
             asked: usize::from(self.is_asked),
-            cursors: usize::from(self.position.is_some()),
+            cursors: usize::from(self.proof.is_some()),
         }
     }
 
@@ -140,7 +138,7 @@ impl Pair {
 
     pub(super) fn start(&mut self, urgency: Urgency, now: Instant) -> PullTask {
         (self.is_running, self.is_waiting, self.queued) = (true, false, None);
-        let Pair { group, source, patience, is_filled, position, is_asked, asks, since, must_compare, .. } = *self;
+        let Pair { group, source, patience, is_filled, proof, is_asked, asks, since, must_compare, .. } = *self;
         PullTask {
             group,
             source,
@@ -148,7 +146,7 @@ impl Pair {
             begun: now,
             patience,
             may_fill: !is_filled,
-            position,
+            position: proof.map(ReplicaCursor::position),
             is_asked,
             asks,
             since,

@@ -4,7 +4,7 @@
 //!
 //! 1. This replica has all objects of the source up to `position`, except those of the tokens in `owed`.
 //! 2. For the tokens before `pass.next`, the same holds up to `pass.reached`.
-//! 3. Only the pair's own position is saved, passed on or used by gets. It changes when a pull succeeds, so no other code
+//! 3. Only the pair's proof is saved, passed on or used by gets. It changes when a pull succeeds, so no other code
 //!    has to know these exceptions.
 //!
 //! A long pass also notes the source's later cursors on its way, as *milestones*. If it began at record 100, and the source
@@ -15,16 +15,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Pair, PullPosition, PullTask, RepairScheduler, Urgency};
+use super::{Pair, PullTask, RepairScheduler, Urgency};
 use crate::limits::{MILESTONES_MAX, PULL_AGAIN_AFTER};
 use crate::node::NodeId;
 use crate::now::Instant;
+use crate::repair::cursors::{KnownCursor, PullPosition};
 use crate::repair::view_change::ViewChange;
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNode};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PullProgress {
-    /// If set, the next pass starts from here instead of the pair's position.
+    /// If set, the next pass starts from here instead of the pair's proof.
     pub(crate) position: Option<PullPosition>,
     /// The milestones of the pass that has led to `position`, in ascending order.
     pub(crate) milestones: Vec<Milestone>,
@@ -148,10 +149,12 @@ impl RepairScheduler {
         }
     }
 
-    /// Records that the pull `task` has succeeded, and has `reached` that position. Returns true if that ends a fill.
-    pub(crate) fn commit(&mut self, task: PullTask, reached: Option<PullPosition>) -> bool {
-        if reached.is_some() {
-            self.set_position(task.group, task.source, reached);
+    /// Records that the pull `task` has succeeded, and has `reached` that cursor. Returns true if that ends a fill.
+    pub(crate) fn commit(&mut self, task: PullTask, reached: Option<KnownCursor>) -> bool {
+        match reached {
+            Some(KnownCursor::Replica(proof)) => self.set_proof(task.group, task.source, Some(proof)),
+            Some(KnownCursor::Holder(cursor)) => self.set_holder_cursor(task.group, task.source, Some(cursor)),
+            None => {}
         }
         let Some(progress) = self.progress.remove(&(task.group, task.source)) else { return false };
         let ends_fill = progress.ends_fill && reached.is_some();
@@ -166,7 +169,8 @@ impl RepairScheduler {
 
     /// Discards all positions of the pair of `task`, because its source does not accept them.
     pub(crate) fn give_up_cursor(&mut self, task: PullTask) {
-        self.set_position(task.group, task.source, None);
+        self.set_proof(task.group, task.source, None);
+        self.set_holder_cursor(task.group, task.source, None);
         self.forget_progress(|group, source| (group, source) == (task.group, task.source), task.group.vnode);
     }
 

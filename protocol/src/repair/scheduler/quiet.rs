@@ -46,8 +46,8 @@ impl RepairScheduler {
     /// True if `pair` has all that its source had written [`LOG_END_FRESH_FOR`] before `due`.
     fn is_quiet(&self, pair: &Pair, due: Instant) -> bool {
         let end = pair.source_shard.and_then(|source| self.log_ends.get(&source));
-        let (Some(end), Some(position)) = (end, pair.position) else { return false };
-        let is_at_end = (position.cursor.life, position.cursor.upto) == (end.cursor.life, end.cursor.upto);
+        let (Some(end), Some(proof)) = (end, pair.proof) else { return false };
+        let is_at_end = (proof.cursor.life, proof.cursor.upto) == (end.cursor.life, end.cursor.upto);
         is_at_end && due < end.as_of + LOG_END_FRESH_FOR && pair.is_pulled && pair.queued.is_none()
     }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::node::ShardIndex;
+use crate::repair::cursors::{KnownCursor, Naming, PartialCursor, ReplicaCursor};
 use crate::repair::messages::{CursorBase, RepairCursor};
 use crate::repair::view_change::ViewChange;
 use crate::ring::{Copies, NextRing, Ring, RingNode, VNodeBits};
@@ -212,7 +213,8 @@ fn a_pull_that_fails_between_its_two_passes_keeps_its_source() {
     rounds.pairs.iter_mut().for_each(|pair| pair.fresh_until = NOW);
     rounds.missed_of_any(group, NOW);
     let first = rounds.next(NOW).expect("two are due");
-    let reached = PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
+    let reached =
+        PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, naming: Naming::After(Lsn(0)) };
     rounds.progress_mut(first).position = Some(reached);
     rounds.ended(first, false, NOW);
     rounds.keep_source(first);
@@ -227,7 +229,8 @@ fn an_interrupted_pass_keeps_its_source_until_that_fails_without_progress() {
     rounds.pairs.iter_mut().for_each(|pair| pair.fresh_until = NOW);
     rounds.missed_of_any(group, NOW);
     let first = rounds.next(NOW).expect("two are due");
-    let reached = PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(0) };
+    let reached =
+        PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, naming: Naming::After(Lsn(0)) };
     rounds.progress_mut(first).pass = Some(Pass { next: crate::ring::Token(1), reached });
     rounds.ended(first, false, NOW);
     rounds.keep_source(first);
@@ -314,8 +317,8 @@ fn the_groups_of_an_unreachable_coordinator_are_checked_until_it_returns() {
     use crate::repair::messages::RepairCursor;
     use crate::ticket::Lsn;
     let (mut rounds, away) = (settled(), PeerShard { node: node("n3"), shard: ShardIndex(0) });
-    let position = PullPosition { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(1) };
-    rounds.pairs.clone().iter().for_each(|pair| rounds.set_position(pair.group, pair.source, Some(position)));
+    let proof = ReplicaCursor { cursor: RepairCursor { life: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(1) };
+    rounds.pairs.clone().iter().for_each(|pair| rounds.set_proof(pair.group, pair.source, Some(proof)));
     let mut now = NOW;
     // Returns the sources of the pulls in one interval, and the pairs that are behind afterwards.
     let mut interval = |rounds: &mut RepairScheduler, succeeds| {
@@ -351,7 +354,22 @@ fn a_base_with_older_keyspaces_needs_a_cursor_of_their_lineage() {
     let usable = [(Some((1, 7, 300)), Some(300)), (Some((1, 7, 800)), Some(500))];
     for (older, start) in usable.into_iter().chain([None, Some((1, 2, 300)), Some((0, 7, 300))].map(|of| (of, None))) {
         rounds.pairs[place].older =
-            older.map(|(run, lineage, upto)| RepairCursor { life: run, lineage, upto: Lsn(upto) });
+            older.map(|(life, lineage, upto)| PartialCursor(RepairCursor { life, lineage, upto: Lsn(upto) }));
         assert_eq!(rounds.start_from(task, base, current), start.map(Lsn), "{older:?}");
     }
+}
+
+#[test]
+fn the_cursor_for_a_holder_proves_nothing_when_that_becomes_a_replica() {
+    let nodes = ["n1", "n2"].map(|name| RingNode::new(name, name)).to_vec();
+    let before = ClusterView { ring: Ring::lay_out(view().ring.bits(), nodes).expect("they make a ring"), ..view() };
+    let mut rounds = RepairScheduler::new(&before, before.ring.bits().vnodes());
+    let (group, holder) = (rounds.groups().next().expect("there are four"), node("n3"));
+    let cursor = RepairCursor { life: 1, lineage: 1, upto: Lsn(1) };
+    rounds.set_holder_cursor(group, holder, Some(HolderCursor(PullPosition { cursor, naming: Naming::Nothing })));
+    assert!(matches!(rounds.known_cursor(group, holder), Some(KnownCursor::Holder(_))));
+
+    rounds.adopt(&ViewChange::new(&before, &view()), view().ring.bits().vnodes(), &[], Lsn(0), NOW);
+    assert!(rounds.place(group, holder).is_some());
+    assert_eq!(rounds.known_cursor(group, holder), None);
 }

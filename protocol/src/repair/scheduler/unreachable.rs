@@ -84,7 +84,7 @@ impl RepairScheduler {
             let (place, coordinator) = checks.pairs[checks.next];
             let pair = &mut self.pairs[place];
             // Without a cursor, which only an old or wounded source does not provide, a check would read the store.
-            if !pair.is_pulled || pair.position.is_none() {
+            if !pair.is_pulled || pair.proof.is_none() {
                 continue;
             }
             if core::mem::replace(&mut pair.awaits_check, true) {

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use crate::causality::Hlc;
 use crate::event::ScannedObject;
 use crate::limits::{FILL_OWN_OBJECTS_MAX, OBJECTS_ANSWER_MAX};
-use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::probe;
 use crate::repair::change_scan::ChangeScan;
+use crate::repair::cursors::RelayedCursors;
 use crate::repair::digest_sums::DigestSums;
-use crate::repair::messages::{FillPage, RepairCursor, SourceState, StoredRecords, Wanted};
+use crate::repair::messages::{FillPage, SourceState, StoredRecords, Wanted};
 use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, TokenRange};
@@ -83,8 +83,8 @@ pub(crate) struct StoreScan {
     pub(super) task: Task,
     /// The state of this shard when the scan began.
     pub(super) source_state: SourceState,
-    /// This shard's cursors for the other replicas when the scan began, if the answer has them.
-    pub(super) cursors: Vec<(NodeId, RepairCursor)>,
+    /// Empty unless the answer has them.
+    pub(super) cursors: RelayedCursors,
     /// The epoch in which the scan began.
     pub(super) epoch: u64,
     /// The token ranges still to be read, in ascending order.

@@ -146,6 +146,7 @@ pub(super) fn answer(question: PeerRequest, scan: StoreScan, cx: &mut Context<'_
         probe::reach(if is_of_epoch { Probe::PeerScanOutlivesEpoch } else { Probe::PeerScanMeetsDamage });
         return cx.send_back(peer, PeerMessage::PullRefused { ticket, refusal });
     }
+    let cursors = cursors.into_wire(peer.node);
     let answer = match task {
         Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
         Task::Changes(scan) => {
