@@ -56,7 +56,7 @@ use crate::ring::VNode;
 use crate::shard_state::context::Context;
 use crate::ticket::Lsn;
 use crate::watch::feed;
-use fill::{Fill, WholeFill};
+use fill::{Fill, FillPages, WholeFill};
 use state::BulkWrite;
 
 /// Starts the fills that wait for a slot, and passes the next step of an import to the store.
@@ -157,11 +157,13 @@ fn end_fill(fill: Fill, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
     let task = fill.task;
     // After a failed piece, the tokens before the rest have a gap.
-    match fill.rest.filter(|_| !fill.has_failed) {
-        Some(rest) => repair.ingest.unfinished.insert(task.group, rest),
-        None => repair.ingest.unfinished.remove(&task.group),
+    match fill.pages {
+        FillPages::Interrupted(Some(rest)) if !fill.has_failed => repair.ingest.unfinished.insert(task.group, rest),
+        FillPages::Arriving | FillPages::Complete | FillPages::Interrupted(_) => {
+            repair.ingest.unfinished.remove(&task.group)
+        }
     };
-    let is_done = !fill.has_failed && !fill.is_interrupted;
+    let is_done = !fill.has_failed && matches!(fill.pages, FillPages::Complete);
     repair.scheduler.filled(task, is_done, cx.now.instant);
     if !is_done {
         return;

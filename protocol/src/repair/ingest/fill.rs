@@ -5,7 +5,7 @@
 //! may need several pieces. So the last page does not end a fill:
 //!
 //! ```text
-//! receiving ──the last page──────────────► placing ──`open_pieces` is 0──► ended
+//! receiving ──the last page──────────────► placing ──no piece is open────► ended
 //!     ╰──────its pull fails: interrupted──────╯
 //! ```
 //!
@@ -32,16 +32,19 @@ pub(crate) struct Fill {
     pub(super) is_exact: bool,
     /// The tokens whose imported records are hidden by records of this replica.
     pub(super) hidden: Vec<Token>,
-    /// The number of pieces with records of this fill that are not placed yet.
-    pub(super) open_pieces: usize,
-    /// True once its pull has ended, and adds no more pages.
-    pub(super) has_all_pages: bool,
+    /// The numbers of the pieces with records of this fill that are not placed yet.
+    pub(super) open_pieces: Vec<u64>,
+    pub(super) pages: FillPages,
     /// True if the store has failed to write or place a piece.
     pub(super) has_failed: bool,
-    /// True if its pull has failed.
-    pub(super) is_interrupted: bool,
-    /// Where the next pull continues, if this one was interrupted.
-    pub(super) rest: Option<FillRest>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum FillPages {
+    Arriving,
+    Complete,
+    /// The pull has failed. The next one continues at the rest, if there is one.
+    Interrupted(Option<FillRest>),
 }
 
 /// The log positions of a fill of a whole replica group.
@@ -72,11 +75,9 @@ impl Fill {
             whole,
             is_exact: true,
             hidden: Vec::new(),
-            open_pieces: 0,
-            has_all_pages: false,
+            open_pieces: Vec::new(),
+            pages: FillPages::Arriving,
             has_failed: false,
-            is_interrupted: false,
-            rest: None,
         }
     }
 
@@ -101,6 +102,6 @@ impl Fill {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.has_all_pages && self.open_pieces == 0
+        !matches!(self.pages, FillPages::Arriving) && self.open_pieces.is_empty()
     }
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::fill::{Fill, FillRest};
+use super::fill::{Fill, FillPages, FillRest};
 use super::slots::{FillSlots, Piece};
 use crate::causality::Hlc;
 use crate::effect::ImportStep;
@@ -134,7 +134,7 @@ impl Ingest {
                 probe::reach(Probe::PieceContinued);
             }
             piece.groups.push(chunk.group);
-            self.fills.entry(chunk.group).and_modify(|fill| fill.open_pieces += 1);
+            self.fills.entry(chunk.group).and_modify(|fill| fill.open_pieces.push(piece.number));
         }
         let piece = piece.number;
         self.queued_bytes += chunk.bytes();
@@ -162,16 +162,13 @@ impl Ingest {
 
     /// Records that the pull of `group` has fetched all its pages.
     pub(crate) fn end_pages(&mut self, group: ReplicaGroup) {
-        self.fills.entry(group).and_modify(|fill| fill.has_all_pages = true);
+        self.fills.entry(group).and_modify(|fill| fill.pages = FillPages::Complete);
     }
 
     /// Records that the pull of `group` has failed before `rest`. Returns false if it has no fill that waits for pages.
     pub(crate) fn interrupt(&mut self, group: ReplicaGroup, rest: Option<FillRest>) -> bool {
-        let Some(fill) = self.fills.get_mut(&group).filter(|fill| !fill.has_all_pages) else { return false };
-        fill.has_all_pages = true;
-        fill.is_interrupted = true;
-        fill.rest = rest;
-        true
+        let fill = self.fills.get_mut(&group).filter(|fill| matches!(fill.pages, FillPages::Arriving));
+        fill.map(|fill| fill.pages = FillPages::Interrupted(rest)).is_some()
     }
 
     pub(super) fn take_ended_fill(&mut self) -> Option<Fill> {
@@ -215,22 +212,24 @@ impl Ingest {
     /// Applies the outcome of a step to its piece and its fills. `is_whole` is false if the step has failed.
     pub(super) fn end_step(&mut self, step: &RunningStep, is_whole: bool, imported: &Imported, bits: VNodeBits) {
         let is_open = self.slots.piece(step.slot).as_ref().is_some_and(|piece| piece.number == step.piece);
-        // The groups that wait for this piece no more, because it is placed or lost.
-        let mut ended = step.placed.clone();
         if !is_whole {
-            ended.extend(self.discard_piece(step.slot, step.piece));
+            self.discard_piece(step.slot, step.piece);
         } else if imported.is_full && is_open {
             self.end_piece(step.slot);
         }
-        // The store does not say which page had the rejected record.
-        if imported.has_rejected && !is_planted(Planted::RejectedRecordsIgnored) {
-            for group in &step.sent {
-                self.fills.entry(*group).and_modify(|fill| fill.is_exact = false);
+        for (group, fill) in &mut self.fills {
+            // A step can outlive its fills, and a split gives their groups to others. The number of a piece stays unique.
+            let is_planted_bug = is_planted(Planted::OldPieceCredited) && step.placed.contains(group);
+            let Some(index) = fill.open_pieces.iter().position(|open| *open == step.piece || is_planted_bug) else {
+                continue;
+            };
+            // The store does not say which page had the rejected record.
+            fill.is_exact &=
+                !(imported.has_rejected && step.sent.contains(group)) || is_planted(Planted::RejectedRecordsIgnored);
+            if is_whole && step.placed.is_empty() {
+                continue;
             }
-        }
-        for group in ended {
-            let Some(fill) = self.fills.get_mut(&group) else { continue };
-            fill.open_pieces = fill.open_pieces.saturating_sub(1);
+            fill.open_pieces.remove(index);
             fill.has_failed |= !is_whole;
             fill.is_exact &= !imported.hides_more;
             let hidden = || imported.hidden.iter().filter(|token| bits.vnode(**token) == group.vnode);
@@ -247,16 +246,14 @@ impl Ingest {
         }
     }
 
-    /// Removes the rest of a piece whose write has failed. Returns its groups, unless its last step has begun.
-    fn discard_piece(&mut self, slot: usize, number: u64) -> Vec<ReplicaGroup> {
-        let mut piece = self.slots.piece(slot).take_if(|piece| piece.number == number);
+    /// Removes the rest of a piece whose write has failed.
+    fn discard_piece(&mut self, slot: usize, number: u64) {
+        self.slots.piece(slot).take_if(|piece| piece.number == number);
         if let Some(index) = self.queue.iter().position(|step| step.piece == number)
             && let Some(step) = self.queue.remove(index)
         {
             self.queued_bytes -= step.chunks.iter().map(RecordChunk::bytes).sum::<usize>();
-            piece = piece.or(step.ended);
         }
-        piece.map(|piece| piece.groups).unwrap_or_default()
     }
 
     /// Discards all fills, and the pieces that are not being placed. No pull may use a slot. Returns the fills' tasks.
@@ -285,12 +282,6 @@ impl Ingest {
             probe::reach(Probe::RingChangesDuringBulkWrite);
             write.is_outdated = true;
             write.changed = write.changed.iter().flat_map(|vnode| vnode.parts(split)).collect();
-            // A split has ended the fills of the step, and their numbers now belong to other virtual nodes.
-            if let Some(step) = write.import.as_mut().filter(|_| split != 0 && !is_planted(Planted::OldPieceCredited)) {
-                debug_assert!(self.fills.is_empty(), "a fill outlives a split");
-                step.sent.clear();
-                step.placed.clear();
-            }
         }
     }
 
