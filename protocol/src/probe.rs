@@ -42,6 +42,7 @@ probes! {
     ChangeScanOutOfTime,
     TooManyPeerScans,
     PeerScanOutlivesEpoch,
+    OutdatedPageDropped,
     PeerScanMeetsDamage,
     /// A replica removes an old object that its loss has resurrected.
     ResurrectedObjectRemoved,

@@ -31,8 +31,8 @@ pub(crate) struct DigestSums {
     covered: u64,
     /// The Merkle tree leaves whose hashes are being recomputed from the store in the current step, in token order.
     readings: VecDeque<Reading>,
-    /// The epoch and the generation of the tree in which the current step was planned.
-    planned_in: (u64, u32),
+    /// The generation of the tree in which the current step was planned.
+    generation: u32,
     has_read_page: bool,
     /// The number of names that were read, and the width of their token ranges in units of 2^64 tokens.
     read: (u64, u128),
@@ -56,7 +56,7 @@ impl DigestSums {
             parts,
             covered: 0,
             readings: VecDeque::new(),
-            planned_in: (0, 0),
+            generation: 0,
             has_read_page: false,
             read: (0, 0),
             estimate: 0,
@@ -109,7 +109,7 @@ impl DigestSums {
     /// adjacent ranges joined.
     pub(super) fn step(&mut self, tree: &mut Tree, view: &ClusterView) -> Vec<TokenRange> {
         let (vnode, bits) = (self.group.vnode, view.ring.bits());
-        self.planned_in = (view.epoch, tree.generation);
+        self.generation = tree.generation;
         let leaf_span = TreeNode::at(tree.level, 0).span().1;
         if self.parts == [TreeNode::WHOLE] && self.covered == 0 && !self.has_read_page {
             self.estimate = tree.objects_min();
@@ -168,11 +168,9 @@ impl DigestSums {
         now: Instant,
     ) -> bool {
         let is_first = !core::mem::replace(&mut self.has_read_page, true);
-        // A page of an earlier epoch may lack keyspaces that the group has now, and one of an earlier tree may lack the
-        // keys of a fill. New leaves would cache that gap, and hide those keys from every later comparison.
-        if self.planned_in != (view.epoch, fingerprints.generation(self.group))
-            && !is_planted(Planted::OutdatedPageCached)
-        {
+        // A page of an earlier tree may lack the keys of a fill. New leaves would cache that gap, and hide those keys from
+        // every later comparison.
+        if self.generation != fingerprints.generation(self.group) && !is_planted(Planted::OutdatedPageCached) {
             return false;
         }
         let bits = view.ring.bits();

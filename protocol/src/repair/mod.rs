@@ -175,9 +175,6 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
     let fills: Vec<_> = cx.state.repair.ingest.tasks().filter(|_| !ends_fills).collect();
     let is_fill = |group| fills.iter().any(|fill| fill.group == group);
     end_all(operations, cx, |group| ends_fills || !change.keeps(group) && !is_fill(group));
-    if change.split != 0 {
-        store_scan::end_for_others(operations, cx);
-    }
     let repair = &mut cx.state.repair;
     if ends_fills {
         repair.ingest.forget().into_iter().for_each(|task| repair.scheduler.filled(task, false, now));

@@ -6,8 +6,10 @@
 //!   ╰──reads pages, as the rate limiter allows──╯
 //! ```
 //! A scan reads the store page by page, unless cached Merkle tree fingerprints already give the answer. An answer to a
-//! peer is sent only once the data that it describes are durable. The peer gets a refusal instead if the epoch has
-//! changed, or the virtual node has been wounded, since the scan began.
+//! peer is sent only once the data that it describes are durable. The peer gets a refusal instead if the virtual node has
+//! been wounded since the scan began.
+//!
+//! No scan sees a page that was requested in an earlier epoch: see [`take_awaited`].
 //!
 //! A scan for one replica group names its keyspaces, so that the store reads little of the others.
 //!
@@ -35,8 +37,6 @@ use crate::replica::peer_request::PeerRequest;
 use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
-use crate::wire::peer::PeerMessage;
-use crate::wire::reply::Refusal;
 use operation::{ScanRequester, StoreScan, Task};
 use peer_scan::PeerScan;
 use peers::take_room;
@@ -96,12 +96,29 @@ pub(super) fn begin_own(task: Task, operations: &mut InFlight, cx: &mut Context<
     begin(ScanRequester::Own, nowhere, task, operations, cx);
 }
 
+/// Returns the scan for which the store has answered, unless its request predates the current epoch. Such an answer may
+/// have other keyspaces or tokens than its group has now, and is dropped. A scan for this shard then asks again, and a peer
+/// is refused.
+fn take_awaited<'a>(ticket: Ticket, operations: &'a mut InFlight, cx: &mut Context<'_>) -> Option<&'a mut StoreScan> {
+    let is_outdated = matches!(operations.get_mut(ticket), Some(Operation::StoreScan(scan)) if scan.is_outdated(cx));
+    if is_outdated && !is_planted(Planted::OutdatedPageCached) {
+        probe::reach(Probe::OutdatedPageDropped);
+        go_on(ticket, operations, cx);
+        return None;
+    }
+    match operations.get_mut(ticket) {
+        Some(Operation::StoreScan(scan)) => Some(scan),
+        Some(_) | None => None,
+    }
+}
+
 /// Processes a page of scan results from the store, and charges the rate limiter for it.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.repair.page_read_at = cx.now.instant;
-    let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
-    let (rate_limiter, entries) = (&mut cx.state.repair.rate_limiter, page.objects.len() + page.skipped);
-    rate_limiter.spend(RepairTraffic::Objects, entries as u64 * SCANNED_ENTRY_BYTES + page.bytes, cx.now.instant);
+    let bytes = (page.objects.len() + page.skipped) as u64 * SCANNED_ENTRY_BYTES + page.bytes;
+    cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
+    let Some(store_scan) = take_awaited(ticket, operations, cx) else { return };
+    let rate_limiter = &mut cx.state.repair.rate_limiter;
     if matches!(store_scan.task, Task::Forget { .. } | Task::RemoveDropped) {
         rate_limiter.spend_removals(page.objects.len(), cx.now.instant);
     }
@@ -126,6 +143,12 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     if is_abandoned(ticket, operations) {
         operations.remove(ticket);
         return;
+    }
+    let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
+    match store_scan.requester {
+        ScanRequester::Peer(_) if store_scan.is_outdated(cx) => return answer(ticket, operations, cx),
+        ScanRequester::Peer(_) => {}
+        ScanRequester::Pull(_) | ScanRequester::Own => store_scan.epoch = cx.members.epoch(),
     }
     if matches!(operations.get_mut(ticket), Some(Operation::StoreScan(scan)) if matches!(scan.task, Task::Trim)) {
         if !trims::is_needed(cx) {
@@ -193,23 +216,6 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     }
 }
 
-/// Ends the scans for pulls and peers, whose virtual nodes a split has renumbered. The peers repeat their requests.
-pub(super) fn end_for_others(operations: &mut InFlight, cx: &mut Context<'_>) {
-    for index in 0..operations.places() {
-        let Some(ticket) = operations.ticket_at(index) else { continue };
-        let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { continue };
-        match scan.requester {
-            ScanRequester::Own => continue,
-            ScanRequester::Pull(_) => {}
-            ScanRequester::Peer(PeerRequest { peer, ticket, .. }) => {
-                cx.send_back(peer, PeerMessage::PullRefused { ticket, refusal: Refusal::EpochTooOld });
-            }
-        }
-        operations.remove(ticket);
-    }
-    cx.state.repair.peer_scans.clear();
-}
-
 /// True if this scan is useless, because the pull that requested it has failed or moved on. The Merkle tree hashes
 /// computed so far stay cached for the retry.
 fn is_abandoned(ticket: Ticket, operations: &mut InFlight) -> bool {
@@ -257,6 +263,12 @@ fn end_own(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
 }
 
 impl StoreScan {
+    fn is_outdated(&self, cx: &Context<'_>) -> bool {
+        let is_planted_bug =
+            matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::OutdatedScanAnswered);
+        self.epoch != cx.members.epoch() && !is_planted_bug
+    }
+
     /// True if the current step has read all its token ranges, but the scan needs a further step.
     fn has_step_left(&self) -> bool {
         self.rest.is_empty()

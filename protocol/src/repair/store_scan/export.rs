@@ -1,13 +1,13 @@
 //! The source's side of a fill: passes pages of stored records from the local store to a peer without decoding them.
 
-use super::go_on;
 use super::operation::{RecordExport, StoreScan, Task};
 use super::peers::{charge_page, reserve_page};
+use super::{go_on, take_awaited};
 use crate::effect::{Effect, ExportAsk};
 use crate::event::ExportedRecords;
 use crate::limits::{ANSWER_BYTES_MIN, RECORDS_BYTES_MAX};
 use crate::now::Instant;
-use crate::operations::in_flight::{InFlight, Operation};
+use crate::operations::in_flight::InFlight;
 use crate::planted::{Planted, is_planted};
 use crate::repair::messages::{FillPage, StoredRecords};
 use crate::repair::rate_limiter::{RepairRateLimiter, RepairTraffic};
@@ -46,7 +46,7 @@ impl StoreScan {
 
 /// Handles the records that the store has read for a peer's fill.
 pub(crate) fn exported(ticket: Ticket, read: ExportedRecords, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { return };
+    let Some(scan) = take_awaited(ticket, operations, cx) else { return };
     let Task::Export(export) = &mut scan.task else { return };
     let ExportedRecords { mut records, next, mut has_omitted, read_bytes, lsn_max, checkpoint } = read;
     let read_bytes = records.records.len().max(read_bytes);

@@ -85,7 +85,7 @@ pub(crate) struct StoreScan {
     pub(super) source_state: SourceState,
     /// Empty unless the answer has them.
     pub(super) cursors: RelayedCursors,
-    /// The epoch in which the scan began.
+    /// The epoch of its last request to the store. A scan for a peer stays in the one in which it began.
     pub(super) epoch: u64,
     /// The token ranges still to be read, in ascending order.
     pub(super) rest: VecDeque<TokenRange>,

@@ -201,14 +201,12 @@ impl StoreScan {
     /// A scan that began in such an epoch lacks the writes that arrived behind its position. Likewise, a scan that has
     /// met damage omits objects, although its `source_state` says that this replica is intact.
     fn why_outdated(&self, cx: &Context<'_>) -> Option<Refusal> {
-        if is_planted(Planted::OutdatedScanAnswered) {
-            return None;
-        }
-        if self.epoch != cx.members.epoch() {
+        if self.is_outdated(cx) {
             return Some(Refusal::EpochTooOld);
         }
         let is_intact = cx.state.repair.is_intact_source(cx.members.view(), self.group);
-        (self.source_state.is_whole && !is_intact).then_some(Refusal::Unreadable)
+        (self.source_state.is_whole && !is_intact && !is_planted(Planted::OutdatedScanAnswered))
+            .then_some(Refusal::Unreadable)
     }
 }
 
