@@ -38,7 +38,7 @@ use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use ending::{postpone, take};
-use operation::{Phase, Pull, PullStage};
+use operation::{Opening, Passes, Phase, Pull, PullStage};
 use requests::Step;
 
 pub(crate) use changes::on_changes;
@@ -122,10 +122,8 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
         request: None,
         source_state: None,
         relayed: RelayedCursors::default(),
-        resumed,
-        has_opened: false,
-        is_catching_up: false,
-        is_caught_up: false,
+        opening: Opening::Unanswered,
+        passes: resumed.map_or(Passes::First, Passes::Resuming),
         has_advanced: false,
         has_met_epoch: false,
         has_gaps: false,
@@ -150,7 +148,6 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
         slot,
         fills: Vec::new(),
         filling: None,
-        has_pages: false,
         refused_since: None,
     };
     position.into_iter().for_each(|position| pull.begin_changes(position, cx));
@@ -239,9 +236,11 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
             let repair = &cx.state.repair;
             let bytes_max = Some(repair.sources.answer_bytes(pull.source));
             let ask = Box::new(PageAsk { tokens, dictionaries: repair.ingest.known_dictionaries(), bytes_max });
-            return match pull.has_pages {
-                true => pull.send_request(PeerMessage::WantPage { ticket, group, ask }, cx),
-                false => pull.send_request(PeerMessage::WantRecords { ticket, group, tokens }, cx),
+            return match pull.opening {
+                Opening::Answered => pull.send_request(PeerMessage::WantPage { ticket, group, ask }, cx),
+                Opening::Unanswered | Opening::SourceTooOld => {
+                    pull.send_request(PeerMessage::WantRecords { ticket, group, tokens }, cx)
+                }
             };
         }
         Step::Settle => return ending::settle(own_ticket, operations, cx),

@@ -16,8 +16,8 @@ use crate::ring::{ReplicaGroup, VNode, VNodeBits};
 use crate::ticket::Lsn;
 
 use bursts::BurstMeter;
-use pair::Pair;
 pub(crate) use pair::Tally;
+use pair::{NextPull, Pair, Standing};
 use places::VNodeEnds;
 pub(crate) use progress::{Audit, Milestone, Pass, PullProgress, WalkPace};
 use quiet::LogEnd;
@@ -145,11 +145,11 @@ impl RepairScheduler {
                     }
                 }
                 Duty::Pair(place) if self.must_wait(place as usize, now) => {
-                    self.pairs[place as usize].queued = None;
+                    self.pairs[place as usize].next = NextPull::Unplanned;
                     self.want(place as usize, urgency, now + PULL_AGAIN_AFTER);
-                    self.pairs[place as usize].is_waiting = true;
+                    self.pairs[place as usize].wait();
                 }
-                Duty::Pair(place) => return Some(self.pairs[place as usize].start(urgency, now)),
+                Duty::Pair(place) => return Some(self.start(place as usize, now)),
             }
         }
         None
@@ -164,11 +164,11 @@ impl RepairScheduler {
     /// A pair that was pulled lately has little to fetch. It passes a long pull, so that its cursor stays fresh.
     fn must_wait(&self, place: usize, now: Instant) -> bool {
         let own = &self.pairs[place];
-        let urgency = own.queued.map_or(Urgency::Round, |(urgency, _)| urgency);
-        let is_fresh = !own.is_advancing && !own.is_owed && now < own.fresh_until;
+        let urgency = own.queued().map_or(Urgency::Round, |(urgency, _)| urgency);
+        let is_fresh = !own.is_advancing && !own.is_owed() && now < own.fresh_until;
         self.pairs_of(own.group).filter(|pair| !(is_fresh && pair.is_advancing)).any(|pair| match pair.is_running {
             true => pair.patience == 0 || pair.is_advancing || pair.source == own.source,
-            false => pair.queued.is_some_and(|(other, _)| other <= urgency) && self.lead(own) < self.lead(pair),
+            false => pair.queued().is_some_and(|(other, _)| other <= urgency) && self.lead(own) < self.lead(pair),
         })
     }
 
@@ -203,15 +203,22 @@ impl RepairScheduler {
     /// Starts the periodic repair of the (replica group, source replica) pair at index `place`. Returns `None` if its
     /// repair is already running, or is queued for a later time.
     fn start_of_round(&mut self, place: usize, now: Instant) -> Option<PullTask> {
-        let pair = &mut self.pairs[place];
-        if pair.is_running || pair.queued.is_some_and(|(_, at)| now < at) {
-            return None;
-        }
-        let urgency = pair.queued.map_or(Urgency::Round, |(urgency, at)| {
-            self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));
-            urgency
-        });
-        Some(pair.start(urgency, now))
+        let pair = &self.pairs[place];
+        (!pair.is_running && pair.queued().is_none_or(|(_, at)| at <= now)).then(|| self.start(place, now))
+    }
+
+    /// Starts the pull of the pair at index `place`, in place of the one that is queued.
+    fn start(&mut self, place: usize, now: Instant) -> PullTask {
+        let urgency = self.unqueue(place).map_or(Urgency::Round, |(urgency, _)| urgency);
+        self.change(place, |pair| pair.start(urgency, now))
+    }
+
+    /// Removes the queued pull of the pair at index `place`, and returns its entry.
+    fn unqueue(&mut self, place: usize) -> Option<(Urgency, Instant)> {
+        let (urgency, at) = self.pairs[place].queued()?;
+        self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));
+        self.pairs[place].next = NextPull::Unplanned;
+        Some((urgency, at))
     }
 
     /// When the next pull is due.
@@ -235,16 +242,16 @@ impl RepairScheduler {
             if is_pulled {
                 // If this replica missed more writes during this repair session, it counts as out of date until the
                 // next one.
-                let is_behind_again = matches!(pair.queued, Some((Urgency::Wounded | Urgency::Returned, _)));
-                (pair.is_pulled, pair.is_owed, pair.is_filled) = (!is_behind_again, false, false);
+                let is_behind_again = matches!(pair.queued(), Some((Urgency::Wounded | Urgency::Returned, _)));
+                pair.standing = if is_behind_again { Standing::Behind } else { Standing::Pulled };
+                pair.is_filled = false;
                 pair.fresh_until = now + 3 * CURSOR_INTERVAL;
-                pair.awaits_check = false;
                 pair.must_compare = false;
                 pair.has_deferred = false;
                 pair.mute_until = pair.mute_until.filter(|until| task.begun < *until);
                 pair.is_asked &= !is_audited;
             }
-            !is_pulled && (!pair.is_pulled || pair.is_asked)
+            !is_pulled && (!pair.is_pulled() || pair.is_asked)
         });
         if is_wanted {
             self.want(place, task.urgency.min(Urgency::Asked), now + PULL_AGAIN_AFTER);
@@ -258,10 +265,10 @@ impl RepairScheduler {
         }
         for other in self.places_of(task.group.vnode) {
             let pair = &mut self.pairs[other];
-            if pair.group == task.group
-                && core::mem::take(&mut pair.is_waiting)
-                && let Some((urgency, _)) = pair.queued
+            if let NextPull::Waiting(urgency, at) = pair.next
+                && pair.group == task.group
             {
+                pair.next = NextPull::Due(urgency, at);
                 self.want(other, urgency, others_at);
             }
         }
@@ -274,10 +281,13 @@ impl RepairScheduler {
         let lacks_only_owed = self.progress(task).is_some_and(|progress| progress.lacks_only_owed);
         self.change(place, |pair| {
             pair.stop();
-            (pair.is_pulled, pair.patience) = (false, 1);
+            pair.fall_behind();
+            pair.patience = 1;
             pair.is_asked &= !is_audited;
             // The refused keys of a wounded virtual node stay wounded, so the others can vote.
-            pair.mute_until.take_if(|until| pair.is_owed && lacks_only_owed && *until <= task.begun);
+            if pair.is_owed() && lacks_only_owed {
+                pair.mute_until.take_if(|until| *until <= task.begun);
+            }
         });
         self.want(place, task.urgency.min(Urgency::Returned), at);
     }
@@ -321,7 +331,7 @@ impl RepairScheduler {
     /// was not repaired yet.
     pub(super) fn pull_again(&mut self, task: PullTask, now: Instant) {
         if let Some(place) = self.place(task.group, task.source) {
-            self.change(place, |pair| pair.is_pulled = false);
+            self.change(place, Pair::fall_behind);
             self.want(place, Urgency::Returned, now + PULL_AGAIN_AFTER);
         }
     }
@@ -361,7 +371,8 @@ impl RepairScheduler {
         self.running_hints.remove(&(task.group, task.source));
         let Some(place) = self.place_of_task(task) else { return false };
         self.change(place, |pair| {
-            (pair.is_running, pair.is_put_off) = (false, true);
+            debug_assert!(pair.queued().is_none(), "a pull is put off after its start");
+            (pair.is_running, pair.next) = (false, NextPull::PutOff);
             core::mem::take(&mut pair.is_asked)
         })
     }
@@ -382,7 +393,7 @@ impl RepairScheduler {
     pub(super) fn wait_for_group(&mut self, task: PullTask, until: Instant) {
         self.postpone(task, until);
         if let Some(place) = self.place_of_task(task) {
-            self.pairs[place].is_waiting = true;
+            self.pairs[place].wait();
         }
     }
 
@@ -390,12 +401,13 @@ impl RepairScheduler {
     pub(super) fn start_waiting(&mut self, group: ReplicaGroup, now: Instant) -> Option<PullTask> {
         let may_start = |place: &usize| {
             let pair = &self.pairs[*place];
-            pair.group == group && pair.is_waiting && !pair.is_running && !self.must_wait(*place, now)
+            pair.group == group
+                && matches!(pair.next, NextPull::Waiting(..))
+                && !pair.is_running
+                && !self.must_wait(*place, now)
         };
         let place = self.places_of(group.vnode).filter(may_start).min_by_key(|place| self.pairs[*place].patience)?;
-        let (urgency, at) = self.pairs[place].queued?;
-        self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));
-        Some(self.pairs[place].start(urgency, now))
+        Some(self.start(place, now))
     }
 
     /// The next virtual node after `vnode` that has pairs.
@@ -414,11 +426,11 @@ impl RepairScheduler {
     pub(super) fn spare(&mut self, source: NodeId, until: Instant) {
         for (place, pair) in (0..).zip(&mut self.pairs) {
             if pair.source == source
-                && let Some((urgency, at)) = pair.queued.filter(|(_, at)| *at < until)
+                && let Some((urgency, at)) = pair.queued().filter(|(_, at)| *at < until)
             {
                 self.queue.remove(&(urgency, at, Duty::Pair(place)));
                 self.queue.insert((urgency, until, Duty::Pair(place)));
-                (pair.queued, pair.is_waiting) = (Some((urgency, until)), false);
+                pair.next = NextPull::Due(urgency, until);
             }
         }
     }
@@ -460,7 +472,7 @@ impl RepairScheduler {
     }
 
     fn fall_behind(&mut self, place: usize, now: Instant) {
-        self.change(place, |pair| pair.is_pulled = false);
+        self.change(place, Pair::fall_behind);
         self.want(place, Urgency::Returned, now);
     }
 
@@ -491,17 +503,14 @@ impl RepairScheduler {
     /// Queues a repair of the (replica group, source replica) pair at index `place`, due at time `at`. If one is
     /// already queued, the more urgent of the two stays; on a tie, the earlier one.
     fn want(&mut self, place: usize, urgency: Urgency, at: Instant) {
-        self.change(place, |pair| pair.is_put_off = false);
-        let pair = &mut self.pairs[place];
-        let urgency = if pair.is_owed { Urgency::Wounded } else { urgency };
-        let duty = Duty::Pair(place as u32);
-        if let Some((known, known_at)) = pair.queued {
-            if (known, known_at) <= (urgency, at) {
-                return;
-            }
-            self.queue.remove(&(known, known_at, duty));
+        let pair = &self.pairs[place];
+        let urgency = if pair.is_owed() { Urgency::Wounded } else { urgency };
+        if pair.queued().is_some_and(|known| known <= (urgency, at)) {
+            return;
         }
-        pair.queued = Some((urgency, at));
-        self.queue.insert((urgency, at, duty));
+        let next = if let NextPull::Waiting(..) = pair.next { NextPull::Waiting } else { NextPull::Due };
+        self.unqueue(place);
+        self.change(place, |pair| pair.next = next(urgency, at));
+        self.queue.insert((urgency, at, Duty::Pair(place as u32)));
     }
 }

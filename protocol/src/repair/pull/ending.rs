@@ -9,7 +9,7 @@
 
 use core::time::Duration;
 
-use super::operation::{Phase, Pull, PullStage};
+use super::operation::{Opening, Passes, Phase, Pull, PullStage};
 use crate::limits::{FULL_DISK_PAUSE, REFUSED_KEYS_MAX, REFUSED_PAUSES};
 use crate::now::Instant;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -107,7 +107,7 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         repair.scheduler.inherit(task.group, &pull.relayed, pull.own_before);
         repair.scheduler.note_log_end(task, pull.source, position.cursor);
     }
-    repair.counters.pulls_by_cursor += u64::from(pull.is_caught_up);
+    repair.counters.pulls_by_cursor += u64::from(matches!(pull.passes, Passes::CaughtUp));
     if repair.scheduler.has_all_cursors(task.group) {
         repair.fingerprints.release(task.group, cx.now.instant);
     }
@@ -117,7 +117,7 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     repair.recheck_complete(cx.members.view(), task.group.vnode);
     if !is_whole && repair.incomplete.has(task.group) {
         repair.scheduler.pull_again(task, cx.now.instant);
-    } else if !is_whole && pull.has_pages && !repair.wounds.touch(task.group.vnode) {
+    } else if !is_whole && pull.opening == Opening::Answered && !repair.wounds.touch(task.group.vnode) {
         repair.scheduler.await_base(task, cx.now.instant);
     }
 }

@@ -6,7 +6,7 @@
 //! A data loss may have resurrected deleted objects on the source. Old objects from such a source are therefore
 //! accepted only if no more reliable source is known.
 
-use super::operation::{Phase, Pull, PullStage, WantedNode};
+use super::operation::{Passes, Phase, Pull, PullStage, WantedNode};
 use super::{fail, go_on, postpone, waiting};
 use crate::effect::Effect;
 use crate::limits::{
@@ -187,7 +187,8 @@ impl Pull {
     fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
         // A pull with a refused object saves no cursor, and so claims nothing.
-        let claims = self.is_caught_up && self.refused.is_empty() && matches!(self.phase, Phase::Audit(_));
+        let claims =
+            matches!((self.passes, &self.phase), (Passes::CaughtUp, Phase::Audit(_))) && self.refused.is_empty();
         (claims && first.is_of_history(current)).then_some(first.upto)
     }
 

@@ -8,7 +8,7 @@
 //! A fill that has failed goes on at its token, from any source. A comparison with a wounded source begins again when
 //! that is intact.
 
-use super::operation::{Phase, Pull, PullStage};
+use super::operation::{Opening, Phase, Pull, PullStage};
 use super::{fail, go_on, postpone, waiting};
 use crate::limits::{
     HEAR_WHOLE_AFTER, HINTS_FETCHED_MAX, PULL_AGAIN_AFTER, WOUNDED_FETCHED_BYTES_MAX, WOUNDED_FETCHED_MAX,
@@ -59,9 +59,9 @@ pub(crate) fn on_start(
     if !matches!(pull.stage, PullStage::Starting) || !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    (pull.has_opened, pull.has_pages) = (true, true);
+    pull.opening = Opening::Answered;
     pull.relayed = RelayedCursors::from_wire(offer.cursors, cx.members.view().me);
-    if pull.resumed.zip(source_state.cursor).is_some_and(|(pass, now)| pass.reached.cursor.lineage != now.lineage) {
+    if pull.resumed().zip(source_state.cursor).is_some_and(|(pass, now)| pass.reached.cursor.lineage != now.lineage) {
         pull.give_up_cursor(cx);
     }
     let now = cx.now.instant;
@@ -147,7 +147,7 @@ impl Pull {
     /// Continues the fill or the comparison that an earlier pull has begun, or else surveys the group.
     fn choose_fill(&mut self, cx: &mut Context<'_>) {
         let Some(&FillRest { next, is_compared }) = cx.state.repair.ingest.unfinished.get(&self.task.group) else {
-            return if self.resumed.is_some() { self.begin_comparison(cx) } else { self.phase = Phase::Survey };
+            return if self.resumed().is_some() { self.begin_comparison(cx) } else { self.phase = Phase::Survey };
         };
         probe::reach(Probe::FillResumed);
         if is_compared {

@@ -36,15 +36,8 @@ pub(crate) struct Pull {
     /// The state that the source replica reported in its first answer to this pull.
     pub(super) source_state: Option<SourceState>,
     pub(super) relayed: RelayedCursors,
-    /// The pass of an earlier pull that this one completes.
-    pub(super) resumed: Option<Pass>,
-    /// True once the source has had the chance to offer a base.
-    pub(super) has_opened: bool,
-    /// True once the pull has completed a resumed pass, and fetches what was written since that began.
-    pub(super) is_catching_up: bool,
-    /// True once the pull has merged all of the source's recent changes. This replica should then have everything that
-    /// the source had at its first answer.
-    pub(super) is_caught_up: bool,
+    pub(super) opening: Opening,
+    pub(super) passes: Passes,
     /// True if the pull has come further than the ones before it.
     pub(super) has_advanced: bool,
     /// True if the epoch has changed during the pull. That fails its request, but says nothing against its source.
@@ -87,10 +80,35 @@ pub(crate) struct Pull {
     pub(super) fills: Vec<TreeNode>,
     /// The token range that the current fill has yet to fetch.
     pub(super) filling: Option<TokenRange>,
-    /// True if the source knows [`PeerMessage::WantPage`].
-    pub(super) has_pages: bool,
     /// When the source began to refuse the next page.
     pub(super) refused_since: Option<Instant>,
+}
+
+/// The outcome of [`PeerMessage::WantStart`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Opening {
+    Unanswered,
+    /// The source has had the chance to offer a base. It also knows [`PeerMessage::WantPage`].
+    Answered,
+    SourceTooOld,
+}
+
+/// The passes that a pull has made through its virtual node.
+///
+/// ```text
+/// Resuming ──► CatchingUp ──► CaughtUp
+///                 First ──by cursor──╯
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Passes {
+    First,
+    /// The pull completes the pass of an earlier one.
+    Resuming(Pass),
+    /// It then fetches what was written since that pass began.
+    CatchingUp,
+    /// It has merged all of the source's recent changes. This replica should have everything that the source had at its
+    /// first answer.
+    CaughtUp,
 }
 
 /// The part of its work that a pull is in. [`super::phases`] has their order.
@@ -186,6 +204,13 @@ impl Pull {
     pub(crate) fn enter_epoch(&mut self, epoch: u64) {
         self.epoch = epoch;
         self.has_met_epoch = true;
+    }
+
+    pub(super) fn resumed(&self) -> Option<Pass> {
+        match self.passes {
+            Passes::Resuming(pass) => Some(pass),
+            Passes::First | Passes::CatchingUp | Passes::CaughtUp => None,
+        }
     }
 
     /// How long this pull bears silence. The time doubles with each consecutive failure.

@@ -16,7 +16,7 @@
 //! Each such round takes less time than the one before, as long as pulls are faster than writes.
 
 use super::change_pull::ChangePull;
-use super::operation::{Phase, Pull};
+use super::operation::{Opening, Passes, Phase, Pull};
 use super::requests::{Step, parts_at};
 use super::walk::Walk;
 use crate::limits::{PULL_TIME_MAX, PULL_TURN_MAX, PULL_TURN_MIN, WANTED_OBJECTS};
@@ -84,7 +84,7 @@ impl Pull {
     /// The tokens that the pass of this pull has to cover.
     fn rest_of_pass(&self, cx: &Context<'_>) -> TokenRange {
         let tokens = cx.members.view().ring.bits().tokens(self.task.group.vnode);
-        TokenRange { first: self.resumed.map_or(tokens.first, |pass| pass.next), ..tokens }
+        TokenRange { first: self.resumed().map_or(tokens.first, |pass| pass.next), ..tokens }
     }
 
     pub(super) fn begin_changes(&mut self, position: PullPosition, cx: &Context<'_>) {
@@ -103,7 +103,7 @@ impl Pull {
     }
 
     fn end_pass(&mut self, is_by_cursor: bool, cx: &mut Context<'_>) {
-        let resumed = self.resumed.take();
+        let resumed = self.resumed();
         if let Some(reached) = self.reached() {
             let vnode = cx.members.view().ring.bits().tokens(self.task.group.vnode);
             let progress = self.progress(cx);
@@ -113,10 +113,10 @@ impl Pull {
         }
         if let Some(pass) = resumed.filter(|_| !is_planted(Planted::ResumedPassCounts)) {
             probe::reach(Probe::PassResumed);
-            (self.is_catching_up, self.has_advanced) = (true, true);
+            (self.passes, self.has_advanced) = (Passes::CatchingUp, true);
             return self.begin_changes(pass.reached, cx);
         }
-        self.is_caught_up = is_by_cursor;
+        self.passes = if is_by_cursor { Passes::CaughtUp } else { Passes::First };
         let repair = &cx.state.repair;
         // No comparison finds a damaged object, because its digest is stored apart from it and stays correct.
         let damaged = repair.wounds.single_tokens(self.task.group.vnode);
@@ -179,8 +179,8 @@ impl Pull {
         };
         if is_pass && !has_filled {
             let vnode = cx.members.view().ring.bits().tokens(self.task.group.vnode);
-            self.progress(cx).note_milestone(self.resumed, reached, vnode);
-            let reached = self.resumed.map_or(reached, |pass| pass.reached);
+            self.progress(cx).note_milestone(self.resumed(), reached, vnode);
+            let reached = self.resumed().map_or(reached, |pass| pass.reached);
             self.progress(cx).pass = Some(Pass { next, reached });
             cx.state.repair.wounds.on_pulled(self.task.group.vnode, true, self.has_objects);
         }
@@ -195,7 +195,7 @@ impl Pull {
         // If the pass that catches up yielded as readily, it might become a resumed one each time, and the pull never succeed.
         let is_awaited = || match self.phase {
             Phase::Audit(_) => self.task.urgency < Urgency::Asked || scheduler.holds_up(self.task, Urgency::Hints, now),
-            _ => !self.is_catching_up && scheduler.holds_up(self.task, self.task.urgency, now),
+            _ => !matches!(self.passes, Passes::CatchingUp) && scheduler.holds_up(self.task, self.task.urgency, now),
         };
         self.slot.is_none() && (PULL_TURN_MAX <= turn || PULL_TURN_MIN <= turn && is_awaited())
     }
@@ -207,8 +207,8 @@ impl Pull {
     /// Discards the position in the source's log, and all progress that relies on it. The pull continues without a cursor.
     pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
         cx.state.repair.scheduler.give_up_cursor(self.task);
-        (self.resumed, self.is_catching_up) = (None, false);
-        if self.has_opened { self.begin_comparison(cx) } else { self.phase = Phase::Start }
+        self.passes = Passes::First;
+        if self.opening == Opening::Unanswered { self.phase = Phase::Start } else { self.begin_comparison(cx) }
     }
 
     /// Leaves out those single keys that the `matches` of an answer show to be equal. A put during a fill hides the

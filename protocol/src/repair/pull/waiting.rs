@@ -11,7 +11,7 @@
 
 use core::time::Duration;
 
-use super::operation::{Pull, PullStage, SourceRequest};
+use super::operation::{Opening, Pull, PullStage, SourceRequest};
 use super::{comparison, fail, go_on};
 use crate::limits::{
     FILL_RETRY_PAUSE, FILL_SOURCE_AWAITED_FOR, REQUEST_REPEAT_AFTER, REQUEST_REPEATS_MAX, SCAN_STATUS_INTERVAL,
@@ -210,7 +210,7 @@ pub(crate) fn peer_too_old(step: Ticket, from: PeerShard, operations: &mut InFli
     }
     pull.request = None;
     if matches!(pull.stage, PullStage::Starting) {
-        pull.has_opened = true;
+        pull.opening = Opening::SourceTooOld;
         pull.begin_comparison(cx);
         return go_on(ticket, operations, cx);
     }

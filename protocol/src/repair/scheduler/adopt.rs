@@ -3,7 +3,7 @@
 //! A pair whose group keeps its replicas stays as it is, so a step of a move costs only the groups that it moves. Every
 //! other pair is pulled again, by its cursor if it has one.
 
-use super::pair::Pair;
+use super::pair::{NextPull, Pair, Standing};
 use super::places::VNodeEnds;
 use super::{BehindCause, Duty, PullTask, RepairScheduler, Tally, Urgency};
 use crate::limits::{CURSOR_INTERVAL, REPAIR_INTERVAL};
@@ -43,10 +43,10 @@ impl RepairScheduler {
         for (place, pair) in pairs.iter_mut().enumerate() {
             let Pair { group, source, .. } = *pair;
             if let Some(kept) = former(group, source).filter(|_| change.keeps(group)) {
-                *pair = Pair { queued: None, is_put_off: false, ..*kept };
-                wanted.extend(
-                    kept.queued.or(kept.is_put_off.then_some((Urgency::Returned, now))).map(|due| (place, due)),
-                );
+                *pair = Pair { next: NextPull::Unplanned, ..*kept };
+                let next =
+                    if kept.next == NextPull::PutOff { NextPull::Due(Urgency::Returned, now) } else { kept.next };
+                wanted.push((place, next));
                 continue;
             }
             let earlier = || change.origins(group).map(|was| former(was, source));
@@ -60,13 +60,16 @@ impl RepairScheduler {
             pair.is_running = fills.iter().any(|fill| (fill.group, fill.source) == (group, source));
             pair.is_filled = former(group, source).is_some_and(|was| was.is_filled && change.keeps_replicas(group));
             // A replica of the next ring alone has nothing to give until it is filled.
-            pair.is_pulled = !view.is_present_at(group, source) && !pair.is_asked;
-            let was_pulled = earlier().next().is_some() && earlier().all(|was| was.is_some_and(|was| was.is_pulled));
+            if !view.is_present_at(group, source) && !pair.is_asked {
+                pair.standing = Standing::Pulled;
+            }
+            let was_pulled = earlier().next().is_some() && earlier().all(|was| was.is_some_and(|was| was.is_pulled()));
             let urgency = if was_pulled && !view.is_to_change(group) { Urgency::Round } else { Urgency::Returned };
-            if !pair.is_pulled && !pair.is_running {
-                wanted.push((place, (urgency, now)));
+            if !pair.is_pulled() && !pair.is_running {
+                wanted.push((place, NextPull::Due(urgency, now)));
             }
         }
+        wanted.retain(|(_, next)| *next != NextPull::Unplanned);
         if !wanted.is_empty() && !self.pairs.is_empty() {
             self.note_cause(BehindCause::ReplicasChanged);
         }
@@ -89,7 +92,7 @@ impl RepairScheduler {
     /// Such a source issues no cursor, so the pull would compare all keys. Each acknowledged write is also at a current
     /// replica or in a hint, and the pair is pulled when the step ends.
     pub(in crate::repair) fn skip_coming(&mut self, task: PullTask, now: Instant) -> bool {
-        let is_needed = |pair: &Pair| pair.is_owed || pair.is_asked || pair.mute_until.is_some();
+        let is_needed = |pair: &Pair| pair.is_owed() || pair.is_asked || pair.mute_until.is_some();
         let is_skipped = self.place_of_task(task).is_some_and(|place| !is_needed(&self.pairs[place]));
         if is_skipped {
             self.ended(task, true, now);
@@ -152,15 +155,17 @@ impl RepairScheduler {
     }
 
     /// Queues pairs of which none is queued or put off. It builds the queue at once, without a search for each.
-    fn queue_all(&mut self, wanted: Vec<(usize, (Urgency, Instant))>) {
-        let entry = |(place, (urgency, at)): (usize, (Urgency, Instant))| {
+    fn queue_all(&mut self, wanted: Vec<(usize, NextPull)>) {
+        let entry = |(place, next): (usize, NextPull)| {
             let pair = &mut self.pairs[place];
-            debug_assert!(pair.queued.is_none() && !pair.is_put_off, "{pair:?}");
-            let urgency = if pair.is_owed { Urgency::Wounded } else { urgency };
-            pair.queued = Some((urgency, at));
-            (urgency, at, Duty::Pair(place as u32))
+            debug_assert!(pair.next == NextPull::Unplanned, "{pair:?}");
+            pair.next = match next {
+                NextPull::Due(_, at) if pair.is_owed() => NextPull::Due(Urgency::Wounded, at),
+                NextPull::Due(..) | NextPull::Waiting(..) | NextPull::Unplanned | NextPull::PutOff => next,
+            };
+            pair.queued().map(|(urgency, at)| (urgency, at, Duty::Pair(place as u32)))
         };
-        self.queue = wanted.into_iter().map(entry).chain(core::mem::take(&mut self.queue)).collect();
+        self.queue = wanted.into_iter().filter_map(entry).chain(core::mem::take(&mut self.queue)).collect();
     }
 
     /// Replaces the pairs, of which none may be queued.

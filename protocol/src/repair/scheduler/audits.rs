@@ -1,6 +1,6 @@
 //! Schedules the comparisons that an operator or a scrub requests.
 
-use super::{Audit, Duty, Pair, RepairScheduler, Urgency};
+use super::{Audit, Pair, RepairScheduler, Urgency};
 use crate::node::NodeId;
 use crate::now::Instant;
 
@@ -27,12 +27,8 @@ impl RepairScheduler {
     /// Cancels the comparisons that operators have asked for, except those that are needed anyway.
     pub(crate) fn stop_asked(&mut self) {
         for place in 0..self.pairs.len() {
-            let queued = self.change(place, |pair| {
-                let is_abandoned = core::mem::take(&mut pair.is_asked) && pair.is_pulled;
-                if is_abandoned { pair.queued.take() } else { None }
-            });
-            if let Some((urgency, at)) = queued {
-                self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));
+            if self.change(place, |pair| core::mem::take(&mut pair.is_asked) && pair.is_pulled()) {
+                self.unqueue(place);
             }
         }
     }

@@ -3,7 +3,7 @@
 //! A quorum get reads a second disk for each key that is newer than its cursor. After a load that is most keys, and the
 //! round would take a minute to pass them. Pulling early reads no more names, since each pull reads only the new ones.
 
-use super::{RepairScheduler, Urgency};
+use super::{NextPull, RepairScheduler, Urgency};
 use crate::limits::{BURST_LOOK_INTERVAL, BURST_RECORDS_MIN, BURST_TIMES_RATE, CURSOR_INTERVAL};
 use crate::now::Instant;
 use crate::ticket::Lsn;
@@ -47,7 +47,7 @@ impl RepairScheduler {
         }
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
-            if pair.proof.is_some() && pair.queued.is_none() && !pair.is_put_off {
+            if pair.proof.is_some() && pair.next == NextPull::Unplanned {
                 self.want(place, Urgency::Round, now);
             }
         }

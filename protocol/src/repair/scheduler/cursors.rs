@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::{BehindCause, FRONT_OF_QUEUE, Pair, PullTask, RepairScheduler, Urgency};
+use super::{BehindCause, FRONT_OF_QUEUE, NextPull, Pair, PullTask, RepairScheduler, Urgency};
 use crate::limits::{CURSOR_INTERVAL, HEAR_WHOLE_AFTER, SAVED_PAIRS_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -150,7 +150,8 @@ impl RepairScheduler {
     pub(crate) fn pull_for_heir(&mut self, group: ReplicaGroup, receiver: NodeId, now: Instant) {
         for place in self.places_of(group.vnode) {
             let pair = &self.pairs[place];
-            let is_ready = !pair.is_running && !pair.is_put_off && pair.queued.is_none_or(|(_, at)| at <= now);
+            let is_ready =
+                !pair.is_running && pair.next != NextPull::PutOff && pair.queued().is_none_or(|(_, at)| at <= now);
             if pair.group == group && pair.source != receiver && pair.proof.is_some() && is_ready {
                 self.want(place, Urgency::Returned, FRONT_OF_QUEUE);
             }
@@ -165,7 +166,7 @@ impl RepairScheduler {
 
     /// True if this replica is known to need a repair of `group` from `source`, because it may have missed writes.
     pub(crate) fn is_behind(&self, group: ReplicaGroup, source: NodeId) -> bool {
-        self.place(group, source).is_some_and(|place| !self.pairs[place].is_pulled)
+        self.place(group, source).is_some_and(|place| !self.pairs[place].is_pulled())
     }
 
     /// Starts the next periodic incremental pull, if it is due. These pulls are spread evenly over [`CURSOR_INTERVAL`],

@@ -1,6 +1,6 @@
 //! Schedules the pulls that a wounded virtual node needs, and suspends its votes on registers until they have ended.
 
-use super::{Pair, RepairScheduler, Urgency};
+use super::{Pair, RepairScheduler, Standing, Urgency};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::repair::BehindCause;
@@ -13,7 +13,7 @@ impl RepairScheduler {
         self.note_cause(BehindCause::DataLost);
         let places = self.places_of(vnode);
         for place in places.clone() {
-            self.change(place, |pair| (pair.is_pulled, pair.is_owed, pair.is_heard_whole) = (false, true, false));
+            self.change(place, |pair| (pair.standing, pair.is_heard_whole) = (Standing::Owed, false));
             self.want(place, Urgency::Wounded, now);
         }
         self.progress_of(vnode).for_each(|(_, progress)| progress.lacks_only_owed = false);
@@ -24,14 +24,14 @@ impl RepairScheduler {
     /// Stops waiting for some replicas to restore the lost data of `vnode`. `is_gone` selects these replicas.
     pub(crate) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
         for place in self.places_of(vnode) {
-            let Pair { group, source, is_owed, .. } = self.pairs[place];
+            let Pair { group, source, standing, .. } = self.pairs[place];
             if !is_gone(source) {
                 continue;
             }
-            self.change(place, |pair| (pair.is_owed, pair.mute_until) = (false, None));
+            self.change(place, |pair| pair.mute_until = None);
             // The cursors of a source that returns would pass its copies of the damaged records.
-            if is_owed {
-                self.change(place, |pair| (pair.proof, pair.older) = (None, None));
+            if standing == Standing::Owed {
+                self.change(place, |pair| (pair.standing, pair.proof, pair.older) = (Standing::Behind, None, None));
                 self.forget_progress(|other, node| (other, node) == (group, source), vnode);
             }
         }
@@ -59,6 +59,6 @@ impl RepairScheduler {
 
     /// Returns the replicas from which a wounded vnode must still be pulled.
     pub(crate) fn owing(&self, vnode: VNode) -> impl Iterator<Item = NodeId> {
-        self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed).map(|pair| pair.source)
+        self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed()).map(|pair| pair.source)
     }
 }

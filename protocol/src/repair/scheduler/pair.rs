@@ -13,14 +13,11 @@ pub(super) struct Pair {
     pub(super) source: NodeId,
     /// The shard of the source that gave the latest cursor. `None` before the first pull under this cluster view.
     pub(super) source_shard: Option<PeerShard>,
-    /// True if a repair pull from this source replica has succeeded. Reset when this replica restarts or may have
-    /// missed writes.
-    pub(super) is_pulled: bool,
+    pub(super) standing: Standing,
+    pub(super) next: NextPull,
     /// True if the replica group was repaired from this source at a time when the source had no unrepaired data loss.
     /// Reset by each tombstone garbage collection and each change of replicas.
     pub(super) is_heard_whole: bool,
-    /// True if this replica has lost data in the replica group, and must still repair it from this source.
-    pub(super) is_owed: bool,
     /// Set while this replica's Paxos voting for the replica group is suspended. Cleared by a successful repair that
     /// started at or after this time.
     pub(super) mute_until: Option<Instant>,
@@ -30,14 +27,7 @@ pub(super) struct Pair {
     pub(super) asks: u8,
     /// True if the last pull was interrupted within a pass, although its source worked. The group stays with this source.
     pub(super) is_advancing: bool,
-    /// True if the pull is postponed because the source was unreachable.
-    pub(super) is_put_off: bool,
-    /// True if a check ([`super::unreachable`]) was queued, and no pull has succeeded since.
-    pub(super) awaits_check: bool,
     pub(super) is_running: bool,
-    /// True if this repair was delayed because the same replica group was being repaired from another source, or for
-    /// lack of a slot.
-    pub(super) is_waiting: bool,
     /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
     /// by one.
     pub(super) is_filled: bool,
@@ -53,8 +43,36 @@ pub(super) struct Pair {
     pub(super) patience: u8,
     pub(super) proof: Option<ReplicaCursor>,
     pub(super) older: Option<PartialCursor>,
-    /// The urgency and due time of the queued repair from this source replica, if any.
-    pub(super) queued: Option<(Urgency, Instant)>,
+}
+
+/// What this replica may lack of the source's objects.
+///
+/// ```text
+/// Owed ──a pull succeeds──► Pulled ──a check is queued──► Checking
+///   ╰─forgiven─► Behind ─────╯  ◄──────a pull succeeds───────╯
+/// ```
+/// A loss leads from each state to `Owed`, and a missed write from each other one to `Behind`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Standing {
+    /// This replica has lost data, and must still pull the group from this source.
+    Owed,
+    /// It has restarted, or may have missed writes.
+    Behind,
+    Pulled,
+    /// Like `Pulled`, but a check ([`super::unreachable`]) was queued, and no pull has succeeded since.
+    Checking,
+}
+
+/// When the next pull starts, apart from the periodic ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum NextPull {
+    Unplanned,
+    /// It is in the queue with this urgency and time.
+    Due(Urgency, Instant),
+    /// Likewise, but it starts earlier when another pull of its group ends, or a slot is free.
+    Waiting(Urgency, Instant),
+    /// It is queued when its source is reachable again.
+    PutOff,
 }
 
 /// Counts of (replica group, source) pairs by repair state.
@@ -96,17 +114,14 @@ impl Pair {
             group,
             source,
             source_shard: None,
-            is_pulled: false,
+            standing: Standing::Behind,
+            next: NextPull::Unplanned,
             is_heard_whole: false,
-            is_owed: false,
             mute_until: None,
             is_asked: false,
             asks: 0,
             is_advancing: false,
-            is_put_off: false,
-            awaits_check: false,
             is_running: false,
-            is_waiting: false,
             is_filled: false,
             must_compare: false,
             has_deferred: false,
@@ -115,17 +130,45 @@ impl Pair {
             patience: 0,
             proof: None,
             older: None,
-            queued: None,
+        }
+    }
+
+    pub(super) fn is_pulled(&self) -> bool {
+        matches!(self.standing, Standing::Pulled | Standing::Checking)
+    }
+
+    pub(super) fn is_owed(&self) -> bool {
+        self.standing == Standing::Owed
+    }
+
+    pub(super) fn fall_behind(&mut self) {
+        if self.is_pulled() {
+            self.standing = Standing::Behind;
+        }
+    }
+
+    /// Its entry in the scheduler's queue.
+    pub(super) fn queued(&self) -> Option<(Urgency, Instant)> {
+        match self.next {
+            NextPull::Due(urgency, at) | NextPull::Waiting(urgency, at) => Some((urgency, at)),
+            NextPull::Unplanned | NextPull::PutOff => None,
+        }
+    }
+
+    /// Lets the queued pull start as soon as its group is free.
+    pub(super) fn wait(&mut self) {
+        if let NextPull::Due(urgency, at) = self.next {
+            self.next = NextPull::Waiting(urgency, at);
         }
     }
 
     pub(super) fn tally(&self) -> Tally {
-        let is_behind = !self.is_pulled || self.mute_until.is_some();
+        let is_behind = !self.is_pulled() || self.mute_until.is_some();
         Tally {
             pairs: 1,
             behind: usize::from(is_behind),
             mute: usize::from(self.mute_until.is_some()),
-            put_off: usize::from(is_behind && self.is_put_off),
+            put_off: usize::from(is_behind && self.next == NextPull::PutOff),
             asked: usize::from(self.is_asked),
             cursors: usize::from(self.proof.is_some()),
         }
@@ -137,7 +180,7 @@ impl Pair {
     }
 
     pub(super) fn start(&mut self, urgency: Urgency, now: Instant) -> PullTask {
-        (self.is_running, self.is_waiting, self.queued) = (true, false, None);
+        (self.is_running, self.next) = (true, NextPull::Unplanned);
         let Pair { group, source, patience, is_filled, proof, is_asked, asks, since, must_compare, .. } = *self;
         PullTask {
             group,

@@ -192,7 +192,7 @@ impl RepairScheduler {
     /// The tokens that the wounded `vnode` is known to lack, and whether it lacks no others.
     pub(crate) fn owed_tokens(&self, vnode: VNode) -> (Vec<Token>, bool) {
         let (mut tokens, mut is_all) = (Vec::new(), true);
-        for pair in self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed) {
+        for pair in self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed()) {
             match self.progress.get(&(pair.group, pair.source)).filter(|progress| progress.lacks_only_owed) {
                 Some(progress) => tokens.extend(&progress.owed),
                 None => is_all = false,
@@ -232,7 +232,7 @@ impl RepairScheduler {
         let firsts =
             Urgency::ALL.into_iter().filter(|other| *other <= urgency).filter_map(|other| self.first_of(other));
         let mut due = firsts.map(|(_, at, _)| at).chain(self.next_cursor_round());
-        let mut of_group = self.pairs_of(task.group).filter_map(|pair| pair.queued);
+        let mut of_group = self.pairs_of(task.group).filter_map(|pair| pair.queued());
         due.any(|at| at < now) || of_group.any(|(other, at)| other < task.urgency && at <= now + PULL_AGAIN_AFTER)
     }
 

@@ -48,6 +48,6 @@ impl RepairScheduler {
         let end = pair.source_shard.and_then(|source| self.log_ends.get(&source));
         let (Some(end), Some(proof)) = (end, pair.proof) else { return false };
         let is_at_end = (proof.cursor.life, proof.cursor.upto) == (end.cursor.life, end.cursor.upto);
-        is_at_end && due < end.as_of + LOG_END_FRESH_FOR && pair.is_pulled && pair.queued.is_none()
+        is_at_end && due < end.as_of + LOG_END_FRESH_FOR && pair.is_pulled() && pair.queued().is_none()
     }
 }

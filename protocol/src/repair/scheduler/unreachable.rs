@@ -8,7 +8,7 @@
 use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{BehindCause, Pair, RepairScheduler, Urgency};
+use super::{BehindCause, Pair, RepairScheduler, Standing, Urgency};
 use crate::limits::UNREACHABLE_CHECK_INTERVAL;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
@@ -84,10 +84,10 @@ impl RepairScheduler {
             let (place, coordinator) = checks.pairs[checks.next];
             let pair = &mut self.pairs[place];
             // Without a cursor, which only an old or wounded source does not provide, a check would read the store.
-            if !pair.is_pulled || pair.proof.is_none() {
+            if !pair.is_pulled() || pair.proof.is_none() {
                 continue;
             }
-            if core::mem::replace(&mut pair.awaits_check, true) {
+            if core::mem::replace(&mut pair.standing, Standing::Checking) == Standing::Checking {
                 self.note_cause(BehindCause::Unreachable(coordinator));
                 self.fall_behind(place, now);
             } else {
