@@ -1,22 +1,74 @@
 //! Anti-entropy repair: makes replicas converge after delays, outages, corruption and data loss.
 //!
+//! Every repair is a *pull*: a replica fetches what it lacks of one replica group from one *source*, and merges it. The
+//! source keeps no session. A successful pull means that this replica durably has all that the source had at its first
+//! answer. Being in sync, sweeps, the end of a move and the end of a wound all rest on that one promise.
+//!
 //! ```text
-//! scheduler: next group and source ──► pull: compare, fetch what differs, merge ──► scheduler: ended
-//!                                        │ requests      ▲ digests, objects
+//! scheduler: next group and source ──► pull: find what differs, fetch, merge ──► scheduler: ended, with a cursor
+//!                                        │ requests      ▲ digests, objects, pages
 //!                                        ▼               │
 //!                                      store_scan: reads the store, here and at the source
 //! ```
-//! The scheduler picks a replica group and another replica to repair it from. The two replicas scan their stores and
-//! compare the results, and the differing objects are fetched and merged.
 //!
-//! Every repair is a *pull*: the replica that lacks data fetches it from a source replica, which keeps no session. A
-//! pull asks for what the source has written since a *cursor*, the log position that the previous pull reached. Without
-//! a valid cursor, it compares Merkle trees whose fingerprints are computed from the store.
+//! # Why a pull starts
 //!
-//! No request grows with the data: each covers a slice of tokens, and a pull that fails leaves its token to the next.
+//! | Cause | Sources | Until it has succeeded |
+//! |---|---|---|
+//! | a *wound*: this replica may have lost data in some tokens ([`wounds`]) | all other replicas | it does not serve them |
+//! | a start, a lost link, a notice of a missed write | the replicas concerned | it is not in sync |
+//! | a step of a move ([`complete`]) | a majority of the current replicas | the next ring does not take over |
+//! | a node that is no replica holds objects of the group: *hints*, or a former copy ([`hints`]) | that *holder* | the holder keeps them, and no sweep passes |
+//! | a sweep | all other replicas | the next sweep waits |
+//! | an operator, a scrub, a failed self-check | all other replicas | the comparison is pending |
+//! | the round: each minute by cursor, or else each hour | each other replica | |
 //!
-//! A *wound* is a range of tokens in which this replica may have lost data. A *hint* is an object at a node that is not
-//! a replica of its key. `docs/adr/0017` gives the rules.
+//! # How it finds what differs
+//!
+//! The first way that applies is taken. No request grows with the data: each covers a slice of tokens, and a pull that
+//! fails leaves its token to the next one.
+//!
+//! 1. **By cursor.** A *cursor* is the record of the source's log that the last pull has reached. The source sends the
+//!    objects with later records, except those that this replica names.
+//! 2. **A fill**, if no request relies on this replica. It copies the source's stored records past the log ([`ingest`]).
+//! 3. **From a base.** The source says where its objects came from: it was empty at some record, or was filled from a
+//!    third node. A replica that has merged that node so far needs only the later records.
+//! 4. **A comparison** of Merkle trees, whose leaves are cached ([`fingerprints`]).
+//!
+//! A success leaves a cursor. The replica also *inherits* the source's cursors for the other replicas, because it has all
+//! that the source had. [`cursors`] has the kinds of cursor, and what each proves.
+//!
+//! # When a cursor is valid
+//!
+//! A cursor is valid while record numbers keep their meaning, no object reaches the source without a record, and its
+//! owner keeps what it has merged. The source checks the first two at each use, by the cursor's *life* and *lineage*
+//! ([`history`]). A refused cursor costs a comparison, and nothing else.
+//!
+//! | Event | The cursor |
+//! |---|---|
+//! | the source restarts, crashes or is restored from a copy | is valid up to the last durable record of its life. It is invalid if that life is not among the source's last 16, or if the source starts in another epoch than it has saved |
+//! | single records of the source or of the owner are damaged | stays valid, because their repair writes new records |
+//! | the source has any other loss | is invalid: the source draws a new lineage, and issues no cursor until it is repaired |
+//! | the source becomes a replica | is invalid, likewise until the source is in the current ring. The owner drops a holder's cursor then |
+//! | the source stops being a replica | becomes a holder's cursor |
+//! | the owner has any other loss, a wound at its start, or a failed self-check | is dropped |
+//! | the owner stops being a replica | is dropped |
+//! | the owner restarts | is kept if it is a replica's cursor, the epoch and the count of wounds are the same, and the log is as long as when it was saved |
+//! | a new epoch or a split | stays valid |
+//! | a keyspace changes its N | is carried to the new group, if the owner has cursors of one history for all its keyspaces. Both sides change the lineage in the same way. Otherwise it may still complete the source's base |
+//!
+//! # When the view changes
+//!
+//! [`view_changed`] ends the pulls of all groups whose keys or replicas change, and all fills if one must end. Each page
+//! that the store has read for an earlier epoch is dropped, in [`store_scan`]. A bulk change cannot be taken back, so its
+//! end is credited by the number of its piece, and never by a group.
+//!
+//! # Old objects
+//!
+//! A loss can bring deleted objects back, after the other replicas have purged their tombstones. An object is *old* if it
+//! predates the sweep before the last. Every intact replica has all old objects that are still alive. So a replica takes
+//! none from a holder, and none from a wounded source unless it knows no intact one. A wounded replica removes those that
+//! an intact source lacks.
 
 mod behind_cause;
 mod change_scan;
