@@ -147,7 +147,10 @@ impl Shard {
     /// Handles a page of scan results from the store thread. Unreadable objects are recorded as wounds.
     pub(super) fn take_scanned(&mut self, now: Now, scanned: Scanned, out: &mut Outputs) {
         let mut scanned = self.store.scanned(scanned);
-        let wounds = scanned.wounds.clone();
+        // A reported block stays until all wounds of the shard are repaired. If each scan opened its wound again, two
+        // virtual nodes could keep each other wounded for ever.
+        let is_news = |wound: &&Wound| scanned.has_failed || wound.from == wound.to;
+        let wounds: Vec<Wound> = scanned.wounds.iter().filter(is_news).cloned().collect();
         if !wounds.is_empty() {
             let keys = core::mem::take(&mut scanned.unreadable).into_iter();
             let keys = keys.filter_map(|(_, routed)| ObjectKey::from_routed(routed)).collect();

@@ -62,6 +62,9 @@ pub struct Scanned {
     /// Wounds for everything that the scan could not read. Their discovery time is left unset, because this code has no
     /// clock.
     pub wounds: Vec<Wound>,
+    /// True if the whole read has failed. Otherwise each wound of several tokens is an unreadable block, which the store
+    /// thread has reported before this page.
+    pub has_failed: bool,
     /// The LSN up to which the sorted store held all records when the page was read.
     durable: Lsn,
 }
@@ -109,14 +112,14 @@ impl Scanned {
     /// Returns the result of `scan` on an empty store: a final page with no entries.
     pub(crate) fn of_nothing(scan: Scan) -> Scanned {
         let (entries, unreadable, wounds) = (Vec::new(), Vec::new(), Vec::new());
-        Scanned { scan, entries, upto: None, unreadable, bytes: 0, skipped: 0, wounds, durable: Lsn(0) }
+        Scanned { scan, entries, upto: None, unreadable, bytes: 0, skipped: 0, wounds, has_failed: false, durable: Lsn(0) }
     }
 
     /// Returns the result of `scan` on a failed store: no entries, and a wound for each range. `durable` is the store's
     /// last LSN.
     pub(crate) fn of_lost(scan: Scan, durable: Lsn, what: &str) -> Scanned {
         let wounds = scan.ranges.iter().map(|&range| Wound::of_store(range, durable, None, what, 0)).collect();
-        Scanned { wounds, durable, ..Scanned::of_nothing(scan) }
+        Scanned { wounds, has_failed: true, durable, ..Scanned::of_nothing(scan) }
     }
 
     /// The token ranges that this page covers, ascending.
