@@ -272,7 +272,7 @@ fn adopt_ring(change: &ViewChange<'_>, fills: &[scheduler::PullTask], cx: &mut C
     let has_lost_group = change.before.copies().any(|copies| view.copies().all(|kept| kept != copies));
     let has_changed =
         |vnode| has_lost_group || view.copies().any(|copies| !change.keeps(ReplicaGroup { vnode, copies }));
-    repair.wounds.keep(|vnode, is_wide| {
+    repair.wounds.keep(view.ring.bits(), |vnode, is_wide| {
         if is_wide && has_changed(vnode) {
             repair.scheduler.forget_cursors(vnode);
         }

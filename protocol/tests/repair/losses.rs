@@ -51,6 +51,24 @@ fn a_damaged_object_without_another_copy_is_removed_and_not_repaired_again() {
     assert!(healed <= 4, "two virtual nodes were healed {healed} times");
 }
 
+#[test]
+fn a_damaged_key_is_repaired_although_its_node_was_no_replica_for_a_while() {
+    let (mut world, rotten) = (repaired_world(), key("lww", 7));
+    let report = || Event::Damaged { ranges: vec![TokenRange::single(rotten.token())], keys: vec![rotten.clone()] };
+    let ring = Shape::default().view(1, "n1").ring.clone();
+    let alone =
+        Ring::from_owners(ring.bits(), ring.nodes().into(), &vec![0; ring.bits().count()]).expect("a good list");
+    world.deliver(1, report());
+    for (node, name) in ["n1", "n2"].into_iter().enumerate() {
+        world.deliver(node, Event::ViewChanged { view: support::view(2, name, alone.clone(), support::keyspaces(1)) });
+        world.deliver(node, Event::ViewChanged { view: Shape::default().view(3, name) });
+    }
+    world.repair();
+    world.deliver(1, report());
+    assert_eq!(world.stats(1).vnodes_wounded, 1);
+    assert!(world.nodes[1].holds(&rotten).is_some());
+}
+
 /// A load may succeed after a scan has failed: the object is cached, or the device has returned wrong bytes only once.
 #[test]
 fn a_damaged_object_that_can_still_be_loaded_is_kept() {

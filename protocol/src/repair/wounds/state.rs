@@ -161,8 +161,12 @@ impl Wounds {
 
     /// Keeps a vnode's lost ranges only if `owe` returns true for it. `owe` must tell whether the vnode has other
     /// replicas; without them, the loss cannot be repaired. It also gets the result of [`Wounds::is_wide`].
-    pub(crate) fn keep(&mut self, mut owe: impl FnMut(VNode, bool) -> bool) {
+    ///
+    /// A damaged key without a wound is forgotten. This node may become its replica again, and must then take the damage
+    /// for news, and not remove the key as repaired.
+    pub(crate) fn keep(&mut self, bits: VNodeBits, mut owe: impl FnMut(VNode, bool) -> bool) {
         self.ranges.retain(|vnode, _| owe(*vnode, self.wide.contains(vnode)));
+        self.damaged.retain(|key| self.ranges.contains_key(&bits.vnode(key.token())));
         self.wide.retain(|vnode| self.ranges.contains_key(vnode));
     }
 }

@@ -112,7 +112,17 @@ impl Scanned {
     /// Returns the result of `scan` on an empty store: a final page with no entries.
     pub(crate) fn of_nothing(scan: Scan) -> Scanned {
         let (entries, unreadable, wounds) = (Vec::new(), Vec::new(), Vec::new());
-        Scanned { scan, entries, upto: None, unreadable, bytes: 0, skipped: 0, wounds, has_failed: false, durable: Lsn(0) }
+        Scanned {
+            scan,
+            entries,
+            upto: None,
+            unreadable,
+            bytes: 0,
+            skipped: 0,
+            wounds,
+            has_failed: false,
+            durable: Lsn(0),
+        }
     }
 
     /// Returns the result of `scan` on a failed store: no entries, and a wound for each range. `durable` is the store's
