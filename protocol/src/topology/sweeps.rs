@@ -78,6 +78,11 @@ fields!(Sweep: epoch, time);
 fields!(Sweeps: latest, swept, horizon);
 
 impl Sweeps {
+    /// True if a data directory with these sweeps has missed two of the `later` ones (invariant 5).
+    pub fn are_outdated_by(self, later: Sweeps) -> bool {
+        self.latest.epoch < later.swept.epoch
+    }
+
     #[must_use]
     pub fn with(self, epoch: u64, time: Hlc) -> Sweeps {
         let time = time.max(self.latest.time);

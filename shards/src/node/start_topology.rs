@@ -7,9 +7,9 @@ use std::sync::Arc;
 use flume::Receiver;
 use rondo_protocol::access::Access;
 use rondo_protocol::cluster::handshake::name_cluster;
-use rondo_protocol::node::NodeId;
+use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::topology::{DurableState, Member};
-use rondo_storage::{Identity, Keyring, has_served, read_topology, write_topology};
+use rondo_storage::{Identity, Keyring, has_served, read_topology, wound_outdated_copy, write_topology};
 
 use crate::config::NodeConfig;
 use crate::join::{self, Entered, FoundingCommand};
@@ -68,6 +68,10 @@ pub(crate) fn find(
             if topology.named(&config.name).is_some_and(|own| ![disk, saved.disk, saved.replaces].contains(&own.disk)) {
                 return Err(superseded(&config.name));
             }
+            // With the new topology saved, nothing would show that the copy has missed sweeps.
+            if saved.topology.sweeps.are_outdated_by(topology.sweeps) {
+                wound_all_shards(config)?;
+            }
             let durable_state = DurableState::of_copy(saved, disk, &config.name, topology);
             // Save the new state first: this must happen before the copied directory is marked as this node's own.
             write_topology(&config.data, &config.keyring(), &durable_state.encode())?;
@@ -112,6 +116,18 @@ pub(crate) fn find(
     let is_founder = topology.named(&config.name).is_some_and(|own| own.since == 0 && own.disk == durable_state.disk);
     let tls = NodeTls::open(&config.data, &config.keyring())?;
     Ok(StartTopology { is_founding: is_founder && !is_saved, durable_state, command, tls })
+}
+
+/// Makes each shard compare all its keys before it serves them, because they may have been deleted and purged since.
+fn wound_all_shards(config: &NodeConfig) -> Result<(), StartError> {
+    tracing::warn!(
+        "the data directory is an outdated copy of this node's data; running a full repair from the other replicas"
+    );
+    let identity = Identity::read(&config.data)?;
+    (0..identity.shards).try_for_each(|shard| {
+        let wounded = wound_outdated_copy(&identity.shard_path(&config.data, shard), &config.keyring());
+        wounded.map_err(|error| StartError::store(ShardIndex(shard), &error))
+    })
 }
 
 /// Returns this node's member record in the topology, or an error if the node is not a member. Call it after verifying

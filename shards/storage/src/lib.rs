@@ -101,7 +101,7 @@ pub use runs::{
     DeviceWork, Findings, RunDisk, RunSetMark, RunStore, SharedDevice, StoreDamage,
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
-pub use shard_losses::{LossAcceptance, damaged_keys};
+pub use shard_losses::{LossAcceptance, damaged_keys, wound_outdated_copy};
 pub use shard_store::{DropMarking, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 pub use sorted_store::{
     Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,

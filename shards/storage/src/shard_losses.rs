@@ -9,8 +9,9 @@ use crate::error::StorageError;
 use crate::keys::split_stored_key;
 use crate::open_shard::{open_disk, open_runs};
 use crate::runs::{StoreDamage, look};
+use crate::set_aside::unix_seconds;
 use crate::sorted_store::{Engine, STORE_DIR, is_damage};
-use crate::wounds::Wounds;
+use crate::wounds::{Wound, Wounds};
 use rondo_protocol::ring::Token;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,6 +41,11 @@ pub fn damaged_keys(shard_path: &Path, keyring: &Keyring, wounds: &Wounds) -> io
         keys.extend(key.map(|(_, routed)| (token, routed.to_vec())));
     }
     Ok(keys)
+}
+
+/// Gives a stopped shard the wound of a new directory, so that repair compares all its keys.
+pub fn wound_outdated_copy(shard_path: &Path, keyring: &Keyring) -> Result<(), StorageError> {
+    run_ready(Wounds::add_stopped(&open_disk(shard_path, keyring)?, Wound::of_new_directory(unix_seconds())))
 }
 
 /// The acceptance of the losses of a stopped shard. It removes the damage too, which would otherwise be found again.

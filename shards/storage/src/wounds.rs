@@ -299,6 +299,19 @@ impl Wounds {
         Ok(())
     }
 
+    /// Durably adds a wound to a stopped shard. Does nothing if its manifest or its list of wounds is lost, because the
+    /// next start then wounds all its keys anyway.
+    pub async fn add_stopped<D: Disk>(disk: &D, wound: Wound) -> Result<(), StorageError> {
+        let Some(mut manifest) = Manifest::read_copies(disk).await?.value else { return Ok(()) };
+        let choice = Wounds::read_copies(disk).await?;
+        if choice.value.is_none() && (manifest.is_wounded || !choice.bad.is_empty()) {
+            return Ok(());
+        }
+        let mut wounds = choice.value.unwrap_or_default();
+        wounds.add(wound);
+        wounds.note(disk, &mut manifest).await
+    }
+
     /// Accepts the data loss of a stopped shard by clearing its wounds, so that reads are answered from the remaining
     /// data again. Returns the cleared wounds.
     ///

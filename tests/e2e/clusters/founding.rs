@@ -130,7 +130,7 @@ fn strangers_are_not_let_in_and_hear_why() {
     ends(cluster.node(1), "has since used a newer one");
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status().expect("cp starts");
     assert!(copied.success());
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options};
 
+use crate::clusters::founding::copy;
 use crate::clusters::growing::settled;
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, TestNode, eventually, http_get, metric};
@@ -221,4 +222,30 @@ fn deleted_keys_leave_the_disks_when_every_member_has_heard_of_it() {
         assert!(eventually(|| held(node) < 1_000_000.0), "{} bytes are left", held(node));
     }
     assert!(client.get("dead-7", &patient()).expect("answered").value().is_none());
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_copy_of_a_directory_that_has_missed_the_sweeps_brings_no_deleted_key_back() {
+    let mut cluster = TestCluster::start_with(3, 2, "sweep-interval-seconds = 1\n");
+    let keys = ["deleted", "kept"];
+    keys.iter().for_each(|key| cluster.put(key, "value"));
+    cluster.wait_until_in_sync();
+    let (data, old) = (cluster.directory.path().join("n2"), cluster.directory.path().join("old"));
+    cluster.node(2).stop();
+    copy(&data, &old);
+    cluster.node(2).restart();
+    assert!(cluster.connect().batch(vec![Operation::delete("deleted")], &patient())[0].is_ok());
+    let is_swept = |node: &TestNode| {
+        3.0 <= metric(node.admin, "rondo_swept_total") && metric(node.admin, "rondo_dead_objects") == 0.0
+    };
+    assert!(eventually(|| cluster.nodes().iter().all(is_swept)));
+
+    cluster.node(2).stop();
+    std::fs::remove_dir_all(&data).expect("it can be removed");
+    std::fs::rename(&old, &data).expect("it can be moved");
+    cluster.node(2).restart();
+    cluster.wait_until_in_sync();
+    let (client, all) = (cluster.connect(), patient().level(rondo_client::Level::All));
+    assert_eq!(keys.map(|key| client.get(key, &all).expect("answered").value().is_some()), [false, true]);
 }

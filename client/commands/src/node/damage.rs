@@ -24,7 +24,7 @@ use rondo_storage::{
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::files::{set_aside_in, shard_path};
+use super::files::set_aside_in;
 use crate::arguments::parse_address;
 use crate::cluster_key::ClusterKeyFlag;
 use crate::connection::admin_port::find;
@@ -188,7 +188,7 @@ fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
 /// Accepts the losses of all shards of a locked data directory, and returns them.
 fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, yes: bool) -> Result<Vec<ShardDamage>, Failure> {
     let failed = |shard: u16| move |error: StorageError| Failure::new(Exit::Failed, format!("shard {shard}: {error}"));
-    let plan = |shard| LossAcceptance::plan(&shard_path(data, identity, shard), keyring).map_err(failed(shard));
+    let plan = |shard| LossAcceptance::plan(&identity.shard_path(data, shard), keyring).map_err(failed(shard));
     let plans = (0..identity.shards).map(plan).collect::<Result<Vec<_>, _>>()?;
     let listed = |(shard, plan): (u16, &LossAcceptance)| damage_of(data, keyring, identity, shard, Some(plan.wounds()));
     let shards: Vec<ShardDamage> = (0..).zip(&plans).map(listed).collect();
@@ -218,7 +218,7 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
 /// Returns the token ranges in which a shard has lost data: `planned`, or else the recorded ones. Changes nothing on
 /// disk.
 fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16, planned: Option<&Wounds>) -> ShardDamage {
-    let path = shard_path(data, identity, shard);
+    let path = identity.shard_path(data, shard);
     let read = || {
         // Check that the shard's directory exists, because `StdDisk::open` would create a missing one.
         if !path.is_dir() {

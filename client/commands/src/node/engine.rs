@@ -8,7 +8,6 @@ use rondo_storage::{Identity, STORE_DIR, disk_bytes};
 use serde::Serialize;
 use serde_json::json;
 
-use super::files::shard_path;
 use crate::output;
 
 /// The subcommands of `rondo engine`.
@@ -34,7 +33,7 @@ const SHOW_HELP: &str = "Examples:
 pub(crate) fn show(data: &Path, is_json: bool) -> Outcome {
     let identity = Identity::read(data)?;
     let Identity { node_name, incarnation, engine, layout, .. } = &identity;
-    let sizes_of = |shard| sizes_of(&shard_path(data, &identity, shard), shard);
+    let sizes_of = |shard| sizes_of(&identity.shard_path(data, shard), shard);
     let shards: Vec<ShardSizes> = (0..identity.shards).map(sizes_of).collect();
     let object = json!({
         "data": data.display().to_string(), "node": node_name, "cluster_id": format!("{:016x}", identity.cluster_id),

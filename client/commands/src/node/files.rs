@@ -1,14 +1,9 @@
-//! Paths and sizes in a data directory.
+//! Sizes in a data directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rondo_storage::{Identity, disk_bytes, is_set_aside};
-
-/// The directory of a shard.
-pub(crate) fn shard_path(data: &Path, identity: &Identity, shard: u16) -> PathBuf {
-    data.join(format!("layout-{:04}", identity.layout)).join(format!("shard-{shard:03}"))
-}
+use rondo_storage::{disk_bytes, is_set_aside};
 
 /// Lists the damaged files and directories under `path` that were set aside (renamed and kept for inspection), with
 /// their disk usage in bytes, sorted by path.

@@ -83,7 +83,7 @@ impl Shard {
         if known.horizon != before.horizon {
             self.notify_horizon();
         }
-        if before.latest.epoch < known.swept.epoch {
+        if before.are_outdated_by(known) {
             tracing::warn!(
                 shard = self.index.0,
                 "the data directory is an outdated copy of this node's data; running a full repair from the other \

@@ -1,7 +1,7 @@
 //! Manages the shard directories, such as `layout-0001/shard-000`. A *layout* is one division of the data into shards.
 //! Only the layout named in the identity file is valid.
 
-use super::NodeDir;
+use super::{Identity, NodeDir};
 use crate::error::{DirectoryError, sync_directory};
 use crate::set_aside::{directories_of, is_set_aside};
 use std::fs;
@@ -10,6 +10,13 @@ use std::path::{Path, PathBuf};
 
 /// The directory to which set-aside files are moved before their layout directory is removed.
 const SET_ASIDE: &str = "set-aside";
+
+impl Identity {
+    /// The directory of a shard in the data directory `data`, which need not be locked.
+    pub fn shard_path(&self, data: &Path, shard: u16) -> PathBuf {
+        data.join(shard_name(self.layout, shard))
+    }
+}
 
 impl NodeDir {
     /// Returns the path of a layout's directory, such as `layout-0001`, which holds one set of shard directories.

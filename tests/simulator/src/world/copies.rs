@@ -5,10 +5,12 @@
 //! registers. All else must hold, and in the end no write is lost.
 
 use rondo_protocol::topology::{DurableState, Member};
+use rondo_storage::{Wound, Wounds};
 
 use super::{MajorityLoss, World};
 use crate::cluster::original;
-use crate::fault::{FaultKind, Seat};
+use crate::disk::Work;
+use crate::fault::{FaultKind, Mood, Seat};
 
 impl World {
     /// Cuts the power of these machines, and replaces their data directories with copies.
@@ -54,6 +56,13 @@ impl World {
         // A node that is no member any more learns that as any other node does.
         let newest = newest.filter(|topology| topology.member(self.cluster.id(seat)).is_some());
         let topology = newest.unwrap_or(&stored.topology).clone();
+        if stored.topology.sweeps.are_outdated_by(topology.sweeps) {
+            self.nodes[seat.0].disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
+            let wound = |disk| -> Work<_> {
+                Box::pin(async move { Wounds::add_stopped(&disk, Wound::of_new_directory(0)).await })
+            };
+            self.change_stopped_disks(seat, wound);
+        }
         let state = DurableState::of_copy(stored, self.random.draw(), &seat.to_string(), topology);
         self.nodes[seat.0].disk = state.disk;
         state

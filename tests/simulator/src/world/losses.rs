@@ -5,7 +5,7 @@
 
 use rondo_protocol::causality::VersionVector;
 use rondo_protocol::ring::ObjectKey;
-use rondo_storage::Wounds;
+use rondo_storage::{StorageError, Wounds};
 
 use super::{MajorityLoss, World};
 use crate::checkers::losses::KeyLoss;
@@ -92,13 +92,17 @@ impl World {
 
     /// Removes the wounds from the disks of a machine that is down.
     pub(super) fn accept_loss(&self, seat: Seat) {
+        self.change_stopped_disks(seat, |disk| Box::pin(async move { Wounds::accept(&disk).await.map(drop) }));
+    }
+
+    /// Runs `change` to its end on each disk of a machine that is down.
+    pub(super) fn change_stopped_disks(&self, seat: Seat, change: impl Fn(SimDisk) -> Work<Result<(), StorageError>>) {
         let node = &self.nodes[seat.0];
         for disk in node.disks.iter().filter(|_| node.is_down()) {
-            let own = disk.clone();
-            let mut work: Work<_> = Box::pin(async move { Wounds::accept(&own).await });
-            let accepted = loop {
-                if let Some(accepted) = poll(&mut work) {
-                    break accepted;
+            let mut work = change(disk.clone());
+            let changed = loop {
+                if let Some(changed) = poll(&mut work) {
+                    break changed;
                 }
                 let begun = disk.take_begun();
                 assert!(
@@ -106,7 +110,7 @@ impl World {
                     "a hung disk"
                 );
             };
-            accepted.expect("scenarios accept losses only on disks that work");
+            changed.expect("only disks that work are changed");
         }
     }
 
