@@ -32,7 +32,7 @@ use steps::{Action, STEPS, Scheduling, Scope, Step};
 
 /// The seeds that the simulator runs by default. Those of the gate run in the build of the tests, which is slower.
 const GATE_SEEDS: u64 = 30;
-const FULL_SEEDS: u64 = 500;
+const FULL_SEEDS: u64 = 1000;
 /// A longer command line is cut in the log: it names many tests.
 const SHOWN_CHARS_MAX: usize = 300;
 
