@@ -191,8 +191,10 @@ pub struct ScannedPage {
     /// True if the page may lack keys, because the shard has lost data in its ranges. The loss may have been repaired
     /// for keyspaces with other replicas.
     pub has_loss: bool,
-    /// True if a read for this page has failed. A later one may return the keys that it lacks.
+    /// True if the page lacks a damaged block or record. A later read may return those keys.
     pub has_gaps: bool,
+    /// True if the store could not read the page at all, for another reason than damage.
+    pub has_failed: bool,
 }
 
 #[derive(Clone, Debug)]

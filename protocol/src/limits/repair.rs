@@ -276,6 +276,8 @@ pub const TRIMS_AT_ONCE: usize = 32;
 pub const TRIM_BYTES_AT_ONCE: u64 = 1024 * 1024;
 /// The pause between two such batches. It allows 16,000 trims a second.
 pub const TRIM_PAUSE: Duration = Duration::from_millis(2);
+/// The pause before a scan asks again for a page that the store has failed to read.
+pub const FAILED_SCAN_PAUSE: Duration = Duration::from_millis(500);
 /// The bytes of the names that a shard keeps of its keys with versions from the future. It counts the others.
 pub const FUTURE_KEYS_LISTED_BYTES: usize = 256 * 1024;
 /// The objects that a shard loads at a time to retime them, and the pause between two such batches.

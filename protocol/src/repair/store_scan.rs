@@ -27,7 +27,8 @@ use super::{SelfCheck, dropped_keyspaces, future_keys, hints, pull, trims};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
-    ESTIMATE_PART_OF_SLICE, OBJECTS_ANSWER_BYTES, RETIME_PAUSE, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, TRIM_PAUSE,
+    ESTIMATE_PART_OF_SLICE, FAILED_SCAN_PAUSE, OBJECTS_ANSWER_BYTES, RETIME_PAUSE, SCAN_RANGES_MAX,
+    SCANNED_ENTRY_BYTES, TRIM_PAUSE,
 };
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -118,6 +119,10 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     let bytes = (page.objects.len() + page.skipped) as u64 * SCANNED_ENTRY_BYTES + page.bytes;
     cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
     let Some(store_scan) = take_awaited(ticket, operations, cx) else { return };
+    // The keys are still there. A survey, a count of hints or their removal would take them for absent.
+    if page.has_failed {
+        return operations.wake_at(ticket, cx.now.instant + FAILED_SCAN_PAUSE);
+    }
     let rate_limiter = &mut cx.state.repair.rate_limiter;
     if matches!(store_scan.task, Task::Forget { .. } | Task::RemoveDropped) {
         rate_limiter.spend_removals(page.objects.len(), cx.now.instant);

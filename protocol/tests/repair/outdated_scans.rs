@@ -71,6 +71,11 @@ fn a_scan_that_has_met_damage_is_not_answered_as_intact() {
 }
 
 #[test]
+fn a_page_that_the_store_has_failed_to_read_is_requested_again() {
+    assert_eq!(ask(1, |world| world.nodes[0].scans_fail = true, |world| world.nodes[0].scans_fail = false), Ok(1));
+}
+
+#[test]
 fn a_digest_includes_a_key_that_an_earlier_scan_has_failed_to_read() {
     let mut world = shape().build();
     world.nodes[0].keep(&kept(0), &version(1, -1000, 10));

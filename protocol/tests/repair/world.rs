@@ -66,6 +66,8 @@ pub(crate) struct TestNode {
     pub(crate) read: u64,
     /// It never answers a scan.
     pub(crate) scans_hang: bool,
+    /// Each of its scans fails, although nothing is damaged.
+    pub(crate) scans_fail: bool,
     /// While this is `Some`, the node is stopped, and collects the messages for it.
     paused: Option<Vec<Transit>>,
     disk: DiskState,
@@ -179,6 +181,7 @@ impl Shape {
                 holds_syncs: false,
                 read: 0,
                 scans_hang: false,
+                scans_fail: false,
                 paused: None,
                 disk: DiskState::Writable,
                 appended: Lsn(0),
@@ -589,8 +592,8 @@ impl TestNode {
 
     /// The store has no catalogue, so it reads the names of the keyspaces that are not `among` the wanted ones.
     fn page(&self, ranges: &[TokenRange], whole: bool, since: Option<Lsn>, among: Option<&[Bytes]>) -> ScannedPage {
-        let mut page = ScannedPage::default();
-        for range in ranges {
+        let mut page = ScannedPage { has_failed: self.scans_fail, ..ScannedPage::default() };
+        for range in ranges.iter().filter(|_| !self.scans_fail) {
             for ((token, _), (key, object, digest)) in self.store.range((range.first, Bytes::new())..) {
                 if range.last < *token {
                     break;

@@ -116,7 +116,8 @@ pub const STEPS: &[Step] = &[
     )
     .after(&["build", "checked"]),
     full("faults-planted", Foreground, Release("rondo-faults", "planted")).after(&["checked"]),
-    full("seeds", Background, Release("rondo-simulator", "run --seeds SEEDS --from FROM --every-probe")).after(&["checked"]),
+    full("seeds", Background, Release("rondo-simulator", "run --seeds SEEDS --from FROM --every-probe"))
+        .after(&["checked"]),
     full("retiming", Background, Release("rondo-simulator", "retiming --seeds 100 --from FROM")).after(&["checked"]),
     full("store-model", Background, Release("rondo-store-model", "run --histories 200000 --from FROM000000"))
         .after(&["checked"]),

@@ -25,9 +25,17 @@ pub(crate) fn scan_of(
 
 pub(crate) fn page_of(scanned: Scanned, wounds: &Wounds) -> Event {
     let (has_loss, has_gaps) = (scanned.has_loss(wounds), !scanned.wounds.is_empty());
+    let has_failed = scanned.has_failed;
     let objects = scanned.entries.into_iter().filter_map(object_of).collect();
-    let page =
-        ScannedPage { objects, upto: scanned.upto, bytes: scanned.bytes, skipped: scanned.skipped, has_loss, has_gaps };
+    let page = ScannedPage {
+        objects,
+        upto: scanned.upto,
+        bytes: scanned.bytes,
+        skipped: scanned.skipped,
+        has_loss,
+        has_gaps,
+        has_failed,
+    };
     Event::Scanned { ticket: Ticket::from_u64(scanned.scan.tag), page }
 }
 
