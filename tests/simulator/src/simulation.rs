@@ -216,6 +216,8 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     read_all(world)?;
     world.end_refused_lists();
     world.run(SETTLE_TIME, |_| false)?;
+    // A periodic checkpoint may just be ending.
+    world.run(COUNTED_WITHIN, |world| world.shards().all(SimShard::is_drained))?;
     limits::check_copies(&copies)?;
     for shard in world.shards() {
         limits::check_quiet(shard)?;
