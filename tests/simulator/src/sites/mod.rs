@@ -28,20 +28,19 @@ use crate::simulation::{self, Report};
 use crate::world::{SiteMail, World};
 use link::SiteLink;
 use losses::SiteLosses;
-use operator::{Operator, OperatorCommand};
-pub use plan::SitesPlan;
+use operator::Operator;
+use plan::{FAULT_TIME, MILLI, OperatorCommand};
+pub use plan::{SiteStory, SitesPlan};
 use programs::Programs;
 use story::ClockStep;
-pub use story::SiteStory;
+
 use writes::Writes;
 
-const MILLI: Duration = Duration::from_millis(1);
 const QUANTUM: Duration = Duration::from_millis(4);
 /// The operator acts, and the claims are checked, once in this many turns.
 const TURNS_PER_LOOK: u64 = 25;
 /// Each story is told in one of this many seeds.
 const STORY_CHANCES: usize = 20;
-const FAULT_TIME: Duration = Duration::from_secs(14);
 /// After the faults, each goal is reached within this time.
 const HEAL_TIME_MAX: Duration = Duration::from_secs(90);
 

@@ -16,6 +16,7 @@ use rondo_protocol::wire::PeerVersion;
 
 use super::MILLI;
 use super::link::{SiteLink, address_of};
+use super::plan::OperatorCommand;
 use crate::cluster::node_key;
 use crate::fault::{Fault, Seat};
 use crate::node::true_time;
@@ -25,14 +26,6 @@ use crate::world::World;
 
 /// The keyspace that is dropped and created again.
 pub(super) const RENEWED: &str = "renewed";
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum OperatorCommand {
-    Switch,
-    /// The node with this number, if there is one, is cut off from its cluster at that moment.
-    Promote(usize),
-    RenewKeyspace,
-}
 
 /// The time in which one site was the primary.
 #[derive(Clone, Copy, Debug)]

@@ -13,14 +13,16 @@ use core::time::Duration;
 use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::now::Instant;
 
-use super::operator::OperatorCommand;
-use super::story::SiteStory;
-use super::{FAULT_TIME, MILLI, writes};
 use crate::fault::{self, Fault, FaultKind, Seat};
 use crate::nemesis;
 use crate::plan::{Plan, Step};
 use crate::profile::Profile;
 use crate::random::{Permille, Random};
+
+pub(super) const MILLI: Duration = Duration::from_millis(1);
+pub(super) const FAULT_TIME: Duration = Duration::from_secs(14);
+/// The most keys in each keyspace.
+pub(super) const KEYS_MAX: usize = 24;
 
 #[derive(Clone, Debug, Default)]
 pub struct SitesPlan {
@@ -31,6 +33,54 @@ pub struct SitesPlan {
     pub(super) sites: [Plan; 2],
     /// The site whose lines are being read.
     reading: Option<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SiteStory {
+    /// The link is down for longer than the hold, and deletes are purged meanwhile.
+    LongOutage,
+    /// A keyspace is dropped and created again while the link is down.
+    UnseenRenewal,
+    /// A member of the standby is cut off during a promotion, and still reaches the primary.
+    UnheardPromotion,
+    /// Most keepers of the standby lose their disks, after those of the other members were full for a while.
+    LostCopies,
+    /// The primary gets its first user, and removes it while the link is down.
+    RemovedUser,
+    /// The standby is promoted while the link is down. The former primary must stop by itself when the link returns.
+    ReturningPrimary,
+    /// The clock of a keeper of the standby is a day ahead for a moment, and the standby is promoted later.
+    WrongKeeperClock,
+    /// All clocks of the primary are ahead for a moment while it takes writes.
+    FutureWrites,
+    /// The link is down while many values expire.
+    ExpiringValues,
+    /// The same, and all clocks of the primary are ahead for less than a sweep interval.
+    JumpBesideExpiry,
+    /// A node of the primary starts while its clock is a day ahead and no peer is up. It restarts with the right time.
+    LoneStartInFuture,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OperatorCommand {
+    Switch,
+    /// The node with this number, if there is one, is cut off from its cluster at that moment.
+    Promote(usize),
+    RenewKeyspace,
+}
+
+impl SiteStory {
+    /// The stories that seeds combine with other faults.
+    pub(super) const ALL: [SiteStory; 8] = [
+        SiteStory::LongOutage,
+        SiteStory::UnseenRenewal,
+        SiteStory::UnheardPromotion,
+        SiteStory::LostCopies,
+        SiteStory::RemovedUser,
+        SiteStory::ExpiringValues,
+        SiteStory::WrongKeeperClock,
+        SiteStory::FutureWrites,
+    ];
 }
 
 impl SitesPlan {
@@ -98,7 +148,7 @@ fn profile_of(site: u64, story: Option<SiteStory>, random: &mut Random) -> Profi
     // The operator renews a keyspace whose writes have a history.
     profile.steps.set(FaultKind::NewKeyspace, 0);
     profile.vary(random);
-    (profile.site, profile.registers.keys) = (Some(site + 1), writes::KEYS_MAX);
+    (profile.site, profile.registers.keys) = (Some(site + 1), KEYS_MAX);
     // A switch needs some moments in which all members of the primary answer.
     profile.step_gap = profile.step_gap.max(MILLI * 200) * random.between(1, 5) as u32;
     profile.sweep_interval = *random.pick(&[SWEEP_INTERVAL, MILLI * 300, MILLI * 1000]);

@@ -5,36 +5,10 @@ use core::time::Duration;
 use rondo_protocol::now::Instant;
 
 use super::link::Outage;
-use super::operator::OperatorCommand;
+use super::plan::{OperatorCommand, SiteStory};
 use super::{FAULT_TIME, Sites};
 use crate::fault::{Fault, Mood, Seat};
 use crate::random::Permille;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SiteStory {
-    /// The link is down for longer than the hold, and deletes are purged meanwhile.
-    LongOutage,
-    /// A keyspace is dropped and created again while the link is down.
-    UnseenRenewal,
-    /// A member of the standby is cut off during a promotion, and still reaches the primary.
-    UnheardPromotion,
-    /// Most keepers of the standby lose their disks, after those of the other members were full for a while.
-    LostCopies,
-    /// The primary gets its first user, and removes it while the link is down.
-    RemovedUser,
-    /// The standby is promoted while the link is down. The former primary must stop by itself when the link returns.
-    ReturningPrimary,
-    /// The clock of a keeper of the standby is a day ahead for a moment, and the standby is promoted later.
-    WrongKeeperClock,
-    /// All clocks of the primary are ahead for a moment while it takes writes.
-    FutureWrites,
-    /// The link is down while many values expire.
-    ExpiringValues,
-    /// The same, and all clocks of the primary are ahead for less than a sweep interval.
-    JumpBesideExpiry,
-    /// A node of the primary starts while its clock is a day ahead and no peer is up. It restarts with the right time.
-    LoneStartInFuture,
-}
 
 /// A step of the wall clocks of the first `nodes` nodes of a site.
 #[derive(Clone, Copy, Debug)]
@@ -46,18 +20,6 @@ pub(super) struct ClockStep {
 }
 
 impl SiteStory {
-    /// The stories that seeds combine with other faults.
-    pub(super) const ALL: [SiteStory; 8] = [
-        SiteStory::LongOutage,
-        SiteStory::UnseenRenewal,
-        SiteStory::UnheardPromotion,
-        SiteStory::LostCopies,
-        SiteStory::RemovedUser,
-        SiteStory::ExpiringValues,
-        SiteStory::WrongKeeperClock,
-        SiteStory::FutureWrites,
-    ];
-
     pub(super) fn arrange(self, sites: &mut Sites) {
         let at = |seconds| Instant(0) + Duration::from_secs(seconds);
         let (hold_seconds, down_from, script) = match self {

@@ -15,14 +15,13 @@ use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Leve
 use super::MILLI;
 use super::claims::number_of;
 use super::operator::{Operator, RENEWED};
+use super::plan::KEYS_MAX;
 use super::programs::Programs;
 use crate::checkers::Violation;
 use crate::random::{Permille, Random};
 use crate::registers;
 use crate::world::World;
 
-/// The most keys in each keyspace.
-pub(super) const KEYS_MAX: usize = 24;
 const KEYSPACES: [(&str, ConflictPolicy); 4] = [
     ("lww", ConflictPolicy::Lww),
     ("siblings", ConflictPolicy::Siblings),
