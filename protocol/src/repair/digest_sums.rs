@@ -260,14 +260,14 @@ mod tests {
         ClusterView::new(epoch, 1, NodeId::of_name("n1"), ring, Vec::new())
     }
 
-    /// Requests a page in epoch 1, and takes it in `epoch`. It is empty, which calls for a smaller tree. Returns true if the
+    /// Requests a page, and takes it after `meanwhile`. It is empty, which calls for a smaller tree. Returns true if the
     /// next comparison relies on that page alone.
-    fn is_page_cached(epoch: u64, meanwhile: impl FnOnce(&mut Fingerprints)) -> bool {
-        let (view, now) = (view_of(epoch), Instant(0));
+    fn is_page_cached(meanwhile: impl FnOnce(&mut Fingerprints)) -> bool {
+        let (view, now) = (view_of(1), Instant(0));
         let mut fingerprints = Fingerprints::new(view.ring.bits(), ShardIndex(0), NonZeroU16::MIN);
         assert!(fingerprints.fit(GROUP, 64 * crate::limits::LEAF_OBJECTS, now));
         let [mut sums, mut next] = [(); 2].map(|()| DigestSums::new(GROUP, vec![TreeNode::WHOLE], None, false));
-        let unread = fingerprints.sum(&mut sums, &view_of(1), now);
+        let unread = fingerprints.sum(&mut sums, &view, now);
         meanwhile(&mut fingerprints);
         if sums.fit_leaves((&ScannedPage::default(), &view), unread.first(), &mut fingerprints, now) {
             fingerprints.sum(&mut sums, &view, now);
@@ -279,11 +279,10 @@ mod tests {
     #[test]
     fn an_outdated_page_does_not_become_the_leaves_of_a_resized_tree() {
         let bits = VNodeBits::DEFAULT;
-        assert!(is_page_cached(1, |_| {}));
-        let change_of_n = is_page_cached(2, |leaves| leaves.forget_all(bits));
-        let fill = is_page_cached(1, |leaves| leaves.forget(GROUP.vnode, bits.tokens(GROUP.vnode)));
-        let write_to_new_keyspace = is_page_cached(2, |leaves| leaves.write(GROUP, Token(1)));
-        assert_eq!([change_of_n, fill, write_to_new_keyspace], [false; 3]);
+        assert!(is_page_cached(|_| {}));
+        let change_of_n = is_page_cached(|leaves| leaves.forget_all(bits));
+        let fill = is_page_cached(|leaves| leaves.forget(GROUP.vnode, bits.tokens(GROUP.vnode)));
+        assert_eq!([change_of_n, fill], [false; 2]);
     }
 
     #[test]

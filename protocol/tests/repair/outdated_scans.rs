@@ -3,14 +3,16 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use rondo_protocol::event::Event;
-use rondo_protocol::repair::TreeNode;
+use rondo_protocol::event::{Event, ScannedPage};
 use rondo_protocol::repair::messages::Wanted;
+use rondo_protocol::repair::{RepairCommand, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode};
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::reply::Refusal;
 
+use super::cursors::compared_world;
 use super::world::{Shape, World, key_where, version};
 
 const GROUP: ReplicaGroup = ReplicaGroup { vnode: VNode(0), copies: Copies::steady(2) };
@@ -68,6 +70,23 @@ fn a_scan_that_began_in_the_former_epoch_is_refused() {
 #[test]
 fn a_scan_that_has_met_damage_is_not_answered_as_intact() {
     assert_eq!(ask_for_damaged_object(), Err(Refusal::Unreadable));
+}
+
+/// Such a page may lack a keyspace that is new in the group.
+#[test]
+fn a_pull_reads_a_page_again_that_was_requested_in_the_former_epoch() {
+    let mut world = compared_world(PeerVersion::HIGHEST);
+    world.nodes[1].held_scans = Some(Vec::new());
+    world.deliver(1, Event::Ordered { order: RepairCommand::Compare { copies: None, source: None } });
+    world.pass(Duration::from_millis(100));
+    let held = world.nodes[1].held_scans.take().expect("it was set");
+    assert!(!held.is_empty());
+    for (node, name) in ["n1", "n2"].into_iter().enumerate() {
+        world.deliver(node, Event::ViewChanged { view: Shape::default().view(2, name) });
+    }
+    held.into_iter().for_each(|ticket| world.deliver(1, Event::Scanned { ticket, page: ScannedPage::default() }));
+    world.pass(Duration::from_secs(5));
+    assert_eq!((world.stats(1).pairs_asked, world.message_counts.get("Want")), (0, None));
 }
 
 #[test]

@@ -68,6 +68,8 @@ pub(crate) struct TestNode {
     pub(crate) scans_hang: bool,
     /// Each of its scans fails, although nothing is damaged.
     pub(crate) scans_fail: bool,
+    /// While this is `Some`, it collects the tickets of its scans, and answers none.
+    pub(crate) held_scans: Option<Vec<Ticket>>,
     /// While this is `Some`, the node is stopped, and collects the messages for it.
     paused: Option<Vec<Transit>>,
     disk: DiskState,
@@ -182,6 +184,7 @@ impl Shape {
                 read: 0,
                 scans_hang: false,
                 scans_fail: false,
+                held_scans: None,
                 paused: None,
                 disk: DiskState::Writable,
                 appended: Lsn(0),
@@ -467,6 +470,9 @@ impl TestNode {
                 }
             }
             Effect::Scan { .. } | Effect::ScanSince { .. } | Effect::ScanAmong { .. } if self.scans_hang => {}
+            Effect::Scan { ticket, .. } | Effect::ScanAmong { ticket, .. } if self.held_scans.is_some() => {
+                self.held_scans.iter_mut().for_each(|held| held.push(ticket));
+            }
             Effect::Scan { ticket, ranges, whole, .. } => {
                 self.meet_damage(&ranges, events);
                 let page = self.page(&ranges, whole, None, None);
