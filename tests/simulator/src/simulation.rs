@@ -105,7 +105,8 @@ pub fn profile_of(seed: u64) -> Profile {
     let mut random = Random::from_seed(seed ^ 0x1a95_57e2);
     profile.has_lags = random.happens(LAGS);
     profile.workload.single_writes = *random.pick(&[Permille(0), Permille(100), Permille(300)]);
-    if random.happens(CHURNS) {
+    // The loss of most keepers needs a ring at rest, and is too rare to give way.
+    if random.happens(CHURNS) && !profile.steps.has(&[FaultKind::Recovered]) {
         profile.churn(&mut random);
     } else if profile.rolls_back && random.happens(Permille(700)) {
         profile.outlive_deletes();

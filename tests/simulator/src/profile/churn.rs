@@ -31,7 +31,6 @@ impl Profile {
         workload.spread_over(Duration::from_secs(20));
 
         self.step_gap = MILLI * 6000;
-        self.steps.set(FaultKind::Recovered, 0);
         self.steps.set(FaultKind::NewRing, 1);
         self.steps.set(FaultKind::NewRack, 1);
         if random.happens(Permille(300)) {

@@ -273,9 +273,9 @@ mod tests {
     fn a_time_in_the_future_pauses_no_primary_and_a_rewind_allows_the_switch() {
         let violation = |seed| run_calm(seed, SiteStory::LoneStartInFuture).violation;
         plant(Some(Planted::PauseIgnoresFutureTime));
-        // Half of the seeds end with a switch.
-        let (seed, found) = (0..10).find_map(|seed| Some((seed, violation(seed)?))).expect("the bug is caught");
-        assert!(found.what.contains("writes pause"), "{found:?}");
+        // Half of the seeds end with a switch. In a few the lone node takes a write, which then needs `cluster retime`.
+        let is_caught = |seed: &u64| violation(*seed).is_some_and(|found| found.what.contains("writes pause"));
+        let seed = (0..10).find(is_caught).expect("the bug is caught");
         plant(None);
         assert_eq!(violation(seed), None);
     }
