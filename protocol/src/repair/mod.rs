@@ -15,10 +15,10 @@
 //!
 //! | Cause | Sources | Until it has succeeded |
 //! |---|---|---|
-//! | a *wound*: this replica may have lost data in some tokens ([`wounds`]) | all other replicas | it does not serve them |
+//! | a *wound*: this replica may have lost data in some tokens (`wounds`) | all other replicas | it does not serve them |
 //! | a start, a lost link, a notice of a missed write | the replicas concerned | it is not in sync |
-//! | a step of a move ([`complete`]) | a majority of the current replicas | the next ring does not take over |
-//! | a node that is no replica holds objects of the group: *hints*, or a former copy ([`hints`]) | that *holder* | the holder keeps them, and no sweep passes |
+//! | a step of a move (`complete`) | a majority of the current replicas | the next ring does not take over |
+//! | a node that is no replica holds objects of the group: *hints*, or a former copy (`hints`) | that *holder* | the holder keeps them, and no sweep passes |
 //! | a sweep | all other replicas | the next sweep waits |
 //! | an operator, a scrub, a failed self-check | all other replicas | the comparison is pending |
 //! | the round: each minute by cursor, or else each hour | each other replica | |
@@ -30,19 +30,19 @@
 //!
 //! 1. **By cursor.** A *cursor* is the record of the source's log that the last pull has reached. The source sends the
 //!    objects with later records, except those that this replica names.
-//! 2. **A fill**, if no request relies on this replica. It copies the source's stored records past the log ([`ingest`]).
+//! 2. **A fill**, if no request relies on this replica. It copies the source's stored records past the log (`ingest`).
 //! 3. **From a base.** The source says where its objects came from: it was empty at some record, or was filled from a
 //!    third node. A replica that has merged that node so far needs only the later records.
-//! 4. **A comparison** of Merkle trees, whose leaves are cached ([`fingerprints`]).
+//! 4. **A comparison** of Merkle trees, whose leaves are cached (`fingerprints`).
 //!
 //! A success leaves a cursor. The replica also *inherits* the source's cursors for the other replicas, because it has all
-//! that the source had. [`cursors`] has the kinds of cursor, and what each proves.
+//! that the source had. `cursors` has the kinds of cursor, and what each proves.
 //!
 //! # When a cursor is valid
 //!
 //! A cursor is valid while record numbers keep their meaning, no object reaches the source without a record, and its
 //! owner keeps what it has merged. The source checks the first two at each use, by the cursor's *life* and *lineage*
-//! ([`history`]). A refused cursor costs a comparison, and nothing else.
+//! (`history`). A refused cursor costs a comparison, and nothing else.
 //!
 //! | Event | The cursor |
 //! |---|---|
@@ -59,8 +59,8 @@
 //!
 //! # When the view changes
 //!
-//! [`view_changed`] ends the pulls of all groups whose keys or replicas change, and all fills if one must end. Each page
-//! that the store has read for an earlier epoch is dropped, in [`store_scan`]. A bulk change cannot be taken back, so its
+//! `view_changed` ends the pulls of all groups whose keys or replicas change, and all fills if one must end. Each page
+//! that the store has read for an earlier epoch is dropped, in `store_scan`. A bulk change cannot be taken back, so its
 //! end is credited by the number of its piece, and never by a group.
 //!
 //! # Old objects
