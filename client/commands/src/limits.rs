@@ -108,7 +108,7 @@ pub(crate) const SEARCH_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum number of keys that a restore reads and writes together as one group. The group of one keyspace among many
 /// spans many virtual nodes, so it must fill a frame for each of several shards.
-pub(crate) const RESTORE_GROUP_KEYS: usize = 2048;
+pub(crate) const RESTORE_GROUP_KEYS: usize = 512;
 /// The size limit of one batch of keys in a restore, in bytes of values. The last key added may exceed it. Together
 /// with `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
