@@ -40,7 +40,7 @@ fn all_policies_keep_their_values_with_a_member_down_and_sweeps_in_the_future() 
     shell.wait_for("rondo put gone value && rondo delete gone", 0, "");
     assert!(eventually(|| 3.0 <= sweeps(&cluster)), "the horizon is in the future");
     shell.run(&each("rondo put kept first"));
-    shell.run("rondo put changed first -w all && rondo put deleted first -w all");
+    shell.run("rondo put changed first --w all && rondo put deleted first --w all");
     shell.run("rondo lock job --keyspace registers -- sh -c 'echo $RONDO_FENCE > fence'");
     (0..3).for_each(|index| cluster.node(index).kill());
 
@@ -56,9 +56,9 @@ fn all_policies_keep_their_values_with_a_member_down_and_sweeps_in_the_future() 
     shell.expect("rondo cluster retime", 0, "No version is in the future");
     let before = sweeps(&cluster);
     assert!(eventually(|| before + 3.0 <= sweeps(&cluster)), "the correction ends, and the tombstone is purged");
-    assert_eq!(shell.run(&each("rondo get kept -r all")).matches("first").count(), 3);
-    shell.expect("rondo get changed -r all", 0, "second");
-    shell.expect("rondo get deleted -r all", 1, "");
+    assert_eq!(shell.run(&each("rondo get kept")).matches("first").count(), 3);
+    shell.expect("rondo get changed --r all", 0, "second");
+    shell.expect("rondo get deleted --r all", 1, "");
     shell.run(&each("rondo put kept second"));
 }
 
@@ -85,7 +85,7 @@ fn the_status_names_the_keys_and_a_standby_and_its_switch_go_on_after_the_comman
     shell.expect("rondo cluster retime --yes", 0, "Retimed 3001 keys");
     shell.wait_for("rondo status", 0, "All is well");
     shell.wait_for("rondo standby switch --addr @B", 0, "");
-    shell.expect("rondo keys --all --addr @B | wc -l", 0, "3001");
+    shell.expect("rondo keys default --all --addr @B | wc -l", 0, "3001");
     shell.wait_for("rondo put key-7 later --addr @B", 0, "");
     shell.wait_for("rondo get key-7", 0, "later");
 }
