@@ -45,7 +45,7 @@ pub(super) struct Pair {
     pub(super) older: Option<PartialCursor>,
 }
 
-/// What this replica may lack of the source's objects.
+/// The state of this replica relative to the source.
 ///
 /// ```text
 /// Owed ──a pull succeeds──► Pulled ──a check is queued──► Checking

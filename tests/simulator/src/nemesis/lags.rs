@@ -19,7 +19,7 @@ use crate::random::{Permille, Random};
 /// The longest lag in milliseconds. Faults that last longer would outlast the checkers' patience.
 const LAG_MAX: u64 = 3000;
 
-/// What follows when a probe is reached.
+/// The fault that a probe triggers.
 #[derive(Clone, Copy, Debug)]
 enum Reaction {
     Split,

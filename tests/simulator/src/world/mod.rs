@@ -292,7 +292,7 @@ impl World {
         self.violation.clone().map_or(Ok(()), Err)
     }
 
-    /// What the checkers read, of replicas that were healed at that moment.
+    /// The input of the checkers, for replicas that were healed at `healed_at`.
     pub(crate) fn evidence<'a>(&'a self, copies: &'a [Copy], is_swept: bool, healed_at: Instant) -> Evidence<'a> {
         let (profile, steps) = (&self.profile, &self.profile.steps);
         // After a restart a node's clock goes on from the bound that it had stored, which is ahead.
