@@ -279,7 +279,7 @@ impl Leaf {
 impl Tree {
     /// The fewest objects for which the tree has got its size.
     pub(super) fn objects_min(&self) -> u64 {
-        if self.level <= LEVEL_MIN { 0 } else { LEAF_OBJECTS << (3 * (self.level - 1)) }
+        if self.level <= LEVEL_MIN { 0 } else { leaf_objects() << (3 * (self.level - 1)) }
     }
 
     /// Drops the Merkle tree's leaves, and returns the number of bytes freed.
@@ -303,7 +303,11 @@ fn bytes_at(level: u32) -> usize {
 }
 
 fn level_for(objects: u64) -> u32 {
-    (LEVEL_MIN..LEAF_LEVEL_MAX).find(|level| objects >> (3 * level) <= LEAF_OBJECTS).unwrap_or(LEAF_LEVEL_MAX)
+    (LEVEL_MIN..LEAF_LEVEL_MAX).find(|level| objects >> (3 * level) <= leaf_objects()).unwrap_or(LEAF_LEVEL_MAX)
+}
+
+fn leaf_objects() -> u64 {
+    crate::probe::small(LEAF_OBJECTS as usize) as u64
 }
 
 #[cfg(test)]

@@ -39,8 +39,7 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.repair.hints.offer_at = now + HINT_OFFER_INTERVAL;
     let mut offers = Vec::new();
     for (group, held) in &cx.state.repair.hints.held {
-        let lacks = |node: &NodeId| held.handed.get(node).is_none_or(|upto| *upto < held.last);
-        let lacking = cx.members.view().replicas(*group).filter(lacks);
+        let lacking = cx.members.view().replicas(*group).filter(|node| !held.is_handed_to(*node));
         let reachable = lacking.filter_map(|node| cx.members.reach().owner(node, group.vnode));
         offers.extend(reachable.map(|to| (to, *group, held.bytes)));
     }

@@ -107,6 +107,7 @@ impl RepairState {
         };
         repair.resume(boot);
         repair.wound(view, wounded, None);
+        repair.remove_uncovered(view, wounded, own_vnodes(view, *shard, *shards));
         for range in non_voting {
             let bits = view.ring.bits();
             (bits.vnode(range.first).0..=bits.vnode(range.last).0)
@@ -171,6 +172,23 @@ impl RepairState {
                 }
             }
         }
+    }
+
+    /// Removes the keys that a loss of `ranges` may have uncovered in the groups of other replicas. `own` are the shard's
+    /// virtual nodes.
+    pub(super) fn remove_uncovered(
+        &mut self,
+        view: &ClusterView,
+        ranges: &[TokenRange],
+        own: impl Iterator<Item = VNode>,
+    ) {
+        let is_hit = |vnode: &VNode| {
+            let tokens = view.ring.bits().tokens(*vnode);
+            ranges.iter().any(|range| range.intersection(tokens).is_some())
+        };
+        let groups =
+            own.filter(is_hit).flat_map(|vnode| view.copies().map(move |copies| ReplicaGroup { vnode, copies }));
+        groups.filter(|group| !view.is_replica(*group)).for_each(|group| self.hints.remove_again(group));
     }
 }
 

@@ -42,6 +42,7 @@ fn note_damage(ranges: &[TokenRange], keys: Vec<ObjectKey>, cx: &mut Context<'_>
 /// Marks `ranges` as lost since now.
 fn open(ranges: &[TokenRange], cx: &mut Context<'_>) {
     cx.state.repair.wound(cx.members.view(), ranges, Some(cx.now.instant));
+    cx.state.repair.remove_uncovered(cx.members.view(), ranges, cx.members.own_vnodes());
 }
 
 /// Handles a successful repair pull of `vnode`. If the vnode has been pulled from every other replica, its ranges with

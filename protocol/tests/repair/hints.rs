@@ -3,9 +3,10 @@
 use core::time::Duration;
 
 use bytes::Bytes;
+use rondo_protocol::event::Event;
 use rondo_protocol::limits::{HINT_OFFER_INTERVAL, HINTS_OVERDUE_AFTER};
 use rondo_protocol::node::NodeId;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, TokenRange};
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::peer::PeerMessage;
 
@@ -116,4 +117,17 @@ fn hints_arrive_although_each_answer_takes_longer_than_a_link_lasts() {
         world.pause(0, Duration::from_millis(2500));
     }
     assert_delivered(&world, &hints);
+}
+
+#[test]
+fn keys_that_a_lost_removal_uncovers_are_removed_and_not_handed_over_again() {
+    let (mut world, hints) = world_with_hints(5);
+    set_link(&mut world, true);
+    world.pass(Duration::from_millis(100));
+    assert_delivered(&world, &hints);
+    world.nodes[1].store.retain(|_, (key, ..)| !hints.contains(key));
+    hints.iter().for_each(|key| world.nodes[0].keep(key, &version(1, -1000, 100)));
+    world.deliver(0, Event::Wounded { ranges: vec![TokenRange::ALL] });
+    world.pass(2 * HINT_OFFER_INTERVAL);
+    assert!(hints.iter().all(|key| world.nodes.iter().all(|node| node.holds(key).is_none())));
 }

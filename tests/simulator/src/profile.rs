@@ -115,6 +115,17 @@ impl Default for Profile {
     }
 }
 
+impl SmallLimits {
+    fn draw(random: &mut Random) -> SmallLimits {
+        SmallLimits {
+            count_max: *random.pick(&[1, 2, 4]),
+            hint_bytes_max: *random.pick(&[16 << 10, 256 << 10]),
+            pending_bytes_max: *random.pick(&[8 << 10, 64 << 10]),
+            segment_bytes: *random.pick(&[32 << 10, 64 << 10]),
+        }
+    }
+}
+
 impl Profile {
     /// Generates a random profile.
     pub fn draw(random: &mut Random) -> Profile {
@@ -182,12 +193,7 @@ impl Profile {
         // The loss of most keepers takes several disks at once.
         self.survives_losses = random.happens(Permille(750)) && !self.steps.has(&[FaultKind::Recovered]);
         self.has_old_peers = random.happens(Permille(150));
-        self.small_limits = random.happens(Permille(150)).then(|| SmallLimits {
-            count_max: *random.pick(&[1, 2, 4]),
-            hint_bytes_max: *random.pick(&[16 << 10, 256 << 10]),
-            pending_bytes_max: *random.pick(&[8 << 10, 64 << 10]),
-            segment_bytes: *random.pick(&[32 << 10, 64 << 10]),
-        });
+        self.small_limits = random.happens(Permille(150)).then(|| SmallLimits::draw(random));
         // A lost run may uncover deleted values. Repair removes them only with the help of an intact replica.
         self.loses_files = random.happens(Permille(300)) && self.survives_losses && !self.loses_nothing;
         // Copies that also have new addresses need an operator to restore their votes.

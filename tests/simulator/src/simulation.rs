@@ -4,6 +4,7 @@ use core::cell::Cell;
 use core::time::Duration;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use rondo_driver::limits::MOVE_LONG_REST_MAX;
 use rondo_protocol::causality::Ballot;
 use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::now::Instant;
@@ -255,6 +256,8 @@ fn await_ring(world: &mut World) -> Result<bool, Violation> {
         let is_settled = latest.next.is_none() && latest.members.iter().all(|member| 0 < member.weight);
         is_settled && world.are_copies_recorded() && world.shards().all(is_told)
     };
+    // A step that was suspended for a full disk waits for three sweeps, even if the disk has space again.
+    world.run(MOVE_LONG_REST_MAX, |world| !world.cluster.latest().is_suspended())?;
     // Each step of a move has this time.
     for later in (1..world.cluster.latest().steps_left()).rev() {
         world.run(HEAL_TIME_MAX, |world| world.cluster.latest().steps_left() <= later)?;

@@ -21,7 +21,7 @@ use crate::wire::reply::Refusal;
 #[derive(Debug, Default)]
 pub(super) struct Held {
     pub(super) bytes: u64,
-    /// The sequence number of the latest hint stored for this replica group.
+    /// The sequence number of the latest hint stored for this replica group. 0 if there is nothing to hand over.
     pub(super) last: u64,
     /// For each replica, the sequence number of the last hint that it has fetched.
     pub(super) handed: BTreeMap<NodeId, u64>,
@@ -35,9 +35,13 @@ pub(super) struct Held {
 }
 
 impl Held {
+    pub(super) fn is_handed_to(&self, node: NodeId) -> bool {
+        self.last <= self.handed.get(&node).copied().unwrap_or(0)
+    }
+
     pub(super) fn is_handed_over(&self, group: ReplicaGroup, view: &ClusterView) -> bool {
-        let has_all = |node: NodeId| self.handed.get(&node).is_some_and(|upto| self.last <= *upto);
-        is_planted(Planted::HintsGoEarly) && !self.handed.is_empty() || view.replicas(group).all(has_all)
+        is_planted(Planted::HintsGoEarly) && !self.handed.is_empty()
+            || view.replicas(group).all(|node| self.is_handed_to(node))
     }
 }
 
@@ -188,6 +192,13 @@ impl Hints {
         (held.last, held.removal, held.since) = (self.mark.taken, None, held.since.min(since));
         held.bytes += grown;
         self.bytes += grown;
+    }
+
+    /// Has the keys of `group` removed again after a loss of data. The lost records may be removals, so that the objects
+    /// of a former copy are back. These were handed over before, and may have been deleted since.
+    pub(crate) fn remove_again(&mut self, group: ReplicaGroup) {
+        let held = self.held.entry(group).or_default();
+        (held.removal, held.since) = (None, None);
     }
 
     /// When to next notify replicas of the hints that this shard holds for them.

@@ -37,7 +37,11 @@ pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script:
     let handovers = random.subset(Handover::value_variants());
     let mut probes = random.subset(&Probe::WINDOWS);
     probes.extend([*random.pick(Probe::ALL), *random.pick(Probe::ALL)]);
-    let (reactions, moods) = (random.subset(&Reaction::allowed(profile)), random.subset(&runs_moods(profile)));
+    let (mut reactions, moods) = (random.subset(&Reaction::allowed(profile)), random.subset(&runs_moods(profile)));
+    // Half of the seeds spend all their traps on one window and one reaction.
+    if random.happens(Permille(500)) {
+        (probes, reactions) = (vec![*random.pick(&Probe::WINDOWS)], vec![*random.pick(&reactions)]);
+    }
     let gap_max = if profile.churns { 1000 } else { profile.step_gap.as_millis().max(300) as u64 };
     let mut at = Instant(0);
     while at < end {
@@ -51,13 +55,28 @@ pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script:
             }
             1 | 2 => Fault::Lag { node, handover, time },
             _ => {
+                let probe = *random.pick(&probes);
+                let holding = handovers_that_end(probe).filter(|_| random.happens(Permille(750)));
+                let handover = holding.map_or(handover, |holding| *random.pick(&holding));
                 let mut steps = vec![(Duration::ZERO, format!("lag here {handover} {}", time_text(time)))];
                 steps.retain(|_| random.happens(Permille(750)));
                 steps.extend(random.pick(&reactions).draw(profile, random));
-                Fault::When { probe: *random.pick(&probes), reactions: steps }
+                Fault::When { probe, reactions: steps }
             }
         };
         script.push(Step { at, fault });
+    }
+}
+
+/// The hand-overs whose lag keeps the window of `probe` open.
+fn handovers_that_end(probe: Probe) -> Option<[Handover; 2]> {
+    match probe {
+        Probe::CheckpointBegun | Probe::ImportStepBegun | Probe::DropBegun => {
+            Some([Handover::Flush, Handover::Flushed])
+        }
+        Probe::DigestPageRequested | Probe::ObjectPageRequested => Some([Handover::Request, Handover::Answer]),
+        Probe::TopologyAccepted => Some([Handover::Topology, Handover::View]),
+        _ => None,
     }
 }
 

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use rondo_protocol::limits::SWEEP_INTERVAL;
 
-use super::{NetworkMix, Profile};
+use super::{NetworkMix, Profile, SmallLimits};
 use crate::fault::FaultKind;
 use crate::random::{Permille, Random};
 
@@ -33,9 +33,11 @@ impl Profile {
         self.step_gap = MILLI * 6000;
         self.steps.set(FaultKind::NewRing, 1);
         self.steps.set(FaultKind::NewRack, 1);
-        if random.happens(Permille(300)) {
+        if random.happens(Permille(450)) {
             self.loses_files = false;
             self.change_copies();
         }
+        // The few keys of a seed then need several pages, pieces and levels of a Merkle tree.
+        self.small_limits = random.happens(Permille(500)).then(|| SmallLimits::draw(random));
     }
 }
