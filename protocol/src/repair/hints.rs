@@ -70,6 +70,10 @@ pub(super) fn on_offer(peer: PeerShard, group: ReplicaGroup, cx: &mut Context<'_
 
 /// Starts removing the hints stored for `group`, if every replica of the group has received them.
 fn remove_if_delivered(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
+    // The store may still place a piece of a fill that has ended with the move. The next offer tries again.
+    if cx.state.repair.ingest.is_changing(group.vnode) {
+        return;
+    }
     let hints = &mut cx.state.repair.hints;
     let Some(held) = hints.held.get_mut(&group) else { return };
     // The count may not have reached all hints of the group.

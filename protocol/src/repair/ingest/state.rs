@@ -332,7 +332,7 @@ impl Ingest {
         self.fills.values().map(|fill| fill.task)
     }
 
-    fn is_changing(&self, vnode: VNode) -> bool {
+    pub(crate) fn is_changing(&self, vnode: VNode) -> bool {
         self.under_way.as_ref().is_some_and(|write| write.changed.contains(&vnode))
     }
 
