@@ -26,6 +26,8 @@ pub(crate) struct Timeline {
     time: Hlc,
     /// Samples of (time, last durable log record at that time), oldest first. Older samples are spaced further apart.
     samples: Vec<(Hlc, Lsn)>,
+    /// The last durable log record, and when it was first seen. It becomes a sample if a pause follows.
+    latest: (Hlc, Lsn),
     /// The time and topology epoch at which this index begins. No log position is known for earlier times.
     begun: Watermark,
     /// For each virtual node, the last time that it received objects that bypassed the log, as in a bulk import.
@@ -64,6 +66,7 @@ impl Timeline {
         let mut timeline = Timeline {
             time: boot.hlc_bound,
             samples: Vec::new(),
+            latest: (Hlc(0), Lsn(0)),
             begun: start,
             filled: BTreeMap::new(),
             created: created.collect(),
@@ -98,20 +101,28 @@ impl Timeline {
         self.time = self.time.max(wall);
         let is_due = |(time, lsn): &(Hlc, Lsn)| *lsn < durable && time.plus(FEED_SAMPLE_INTERVAL) <= self.time;
         if !self.has_clock || self.samples.last().is_none_or(is_due) {
-            self.add_sample(wall, durable);
+            self.add_samples(wall, durable);
+        }
+        if self.latest.1 != durable {
+            self.latest = (self.time, durable);
         }
     }
 
     #[cold]
-    fn add_sample(&mut self, wall: Hlc, durable: Lsn) {
+    fn add_samples(&mut self, wall: Hlc, durable: Lsn) {
         if !core::mem::replace(&mut self.has_clock, true) {
             let at_start = self.filled.values_mut().chain([&mut self.begun]).filter(|mark| mark.time == AT_START);
             at_start.for_each(|mark| mark.time = self.time);
             self.downtimes.forget_future(wall);
             self.downtimes.on_first_time(self.time);
         }
+        let is_unsampled = self.samples.last().is_some_and(|(_, sampled)| *sampled < self.latest.1);
+        // Otherwise a feed that resumes within the pause would repeat the last writes before it.
+        if is_unsampled && self.latest.0.plus(FEED_SAMPLE_INTERVAL) <= self.time {
+            self.samples.push(self.latest);
+        }
         self.samples.push((self.time, durable));
-        if FEED_SAMPLES_MAX < self.samples.len() {
+        while FEED_SAMPLES_MAX < self.samples.len() {
             // Thin out the samples so that older ones are spaced further apart. Remove the one that leaves the smallest
             // gap, measured relative to the gap's age.
             let loss = |index: &usize| {
@@ -190,8 +201,17 @@ mod tests {
         let (samples, filled, created) = Default::default();
         let begun = Watermark { epoch: 1, time: AT_START };
         let downtimes = Downtimes::default();
-        let mut timeline =
-            Timeline { generation: 0, time: Hlc(0), samples, begun, filled, created, downtimes, has_clock: false };
+        let mut timeline = Timeline {
+            generation: 0,
+            time: Hlc(0),
+            samples,
+            latest: (Hlc(0), Lsn(0)),
+            begun,
+            filled,
+            created,
+            downtimes,
+            has_clock: false,
+        };
         (100..=until).for_each(|number| timeline.advance(second(number), Lsn(number)));
         timeline
     }
@@ -209,6 +229,14 @@ mod tests {
             let record = record_before(&timeline, 0, 1, now - absence).expect("it is known");
             assert!((3..=4 + absence / 4).contains(&(now - absence - record)), "{absence} s: record {record}");
         }
+    }
+
+    #[test]
+    fn a_resume_within_a_pause_repeats_nothing() {
+        let mut timeline = timeline(110);
+        timeline.advance(second(110).plus(FEED_SAMPLE_INTERVAL / 2), Lsn(5000));
+        timeline.advance(second(200), Lsn(5001));
+        assert_eq!([112, 113, 200].map(|time| record_before(&timeline, 0, 1, time)), [109, 5000, 5000].map(Some));
     }
 
     #[test]
