@@ -127,11 +127,13 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
         }
         Err(error) => return Err(error.into()),
     };
+    standby.on_start(&node.view());
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
     // A SIGHUP may have changed settings during the start.
     lifecycle.with_node(|node| live.tune(node));
     Arc::clone(&insight).start(Arc::clone(&lifecycle), &settings.node).map_err(failed("cannot sample the load"))?;
-    let follower = standby.start(Arc::clone(&lifecycle)).map_err(failed("cannot start the thread for standbys"))?;
+    let follower =
+        Arc::clone(&standby).start(Arc::clone(&lifecycle)).map_err(failed("cannot start the thread for standbys"))?;
     let services = CallServices { lifecycle: Arc::clone(&lifecycle), jobs: Arc::clone(&jobs), insight };
     dispatcher::start(services, follower).map_err(failed("cannot serve calls from other nodes"))?;
     keys.start(Arc::clone(&lifecycle))
@@ -142,6 +144,7 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     let scheduled = Arc::clone(&live);
     jobs::start_scrub_schedule(jobs, settings.node.data.clone(), move || scheduled.get(|settings| settings.scrub))
         .map_err(failed("cannot schedule scrubs"))?;
+    standby.await_sites();
     announce(&settings, &lifecycle);
     service_manager::notify("READY=1\nSTATUS=serves");
 

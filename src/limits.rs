@@ -293,6 +293,8 @@ pub(crate) const SEARCH_FOLLOWED_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum bytes of the record of commands, which is about a thousand of them. It must fit into one call.
 pub(crate) const COMMANDS_BYTES_MAX: usize = 200 << 10;
 
+/// How often `follow` proposes the history. Each other change of the topology makes an attempt fail.
+pub(crate) const HISTORY_ATTEMPTS_MAX: usize = 3;
 /// The longest time between two steps of a standby's follower.
 pub(crate) const FOLLOWER_STEP_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a node looks whether it has become part of a standby, and publishes the progress of its links.

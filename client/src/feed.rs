@@ -202,12 +202,16 @@ impl Feed {
                 return Err(error.clone());
             }
             let has_begun = self.exchange.routing.is_some();
-            if self.exchange.take_move() && has_begun {
-                self.begin_again();
+            // The events from the former site come first, because the cursor counts them as delivered.
+            let has_events = self.follower.has_events();
+            if !has_events {
+                if self.exchange.take_move() && has_begun {
+                    self.begin_again();
+                }
+                self.route().await?;
             }
-            self.route().await?;
             // A move during the routing may have given the positions of one site the topology of another.
-            if self.exchange.take_move() {
+            if !has_events && self.exchange.take_move() {
                 self.begin_again();
                 continue;
             }
@@ -250,6 +254,10 @@ impl Feed {
         while let Some((routing, copies)) = self.exchange.new_routing().await? {
             let route =
                 FeedRoute { cluster_id: routing.cluster_id(), epoch: routing.epoch(), ring: routing.ring(), copies };
+            // The client has moved since the last look. The follower must keep its cursor for the former site.
+            if self.exchange.routing.as_ref().is_some_and(|former| former.cluster_id() != routing.cluster_id()) {
+                return Ok(());
+            }
             match self.follower.route(route, shards_in(&routing)) {
                 Ok(()) => self.exchange.routing = Some(Arc::clone(&routing)),
                 Err(RouteError::Cursor(CursorError::OtherCluster)) if self.has_cursor_of_other_site() => {
@@ -276,10 +284,16 @@ impl Feed {
         self.cursor_cluster.is_some_and(|cluster| self.exchange.client.pool().is_related(cluster))
     }
 
-    /// Begins with a listing, because positions and watermarks of one site mean nothing at another.
+    /// Continues at the site to which the client has moved. That needs a listing, unless it has taken over by a switch.
     fn begin_again(&mut self) {
+        let pool = self.exchange.client.pool();
+        let (cluster_id, handover) = (pool.routing().cluster_id(), pool.feed_handover());
+        let cursor = self.follower.resume_point().zip(handover);
+        let cursor = cursor.and_then(|(cursor, handover)| cursor.handed_over(cluster_id, handover));
+        self.cursor_cluster = cursor.as_ref().map(FeedCursor::cluster_id);
+        let beginning = cursor.map_or(FeedBeginning::Listing, FeedBeginning::Cursor);
         let times = (FEED_WAIT, self.exchange.options.timeout);
-        self.follower = FeedFollower::new(self.selection.clone(), FeedBeginning::Listing, times, self.memory_bytes);
+        self.follower = FeedFollower::new(self.selection.clone(), beginning, times, self.memory_bytes);
     }
 
     fn end_with(&mut self, reason: CursorError) -> Error {

@@ -33,6 +33,7 @@ pub struct Options {
     /// True if `ttl` counts from 1970.
     pub(crate) is_ttl_absolute: bool,
     pub(crate) keeps_expiry: bool,
+    pub(crate) is_backdated: bool,
     /// How many of the key's nodes the first attempt skips.
     pub(crate) skipped_nodes: usize,
     pub(crate) class: RequestClass,
@@ -61,6 +62,7 @@ impl Default for Options {
             ttl: None,
             is_ttl_absolute: false,
             keeps_expiry: false,
+            is_backdated: false,
             skipped_nodes: 0,
             class: RequestClass::Ordinary,
             sent_frames: None,
@@ -204,6 +206,17 @@ impl Options {
         Options { class: RequestClass::Lease, ..self.clone() }
     }
 
+    /// Gives a put or delete in an `lww` keyspace the earliest time that is later than its context. It then replaces
+    /// the version that was read, and loses against any concurrent write. Other keyspaces ignore this.
+    ///
+    /// A node of version 0.5.0 or earlier closes the connection, or writes with the current time if the write is
+    /// forwarded to it.
+    #[must_use]
+    pub fn backdated(mut self, is_backdated: bool) -> Options {
+        self.is_backdated = is_backdated;
+        self
+    }
+
     /// Returns the options of a write that replaces the state `found`.
     pub(crate) fn replacing(self, found: &Get) -> Options {
         let keeps_expiry = self.keeps_expiry && found.is_found();
@@ -231,6 +244,6 @@ impl Options {
     /// later, and each operation adds its own TTL.
     pub(crate) fn on_the_wire(&self) -> RequestOptions {
         let (level, quorum, is_ttl_absolute) = (self.level, self.quorum, self.is_ttl_absolute);
-        RequestOptions { level, quorum, is_ttl_absolute, ..RequestOptions::default() }
+        RequestOptions { level, quorum, is_ttl_absolute, is_backdated: self.is_backdated, ..RequestOptions::default() }
     }
 }

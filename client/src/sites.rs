@@ -12,7 +12,7 @@ use core::str::FromStr;
 use std::sync::{Arc, Mutex};
 
 pub use choice::{SiteChoice, SiteReport};
-pub use rondo_wire::message::site_fields::{HelloRole, SiteFields};
+pub use rondo_wire::message::site_fields::{FeedHandover, HelloRole, SiteFields, TermFacts};
 
 use crate::dial::address_of;
 use crate::limits::SITES_MAX;

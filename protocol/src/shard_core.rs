@@ -124,6 +124,11 @@ impl ShardCore {
         self.state.first_contact = FirstContact::awaited();
     }
 
+    /// Makes this shard refuse the writes of clients as busy, or take them again.
+    pub fn hold_writes(&mut self, holds: bool) {
+        self.state.standby.holds_writes = holds;
+    }
+
     /// Restores [`ShardCore::suspected`] after a restart. Must precede the first event.
     pub fn resume_suspicion(&mut self, tokens: TokenRange) {
         self.state.repair.suspect(tokens, Instant(0));

@@ -2,10 +2,12 @@
 
 use rondo_protocol::access::{Access, PasswordHash, Rights, User};
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::now::Instant;
+use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::VNodeBits;
-use rondo_protocol::standby::takeover::{TakeoverWatch, on_takeover_answer, takeover_proof};
+use rondo_protocol::standby::standing::{SiteContacts, SiteStanding, standing_query, takeover_proof};
+use rondo_protocol::standby::watch::{SiteVerdict, SiteWatch};
 use rondo_protocol::standby::{RingCoverage, StandbyCursor};
+use rondo_protocol::topology::history::SiteHistory;
 use rondo_protocol::topology::own_settings::UnmetLevel;
 use rondo_protocol::topology::site::{
     Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, Promotion, SiteChange, SiteError, SiteRole,
@@ -13,6 +15,7 @@ use rondo_protocol::topology::site::{
 use rondo_protocol::topology::{ChangeError, Release, Site, Topology, TopologyChange, TopologyOptions};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
+use rondo_wire::encoding::{Field, read_body};
 
 use crate::options::member;
 
@@ -79,46 +82,103 @@ fn a_forgotten_standby_returns_only_by_a_new_follow() {
     assert!(enrolled(&forgotten, forgotten.epoch).expect("an operator asks").site.standby(STANDBY).is_some());
 }
 
-#[test]
-fn only_the_proof_of_its_own_successor_stops_a_primary() {
-    let primary = delayed();
-    let promoted =
-        |former, term| Site { term, promotion: Some(Promotion { former, as_of: Hlc(1) }), ..Site::default() };
-    let change = |id, site: Site| on_takeover_answer(&primary, STANDBY, &takeover_proof(id, &site));
-    assert_eq!(change(STANDBY, Site::default()), None);
-    assert_eq!(change(99, promoted(PRIMARY, 1)), None, "another cluster has the address");
-    assert_eq!(change(STANDBY, promoted(99, 1)), None, "it has replaced another primary");
-    assert_eq!(change(STANDBY, promoted(PRIMARY, 0)), None, "this cluster has taken over since");
+fn at(millis: u64) -> Now {
+    Now { instant: Instant::from_millis(millis), wall: Hlc::from_millis(millis) }
+}
 
-    let replaced = changed(&primary, change(STANDBY, promoted(PRIMARY, 1)).expect("a proof")).expect("a change");
-    assert_eq!(replaced.site.role, SiteRole::Fenced);
-    assert_eq!(changed(&replaced, SiteChange::Unfence), Err(SiteError::Replaced { address: "b:7600".to_owned() }));
-    assert_eq!(released(&replaced, Release::Forgotten).site.role, SiteRole::Primary);
+/// The standing of `STANDBY` after it has replaced `former` in `term`.
+fn promoted(former: u64, term: u16) -> (Site, SiteStanding) {
+    let site = Site { term, promotion: Some(Promotion { former, as_of: Hlc(1) }), ..Site::default() };
+    let history = site.history(STANDBY, &TopologyOptions::default());
+    (site.clone(), SiteStanding::new(STANDBY, &site, history, SiteContacts::default()))
+}
+
+fn with_copier(mut primary: Topology) -> Topology {
+    let rights = Rights { copies: vec!["*".to_owned()], ..Rights::default() };
+    primary.access.users.push(User { name: "link".to_owned(), password: PasswordHash::of(b"link"), rights });
+    primary
 }
 
 #[test]
-fn a_primary_asks_at_its_start_and_whenever_a_standby_stands_still() {
+fn a_standby_of_0_5_0_stops_a_primary_only_by_the_proof_of_its_own_successor() {
     let primary = delayed();
-    let mut watch = TakeoverWatch::new(&primary.site);
-    let mut asks = |millis, reached: &[(u64, Hlc)]| {
-        watch.due(&primary, primary.members[0].id(), reached, Instant::from_millis(millis)).len()
+    let proved = |id, former, term| {
+        SiteStanding::of_takeover_proof(&primary, STANDBY, &takeover_proof(id, &promoted(former, term).0))
     };
+    assert_eq!(proved(99, PRIMARY, 1), None, "another cluster has the address");
+    assert_eq!(proved(STANDBY, 99, 1), None, "it has replaced another primary");
+    assert_eq!(proved(STANDBY, PRIMARY, 0), None, "this cluster has taken over since");
+
+    let mut watch = SiteWatch::new(&primary.history(), at(0));
+    watch.on_answer(&primary, STANDBY, proved(STANDBY, PRIMARY, 1), at(1).instant);
+    let change = watch.next_change(&primary, primary.members[0].id(), at(1)).expect("a proof");
+    let replaced = changed(&primary, change).expect("a change");
+    assert_eq!(replaced.site.role, SiteRole::Fenced);
+    assert_eq!(changed(&replaced, SiteChange::Unfence), Err(SiteError::Replaced { address: "b:7600".to_owned() }));
+}
+
+#[test]
+fn a_stranger_neither_gets_nor_gives_a_standing() {
+    assert_ne!(standing_query(STANDBY), standing_query(99));
+    let (_, standing) = promoted(PRIMARY, 1);
+    let decoded = |id, bytes: &[u8]| SiteStanding::decode(id, bytes.to_vec().into());
+    let bytes = standing.to_bytes();
+    assert_eq!((decoded(STANDBY, &bytes), decoded(99, &bytes)), (Some(standing), None));
+    assert!((0..bytes.len()).all(|length| decoded(STANDBY, &bytes[..length]).is_none()));
+}
+
+#[test]
+fn a_primary_that_starts_waits_for_an_answer_and_only_briefly_for_a_silent_standby() {
+    let (primary, contacts) = (delayed(), SiteContacts::default());
+    let mut watch = SiteWatch::new(&primary.history(), at(0));
+    assert_eq!(watch.due(&primary, &[], at(0).instant).len(), 1);
+    let verdicts = [1499, 1500].map(|millis| watch.verdict(&primary, &contacts, at(millis)));
+    assert_eq!(verdicts, [SiteVerdict::Asking, SiteVerdict::Clear]);
+    watch.on_answer(&primary, STANDBY, None, at(1).instant);
+    assert_eq!(watch.verdict(&primary, &contacts, at(1)), SiteVerdict::Clear, "the port is closed");
+    watch.on_answer(&primary, STANDBY, Some(promoted(PRIMARY, 1).1), at(2).instant);
+    assert_eq!(watch.verdict(&primary, &contacts, at(2)), SiteVerdict::Replaced);
+}
+
+#[test]
+fn a_primary_asks_each_second_while_a_standby_stands_still() {
+    let primary = delayed();
+    let mut watch = SiteWatch::new(&primary.history(), at(0));
+    let mut asks = |millis, reached: &[(u64, Hlc)]| watch.due(&primary, reached, at(millis).instant).len();
     let reached = [(STANDBY, Hlc(5))];
     assert_eq!([asks(0, &[]), asks(500, &[]), asks(1000, &reached), asks(2000, &reached)], [1, 0, 0, 1]);
 }
 
 #[test]
-fn beside_a_user_that_only_copies_a_primary_asks_only_when_it_returns() {
-    let mut primary = delayed();
-    let rights = Rights { copies: vec!["*".to_owned()], ..Rights::default() };
-    primary.access.users.push(User { name: "link".to_owned(), password: PasswordHash::of(b"link"), rights });
-    let asks = |watch: &mut TakeoverWatch, millis, reached: &[(u64, Hlc)]| {
-        watch.due(&primary, primary.members[0].id(), reached, Instant::from_millis(millis)).len()
+fn a_standby_that_only_copies_stops_a_primary_only_when_that_returns() {
+    let (primary, contacts) = (with_copier(delayed()), SiteContacts::default());
+    let verdict = |history: &SiteHistory, reached: &[(u64, Hlc)]| {
+        let mut watch = SiteWatch::new(history, at(0));
+        watch.due(&primary, reached, at(0).instant);
+        watch.on_answer(&primary, STANDBY, Some(promoted(PRIMARY, 1).1), at(1).instant);
+        let yields =
+            matches!(watch.next_change(&primary, primary.members[0].id(), at(1)), Some(SiteChange::Yield { .. }));
+        (watch.verdict(&primary, &contacts, at(1)), yields)
     };
-    assert_eq!(asks(&mut TakeoverWatch::new(&Site::default()), 0, &[]), 0, "the standby has enrolled since the start");
-    let (mut returned, reached) = (TakeoverWatch::new(&primary.site), [(STANDBY, Hlc(5))]);
-    assert_eq!(asks(&mut returned, 0, &[]), 1);
-    assert_eq!([1000, 2000].map(|millis| asks(&mut returned, millis, &reached)), [0, 0]);
+    let reported = (SiteVerdict::LaterRival("b:7600".to_owned()), false);
+    assert_eq!(verdict(&primary.history(), &[]), (SiteVerdict::Replaced, true));
+    assert_eq!(verdict(&primary.history(), &[(STANDBY, Hlc(5))]), reported, "it was heard after the start");
+    assert_eq!(verdict(&SiteHistory::default(), &[]), reported, "it has enrolled since the start");
+}
+
+#[test]
+fn a_stored_history_survives_its_encoding_and_a_change_of_the_options() {
+    let primary = delayed();
+    let history = Box::new(primary.history());
+    let stored =
+        changed(&primary, SiteChange::Remember { epoch: primary.epoch, history: history.clone() }).expect("new");
+    assert_eq!(changed(&stored, SiteChange::Remember { epoch: stored.epoch, history }), Err(SiteError::Obsolete));
+    let wanted = TopologyOptions { hold_max_seconds: Some(9), ..primary.options.clone() };
+    let limited = stored.amended(&TopologyChange::SetOptions { known: primary.options, wanted }).expect("no conflict");
+    assert_eq!(limited.options.history, stored.options.history);
+    let mut bytes = Vec::new();
+    limited.append(&mut bytes);
+    assert_eq!(read_body(bytes.into(), "topology"), Ok(limited));
 }
 
 /// `own` after it has followed `primary`, and has removed its old keys.

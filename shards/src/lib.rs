@@ -53,7 +53,7 @@ pub use rondo_driver::clients::{
 };
 pub use rondo_driver::clients::{ClientLabel, ClientProtocol, Meter, SlowRequest, Usage};
 pub use rondo_driver::clients::{UNSUPPORTED_LISTED_MAX, UnsupportedCount, UnsupportedCounts};
-pub use rondo_driver::{Histogram, JobStart, ShardJob, SweepWait};
+pub use rondo_driver::{Histogram, JobStart, ShardJob, SiteNotice, SweepWait};
 pub use rondo_storage::DiskCondition;
 pub use rondo_storage::{Engine, sorted_store::UnknownEngine};
 pub use security::anonymous_clients::{AnonymousClient, AnonymousClients};

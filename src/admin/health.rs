@@ -12,6 +12,7 @@ use rondo_common::summary::{Member, RingFacts, Summary};
 use rondo_common::text::counted;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
+use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::verdict::MemberReport;
 use rondo_protocol::wire::SyncState;
@@ -47,14 +48,25 @@ pub(super) fn readiness(stage: &LifecycleStage) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n"))
 }
 
+/// Builds the response of `/health/ready`. A primary is not ready until it has asked the other sites.
+pub(super) fn ready(stage: &LifecycleStage, verdict: &SiteVerdict) -> (StatusCode, String) {
+    match stage {
+        LifecycleStage::Serving(_) if *verdict == SiteVerdict::Asking => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "not ready: starting: asking the other sites for their roles\n".to_owned(),
+        ),
+        LifecycleStage::Serving(_) | LifecycleStage::Starting(_) | LifecycleStage::Stopped => readiness(stage),
+    }
+}
+
 pub(crate) fn is_ready(stage: &LifecycleStage) -> bool {
     readiness(stage).0 == StatusCode::OK
 }
 
 /// Builds the response of `/health/primary`, with which a load balancer finds the site that takes the writes.
-pub(super) fn primary(stage: &LifecycleStage) -> (StatusCode, String) {
+pub(super) fn primary(stage: &LifecycleStage, verdict: &SiteVerdict) -> (StatusCode, String) {
     match stage {
-        LifecycleStage::Serving(node) if !node.status().view.site.is_primary() => {
+        LifecycleStage::Serving(node) if !node.status().view.site.is_primary() || verdict.holds_writes() => {
             (StatusCode::SERVICE_UNAVAILABLE, "not the primary: this cluster takes no writes\n".to_owned())
         }
         LifecycleStage::Serving(_) | LifecycleStage::Starting(_) | LifecycleStage::Stopped => readiness(stage),

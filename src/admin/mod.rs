@@ -152,9 +152,19 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         ("/", get(async || page())),
         ("/metrics", get(metrics::metrics)),
         ("/health/live", get(async || "live\n")),
-        ("/health/ready", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::readiness))),
+        (
+            "/health/ready",
+            get(async |State(admin): State<Admin>| {
+                admin.lifecycle.look(|stage| health::ready(stage, &admin.standby.verdict()))
+            }),
+        ),
         ("/health/in-sync", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::in_sync))),
-        ("/health/primary", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::primary))),
+        (
+            "/health/primary",
+            get(async |State(admin): State<Admin>| {
+                admin.lifecycle.look(|stage| health::primary(stage, &admin.standby.verdict()))
+            }),
+        ),
         (STATUS.path, get(status)),
         (RING.path, get(ring)),
         (OVERVIEW.path, get(overview)),

@@ -1,12 +1,11 @@
 //! The thread that runs the node's [`StandbyFollower`]: it performs the follower's actions, and returns their outcomes.
-//! At a primary it runs the [`TakeoverWatch`].
+//! It also runs the [`SiteWatcher`].
 
 use std::io;
 use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
-use bytes::Bytes;
 use rondo_common::admin_api::standby::SiteReport;
 use rondo_common::clock::unix_millis;
 use rondo_common::site_connections::SiteConnections;
@@ -15,18 +14,19 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{self, Now};
 use rondo_protocol::standby::follower::{ClockLead, KeeperAnswer, MemberReport, StandbyAction, StandbyFollower};
-use rondo_protocol::standby::limits::SILENT_AFTER;
-use rondo_protocol::standby::takeover::{TakeoverWatch, on_takeover_answer};
+use rondo_protocol::standby::limits::{SILENT_AFTER, SITES_AWAITED_AT_START};
+use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::standby::{CopyOutcome, StandbyOutcome, StandbyReply, StandbyTask};
 use rondo_protocol::topology::site::LinkLogin;
-use rondo_protocol::topology::{Release, Topology, TopologyChange};
+use rondo_protocol::topology::{Release, Topology};
+use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SiteSummary;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_shards::{IncomingCall, Node, NodeStatus};
+use rondo_shards::{IncomingCall, Node, NodeStatus, SiteNotice};
 use tokio::task::JoinSet;
 
 use super::report::{LinkProgress, site_report};
-use super::takeover;
+use super::watcher::{SiteWatcher, contacts_of};
 use crate::calls::CallKind;
 use crate::calls::binary::{answer_of, body_of};
 use crate::limits::{CALLS_WAITING_FOR_THREAD_MAX, FOLLOWER_STEP_INTERVAL, SITE_LOOK_INTERVAL};
@@ -36,6 +36,7 @@ use crate::supervisor::Lifecycle;
 #[derive(Debug, Default)]
 pub(crate) struct StandbyHost {
     progress: Mutex<LinkProgress>,
+    verdict: Mutex<SiteVerdict>,
 }
 
 /// A call of another member that the follower answers.
@@ -54,7 +55,7 @@ struct HostThread {
     began: Instant,
     /// The latest topology, once the cluster has had a link.
     topology: Option<Topology>,
-    takeover_watch: TakeoverWatch,
+    watcher: SiteWatcher,
     follower: Option<StandbyFollower>,
     /// The connections to the primary, and what they were made from.
     connections: Option<(Arc<SiteConnections>, LinkTrust)>,
@@ -72,23 +73,28 @@ enum ActionOutcome {
     Reply(u64, Result<StandbyReply, String>),
     Copied(u64, CopyOutcome),
     Answer(NodeId, KeeperAnswer),
-    /// The answer of the standby with this ID to a takeover query.
-    Takeover(u64, Bytes),
 }
 
 impl StandbyHost {
+    /// Takes the view with which the node starts. Call it before the node counts as serving.
+    pub(crate) fn on_start(&self, view: &ClusterView) {
+        let verdict = SiteVerdict::at_start(view.site.is_primary(), &view.history());
+        *self.verdict.lock().unwrap_or_else(PoisonError::into_inner) = verdict;
+    }
+
     /// Starts the thread, which ends with the node. Returns the queue of the calls for its follower.
     pub(crate) fn start(self: Arc<Self>, lifecycle: Arc<Lifecycle>) -> io::Result<flume::Sender<FollowerCall>> {
         let (queue, calls) = flume::bounded(CALLS_WAITING_FOR_THREAD_MAX);
         let facts = lifecycle.with_node(|node| (node.view(), node.tick_ages().len()));
         let Some((view, shards)) = facts else { return Ok(queue) };
+        let began = Instant::now();
         let thread = HostThread {
             host: self,
             lifecycle,
             me: (view.me, NonZeroU16::new(shards as u16).expect("a node has a shard")),
-            began: Instant::now(),
+            began,
             topology: None,
-            takeover_watch: TakeoverWatch::new(&view.site),
+            watcher: SiteWatcher::new(&view.history(), now_since(began)),
             follower: None,
             connections: None,
             running: JoinSet::new(),
@@ -101,6 +107,14 @@ impl StandbyHost {
         Ok(queue)
     }
 
+    /// Waits until a primary has asked the other sites, which takes at most a few seconds.
+    pub(crate) fn await_sites(&self) {
+        let until = Instant::now() + 2 * SITES_AWAITED_AT_START;
+        while self.verdict() == SiteVerdict::Asking && Instant::now() < until {
+            std::thread::sleep(FOLLOWER_STEP_INTERVAL);
+        }
+    }
+
     /// The site whose clock is ahead, if this is a standby and the clocks differ.
     pub(crate) fn clock_lead(&self) -> Option<ClockLead> {
         match *self.progress.lock().unwrap_or_else(PoisonError::into_inner) {
@@ -109,9 +123,17 @@ impl StandbyHost {
         }
     }
 
+    /// What the node has found out about the other sites.
+    pub(crate) fn verdict(&self) -> SiteVerdict {
+        self.verdict.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     pub(crate) fn report(&self, status: &NodeStatus) -> SiteReport {
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
-        SiteReport { address: status.advertised.clone(), ..site_report(&status.view, &progress, unix_millis()) }
+        SiteReport {
+            address: status.advertised.clone(),
+            ..site_report(&status.view, (&progress, &self.verdict()), unix_millis())
+        }
     }
 }
 
@@ -134,8 +156,7 @@ impl HostThread {
     }
 
     fn now(&self) -> Now {
-        let wall = Hlc::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-        Now { instant: now::Instant::default() + self.began.elapsed(), wall }
+        now_since(self.began)
     }
 
     fn step(&mut self, node: &Node) {
@@ -159,6 +180,7 @@ impl HostThread {
         let Some(topology) = node.topology() else { return };
         let now = self.now();
         log_releases(self.topology.as_ref(), &topology);
+        self.topology.iter().for_each(|before| self.watcher.adopt(before, &topology));
         if self.follower.as_ref().map(|follower| follower.link().since) != topology.site.link().map(|link| link.since) {
             self.linked_at = Instant::now();
         }
@@ -215,21 +237,6 @@ impl HostThread {
             (ActionOutcome::Copied(id, outcome), Some(follower)) => follower.on_copied(id, outcome, now),
             (ActionOutcome::Answer(keeper, answer), Some(follower)) => follower.on_answer(keeper, answer, now),
             (ActionOutcome::Reply(..) | ActionOutcome::Copied(..) | ActionOutcome::Answer(..), None) => {}
-            (ActionOutcome::Takeover(standby, answer), _) => {
-                if let Some(change) = self.topology.as_ref().and_then(|own| on_takeover_answer(own, standby, &answer)) {
-                    self.lifecycle.with_node(|node| node.propose(TopologyChange::Site(change)));
-                }
-            }
-        }
-    }
-
-    fn ask_silent_standbys(&mut self, progress: &[(u64, Hlc)]) {
-        let now = self.now().instant;
-        let Some(own) = &self.topology else { return };
-        for standby in self.takeover_watch.due(own, self.me.0, progress, now) {
-            self.running.spawn(async move {
-                Some(ActionOutcome::Takeover(standby.cluster_id, takeover::ask(standby.address).await?))
-            });
         }
     }
 
@@ -258,11 +265,11 @@ impl HostThread {
             }
             None => LinkProgress::Primary(node.site_progress()),
         };
-        if let LinkProgress::Primary(progress) = &progress {
-            self.ask_silent_standbys(progress);
-        }
+        let (Some(own), now) = (&self.topology, self.now()) else { return };
+        let contacts = contacts_of(node, own, node.site_progress());
+        let verdict = self.watcher.step(node, own, &contacts, now);
         self.connections.iter().for_each(|(connections, _)| connections.close_unused());
-        let report = site_report(&node.view(), &progress, unix_millis());
+        let report = site_report(&node.view(), (&progress, &verdict), unix_millis());
         *self.host.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
         let problem =
             report.links.iter().find_map(|link| link.problem.clone().filter(|_| !report.is_well)).unwrap_or_default();
@@ -274,8 +281,15 @@ impl HostThread {
         }
         self.problem = problem;
         let summary = SiteSummary { is_unwell: !report.is_well, sentences: report.sentences };
-        (0..self.me.1.get()).for_each(|shard| node.set_site_summary(ShardIndex(shard), summary.clone()));
+        let redis_master = self.watcher.redis_master(own, self.me.0, now.instant);
+        node.set_site_notice(&SiteNotice { summary, verdict: verdict.clone(), contacts, redis_master });
+        *self.host.verdict.lock().unwrap_or_else(PoisonError::into_inner) = verdict;
     }
+}
+
+fn now_since(began: Instant) -> Now {
+    let wall = Hlc::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    Now { instant: now::Instant::default() + began.elapsed(), wall }
 }
 
 /// Logs the standbys that `topology` has released since the topology `before`.

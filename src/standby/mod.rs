@@ -7,7 +7,7 @@
 mod host;
 mod key_check;
 mod report;
-mod takeover;
+mod watcher;
 
 pub(crate) use host::{FollowerCall, FollowerHandler, StandbyHost, on_report};
 pub(crate) use key_check::has_keys;

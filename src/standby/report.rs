@@ -3,19 +3,24 @@
 use std::time::Duration;
 
 use indicatif::HumanDuration;
-use rondo_common::admin_api::standby::{LinkReport, SiteReport};
-use rondo_common::summary::STANDBY_LOST;
+use rondo_common::admin_api::standby::{LinkReport, SiteReport, TermReport};
+use rondo_common::summary::{STANDBY_LOST, TWO_PRIMARIES};
 use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::follower::{ClockLead, StandbyProgress};
 use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER, UNDATED_COPY_MILLIS};
+use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::topology::Release;
+use rondo_protocol::topology::history::{SiteHistory, Term, TermCause};
 use rondo_protocol::topology::site::{Enrolment, LinkStage, PrimaryLink, SiteRole};
 use rondo_protocol::view::ClusterView;
 
 /// The link may fail after the primary has handed over. Neither site takes writes then.
 const STUCK_SWITCH: &str = "A switch is in progress, and goes on when the link works. If `rondo standby status` at the \
     primary says that it is a standby already, `rondo standby promote` here ends the switch, and loses nothing.";
+
+const SEPARATE_COPY: &str = "It is a separate copy: no other site stops for it, and programs that list several sites do \
+    not use it.";
 
 /// The progress of the links, which the topology does not hold. It may be of an earlier role.
 #[derive(Debug)]
@@ -45,14 +50,48 @@ pub(crate) fn clock_difference(lead: ClockLead) -> String {
     format!("the clock of this node is {} {direction} the primary's", HumanDuration(gap))
 }
 
-pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64) -> SiteReport {
-    let site = &view.site;
+/// The sentence about a dispute with another cluster, with the ways to end it.
+pub(super) fn dispute(verdict: &SiteVerdict) -> Option<String> {
+    Some(match verdict {
+        SiteVerdict::Clear | SiteVerdict::Asking => return None,
+        SiteVerdict::Replaced => {
+            "This cluster takes no writes, because another site has taken over. It says which once most of its voting members run."
+                .to_owned()
+        }
+        SiteVerdict::Twin(address) => format!(
+            "This cluster takes no writes, because the site at {address} is linked with another cluster of the same ID. \
+             If this one runs on copied disks, stop it, or keep it as a separate copy with `rondo standby detach`."
+        ),
+        SiteVerdict::EarlierRival(address) => format!(
+            "{TWO_PRIMARIES} the site at {address} has not stopped. Run `rondo standby rejoin` there, or `rondo standby \
+             detach` here."
+        ),
+        SiteVerdict::LaterRival(address) => format!(
+            "{TWO_PRIMARIES} the site at {address} says that it has taken over, and may only copy. If that is intended, \
+             run `rondo standby rejoin {address} --save DIR` here. Otherwise run `rondo standby detach` there."
+        ),
+    })
+}
+
+pub(super) fn site_report(
+    view: &ClusterView,
+    (known, verdict): (&LinkProgress, &SiteVerdict),
+    now_ms: u64,
+) -> SiteReport {
+    let (site, history) = (&view.site, view.history());
+    // The verdict may be of an earlier role.
+    let verdict = if site.is_primary() { verdict } else { &SiteVerdict::Clear };
+    let term = history.term_of(site, view.cluster_id);
+    let is_promoted = matches!(term.cause, TermCause::Promotion | TermCause::Separation);
     let mut report = SiteReport {
         cluster_id: cluster_name(view.cluster_id),
         term: site.term,
-        takes_writes: site.writable_from() <= Hlc::from_millis(now_ms),
+        takes_writes: site.writable_from() <= Hlc::from_millis(now_ms) && !verdict.holds_writes(),
         is_well: true,
-        missing_from_unix_ms: site.promotion.map(|promotion| promotion.as_of.millis()),
+        missing_from_unix_ms: site.promotion.filter(|_| is_promoted).map(|promotion| promotion.as_of.millis()),
+        is_separate: history.is_separate(),
+        terms: history.terms.iter().map(term_report).collect(),
+        known_sites: history.sites.iter().filter_map(|site| site.addresses.first().cloned()).collect(),
         hold_max_seconds: view.options.hold_max_seconds,
         ..SiteReport::default()
     };
@@ -89,8 +128,46 @@ pub(super) fn site_report(view: &ClusterView, known: &LinkProgress, now_ms: u64)
             time_text(site.writes_from.millis())
         ));
     }
-    site.listed().for_each(|standby| add_standby(&mut report, standby, view.options.hold_of(standby), known, now_ms));
+    if history.is_lone_copy(site) {
+        report.sentences.push(SEPARATE_COPY.to_owned());
+    }
+    if let Some(sentence) = dispute(verdict) {
+        report.is_well = false;
+        report.sentences.push(sentence);
+    }
+    for standby in site.listed() {
+        let way_back = (standby.release() == Some(Release::TookOver)).then(|| way_back(view, &history));
+        add_standby(&mut report, (standby, way_back), view.options.hold_of(standby), known, now_ms);
+    }
     report
+}
+
+fn term_report(term: &Term) -> TermReport {
+    let cause = match term.cause {
+        TermCause::Unknown => "unknown",
+        TermCause::Switch => "switch",
+        TermCause::Promotion => "promotion",
+        TermCause::Resumption | TermCause::Split => "resumption",
+        TermCause::Separation => "separation",
+    };
+    let (primary, began_unix_ms) = (cluster_name(term.primary), millis_of(term.began));
+    TermReport { number: term.number, primary, began_unix_ms, cause: cause.to_owned() }
+}
+
+/// What the operator of a replaced primary can do.
+fn way_back(view: &ClusterView, history: &SiteHistory) -> String {
+    let (address, latest) = (history.successor_address(&view.site, view.cluster_id), history.latest());
+    if latest.primary == view.cluster_id && view.site.term < latest.number {
+        return format!(
+            "The standby at {address} has a later state of this cluster, which was restored or copied. Run `rondo standby \
+             promote` there and `rondo standby rejoin` here, or `rondo standby detach` here."
+        );
+    }
+    let login = if view.access.users.is_empty() { "" } else { " --user NAME --password-file FILE --ca FILE" };
+    format!(
+        "The standby at {address} has taken over, and is the primary. Run `rondo standby rejoin {address} --save \
+         DIR{login}` here: it saves the writes that only this cluster has."
+    )
 }
 
 fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress, now_ms: u64) {
@@ -113,6 +190,11 @@ fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress
         None => format!("Its first copy is {} % done; it serves reads afterwards.", copied_permille / 10),
     });
     report.sentences.extend(problem.iter().map(|problem| format!("It does not advance: {problem}.")));
+    if !link.keyspaces.is_empty() && problem.as_ref().is_some_and(|problem| problem.contains("--discard")) {
+        report
+            .sentences
+            .push(format!("A new copy of the same keyspaces needs --keyspace {}.", link.keyspaces.join(",")));
+    }
     report.sentences.extend(clock_lead.map(|lead| format!("It cannot switch, because {}.", clock_difference(lead))));
     report.is_well &= problem.is_none() && clock_lead.is_none() && is_close(as_of, now_ms);
     report.links.push(LinkReport {
@@ -125,7 +207,13 @@ fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress
     });
 }
 
-fn add_standby(report: &mut SiteReport, standby: &Enrolment, hold: Duration, known: &LinkProgress, now_ms: u64) {
+fn add_standby(
+    report: &mut SiteReport,
+    (standby, way_back): (&Enrolment, Option<String>),
+    hold: Duration,
+    known: &LinkProgress,
+    now_ms: u64,
+) {
     let said = match known {
         LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
         LinkProgress::Standby { .. } => None,
@@ -134,11 +222,7 @@ fn add_standby(report: &mut SiteReport, standby: &Enrolment, hold: Duration, kno
     let (as_of, address) = (said.and_then(|(_, as_of)| millis_of(*as_of)), &standby.address);
     let is_close = is_close(as_of, now_ms);
     let remedy = if is_close { "" } else { " `rondo standby status` there says more." };
-    report.sentences.push(match (as_of, said) {
-        _ if standby.release() == Some(Release::TookOver) => format!(
-            "The standby at {address} has taken over, and is the primary. Run `rondo standby rejoin {address} --save DIR` \
-             here: it saves the writes that only this cluster has."
-        ),
+    report.sentences.push(way_back.unwrap_or_else(|| match (as_of, said) {
         _ if standby.release() == Some(Release::Lost) => format!(
             "The standby at {address} {STANDBY_LOST} it was away for longer than its hold, or while a disk here ran low. Copy \
              again with `rondo standby follow --discard` there, or run `rondo standby forget {address}` here."
@@ -146,7 +230,7 @@ fn add_standby(report: &mut SiteReport, standby: &Enrolment, hold: Duration, kno
         (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),
         (None, Some(_)) => format!("The standby at {address} has not reported the end of its first copy.{remedy}"),
         (None, None) => format!("The standby at {address} has not been heard by this node.{remedy}"),
-    });
+    }));
     report.is_well &= is_close;
     report.links.push(LinkReport {
         cluster_id: cluster_name(standby.cluster_id),

@@ -160,3 +160,12 @@ pub(crate) const DIFFERENCES_SHOWN_MAX: usize = 20;
 pub(crate) const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How many members that command probes as a client at once. Each probe has a thread.
 pub(crate) const RESTART_PROBES_MAX: usize = 32;
+/// The most saved writes that an import applies together, and their bytes.
+pub(crate) const SAVED_WRITES_MAX: usize = 1024;
+pub(crate) const SAVED_WRITES_BYTES: usize = 16 * 1024 * 1024;
+/// How often an import reads a register again whose change was refused. The second read settles nearly all.
+pub(crate) const SAVED_WRITE_ROUNDS_MAX: usize = 3;
+/// How long an import waits until its nodes know a keyspace that it has created.
+pub(crate) const KEYSPACE_ARRIVES_WITHIN: Duration = Duration::from_secs(10);
+/// The number of latest terms that the status of a site prints. Its JSON has all.
+pub(crate) const TERMS_SHOWN: usize = 3;

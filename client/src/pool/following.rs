@@ -20,7 +20,7 @@ use crate::mutex::lock;
 use crate::retry::RetryPolicy;
 use crate::routing::Routing;
 use crate::sites::probes::{keep_probing, survey};
-use crate::sites::{SiteChoice, SiteReport, Sites};
+use crate::sites::{FeedHandover, SiteChoice, SiteReport, Sites};
 
 #[derive(Debug)]
 pub(super) struct FollowedSites {
@@ -36,12 +36,27 @@ pub(super) struct FollowedSites {
 #[derive(Debug)]
 struct KnownSites {
     choice: SiteChoice,
+    /// For each site, why it cannot be used.
+    problems: Vec<Option<String>>,
     /// The topology that came with each report of the choice.
     welcomes: Vec<Option<Routing>>,
     moved_at: Option<Instant>,
 }
 
 impl KnownSites {
+    /// Records why `site` cannot be used, given the `failure` of its probe. Logs the first problem after a time without.
+    fn note_problem(&mut self, site: usize, failure: Option<String>) {
+        let why = failure.or_else(|| self.choice.objection(site).map(str::to_owned));
+        let problem = why.map(|why| format!("the client cannot use site {}: {why}", site + 1));
+        // The nodes of a site that is down differ only in their addresses.
+        let cause =
+            |problem: &Option<String>| problem.as_ref().and_then(|it| it.rsplit(": ").next().map(str::to_owned));
+        if let Some(problem) = problem.as_ref().filter(|_| cause(&problem) != cause(&self.problems[site])) {
+            log::warn!(target: "rondo", "{problem}");
+        }
+        self.problems[site] = problem;
+    }
+
     fn current_routing(&self) -> Routing {
         self.welcomes[self.choice.current()].clone().expect("a site is chosen by its report")
     }
@@ -62,9 +77,14 @@ impl Pool {
     /// Creates a pool that follows the primary among `listed`.
     pub(crate) async fn connect_to_sites(login: Login, listed: &Sites) -> Result<Arc<Pool>, Error> {
         let login = login.needing_primary();
-        let (choice, welcomes) = survey(listed, &login).await?;
+        let (choice, outcomes) = survey(listed, &login).await?;
+        let welcomes: Vec<_> = outcomes.iter().map(|outcome| outcome.clone()?.ok()).collect();
         listed.remember(&choice);
-        let (current, known) = (AtomicUsize::new(choice.current()), KnownSites { choice, welcomes, moved_at: None });
+        let (current, problems) = (AtomicUsize::new(choice.current()), vec![None; outcomes.len()]);
+        let mut known = KnownSites { choice, problems, welcomes, moved_at: None };
+        for (site, outcome) in outcomes.into_iter().enumerate() {
+            known.note_problem(site, outcome.and_then(Result::err).map(|error| error.to_string()));
+        }
         let pool =
             Pool::new(login.clone(), RetryPolicy::until_timeout(), ClientMetrics::new(), known.current_routing());
         let ((probes_wanted, wanted), moves) = (watch::channel(()), watch::Sender::new(0));
@@ -77,8 +97,9 @@ impl Pool {
     }
 
     /// Takes the outcome of a probe.
-    pub(crate) fn on_probe(&self, site: usize, welcome: Option<Routing>) {
+    pub(crate) fn on_probe(&self, site: usize, outcome: Result<Routing, Error>) {
         let Some(sites) = &self.sites else { return };
+        let (failure, welcome) = (outcome.as_ref().err().map(Error::to_string), outcome.ok());
         let report = welcome.as_ref().map(|welcome| SiteReport::new(welcome, &sites.listed.addresses()[site]));
         let known = &mut *lock(&sites.known);
         known.welcomes[site] = welcome;
@@ -86,6 +107,7 @@ impl Pool {
             self.move_to(sites, known);
         }
         sites.listed.remember(&known.choice);
+        known.note_problem(site, failure);
     }
 
     /// Learns from the `error` of a request to `address`, and returns the error for the caller.
@@ -99,7 +121,8 @@ impl Pool {
             if has_settled && is_current() && known.choice.on_refusal(message) {
                 self.move_to(sites, known);
             }
-            return Error::no_primary(address, message);
+            let problems = known.problems.iter().flatten().map(|problem| format!("; {problem}"));
+            return Error::no_primary(address, problems.fold(message.to_owned(), |text, problem| text + &problem));
         }
         // The attempt has chosen its nodes before a move.
         if error.not_opened() == Some(NotOpened::NodeRefused) && !is_current() {
@@ -157,6 +180,11 @@ impl Pool {
     pub(super) fn may_be_paused(&self, error: &Error) -> bool {
         matches!(error, Error::Refused { refusal: Refusal::Busy, .. })
             && self.sites.as_ref().is_some_and(|sites| lock(&sites.known).choice.since_offset() == 0)
+    }
+
+    /// The feed cursors of another site that continue at the current one.
+    pub(crate) fn feed_handover(&self) -> Option<FeedHandover> {
+        lock(&self.sites.as_ref()?.known).choice.feed_handover()
     }
 
     /// True if the client lists several sites, and `cluster_id` is or was one of them.

@@ -10,11 +10,14 @@
 //! 1. The current cluster is in the *family*: the first cluster, and those that reports relate to it.
 //! 2. A report never moves the client to a lower term than the current site's own. A former primary that returns is a
 //!    primary too, and only its term shows that it was replaced.
+//! 3. Both hold from the time at which the current cluster is *established*: it has had a link, and is no separate copy.
+//!    Until then the client gives way to any established primary, because its site may have been built anew.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rondo_wire::message::site_fields::SiteFields;
+use rondo_wire::message::site_fields::{FeedHandover, SiteFields, TermFacts};
+use rondo_wire::planted::{Planted, is_planted};
 
 use crate::limits::SITE_FAMILY_MAX;
 use crate::routing::Routing;
@@ -64,13 +67,33 @@ impl SiteReport {
     fn was_never_linked(&self) -> bool {
         self.fields.as_ref().is_some_and(|fields| fields.term == 0 && fields.related.is_empty())
     }
+
+    fn facts(&self) -> TermFacts {
+        self.fields.as_ref().and_then(|fields| fields.term_facts).unwrap_or_default()
+    }
+
+    fn is_provisional(&self) -> bool {
+        self.was_never_linked() && !is_planted(Planted::EmptySiteUsed) || self.facts().is_separate
+    }
+
+    fn is_established(&self) -> bool {
+        self.fields.as_ref().is_some_and(|fields| !fields.related.is_empty()) && !self.facts().is_separate
+    }
+
+    /// Orders the primaries of a family. `None` for any other site.
+    fn rank(&self) -> Option<(u16, u64)> {
+        self.fields.as_ref().filter(|fields| fields.is_primary()).map(|fields| (fields.term, self.facts().began.0))
+    }
 }
 
 impl SiteChoice {
     /// Chooses the first site from one report for each site, or `None` where a probe has failed. Returns `None` if no
     /// site can be used.
     pub fn start(reports: Vec<Option<SiteReport>>) -> Option<SiteChoice> {
-        let (current, accepted) = listed(&reports).find(|(site, report)| *site == 0 || !report.was_never_linked())?;
+        let eligible = || listed(&reports).filter(|(site, report)| *site == 0 || !report.was_never_linked());
+        let first = eligible().min_by_key(|(_, report)| report.facts().is_separate)?;
+        let established = eligible().find(|(_, report)| report.is_established()).filter(|_| first.1.is_provisional());
+        let (current, accepted) = established.unwrap_or(first);
         let (family, accepted) = (BTreeSet::from([accepted.cluster_id]), accepted.clone());
         let mut choice = SiteChoice { reports, current, accepted, family };
         choice.decide();
@@ -133,36 +156,76 @@ impl SiteChoice {
         self.family.contains(&cluster_id)
     }
 
+    /// The feed cursors of another site that continue at the current one.
+    pub fn feed_handover(&self) -> Option<FeedHandover> {
+        self.accepted.facts().feeds
+    }
+
+    /// Why the client would not move to `site`, although it answers.
+    pub fn objection(&self, site: usize) -> Option<&'static str> {
+        let report = self.reports.get(site)?.as_ref().filter(|report| report.fields.is_some())?;
+        if !self.counts(report) {
+            Some("it is a separate copy of the data")
+        } else if !self.is_related(report.cluster_id) && self.accepted.fields.is_some() {
+            Some("its cluster is not linked with the one in use")
+        } else {
+            None
+        }
+    }
+
+    /// A separate copy still has the ID under which it was a site of the family.
+    fn counts(&self, report: &SiteReport) -> bool {
+        !report.facts().is_separate || self.accepted.facts().is_separate
+    }
+
     /// Returns true if the current site has changed.
     fn decide(&mut self) -> bool {
         for (_, report) in listed(&self.reports) {
             // A node that is cut off from its peers reports an earlier role.
-            if report.cluster_id == self.accepted.cluster_id && self.accepted.epoch <= report.epoch {
+            let is_later = report.cluster_id == self.accepted.cluster_id && self.accepted.epoch <= report.epoch;
+            if is_later && self.counts(report) && !self.is_at_twin_of(report) {
                 self.accepted.clone_from(report);
             }
         }
-        self.extend_family();
-        let Some(own) = &self.accepted.fields else { return false };
-        let (mut best, mut rank) = (None, (own.term, own.is_primary()));
-        for (site, report) in listed(&self.reports) {
-            let Some(fields) = report.fields.as_ref().filter(|fields| fields.is_primary()) else { continue };
-            let is_other = report.cluster_id != self.accepted.cluster_id;
-            if is_other && self.is_related(report.cluster_id) && rank < (fields.term, true) {
-                (best, rank) = (Some((site, report)), (fields.term, true));
-            }
+        let before = self.current;
+        let established = listed(&self.reports).find(|(_, report)| report.is_established() && report.rank().is_some());
+        if let Some((site, report)) = established.filter(|_| self.accepted.is_provisional()) {
+            (self.current, self.accepted, self.family) = (site, report.clone(), BTreeSet::from([report.cluster_id]));
         }
-        let Some((site, report)) = best else { return false };
-        debug_assert!(self.is_related(report.cluster_id), "invariant 1: a move to an unrelated cluster");
-        debug_assert!(own.term <= rank.0, "invariant 2: a move to a lower term");
-        (self.current, self.accepted) = (site, report.clone());
-        true
+        self.extend_family();
+        if let Some((site, report)) = self.candidate() {
+            debug_assert!(self.is_related(report.cluster_id), "invariant 1: a move to an unrelated cluster");
+            (self.current, self.accepted) = (site, report.clone());
+            return true;
+        }
+        self.current != before
+    }
+
+    /// True if the current site runs on copies of the disks of the cluster that has sent `report`.
+    fn is_at_twin_of(&self, report: &SiteReport) -> bool {
+        let current = self.reports[self.current].as_ref();
+        current.is_some_and(|current| current.facts().is_separate) && !report.facts().is_separate
+    }
+
+    /// The related primary of the highest rank, if it has replaced the current site.
+    fn candidate(&self) -> Option<(usize, &SiteReport)> {
+        let own_term = self.accepted.fields.as_ref()?.term;
+        let is_candidate = |(_, report): &(usize, &SiteReport)| {
+            let is_other = report.cluster_id != self.accepted.cluster_id && self.is_related(report.cluster_id);
+            let is_later =
+                report.rank().is_some_and(|(term, _)| own_term <= term) && self.accepted.rank() < report.rank();
+            // A cluster that has only enrolled may be empty. A primary of 0.5.0 looks the same without its standbys.
+            let is_linked = !report.was_never_linked() || self.accepted.clusters().any(|id| id == report.cluster_id);
+            is_other && is_later && is_linked && self.counts(report)
+        };
+        listed(&self.reports).filter(is_candidate).min_by_key(|(_, report)| core::cmp::Reverse(report.rank()))
     }
 
     fn extend_family(&mut self) {
         // A report may be related only through a later one of the list.
         for _ in 0..self.reports.len() {
             for (_, report) in listed(&self.reports) {
-                if report.clusters().any(|cluster| self.family.contains(&cluster)) {
+                if self.counts(report) && report.clusters().any(|cluster| self.family.contains(&cluster)) {
                     let space = SITE_FAMILY_MAX.saturating_sub(self.family.len());
                     self.family.extend(report.clusters().take(space));
                 }

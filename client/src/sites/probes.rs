@@ -15,8 +15,11 @@ use crate::pool::Pool;
 use crate::race::Race;
 use crate::routing::Routing;
 
-/// Probes all sites, and returns the first choice with the topology of each site that has answered.
-pub(crate) async fn survey(sites: &Sites, login: &Login) -> Result<(SiteChoice, Vec<Option<Routing>>), Error> {
+/// Probes all sites, and returns the first choice with the outcome of each probe that has ended.
+pub(crate) async fn survey(
+    sites: &Sites,
+    login: &Login,
+) -> Result<(SiteChoice, Vec<Option<Result<Routing, Error>>>), Error> {
     let (listed, last_choice, mut race) = (sites.addresses(), sites.last_choice(), Race::new());
     for (site, addresses) in listed.iter().enumerate() {
         race.start(site, probe(addresses, 0, login));
@@ -41,7 +44,7 @@ pub(crate) async fn survey(sites: &Sites, login: &Login) -> Result<(SiteChoice, 
         let error = outcomes.swap_remove(expected).and_then(Result::err);
         return Err(error.unwrap_or_else(|| Error::node_refused(&listed[expected][0], reason)));
     };
-    Ok((choice, outcomes.into_iter().map(|outcome| outcome?.ok()).collect()))
+    Ok((choice, outcomes))
 }
 
 /// Probes `site` at intervals, and sooner when `wanted` changes. Ends with the pool.
@@ -59,7 +62,7 @@ pub(crate) async fn keep_probing(
             return;
         }
         began_at = Instant::now();
-        let welcome = probe(&addresses, first, &login).await.ok();
+        let welcome = probe(&addresses, first, &login).await;
         let Some(pool) = pool.upgrade() else { return };
         pool.on_probe(site, welcome);
     }

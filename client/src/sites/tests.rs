@@ -7,7 +7,8 @@ const C: u64 = 12;
 
 /// A report whose epoch rises with its term. The cluster's only address is its ID.
 fn report(cluster_id: u64, role: HelloRole, term: u16, related: &[u64]) -> Option<SiteReport> {
-    let fields = Some(SiteFields { role, term, since_offset: cluster_id << 32, related: related.to_vec() });
+    let fields =
+        Some(SiteFields { role, term, since_offset: cluster_id << 32, related: related.to_vec(), term_facts: None });
     Some(SiteReport { cluster_id, epoch: term.into(), fields, addresses: vec![cluster_id.to_string().into()] })
 }
 
@@ -105,4 +106,29 @@ fn a_list_of_sites_is_checked() {
     assert_eq!(parse(" a:1, b:1, ; c:1"), Ok(vec![2, 1]));
     assert_eq!(parse("a:1;"), Err(SitesError::NoAddress { number: 2 }));
     assert_eq!(parse(&["a:1"; 10].join(";")), Err(SitesError::Count { count: 10 }));
+}
+
+fn with_facts(report: Option<SiteReport>, began: u64, is_separate: bool) -> Option<SiteReport> {
+    let term_facts = Some(TermFacts { began: rondo_wire::causality::Hlc(began), is_separate, feeds: None });
+    report
+        .map(|report| SiteReport { fields: report.fields.map(|fields| SiteFields { term_facts, ..fields }), ..report })
+}
+
+#[test]
+fn a_site_that_was_built_anew_gives_way_to_the_promoted_one() {
+    let (empty, promoted) = (report(C, Primary, 0, &[]), report(B, Primary, 1, &[A]));
+    assert_eq!(first_of([empty.clone(), promoted.clone()]), Some(1));
+    let mut choice = SiteChoice::start(vec![empty, None]).expect("nothing else answers");
+    assert!(choice.on_probe(1, promoted));
+    assert_eq!((choice.current(), choice.objection(0).is_some()), (1, true));
+}
+
+#[test]
+fn a_separate_copy_draws_no_client_and_the_later_of_two_promotions_does() {
+    let (mut choice, copy) = (at_a(), with_facts(report(B, Primary, 5, &[A]), 1, true));
+    assert!(!choice.on_probe(1, copy.clone()) && choice.objection(1).is_some());
+    assert_eq!(first_of([copy, report(A, Primary, 0, &[A])]), Some(1));
+    assert!(choice.on_probe(1, with_facts(report(B, Primary, 1, &[A]), 7, false)));
+    assert!(!choice.on_probe(2, with_facts(report(C, Primary, 1, &[A]), 6, false)));
+    assert!(choice.on_probe(2, with_facts(report(C, Primary, 1, &[A]), 8, false)));
 }

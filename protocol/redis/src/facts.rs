@@ -20,6 +20,10 @@ pub struct NodeFacts {
     pub advertised: Option<(String, u16)>,
     /// The master names that this node reports for itself in the reply to `SENTINEL MASTERS`.
     pub master_names: Vec<String>,
+    /// True if the cluster is a standby, or is about to become one. Redis clients then see a replica.
+    pub is_standby: bool,
+    /// The host and port of a node of the primary, if that is another site and has answered.
+    pub master: Option<(String, u16)>,
     pub process_id: u32,
     /// When the node started, as Unix time in milliseconds.
     pub started_at: u64,
@@ -37,11 +41,9 @@ pub struct NodeFacts {
 /// not only Redis.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeSnapshot {
-    /// Whether the node refuses writes. It does so on a standby, if a health problem prevents writing, or if it can
-    /// reach too few replicas.
+    /// Whether the node refuses writes, whatever the role of its cluster. It does so if a health problem prevents
+    /// writing, or if it can reach too few replicas.
     pub refuses_writes: bool,
-    /// True if the cluster is a standby, or is about to become one. Redis clients then see a replica.
-    pub is_standby: bool,
     pub connected_clients: usize,
     pub connections_opened: u64,
     pub connections_refused: u64,

@@ -71,7 +71,7 @@ fn info(node: &NodeFacts, now: u64, sections: &[String], only_user: Option<&str>
     );
     let keyspace = keyspace_lines(node);
     let command_stats = node.state.command_stats.lines();
-    let replication = match node.state.is_standby {
+    let replication = match node.is_standby {
         true => "role:slave\r\nslave_read_only:1\r\nconnected_slaves:0\r\n",
         false => "role:master\r\nconnected_slaves:0\r\n",
     };

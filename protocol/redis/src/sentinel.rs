@@ -1,7 +1,7 @@
 //! Sentinel emulation: answers clients that ask for the address of the master.
 //!
-//! Every node accepts writes, so each names itself as the master. A node that refuses writes names no master. A client
-//! that lists several nodes as Sentinels fails over to another node when its current one is down or names no master.
+//! Every node of a primary accepts writes, so each names itself as the master, unless it refuses them. A standby names a
+//! node of its primary. A client that lists several nodes as Sentinels asks the next one if a node names no master.
 
 use crate::arguments::Arguments;
 use crate::error::CommandError;
@@ -15,11 +15,12 @@ pub(crate) fn sentinel(
     node: &NodeFacts,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let (ip, port) = node.advertised.clone().unwrap_or_else(|| (client.to.ip().to_canonical().to_string(), node.port));
-    let port = port.to_string();
-    let flags = if node.state.refuses_writes { "s_down,master" } else { "master" };
+    let other = node.master.clone().filter(|_| node.is_standby);
+    let is_down = other.is_none() && (node.is_standby || node.state.refuses_writes);
+    let (ip, port) = other.unwrap_or_else(|| own_address(client, node));
+    let (port, flags) = (port.to_string(), if is_down { "s_down,master" } else { "master" });
     match (&arguments[1].to_ascii_uppercase()[..], arguments.len()) {
-        (b"GET-MASTER-ADDR-BY-NAME", 3) if node.state.refuses_writes => reply.null_array(),
+        (b"GET-MASTER-ADDR-BY-NAME", 3) if is_down => reply.null_array(),
         (b"GET-MASTER-ADDR-BY-NAME", 3) => {
             reply.array(2);
             reply.bulk(ip.as_bytes());
@@ -34,6 +35,10 @@ pub(crate) fn sentinel(
         _ => return Err(CommandError::subcommand("SENTINEL", &arguments[1])),
     }
     Ok(())
+}
+
+pub(crate) fn own_address(client: &ClientFacts, node: &NodeFacts) -> (String, u16) {
+    node.advertised.clone().unwrap_or_else(|| (client.to.ip().to_canonical().to_string(), node.port))
 }
 
 fn describe(name: &[u8], (ip, port): (&str, &str), flags: &str, reply: &mut Reply<'_>) {

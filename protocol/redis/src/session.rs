@@ -18,7 +18,7 @@ use crate::expiry::Moment;
 use crate::facts::{ClientFacts, DATABASES, NodeFacts};
 use crate::info::{self, InfoRequest};
 use crate::reply::{Protocol, Reply};
-use crate::sentinel::sentinel;
+use crate::sentinel::{own_address, sentinel};
 use crate::subscriptions::Subscriptions;
 use client::check_name;
 pub use step::Step;
@@ -179,6 +179,31 @@ impl RespSession {
         &mut self.watch
     }
 
+    /// True if the connection has subscribed to any of Sentinel's channels.
+    pub fn listens_to_sentinel(&self) -> bool {
+        !self.subscriptions.is_empty()
+    }
+
+    /// Appends the messages that tell a subscriber that the master was `former`, and is the one that `node` names.
+    /// `former` is `None` for this node.
+    pub fn announce_master(&self, former: Option<&(String, u16)>, node: &NodeFacts, reply: &mut Reply<'_>) {
+        let own = own_address(&self.facts, node);
+        let (old, new) = (former.unwrap_or(&own), node.master.as_ref().filter(|_| node.is_standby).unwrap_or(&own));
+        for name in &node.master_names {
+            let message = format!("{name} {} {} {} {}", old.0, old.1, new.0, new.1);
+            self.subscriptions.publish(b"+switch-master", &message, reply);
+            // After a failover Sentinel lists the former master as a replica. node-redis listens only to that.
+            let message = format!("slave {0}:{1} {0} {1} @ {name} {2} {3}", old.0, old.1, new.0, new.1);
+            self.subscriptions.publish(b"+slave", &message, reply);
+        }
+    }
+
+    /// True if the client looks for a new master after the error `READONLY`. redis-py cannot tell whether a command was
+    /// applied if its connection is closed instead.
+    pub fn follows_read_only_error(&self) -> bool {
+        self.names[1].starts_with(b"redis-py")
+    }
+
     /// True if the connection uses RESP2 and has subscriptions. Most commands are then refused, because a RESP2 client
     /// cannot distinguish published messages from replies.
     fn is_subscriber(&self) -> bool {
@@ -231,12 +256,13 @@ impl RespSession {
                 return Ok(Step::Reset);
             }
             ConnectionCommand::Time => info::time(moment.now, &mut reply),
-            ConnectionCommand::Role if node.state.is_standby => {
-                // A standby does not know the Redis ports of its primary, and has no single link or offset.
+            ConnectionCommand::Role if node.is_standby => {
+                // A standby has no single link or offset.
+                let (host, port) = node.master.clone().unwrap_or_default();
                 reply.array(5);
                 reply.bulk(b"slave");
-                reply.bulk(b"");
-                reply.integer(0);
+                reply.bulk(host.as_bytes());
+                reply.integer(port.into());
                 reply.bulk(b"unknown");
                 reply.integer(-1);
             }

@@ -1,11 +1,12 @@
 //! Implements `SUBSCRIBE`, only for the channels on which Redis Sentinel announces failovers.
 //!
-//! Clients that use rondo nodes as Sentinels subscribe to these channels. Every node is always a master, so no message
-//! is ever published.
+//! Clients that use rondo nodes as Sentinels subscribe to these channels. A node publishes only the changes of the site
+//! that takes the writes.
 
 use bytes::Bytes;
 
 use crate::error::CommandError;
+use crate::glob;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Reply;
 use crate::unsupported::UnsupportedCause;
@@ -50,6 +51,18 @@ impl Subscriptions {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.counts() == [0, 0]
+    }
+
+    /// Appends a message for each subscription that matches `channel`.
+    pub(crate) fn publish(&self, channel: &[u8], message: &str, reply: &mut Reply<'_>) {
+        let named = self.channels.iter().filter(|name| **name == channel).map(|_| None);
+        for pattern in named.chain(self.patterns.iter().filter(|pattern| glob::matches(pattern, channel)).map(Some)) {
+            reply.push(3 + usize::from(pattern.is_some()));
+            reply.bulk(if pattern.is_some() { b"pmessage" } else { b"message" });
+            pattern.into_iter().for_each(|pattern| reply.bulk(pattern));
+            reply.bulk(channel);
+            reply.bulk(message.as_bytes());
+        }
     }
 
     /// Subscribes or unsubscribes, with one reply for each name.

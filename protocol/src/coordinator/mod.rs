@@ -311,7 +311,10 @@ fn admit(
     }
     // The connections name the primary to the clients of a standby. A pause passes, and so does the start of a term.
     let view = cx.members.view();
-    let is_closed = if access == Access::Write { cx.now.wall < view.writable_from } else { view.is_copying };
+    let is_closed = match access {
+        Access::Write => cx.now.wall < view.writable_from || cx.state.standby.holds_writes,
+        Access::Read => view.is_copying,
+    };
     if is_closed {
         return Err(Refusal::Busy);
     }

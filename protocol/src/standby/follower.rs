@@ -48,6 +48,7 @@ use ledger::Ledger;
 pub use ledger::{KeeperAnswer, MemberReport, StandbyProgress, promotion};
 use pass::PassContext;
 use problem::LinkProblem;
+pub use problem::link_problem;
 
 #[derive(Debug)]
 pub struct StandbyFollower {

@@ -78,8 +78,19 @@ pub const PAUSE_GRACE_MAX: Duration = Duration::from_millis(900);
 pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The lag from which status and alerts report a standby as behind.
 pub const BEHIND_AFTER: Duration = Duration::from_secs(60);
-/// How often a primary asks a standby that reports no progress whether it has taken over.
-pub const TAKEOVER_QUERY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a primary asks a site that reports no progress for its history, and a standby its primary.
+pub const SILENT_SITE_ASKED_EVERY: Duration = Duration::from_secs(1);
+/// How often any other site is asked.
+pub const SITE_ASKED_EVERY: Duration = Duration::from_secs(10);
+/// How long a primary that starts waits for a silent site. An answer needs two round trips, and one of 0.5.0 four.
+pub const SITES_AWAITED_AT_START: Duration = Duration::from_millis(1500);
+/// How long the answer of a site counts.
+pub const SITE_ANSWER_COUNTS_FOR: Duration = Duration::from_secs(25);
+/// The most terms and other sites in a history. The oldest are dropped.
+pub const TERMS_MAX: usize = 32;
+pub const KNOWN_SITES_MAX: usize = 2 * STANDBYS_MAX;
+/// The bound of a site's answer. A history with all its sites and addresses of 255 bytes is smaller.
+pub const SITE_ANSWER_BYTES_MAX: usize = 1 << 20;
 /// How long a standby may delay a sweep of a primary that is short of disk space. One that follows needs two seconds.
 pub const HOLD_WHEN_SHORT: Duration = Duration::from_secs(5);
 

@@ -59,9 +59,10 @@ mod pages;
 pub mod record;
 pub mod rights;
 pub(crate) mod serve;
+pub mod standing;
 pub(crate) mod state;
-pub mod takeover;
 pub mod unsent;
+pub mod watch;
 
 pub use cursor::{RingCoverage, StandbyCursor};
 pub use messages::{

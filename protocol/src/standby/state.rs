@@ -29,6 +29,8 @@ pub(crate) struct StandbyState {
     /// The start of the latest pause, and the end of its [`PAUSE_GRACE`].
     paused_at: Instant,
     grace_ends_at: Instant,
+    /// True while the node refuses writes because of the other sites ([`super::watch`]).
+    pub(crate) holds_writes: bool,
     pub(super) counters: StandbyCounters,
 }
 

@@ -5,10 +5,13 @@
 //! acknowledged, and depends on clocks. Times only choose the directory of a value that is saved in any case.
 
 use super::compare::{lacks, live_values};
-use crate::causality::Hlc;
+use crate::causality::{Ballot, Hlc};
+use crate::limits::{CLOCK_SKEW_MAX, REQUEST_TIMEOUT_MAX};
 use crate::object::{ConflictPolicy, EncodedObject};
 use crate::planted::{Planted, is_planted};
+use crate::register::{RegisterRecord, Verdict};
 use crate::topology::Topology;
+use crate::topology::history::SiteHistory;
 use crate::view::Keyspace;
 
 /// The state, at the new primary, of a write that the former one has.
@@ -22,6 +25,8 @@ pub enum UnsentKind {
     Doubtful,
     /// The new primary has a later write, which may not have seen this value.
     Replaced,
+    /// The new primary has a later write, and the value is older than the time up to which its copy was complete.
+    Copied,
     /// The new primary lacks the delete.
     Deleted,
     /// The former primary has deleted a key that the new one has written since. Or it has no trace of the key, and may
@@ -40,16 +45,19 @@ pub struct UnsentRules {
     primary_horizon: Hlc,
     /// The new primary's own writes are later than this time.
     writes_from: Hlc,
+    /// Each write with an earlier time had ended before the time up to which the new primary's copy was complete.
+    copied_before: Hlc,
     /// A time that the clocks of both clusters have reached.
     now: Hlc,
 }
 
 impl UnsentKind {
-    pub const ALL: [UnsentKind; 6] = [
+    pub const ALL: [UnsentKind; 7] = [
         UnsentKind::Missing,
         UnsentKind::Conflict,
         UnsentKind::Doubtful,
         UnsentKind::Replaced,
+        UnsentKind::Copied,
         UnsentKind::Deleted,
         UnsentKind::DoubtfulDelete,
     ];
@@ -60,6 +68,7 @@ impl UnsentKind {
             UnsentKind::Conflict => "conflicts",
             UnsentKind::Doubtful => "doubtful",
             UnsentKind::Replaced => "replaced",
+            UnsentKind::Copied => "copied",
             UnsentKind::Deleted => "deleted",
             UnsentKind::DoubtfulDelete => "doubtful-deletes",
         }
@@ -67,7 +76,11 @@ impl UnsentKind {
 
     pub fn is_delete(self) -> bool {
         match self {
-            UnsentKind::Missing | UnsentKind::Conflict | UnsentKind::Doubtful | UnsentKind::Replaced => false,
+            UnsentKind::Missing
+            | UnsentKind::Conflict
+            | UnsentKind::Doubtful
+            | UnsentKind::Replaced
+            | UnsentKind::Copied => false,
             UnsentKind::Deleted | UnsentKind::DoubtfulDelete => true,
         }
     }
@@ -81,10 +94,24 @@ impl UnsentKind {
             }
             UnsentKind::Doubtful => Some("the new primary may have deleted them: an import would bring them back"),
             UnsentKind::Replaced => Some("the new primary has later writes: an import would undo those"),
+            UnsentKind::Copied => Some("the new primary had them, and has replaced them since"),
             UnsentKind::DoubtfulDelete => {
                 Some("this cluster may have never had them, or the new primary has written them since")
             }
         }
+    }
+}
+
+/// The time of the last write of an object, as its context states it. It is 0 for a register without a value.
+pub fn version_time(object: &EncodedObject) -> Hlc {
+    RegisterRecord::of(object).map_or_else(|| object.latest(), |record| record.written.dot.hlc)
+}
+
+impl Topology {
+    /// The keyspaces that `rejoin` compares and follows, given this cluster's `history`. Empty for all.
+    pub fn rejoined_keyspaces(&self, history: &SiteHistory) -> Vec<String> {
+        let followed = self.site.link().map_or(&history.followed, |link| &link.keyspaces);
+        if is_planted(Planted::RejoinFollowsAll) { Vec::new() } else { followed.clone() }
     }
 }
 
@@ -93,6 +120,7 @@ impl UnsentRules {
     pub fn of(keyspace: &Keyspace, former: &Topology, primary: &Topology, now: Hlc) -> UnsentRules {
         let name = &keyspace.name;
         let id_there = primary.site.keyspace_id_of(name);
+        let promotion = primary.site.promotion.filter(|promotion| promotion.former == former.cluster_id);
         UnsentRules {
             policy: keyspace.policy,
             is_recreated: primary.keyspace(name).is_some()
@@ -100,6 +128,7 @@ impl UnsentRules {
             former_horizon: former.sweeps.horizon.time,
             primary_horizon: primary.sweeps.horizon.time,
             writes_from: primary.site.writes_from,
+            copied_before: promotion.map_or(Hlc(0), |it| it.as_of.minus(REQUEST_TIMEOUT_MAX + CLOCK_SKEW_MAX)),
             now,
         }
     }
@@ -118,20 +147,41 @@ impl UnsentRules {
             return may_be_purged.then_some(UnsentKind::DoubtfulDelete);
         };
         let has_value = live_values(own, now).next().is_some();
-        if !lacks(held, own, policy, now) {
+        let written = held.and_then(|held| self.written_register(held));
+        let is_later = |written: Ballot| {
+            RegisterRecord::of(own)
+                .is_some_and(|own| written < if own.value.is_some() { own.written } else { own.accepted })
+        };
+        let differs = held.is_some_and(|held| !live_values(own, now).eq(live_values(held, now)));
+        if !(lacks(held, own, policy, now) || differs && written.is_some_and(is_later)) {
             // Only siblings tell whether the later write has seen this one.
-            let differs = held.is_some_and(|held| !live_values(own, now).eq(live_values(held, now)));
-            return (has_value && differs && policy != ConflictPolicy::Siblings).then_some(UnsentKind::Replaced);
+            let kind = if version_time(own) < self.copied_before { UnsentKind::Copied } else { UnsentKind::Replaced };
+            return (has_value && differs && policy != ConflictPolicy::Siblings).then_some(kind);
         }
         // Applying `missing` and `deleted` must undo no write of the new primary.
-        let is_written_there = held.is_some_and(|held| self.writes_from < held.touched());
+        let is_written_there = written.is_none() && held.is_some_and(|held| self.writes_from < held.touched());
         Some(match has_value {
             false if is_written_there => UnsentKind::DoubtfulDelete,
             false => UnsentKind::Deleted,
-            true if self.may_have_deleted(own, held) => UnsentKind::Doubtful,
+            true if written.is_none() && self.may_have_deleted(own, held) => UnsentKind::Doubtful,
             true if is_written_there => UnsentKind::Conflict,
             true => UnsentKind::Missing,
         })
+    }
+
+    /// The ballot under which a register that the new primary has not written got its state. A read, or a change whose
+    /// condition fails, raises the register's ballot there without writing it.
+    fn written_register(&self, held: &EncodedObject) -> Option<Ballot> {
+        let record = RegisterRecord::of(held).filter(|_| !is_planted(Planted::RefusedChangeIsWrite))?;
+        let is_own = |ballot: Ballot| self.writes_from < ballot.dot.hlc;
+        if record.value.is_some() {
+            return Some(record.written).filter(|written| !is_own(*written));
+        }
+        // Only the memory of its clients' changes tells whether a register without a value was deleted.
+        let changes = record.remembered.iter().filter(|change| change.verdict != Verdict::Conflict);
+        let last = changes.map(|change| change.ballot).chain([record.forgotten]).max()?;
+        let has_only_failed = record.remembered.iter().any(|change| change.ballot == record.accepted);
+        (has_only_failed && !is_own(last)).then_some(last)
     }
 
     /// True if the new primary, which lacks a value of `own`, has deleted the key or may have.
@@ -153,12 +203,22 @@ mod tests {
     use super::*;
     use crate::causality::{ActorId, Dot};
     use crate::object::SiblingKind;
+    use crate::planted::plant;
+    use crate::register::record::Remembered;
 
     /// The promotion was at second 1,000, and nothing is purged.
     fn rules(policy: ConflictPolicy) -> UnsentRules {
         let (former_horizon, primary_horizon) = (Hlc(0), Hlc(0));
         let (writes_from, now) = (second(1000), second(9000));
-        UnsentRules { policy, is_recreated: false, former_horizon, primary_horizon, writes_from, now }
+        UnsentRules {
+            policy,
+            is_recreated: false,
+            former_horizon,
+            primary_horizon,
+            writes_from,
+            copied_before: Hlc(0),
+            now,
+        }
     }
 
     fn second(number: u64) -> Hlc {
@@ -225,6 +285,37 @@ mod tests {
         let [lww, siblings] = POLICIES.map(rules);
         assert_eq!(siblings.judge(Some(&value(999)), Some(&value(2000))), Some(UnsentKind::Conflict));
         assert_eq!(lww.judge(Some(&tombstone(3000)), Some(&value(2000))), Some(UnsentKind::DoubtfulDelete));
+    }
+
+    #[test]
+    fn a_replaced_value_from_before_the_end_of_the_copy_is_kept_apart() {
+        let rules = UnsentRules { copied_before: second(900), ..rules(ConflictPolicy::Lww) };
+        let judged = [899, 900].map(|at| rules.judge(Some(&value(at)), Some(&value(2000))));
+        assert_eq!(judged, [Some(UnsentKind::Copied), Some(UnsentKind::Replaced)]);
+    }
+
+    #[test]
+    fn a_change_that_the_new_primary_has_refused_is_no_later_write() {
+        let ballot = |at| Ballot { epoch: at / 1000, dot: Dot { hlc: second(at), actor: ActorId::from_u64(at) } };
+        let register = |written: Option<u64>, accepted, verdict| {
+            let remembered = vec![Remembered { client: 1, number: 1, ballot: ballot(accepted), verdict, sum: 0 }];
+            let (value, written) = (written.map(|at| at.to_string().into()), written.map(ballot).unwrap_or_default());
+            let record =
+                RegisterRecord { value, written, accepted: ballot(accepted), remembered, ..Default::default() };
+            record.encode()
+        };
+        let judge = |own: &EncodedObject, held| rules(ConflictPolicy::Register).judge(Some(own), Some(&held));
+        let (paid, deleted) = (register(Some(900), 900, Verdict::Done), register(None, 900, Verdict::Done));
+        assert_eq!(judge(&paid, register(Some(1), 2000, Verdict::Conflict)), Some(UnsentKind::Missing));
+        assert_eq!(judge(&paid, register(None, 2000, Verdict::Conflict)), Some(UnsentKind::Missing));
+        assert_eq!(judge(&deleted, register(Some(1), 2000, Verdict::Conflict)), Some(UnsentKind::Deleted));
+        assert_eq!(judge(&paid, register(Some(900), 2000, Verdict::Conflict)), None);
+        assert_eq!(judge(&paid, register(Some(2000), 2000, Verdict::Done)), Some(UnsentKind::Replaced));
+        plant(Some(Planted::RefusedChangeIsWrite));
+        let judged = judge(&paid, register(Some(1), 2000, Verdict::Conflict));
+        plant(None);
+        assert_eq!(judged, Some(UnsentKind::Replaced));
+        assert_eq!(judge(&paid, register(None, 2000, Verdict::Done)), Some(UnsentKind::Replaced));
     }
 
     #[test]

@@ -109,8 +109,7 @@ impl Topology {
 
     pub(super) fn release(&mut self, cluster_id: u64, release: Release) -> Result<(), SiteError> {
         let before = self.site.listed().find(|known| known.cluster_id == cluster_id);
-        let before = before.ok_or(SiteError::UnknownStandby)?.release();
-        match (before, release) {
+        match (before.ok_or(SiteError::UnknownStandby)?.release(), release) {
             (None, Release::Lost) | (None | Some(Release::Lost), Release::TookOver) | (_, Release::Forgotten) => {}
             (Some(_), Release::Lost | Release::TookOver) => return Err(SiteError::Obsolete),
         }
@@ -124,9 +123,6 @@ impl Topology {
         }
         if release == Release::TookOver {
             site.role = SiteRole::Fenced;
-        } else if before == Some(Release::TookOver) && site.successor().is_none() {
-            // The operator has declared that the promoted cluster is none of this one's sites.
-            site.role = SiteRole::Primary;
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use super::site::{LinkStage, PrimaryLink, Site, SiteError, SiteRole};
 use super::{ChangeError, Sweeps, Topology};
 use crate::causality::Hlc;
 use crate::planted::{Planted, is_planted};
+use crate::ring::TokenRange;
 use crate::view::Keyspace;
 use crate::wire::request::Level;
 
@@ -34,19 +35,26 @@ impl Topology {
         if !primary.site.is_primary() {
             return Err(SiteError::NoPrimary);
         }
-        // A fenced cluster has lost its standbys anyway: it is a former primary, or has no data.
+        // A former primary has lost its standbys anyway.
         let other = self.site.enrolled().find(|standby| standby.cluster_id != primary.cluster_id);
-        let is_former = primary.site.promotion.is_some_and(|promotion| promotion.former == self.cluster_id);
+        let is_former = self.is_replaced() && !is_planted(Planted::StandbyBlocksRejoin)
+            || primary.site.promotion.is_some_and(|promotion| promotion.former == self.cluster_id);
         match other {
             Some(standby) if !is_former => Err(SiteError::HasStandbys { address: standby.address.clone() }),
             Some(_) | None => Ok(()),
         }
     }
 
+    /// True if this cluster must follow `primary` before it enrols there. A primary acts on the term of an enrolled
+    /// standby, and this cluster has a term of its own until it follows.
+    pub fn enrols_last(&self, primary: &Topology) -> bool {
+        self.site.promotion.is_some() || primary.site.term < self.site.term
+    }
+
     /// True if this cluster was promoted, and `other` has not taken over from it since. It may then be the only one
     /// with the writes after its promotion.
     pub fn is_promoted_beside(&self, other: &Topology) -> bool {
-        self.site.promotion.is_some() && other.site.term <= self.site.term
+        self.site.promotion.is_some_and(|promotion| promotion.is_separation() || other.site.term <= self.site.term)
     }
 
     /// Drops all keyspaces of a cluster that takes no writes, and makes it a standby. `link.since` is the epoch in
@@ -67,6 +75,7 @@ impl Topology {
         }
         let link = PrimaryLink { since: self.epoch, mirrored: primary.epoch, ..link.clone() };
         self.site = Site { term: primary.site.term, role: SiteRole::Standby(Box::new(link)), ..Site::default() };
+        self.options.history = None;
         self.take_settings(primary)
     }
 
@@ -74,8 +83,11 @@ impl Topology {
     pub(super) fn mirror(&mut self, primary: &Topology) -> Result<(), ChangeError> {
         let before = self.clone();
         self.take_settings(primary)?;
+        if self.is_kept_by_resumed(primary) {
+            self.site.term = primary.site.term;
+        }
         let has_changed = *self != before;
-        let is_same_term = primary.site.term == before.site.term;
+        let is_same_term = primary.site.term == self.site.term;
         // A late proposal must not bring back the settings of an earlier epoch, or alter a cluster that is promoted.
         let is_meant = |link: &PrimaryLink| {
             link.cluster_id == primary.cluster_id && link.mirrored <= primary.epoch && link.stage != LinkStage::Halted
@@ -83,6 +95,14 @@ impl Topology {
         let link = self.site.link_where(|link| has_changed && is_same_term && is_meant(link))?;
         link.mirrored = primary.epoch;
         Ok(())
+    }
+
+    /// True if `primary` has begun a later term with the data that this standby follows. It would have dropped the
+    /// enrolment if it had been a standby in between, and a new `follow` confirms a later epoch than the saved one.
+    pub fn is_kept_by_resumed(&self, primary: &Topology) -> bool {
+        let saved = self.site.link().map(|link| link.coverage.least(TokenRange::ALL).epoch);
+        let is_kept = primary.site.standby(self.cluster_id).is_some_and(|known| Some(known.confirmed) <= saved);
+        is_kept && primary.site.is_primary() && self.site.term < primary.site.term
     }
 
     /// True if this standby has all the settings that it takes from `primary`.

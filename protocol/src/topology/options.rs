@@ -8,6 +8,7 @@
 
 use core::time::Duration;
 
+use super::history::SiteHistory;
 use super::site::Enrolment;
 use super::time_corrections::DecidedCorrection;
 use crate::encoding::{DecodeError, Reader, fields, tagged};
@@ -27,6 +28,8 @@ tagged! {
         move_suspended_in: u64 = 7,
         /// The corrections of the time that are in force, oldest first. Not empty.
         time_corrections: Vec<DecidedCorrection> = 8,
+        /// The terms and the related sites. Read it through `Site::history`.
+        history: Box<SiteHistory> = 9,
     }
 }
 
@@ -41,6 +44,11 @@ pub struct OwnKeyspace {
 fields!(OwnKeyspace: name, replicas, is_compressed);
 
 impl TopologyOptions {
+    #[must_use]
+    pub fn with_history(&self, history: SiteHistory) -> TopologyOptions {
+        TopologyOptions { history: Some(Box::new(history)), ..self.clone() }
+    }
+
     /// How long `standby` may delay a sweep: the hold that it has asked for, up to the limit.
     pub fn hold_of(&self, standby: &Enrolment) -> Duration {
         let limit = self.hold_max_seconds.map_or(Duration::MAX, |seconds| Duration::from_secs(seconds.into()));

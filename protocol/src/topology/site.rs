@@ -5,23 +5,25 @@
 //!
 //! | Role | Takes writes | Ends |
 //! |---|---|---|
-//! | [`SiteRole::Primary`] | yes | when a standby asks for a switch, or an operator fences the cluster |
+//! | [`SiteRole::Primary`] | yes | when a standby asks for a switch, a later term begins, or an operator fences the cluster |
 //! | [`SiteRole::Paused`] | no | with a handover to that standby, or after a few seconds without one |
 //! | [`SiteRole::Fenced`] | no | when the operator makes the cluster a standby, or gives that up |
 //! | [`SiteRole::Standby`] | no | with a planned *switch*, or with a *promotion* after the loss of the primary |
 //!
-//! This file has the types. `site_changes.rs` has the drawing of the transitions and applies them, and `mirror.rs`
+//! This file has the types, and `history.rs` the terms. `site_changes.rs` has the drawing of the transitions and applies them, and `mirror.rs`
 //! makes a cluster a standby and copies the primary's settings.
 
 use core::fmt;
 use core::time::Duration;
 
+use super::history::{KnownSite, SiteHistory, Term};
 use crate::causality::Hlc;
 use crate::encoding::{fields, kinds, optional};
 use crate::limits::RECOVERY_EPOCHS;
 use crate::planted::{Planted, is_planted};
 use crate::standby::RingCoverage;
 use crate::standby::limits::{STANDBYS_MAX, SWITCH_WITHIN};
+use crate::wire::site_fields::FeedHandover;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Site {
@@ -131,7 +133,7 @@ pub struct SwitchRequest {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Promotion {
-    /// The ID of the former primary.
+    /// The ID of the former primary, or 0 if this cluster has become a separate copy and has replaced none.
     pub former: u64,
     /// Writes that the former primary acknowledged from this time on may be missing. 0 if the copy was incomplete.
     pub as_of: Hlc,
@@ -170,7 +172,28 @@ pub enum SiteChange {
     /// Ends this pause without a handover.
     Resume(SitePause),
     Fence,
+    /// Ends a fence, unless a later term has begun.
     Unfence,
+    /// Stores the history that was made in `epoch`.
+    Remember {
+        epoch: u64,
+        history: Box<SiteHistory>,
+    },
+    /// Fences the primary of `term`, because `successor` has reported a later one.
+    Yield {
+        term: u16,
+        successor: KnownSite,
+    },
+    /// Drops a site from the standbys and from the history, if the epoch still is `epoch`.
+    Forget {
+        epoch: u64,
+        cluster_id: u64,
+    },
+    /// Makes a cluster that is no standby, and has the term `after`, the primary of `term`.
+    BeginTerm {
+        after: u16,
+        term: Term,
+    },
     /// Sets [`Site::writes_from`] back, because a wrong clock has put it into the future.
     RetractStart {
         term: u16,
@@ -202,13 +225,21 @@ pub enum SiteChange {
         since: u64,
         has_lost_copies: bool,
     },
-    /// Makes the standby the primary. `former` is set after a handover, and `promotion` otherwise.
+    /// Makes the standby the primary.
     TakeOver {
         since: u64,
         writes_from: Hlc,
-        former: Option<Enrolment>,
-        promotion: Option<Promotion>,
+        succession: Succession,
     },
+}
+
+/// The way in which a standby becomes the primary.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Succession {
+    /// The primary has handed over, and is the standby `former`.
+    Switch { former: Enrolment, feeds: FeedHandover },
+    /// The new term gets at least the number `term`.
+    Promotion { promotion: Promotion, term: u16, is_detached: bool },
 }
 
 /// Why the role of a cluster does not allow a change. Nothing has changed.
@@ -255,10 +286,39 @@ pub enum SiteError {
          {address}` here. If that cluster is gone, or is meant to be a separate one, pass --even-if-alive"
     )]
     Replaced { address: String },
+    #[error(
+        "the primary still answers at {answer}, and both clusters would take writes: use `rondo standby switch`, which \
+         loses nothing, `rondo standby detach` for a drill, or pass --even-if-alive"
+    )]
+    PrimaryAnswers { answer: String },
+    #[error(
+        "the site at {address} has taken over, and both clusters would take writes: run `rondo standby rejoin \
+         {address}` here, or pass --even-if-alive to replace it"
+    )]
+    SuccessorAnswers { address: String },
+    #[error(
+        "the first copy has not ended, so keys of any age are missing: pass --even-if-incomplete to take over anyway"
+    )]
+    Incomplete,
+    #[error("{}, or pass --even-if-incomplete to take over anyway", SiteError::LostCopies)]
+    IncompleteByLoss,
+    #[error("this cluster is the primary, and its programs would leave it: run `rondo standby detach` at a standby")]
+    OnlyPrimary,
+    #[error("this cluster has replaced that one: give the command there, with an address of this one")]
+    HasReplaced,
+    #[error("this cluster follows that one already")]
+    Follows,
+    #[error("that cluster has not taken over from this one: use `rondo standby follow`")]
+    NoSuccessor,
+    #[error(
+        "that cluster is a separate copy, and has not taken over from this one: give the command there, with an address \
+         of the primary"
+    )]
+    SeparateCopy,
     #[error("a standby has not copied the last sweep yet")]
     AwaitsStandby,
     #[error(
-        "this standby follows only some keyspaces, so a switch would lose the others: `rondo standby promote` takes over alone"
+        "this standby follows only some keyspaces, so a switch would lose the others: `rondo standby detach` makes it a separate cluster"
     )]
     Partial,
     #[error("the first copy has not ended; `rondo standby status` shows how far it is")]
@@ -353,6 +413,12 @@ impl Site {
             link.login = LinkLogin::default();
         }
         site
+    }
+}
+
+impl Promotion {
+    pub fn is_separation(&self) -> bool {
+        self.former == 0
     }
 }
 

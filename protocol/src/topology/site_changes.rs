@@ -20,7 +20,7 @@
 //! ```
 //! `TakeOver` follows the primary's handover in any stage. Without a handover it is a promotion, and needs `Halted`.
 //! `Follow` is in `mirror.rs`. A standby may follow anew, which discards its copy. A primary also becomes `Fenced` when
-//! it learns that a standby has taken over (`enrolments.rs`).
+//! it learns of a later term, and only a term of its own ends that (`terms.rs`).
 //!
 //! # A switch
 //!
@@ -44,8 +44,7 @@
 use std::collections::BTreeSet;
 
 use super::site::{
-    Enrolment, HandOver, LinkRequest, LinkStage, PrimaryLink, Promotion, Site, SiteChange, SiteError, SitePause,
-    SiteRole, SwitchRequest,
+    HandOver, LinkRequest, LinkStage, PrimaryLink, Site, SiteChange, SiteError, SitePause, SiteRole, SwitchRequest,
 };
 use super::{ChangeError, Topology, TopologyChange};
 use crate::causality::Hlc;
@@ -96,7 +95,10 @@ impl Topology {
 
     /// Applies `change` to a topology that has its new epoch already.
     pub(super) fn change_site(&mut self, change: &SiteChange) -> Result<(), ChangeError> {
-        let before = self.site.clone();
+        let (before, stored) = (self.site.clone(), self.options.history.clone());
+        // The role is about to lose what the history may not have stored yet.
+        self.complete_history();
+        let completed = self.options.history.clone();
         let site = &mut self.site;
         match change {
             // At a primary.
@@ -104,7 +106,11 @@ impl Topology {
             SiteChange::Release { cluster_id, release } => self.release(*cluster_id, *release)?,
             SiteChange::Resume(pause) => site.return_to_primary(&SiteRole::Paused(*pause)),
             SiteChange::Fence => site.fence()?,
-            SiteChange::Unfence => site.unfence()?,
+            SiteChange::Unfence => self.unfence()?,
+            SiteChange::Remember { epoch, history } => self.remember(*epoch, history)?,
+            SiteChange::Yield { term, successor } => self.yield_to(*term, successor)?,
+            SiteChange::Forget { epoch, cluster_id } => self.forget(*epoch, *cluster_id)?,
+            SiteChange::BeginTerm { after, term } => self.begin_term(*after, *term)?,
             SiteChange::RetractStart { term, time } => site.retract_start(*term, *time),
             // At a standby.
             SiteChange::Readdress { cluster_id, addresses, login } => {
@@ -124,16 +130,19 @@ impl Topology {
             }
             SiteChange::EndSwitch { id } => site.end_switch(*id)?,
             SiteChange::Halt { since, has_lost_copies } => site.halt(*since, *has_lost_copies)?,
-            SiteChange::TakeOver { since, writes_from, former, promotion } => {
-                site.take_over(*since, *writes_from, former.as_ref(), *promotion)?;
-                self.options.own_keyspaces = None;
+            SiteChange::TakeOver { since, writes_from, succession } => {
+                self.take_over(*since, *writes_from, succession)?;
             }
         }
         // An admin's consent is for one change of the roles.
         if self.site.term != before.term {
             self.access.disallow_switches();
         }
-        if self.site == before { Err(SiteError::Obsolete.into()) } else { Ok(()) }
+        let is_same_history = match change {
+            SiteChange::Remember { .. } => self.options.history == stored,
+            _ => self.options.history == completed,
+        };
+        if self.site == before && is_same_history { Err(SiteError::Obsolete.into()) } else { Ok(()) }
     }
 
     /// Applies a change that a standby has asked of this cluster.
@@ -237,14 +246,6 @@ impl Site {
         Ok(())
     }
 
-    fn unfence(&mut self) -> Result<(), SiteError> {
-        if let Some(successor) = self.successor() {
-            return Err(SiteError::Replaced { address: successor.address.clone() });
-        }
-        self.return_to_primary(&SiteRole::Fenced);
-        Ok(())
-    }
-
     /// Lets the promoted cluster of `term` write from `time` on.
     ///
     /// A term that began with a switch keeps its start: its standby, the former primary, ignores objects up to its own
@@ -256,7 +257,7 @@ impl Site {
     }
 
     /// Takes writes again, if the role still is `from`.
-    fn return_to_primary(&mut self, from: &SiteRole) {
+    pub(super) fn return_to_primary(&mut self, from: &SiteRole) {
         if self.role == *from {
             self.role = SiteRole::Primary;
         }
@@ -298,24 +299,6 @@ impl Site {
             return Err(SiteError::CopyChanged);
         }
         link.stage = LinkStage::Halted;
-        Ok(())
-    }
-
-    fn take_over(
-        &mut self,
-        since: u64,
-        writes_from: Hlc,
-        former: Option<&Enrolment>,
-        promotion: Option<Promotion>,
-    ) -> Result<(), SiteError> {
-        // Without a handover the primary may still write, so the copying must have stopped first.
-        let is_handed_over = former.is_some();
-        self.link_where(|link| link.since == since && (is_handed_over || link.stage == LinkStage::Halted))?;
-        self.term = self.term.saturating_add(1);
-        self.role = SiteRole::Primary;
-        self.standbys = former.into_iter().cloned().collect();
-        self.writes_from = writes_from;
-        self.promotion = promotion;
         Ok(())
     }
 }

@@ -2,30 +2,54 @@
 
 use rondo_wire::limits::RELATED_CLUSTERS_MAX;
 
+use super::history::SiteHistory;
 use super::site::{Site, SiteRole};
 use crate::planted::{Planted, is_planted};
-use crate::standby::limits::STANDBYS_MAX;
-use crate::wire::site_fields::{HelloRole, SINCE_OF_ALL_SITES, SiteFields};
-
-const _: () = assert!(STANDBYS_MAX + 2 <= RELATED_CLUSTERS_MAX);
+use crate::standby::watch::SiteVerdict;
+use crate::wire::site_fields::{HelloRole, SINCE_OF_ALL_SITES, SiteFields, TermFacts};
 
 impl Site {
-    /// The site fields of a `HELLO_REPLY`. `has_old_member` is true if a member runs version 0.4.0 or an earlier one.
-    pub fn fields(&self, has_old_member: bool) -> SiteFields {
+    /// The site fields of a `HELLO_REPLY` of the cluster `cluster_id`. `has_old_member` is true if a member runs version
+    /// 0.4.0 or an earlier one.
+    ///
+    /// A separate copy without a standby appears as fenced in the first term, so that the clients of 0.5.0 leave it too.
+    pub fn fields(
+        &self,
+        (cluster_id, history): (u64, &SiteHistory),
+        verdict: &SiteVerdict,
+        has_old_member: bool,
+    ) -> SiteFields {
+        let (is_lone_copy, is_twin) = (history.is_lone_copy(self), matches!(verdict, SiteVerdict::Twin(_)));
         let role = match &self.role {
+            _ if is_lone_copy || is_twin => HelloRole::Fenced,
             SiteRole::Primary => HelloRole::Primary,
             SiteRole::Paused(_) => HelloRole::Paused,
             SiteRole::Fenced => HelloRole::Fenced,
             SiteRole::Standby(_) if self.is_copying() => HelloRole::Copying,
             SiteRole::Standby(_) => HelloRole::Standby,
         };
-        let standbys = self.listed().map(|standby| standby.cluster_id);
-        let (primary, former) = (self.link().map(|link| link.cluster_id), self.promotion.map(|it| it.former));
+        // A standby names its primary, and a new one may still be another cluster's. So a primary names its standbys only
+        // if it lacks the history that says which of them it has replaced.
+        let lacks_former = 0 < self.term && history.terms.len() < 2;
+        let standbys = self.listed().map(|standby| standby.cluster_id).filter(|_| lacks_former);
+        let primaries = history.terms.iter().rev().map(|term| term.primary);
+        let mut related = Vec::new();
+        for other in self.link().map(|link| link.cluster_id).into_iter().chain(primaries).chain(standbys) {
+            if other != cluster_id && !related.contains(&other) && related.len() < RELATED_CLUSTERS_MAX {
+                related.push(other);
+            }
+        }
+        // A cluster that is fenced for its first link has none of the data yet.
+        let has_had_link = self.is_used() && (self.is_primary() || !self.standbys.is_empty());
+        related.extend((related.is_empty() && has_had_link).then_some(cluster_id));
+        let feeds = history.feeds.filter(|_| self.is_primary());
+        let began = history.term_of(self, cluster_id).began;
         SiteFields {
             role,
-            term: if is_planted(Planted::TermUnreported) { 0 } else { self.term },
+            term: if is_lone_copy || is_twin || is_planted(Planted::TermUnreported) { 0 } else { self.term },
             since_offset: if has_old_member { 0 } else { SINCE_OF_ALL_SITES | self.ballot_base },
-            related: primary.into_iter().chain(standbys).chain(former).collect(),
+            related,
+            term_facts: Some(TermFacts { began, is_separate: history.is_separate() || is_twin, feeds }),
         }
     }
 

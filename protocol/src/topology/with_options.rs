@@ -2,6 +2,7 @@
 
 use super::options::{TopologyOptions, keyspace_options, read_keyspace_options};
 use super::site::Enrolment;
+use super::site::SiteChange;
 use super::{ChangeError, Release, Topology, TopologyChange, UsedFeatures};
 use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader};
@@ -70,10 +71,13 @@ impl Topology {
     }
 
     pub(super) fn set_options(&mut self, known: &TopologyOptions, wanted: &TopologyOptions) -> Result<(), ChangeError> {
-        if self.options != *known {
+        // The history changes by itself, and no operator sets it.
+        let with_history =
+            |options: &TopologyOptions| TopologyOptions { history: self.options.history.clone(), ..options.clone() };
+        if self.options != with_history(known) {
             return Err(ChangeError::OptionsChangedBefore);
         }
-        self.options.clone_from(wanted);
+        self.options = with_history(wanted);
         Ok(())
     }
 
@@ -103,6 +107,7 @@ impl TopologyChange {
     fn has_options(&self) -> bool {
         match self {
             TopologyChange::SetOptions { wanted, .. } => !wanted.is_empty(),
+            TopologyChange::Site(SiteChange::Remember { .. }) => true,
             TopologyChange::SuspendMove { .. } | TopologyChange::CorrectTime { .. } => true,
             TopologyChange::CreateKeyspace(wanted) | TopologyChange::AlterKeyspace { wanted, .. } => {
                 !wanted.options.is_empty()

@@ -75,6 +75,11 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
     if version < message.since() {
         return Err(DecodeError::UnknownOpcode { found: opcode as u8 });
     }
+    if version < PeerVersion::Eight
+        && matches!(&message, PeerMessage::Forward { request, .. } if request.options().is_backdated)
+    {
+        return Err(DecodeError::BadValue { what: "backdating", found: 1 });
+    }
     read_later_fields(version, &mut message, &mut reader)?;
     reader.finish()?;
     Ok((stamp, message))
@@ -97,6 +102,7 @@ pub fn encode_envelope(
         let told = |deadline: Deadline| deadline.instant(stamp.clock).map_or(deadline, |end| theirs.deadline(end));
         let mut request = request.clone();
         request.options_mut().deadline = told(request.options().deadline);
+        request.options_mut().is_backdated &= PeerVersion::Eight <= version;
         append_message(&PeerMessage::Forward { ticket: *ticket, request }, out);
     } else {
         append_message(message, out);

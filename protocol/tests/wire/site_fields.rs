@@ -27,7 +27,8 @@ fn a_client_that_wants_only_a_primary_adds_one_byte() {
 #[test]
 fn the_site_fields_end_the_reply_and_count_only_if_they_are_whole() {
     let since_offset = SINCE_OF_ALL_SITES | 512;
-    let site_fields = Some(SiteFields { role: HelloRole::Standby, term: 3, since_offset, related: vec![9] });
+    let site_fields =
+        Some(SiteFields { role: HelloRole::Standby, term: 3, since_offset, related: vec![9], term_facts: None });
     let extras =
         HelloExtras { clock: Some(Default::default()), site_fields: site_fields.clone(), ..Default::default() };
     let body = body_of(|out| ServerHello { version: 2, extras: Some(extras), ..server_hello() }.encode(1, out));

@@ -109,7 +109,7 @@ const _: () = assert!(OBJECT_BYTES_MAX + CONTEXT_BYTES_MAX + 1024 < FRAME_BODY_B
 const _: () = assert!(SIBLINGS_STORED_MAX * REPLICAS_MAX <= u16::MAX as usize);
 const _: () = assert!(ACTORS_MAX * REPLICAS_MAX <= u16::MAX as usize);
 
-/// The most related clusters that a `HELLO_REPLY` names. A cluster has eight standbys, and one primary before it.
+/// The most related clusters that a `HELLO_REPLY` names. A cluster has up to eight standbys, and names former primaries too.
 pub const RELATED_CLUSTERS_MAX: usize = 16;
 /// The key of the counter from which all locks of a keyspace draw their fencing numbers.
 pub const FENCE_KEY: &str = "rondo:fence";

@@ -357,6 +357,28 @@ pub enum Planted {
     CopyNeedsNoLease,
     /// Planted bug: a former primary goes on taking writes, although its standby has answered that it has taken over.
     ReplacedPrimaryWrites,
+    /// Planted bug: a primary that starts takes writes before it has asked its standbys.
+    WritesBeforeAsking,
+    /// Planted bug: the promotion of a standby of some keyspaces replaces the primary.
+    PartialCopyTakesOver,
+    /// Planted bug: the promotion of a standby that its primary has forgotten replaces that primary.
+    DrillTakesOver,
+    /// Planted bug: a new primary forgets the addresses of the other sites.
+    FormerSitesForgotten,
+    /// Planted bug: a cluster on copies of another's disks takes writes beside it.
+    TwinUnnoticed,
+    /// Planted bug: a client starts at the first listed site, although that has never had a link.
+    EmptySiteUsed,
+    /// Planted bug: `rejoin` makes a standby of some keyspaces follow all.
+    RejoinFollowsAll,
+    /// Planted bug: a replaced primary cannot follow while it has a second standby.
+    StandbyBlocksRejoin,
+    /// Planted bug: `rejoin` takes the ballot of a refused change of a register for a write.
+    RefusedChangeIsWrite,
+    /// Planted bug: the import of saved writes overwrites a key that has changed since the comparison.
+    ImportIgnoresChange,
+    /// Planted bug: a primary compares its term with that of a cluster which has enrolled, and does not follow yet.
+    NewStandbyIsRelated,
     /// Planted bug: a promoted cluster waits for a time that a wrong clock has named.
     WrongClockDelaysTerm,
     /// Planted bug: the cursor of a standby passes an object from the future, which it has not copied.

@@ -38,6 +38,7 @@ pub use buffers::link_queue::LinkQueue;
 pub use buffers::receive_buffer::ReceiveBuffer;
 pub use cluster::admission::{JoinRefusal, ProbedVersion};
 pub use cluster::introduction::{ExpectedKey, Introduction};
+pub use cluster::node_status::SiteNotice;
 pub use cluster::quotas::{QuotaShares, ShardUse};
 pub use cluster::redis_cluster::{RedisReach, host_and_port};
 pub use cluster::send_delay::SendDelay;

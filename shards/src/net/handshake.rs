@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use rondo_driver::clients::{answer_takeover_query, greet};
+use rondo_driver::clients::greet;
 use rondo_protocol::access::{Entrance, PeerCredentials, Principal, is_same_machine};
 use rondo_protocol::cluster::Admission;
 use rondo_protocol::node::ShardIndex;
@@ -122,7 +122,7 @@ impl Reactor {
         from: SocketAddr,
         entrance: Entrance,
     ) -> Result<(ShardIndex, FirstMessage), Vec<u8>> {
-        if let Some(reply) = answer_takeover_query(&frame, self.driver.view()) {
+        if let Some(reply) = self.driver.answer_site_query(&frame) {
             return Err(reply);
         }
         let mut greeting = greet(frame, &self.driver.view().access, entrance).map_err(|(request_id, error)| {

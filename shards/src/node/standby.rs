@@ -1,11 +1,11 @@
 //! Lets other threads give a shard work for a standby.
 
 use flume::Receiver;
+use rondo_driver::SiteNotice;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::standby::{StandbyOutcome, StandbyTask};
 use rondo_protocol::topology::TopologyChange;
-use rondo_protocol::wire::SiteSummary;
 
 use crate::limits::TELL_LIMIT;
 use crate::node::Node;
@@ -30,9 +30,17 @@ impl Node {
         self.local.proof.is_needed()
     }
 
-    /// Sets what `shard` tells clients about standbys, unless its inbox is full.
-    pub fn set_site_summary(&self, shard: ShardIndex, summary: SiteSummary) {
-        self.mesh.run(shard, WaitForRoom::No, move |reactor| reactor.set_site_summary(summary));
+    /// Passes `notice` to each shard whose inbox is not full.
+    pub fn set_site_notice(&self, notice: &SiteNotice) {
+        for shard in (0..self.local.shards.get()).map(ShardIndex) {
+            let notice = notice.clone();
+            self.mesh.run(shard, WaitForRoom::No, move |reactor| reactor.set_site_notice(notice));
+        }
+    }
+
+    /// The Redis addresses of the members that take requests.
+    pub fn redis_addresses(&self) -> Vec<String> {
+        self.ask(FIRST_SHARD, |reactor| reactor.redis_addresses()).recv_timeout(TELL_LIMIT).unwrap_or_default()
     }
 
     /// How far each link with another cluster is, by the ID of that cluster.

@@ -9,6 +9,7 @@ use flume::Sender;
 use rondo_driver::calls::Call;
 use rondo_driver::clients::{ClientCensus, RedisRules, ScriptCall};
 use rondo_driver::{ShardJob, SiblingKey};
+use rondo_driver::{SiteNotice, host_and_port};
 use rondo_protocol::Event;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::hot_keys::Hottest;
@@ -18,7 +19,6 @@ use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::standby::{StandbyOutcome, StandbyTask};
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::SiteSummary;
 use rondo_storage::{CachedKey, StoreJob};
 
 use crate::config::Tuning;
@@ -89,8 +89,17 @@ impl Reactor {
         self.deliver(Event::Standby { origin, task: Box::new(task) });
     }
 
-    pub(crate) fn set_site_summary(&mut self, summary: SiteSummary) {
-        self.driver.set_site_summary(summary);
+    pub(crate) fn set_site_notice(&mut self, notice: SiteNotice) {
+        self.clients.set_redis_master(notice.redis_master.as_deref().and_then(host_and_port), self.now.instant);
+        self.driver.set_site_notice(notice);
+    }
+
+    pub(crate) fn redis_addresses(&self) -> Vec<String> {
+        let nodes = self.driver.redis_nodes(self.now).nodes.into_iter().filter(|node| node.takes_requests);
+        let text = |(host, port): (String, u16)| {
+            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+        };
+        nodes.filter_map(|node| node.address).map(text).collect()
     }
 
     pub(crate) fn run_job(&mut self, job: ShardJob) {

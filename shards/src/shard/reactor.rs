@@ -167,10 +167,11 @@ impl Reactor {
     /// Builds the reactor. Must be called inside the shard's executor.
     pub(crate) fn assemble(
         parts: ReactorParts,
-        driver: rondo_driver::Shard,
+        mut driver: rondo_driver::Shard,
         store_thread: StoreThread,
         maintenance: Maintenance,
     ) -> SharedReactor {
+        driver.await_sites();
         let mut clients = Clients::new(parts.index, parts.local.connections_max);
         *clients.node_facts() = parts.local.redis_facts();
         clients.set_keyspaces(&driver.view().keyspaces, parts.local.clock.instant());

@@ -50,9 +50,9 @@ fn gather_node_state(
     before: &NodeSnapshot,
 ) -> Option<NodeSnapshot> {
     let reports: Vec<_> = watches.iter().map(|watch| watch.try_report()).collect::<Option<_>>()?;
-    let is_standby = !driver.view().site.is_primary();
-    let refuses_writes = is_standby || driver.refuses_redis_writes(troubles);
-    let mut state = NodeSnapshot { refuses_writes, is_standby, ..NodeSnapshot::default() };
+    let is_held = driver.site_notice().verdict.holds_writes();
+    let refuses_writes = is_held || driver.refuses_redis_writes(troubles);
+    let mut state = NodeSnapshot { refuses_writes, ..NodeSnapshot::default() };
     for report in &reports {
         state.connected_clients += report.connections;
         state.connections_opened += report.clients.opened;

@@ -8,13 +8,14 @@ use std::time::Instant;
 use axum::http::StatusCode;
 use rondo_command_line::host_and_port;
 use rondo_common::admin_api::standby::FollowParams;
-use rondo_common::site_connections::{SiteConnections, link_login};
+use rondo_common::site_connections::{SiteConnections, ask_site, link_login};
 use rondo_common::text::time_text;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::TokenRange;
 use rondo_protocol::standby::limits::{HOLD_DEFAULT, LINK_ADDRESSES_MAX, RETRY_PAUSE};
 use rondo_protocol::standby::rights::LinkRight;
 use rondo_protocol::standby::{DescribeQuery, RingCoverage, SiteDescription, StandbyCursor};
+use rondo_protocol::topology::history::SiteHistory;
 use rondo_protocol::topology::site::{
     Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole,
 };
@@ -23,13 +24,13 @@ use rondo_shards::Node;
 use tokio::runtime::Handle;
 
 use super::link_rights::trust_primary;
-use super::{change_site, notes, primary_size};
+use super::{change_site, notes, primary_size, wall_time};
 use crate::admin::cluster::{decide, decide_unless_obsolete};
 use crate::admin::refusals::{Refusal, conflict, refusal, silent};
 use crate::calls::CallKind;
 use crate::calls::binary::ask_all_once_linked;
 use crate::insight::Insight;
-use crate::limits::{CLIENT_PORT, MEMBER_LINK_WITHIN, SITE_CHANGE_WITHIN};
+use crate::limits::{CLIENT_PORT, HISTORY_ATTEMPTS_MAX, MEMBER_LINK_WITHIN, SITE_CHANGE_WITHIN};
 
 /// The primary as it has last described itself.
 struct DescribedPrimary {
@@ -77,8 +78,7 @@ pub(super) fn follow(
     give_members_keys(node, own, &primary.topology)?;
     trust_primary(node, &primary.topology)?;
     let hold_seconds = params.hold_seconds.unwrap_or(HOLD_DEFAULT.as_secs() as u32);
-    // A former primary stops when an enrolled standby says that it has taken over, as this one does until it follows.
-    let enrols_last = own.site.promotion.is_some_and(|promotion| promotion.former == primary.topology.cluster_id);
+    let enrols_last = own.enrols_last(&primary.topology);
     let confirmed = match enrols_last {
         true => primary.topology.epoch,
         false => primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?,
@@ -110,7 +110,22 @@ pub(super) fn follow(
     if enrols_last {
         primary.enrol(own.cluster_id, node.status().advertised, hold_seconds)?;
     }
+    remember_history(node);
     Ok(notes)
+}
+
+/// Stores the history of the new primary. A member that is too old prevents that, and the keepers try again later.
+fn remember_history(node: &Node) {
+    let Some(own) = node.topology() else { return };
+    let mut history = SiteHistory { copied_from: wall_time(), ..own.history() };
+    let asked = history.sites.first().cloned().and_then(|site| Handle::current().block_on(ask_site(&own, site)));
+    asked.iter().for_each(|primary| history.adopt(primary, own.cluster_id));
+    for _ in 0..HISTORY_ATTEMPTS_MAX {
+        let Some(epoch) = node.topology().map(|latest| latest.epoch) else { return };
+        if change_site(node, SiteChange::Remember { epoch, history: Box::new(history.clone()) }).is_ok() {
+            return;
+        }
+    }
 }
 
 /// Saves this cluster's own N and compression before its keyspaces are dropped. Returns a warning if a member's version
@@ -131,6 +146,7 @@ fn keep_own_settings(node: &Node, primary: &Topology) -> Result<Option<String>, 
 fn check_not_promoted(node: &Node, own: &Topology, primary: &Topology) -> Result<(), Refusal> {
     let Some(promotion) = own.site.promotion.filter(|_| own.is_promoted_beside(primary)) else { return Ok(()) };
     let remedy = match promotion.former == primary.cluster_id {
+        _ if promotion.is_separation() => "`rondo standby rejoin` here saves them.",
         true => "It has replaced that cluster: run `rondo standby rejoin` there, with an address of this one.",
         false => "If that cluster was promoted too, `rondo standby rejoin` here saves them.",
     };
@@ -256,19 +272,21 @@ impl DescribedPrimary {
 
     /// Makes the primary keep its tombstones for the standby `cluster_id`. Returns the epoch from which it does so.
     fn enrol(&mut self, cluster_id: u64, address: String, hold_seconds: u32) -> Result<u64, Refusal> {
-        let (began, confirmed) = (Instant::now(), self.topology.epoch);
-        let link_request =
-            LinkRequest::Enrol(Enrolment { cluster_id, address, hold_seconds, confirmed, last_switch: 0 });
-        let query =
-            DescribeQuery { cluster_id: self.topology.cluster_id, known_epoch: 0, link_request: Some(link_request) };
+        let (began, mut confirmed, primary) = (Instant::now(), self.topology.epoch, self.topology.cluster_id);
         while began.elapsed() < SITE_CHANGE_WITHIN {
-            let (topology, SiteDescription { objection, .. }) =
-                describe(&self.connections, &self.addresses, query.clone())?;
+            let enrolment = Enrolment { cluster_id, address: address.clone(), hold_seconds, confirmed, last_switch: 0 };
+            let link_request = Some(LinkRequest::Enrol(enrolment));
+            let query = DescribeQuery { cluster_id: primary, known_epoch: 0, link_request };
+            let (topology, SiteDescription { objection, .. }) = describe(&self.connections, &self.addresses, query)?;
+            // A primary forgets a separate copy by itself, and may have done so since it was described.
+            if topology.site.released(Release::Forgotten).any(|standby| standby.cluster_id == cluster_id) {
+                confirmed = confirmed.max(topology.epoch);
+            }
             // The primary also objects until it has links to all its members.
             if !objection.is_empty() && MEMBER_LINK_WITHIN <= began.elapsed() {
                 return Err(conflict(format!("the primary refuses: {objection}")));
             }
-            if topology.cluster_id == query.cluster_id
+            if topology.cluster_id == primary
                 && topology.site.standby(cluster_id).is_some_and(|known| confirmed <= known.confirmed)
             {
                 self.topology = topology;

@@ -91,6 +91,10 @@ pub const BATCH_OPERATIONS_AT_ONCE: usize = 256;
 pub(crate) const LINK_WRITE_BYTES: usize = 16 * 1024;
 /// Timeout for a connection to another cluster, including both handshakes.
 pub const LINK_CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// How many nodes of another site are asked for its standing at once, and how many answers are awaited.
+pub const SITE_ANSWERS_AWAITED: usize = 3;
+/// The time until the next nodes are asked, and the wait for further answers after the first.
+pub const SITE_NODES_ASKED_APART: Duration = Duration::from_millis(100);
 /// Timeout for resolving the name of another cluster. A resolver needs 5 s while its first server is down.
 pub(crate) const LINK_LOOK_UP_WITHIN: Duration = Duration::from_secs(8);
 /// The IP addresses of one such name that are tried for one connection, and the time after which the next one starts

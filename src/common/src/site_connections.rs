@@ -7,6 +7,7 @@
 
 mod connection;
 mod search;
+mod standing;
 mod trust;
 
 use std::collections::HashMap;
@@ -28,6 +29,7 @@ use crate::limits::{LINK_IDLE_MAX, LINK_SPARE_CONNECTIONS_MAX};
 use crate::pem::pem_of_all;
 use connection::{SiteConnection, is_answer, text_of};
 use search::{AddressBook, DialCount, SiteNode};
+pub use standing::ask_site;
 use trust::SiteTrust;
 pub use trust::cluster_authorities_in;
 

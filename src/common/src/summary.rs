@@ -9,7 +9,7 @@ mod clocks;
 mod site;
 mod troubles;
 
-pub use site::STANDBY_LOST;
+pub use site::{STANDBY_LOST, TWO_PRIMARIES};
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use rondo_client::{Error, Login, Options};
 use rustix::process::Signal;
 
 use crate::support::shell::{Shell, first_word};
-use crate::support::{REGISTERS, TestCluster, eventually, http_json};
+use crate::support::{REGISTERS, TestCluster, eventually};
 
 const PAGE: &str = include_str!("../../../docs/standby.md");
 
@@ -92,64 +92,112 @@ impl Shop {
     }
 }
 
-/// The numbers in the values of an exported file, which may be absent.
+/// The numbers in the former primary's values of a saved file, which may be absent.
 fn saved(shell: &Shell, file: &str) -> BTreeSet<u64> {
-    let values = shell.try_run(&format!(r#"grep -sho '"value":"[0-9 ]*"' unsent/{file}.jsonl | cut -d'"' -f4"#)).1;
+    let own = format!(r#"cat unsent/{file}.jsonl 2> /dev/null | sed 's/"primary":.*//'"#);
+    let values = shell.try_run(&format!(r#"{own} | grep -o '"value":"[0-9 ]*"' | cut -d'"' -f4"#)).1;
     numbers_in(&[values])
 }
 
+/// The commands of the page. Each one runs at the site that the comment before it names, and after the `export`s of its
+/// block.
+fn commands() -> Vec<String> {
+    let mut commands = Vec::new();
+    for block in PAGE.split("```").filter_map(|part| part.strip_prefix("sh\n")) {
+        let mut before = String::new();
+        for line in block.lines() {
+            match line.strip_prefix("# At ") {
+                Some(site) => before = format!("SOCKET=$SOCKET_{}\n", &site[..1]),
+                None if line.starts_with("export ") => before += &format!("{line}\n"),
+                None => commands.push(format!("{before}{line}")),
+            }
+        }
+    }
+    commands
+}
+
+/// A cluster that is founded as `secure.md` says: with a cluster key, and so closed from the start.
+fn closed_cluster(shards: usize, settings: &str) -> TestCluster {
+    let mut cluster = TestCluster::lay_out(3, shards);
+    let shell = Shell::beside(&cluster);
+    shell.run("umask 077; od -An -N32 -tx1 /dev/urandom | tr -d ' \\n' > cluster.key");
+    let key = cluster.directory.path().join("cluster.key");
+    cluster.configure(&format!("cluster-key-file = {key:?}\n{settings}"));
+    (0..3).for_each(|index| cluster.node(index).launch());
+    shell.wait_for("sudo rondo cluster init", 0, "");
+    shell.wait_for("sudo rondo status", 0, "All is well");
+    cluster
+}
+
 #[test]
-fn a_shop_survives_a_switch_the_loss_of_a_site_and_the_way_back() {
-    let blocks = PAGE.split("```").filter_map(|part| part.strip_prefix("sh\n"));
-    let [create, ca, follow, status, both_cas, verify, allow, switch, forget, promote, rejoin, import] =
-        blocks.flat_map(str::lines).collect::<Vec<_>>().try_into().expect("each command of the page is run");
-    let (mut a, mut b) = (TestCluster::start_with(3, 1, REGISTERS), TestCluster::start(3, 2));
-    let mut shell = Shell::beside(&a);
-    shell.define("10.0.0.1", a.nodes()[0].client.ip());
-    shell.define("10.1.0.1", b.nodes()[0].client.ip());
-    let password = first_word(&shell.run("rondo user create shop --write default,carts,registers"));
-    let mut printed = [create, ca, follow, status, both_cas].map(|command| shell.run(command)).concat();
+fn a_shop_survives_a_drill_a_switch_the_loss_of_a_site_and_the_way_back() {
+    let commands = commands();
+    let (set_up, rest) = commands.split_at(5);
+    let [verify, allow, switch, forget, detach, end_drill, promote, rejoin, chown, import, import_file] = rest else {
+        panic!("each command of the page must be run: {rest:#?}")
+    };
+    let (mut a, mut b) = (closed_cluster(1, REGISTERS), closed_cluster(2, ""));
+    let (mut shell, status) = (Shell::beside(&a), &set_up[3]);
+    for (name, cluster, placeholder) in [("A", &a, "10.0.0.1"), ("B", &b, "10.1.0.1")] {
+        shell.define(placeholder, cluster.nodes()[0].client.ip());
+        shell.environment.push(format!("SOCKET_{name}={}/n0/admin.sock", cluster.directory.path().display()));
+    }
+    let password = first_word(&shell.run("sudo rondo user create shop --write default,carts,registers"));
+    let operator = first_word(&shell.run("sudo rondo user create operator --all-rights | tee operator.password"));
+    let mut printed: String = set_up.iter().map(|command| shell.run(command)).collect();
+    shell.define("@rondo ", format!("RONDO_USER=operator RONDO_PASSWORD={operator} RONDO_CACERT=ca.pem rondo "));
     let login = Login::new("shop", password).trust_pem(shell.run("cat ca.pem")).expect("a CA file");
     let connect = |cluster: &TestCluster| Client::connect_as(login.clone(), &cluster.addresses()).expect("it logs in");
 
     let shop = Shop::open([connect(&a), connect(&b)]);
     shop.wait_for_more();
     printed += &shell.expect(verify, 0, "The clusters agree");
+
+    printed += &shell.expect(detach, 0, "separate copy");
+    shell.run("@rondo put rehearsed 1 --addr 10.1.0.1");
+    shell.wait_for("sudo rondo standby status", 0, "has no standby");
+    shop.wait_for_more();
+    [end_drill, status].into_iter().for_each(|command| drop(shell.run(command)));
+    shell.expect("@rondo get rehearsed --addr 10.1.0.1", 1, "");
+
     printed += &shell.run(allow);
     printed += &shell.expect(switch, 0, "has every write");
     shop.wait_for_more();
-    shell.run("rondo put stale x --addr 10.1.0.1");
-    shell.wait_for("rondo get stale", 0, "x");
+    shell.run("@rondo put stale x --addr 10.1.0.1");
+    shell.wait_for("@rondo get stale", 0, "x");
 
     // The last writes of B do not reach A.
     a.nodes().iter().for_each(|node| node.signal(Signal::STOP));
     shop.wait_for_more();
     shop.wait_for_more();
-    shell.run("rondo delete stale --addr 10.1.0.1 && rondo keyspace create late --addr 10.1.0.1");
-    shell.run("rondo put only 1 --keyspace late --addr 10.1.0.1");
+    shell.run("@rondo delete stale --addr 10.1.0.1 && SOCKET=$SOCKET_B sudo rondo keyspace create late");
+    shell.run("@rondo put only 1 --keyspace late --addr 10.1.0.1");
     (0..3).for_each(|index| b.node(index).kill());
     let killed_ms = now_ms();
     a.nodes().iter().for_each(|node| node.signal(Signal::CONT));
     a.node(2).kill();
     printed += &shell.wait_for(promote, 0, "may be missing");
-    let site = http_json(a.nodes()[0].admin, "/admin/standby").expect("it answers");
+    let site: serde_json::Value = serde_json::from_str(&shell.run("sudo rondo standby status --json")).expect("JSON");
     let missing_from = site["missing_from_unix_ms"].as_u64().expect("a time");
     a.node(2).launch();
     shop.wait_for_more();
     let purchases = shop.close();
 
     (0..3).for_each(|index| b.node(index).launch());
+    printed += &shell.wait_for("SOCKET=$SOCKET_B sudo rondo standby status", 6, "and is the primary");
+    shell.wait_for("@rondo put unaware 2 --addr 10.1.0.1", 3, "takes no writes");
     b.nodes().iter().for_each(|node| node.wait_until_ready());
-    printed += &shell.wait_for("rondo standby status --addr 10.1.0.1", 6, "has taken over");
-    shell.expect("rondo put unaware 2 --addr 10.1.0.1", 3, "takes no writes");
     printed += &shell.expect(rejoin, 0, "unsent/missing/default.jsonl");
+    shell.run(chown);
     check_shown_output(&printed);
     let is_lost = |made: &Purchase| (missing_from..=killed_ms).contains(&made.ended_ms);
     check_purchases(&shell, &connect(&a), &purchases, is_lost);
     assert_eq!(saved(&shell, "missing/late"), BTreeSet::from([1]));
-    shell.expect("rondo batch unsent/deleted/default.jsonl && rondo get stale", 1, "deleted");
+    shell.expect(import, 0, "created the keyspace late");
+    shell.expect("@rondo get only --keyspace late && @rondo get stale", 1, "1");
+    shell.expect(import_file, 0, "had been applied already");
 
-    [import, status, verify, allow, switch].into_iter().for_each(|command| drop(shell.run(command)));
+    [status, verify, allow, switch].into_iter().for_each(|command| drop(shell.run(command)));
     let client = connect(&b);
     for Purchase { number, .. } in &purchases {
         assert!(

@@ -225,10 +225,12 @@ fn no_advice_leads_to_dropping_the_writes_of_a_promoted_site() {
     await_copy(&shell);
     shell.wait_for("rondo standby status --addr @C", 0, "has every write");
     former.node(0).kill();
-    for (site, key) in [("@B", "at-b"), ("@C", "at-c")] {
-        shell.wait_for(&format!("rondo standby promote --addr {site}"), 0, "may be missing");
-        shell.run(&format!("rondo put {key} x --addr {site}"));
-    }
+    shell.wait_for("rondo standby promote --addr @C", 0, "may be missing");
+    shell.run("rondo put at-c x --addr @C");
+    second.node(0).kill();
+    shell.wait_for("rondo standby promote --addr @B", 0, "may be missing");
+    shell.run("rondo put at-b x --addr @B");
+    second.node(0).restart();
     former.node(0).restart();
     shell.wait_for("rondo standby status", 6, &format!("{} has taken over", promoted.nodes()[0].client));
 

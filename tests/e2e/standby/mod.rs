@@ -11,6 +11,7 @@ mod rights;
 mod role;
 mod serving;
 mod slow_link;
+mod terms;
 
 use crate::support::TestCluster;
 use crate::support::shell::Shell;

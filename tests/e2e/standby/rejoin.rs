@@ -1,7 +1,8 @@
 //! `rondo standby rejoin` saves each value that it does not find at the new primary.
 
 use super::{await_copy, shell_of};
-use crate::support::{TestCluster, eventually, http_json};
+use crate::support::account::patient;
+use crate::support::{REGISTERS, TestCluster, eventually, http_json};
 
 #[test]
 fn an_import_of_the_missing_values_brings_back_no_key_that_the_new_primary_has_deleted() {
@@ -49,4 +50,57 @@ fn a_key_whose_tombstone_the_new_primary_has_purged_is_saved_as_doubtful() {
 
     shell.expect("rondo standby rejoin @B --save unsent", 0, "unsent/doubtful/default.jsonl: 1 key");
     assert_eq!(shell.run("ls unsent").trim(), "doubtful");
+}
+
+#[test]
+fn the_import_leaves_each_key_that_has_changed_since_the_comparison_and_can_be_repeated() {
+    let (mut former, mut promoted) = (TestCluster::start_with(1, 1, REGISTERS), TestCluster::start(1, 2));
+    let shell = shell_of(&former, &promoted);
+    let each = |commands: &str| format!("for keyspace in default carts registers; do {commands} || exit; done");
+    let run_in_each = |commands: &str| shell.run(&each(&commands.replace("@IN", "--keyspace $keyspace")));
+    run_in_each("rondo put dropped old @IN && rondo put revived old @IN");
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    promoted.node(0).kill();
+    run_in_each("for key in calm busy cleared; do rondo put $key unsent @IN; done");
+    run_in_each("rondo delete dropped @IN && rondo delete revived @IN");
+    shell.run("rondo keyspace create late --policy register && rondo add visits 7 --keyspace late");
+    former.node(0).kill();
+    promoted.node(0).restart();
+    shell.wait_for("rondo standby promote --addr @B", 0, "may be missing");
+    former.node(0).restart();
+    shell.expect("rondo standby rejoin @B --save unsent", 0, "has no keyspace late");
+
+    run_in_each("for key in busy cleared revived; do rondo put $key newer @IN --addr @B; done");
+    // A deleted register has no version, so it would be as it was compared.
+    shell.run("rondo delete cleared --addr @B && rondo delete cleared --keyspace carts --addr @B");
+    shell.expect("rondo import unsent --dry-run --addr @B", 3, "7 of 16 saved writes would be applied");
+    shell.expect("RONDO_PLANTED=ImportIgnoresChange rondo import unsent --dry-run --addr @B", 0, "saved writes would");
+    shell.expect("rondo get calm --addr @B", 1, "");
+    shell.expect("rondo import unsent --addr @B", 3, "7 of 16 saved writes applied");
+    shell.expect("rondo import unsent --addr @B", 3, "7 had been applied already");
+    let values =
+        run_in_each("for key in calm busy cleared dropped; do rondo get $key @IN --addr @B; echo; done 2>&- | xargs");
+    assert_eq!(values, "unsent newer\nunsent newer\nunsent newer newer\n");
+    shell.expect("rondo add visits 1 --keyspace late --addr @B", 0, "8");
+    shell.expect("rondo import unsent/missing/carts.jsonl --keyspace default --addr @B", 2, "of keyspace carts");
+
+    // The operator decides for the saved values.
+    shell.expect("grep busy unsent.conflicts.jsonl > chosen.jsonl && rondo import chosen.jsonl --addr @B", 0, "3 of 3");
+    assert_eq!(run_in_each("rondo get busy @IN --addr @B | xargs"), "unsent\n".repeat(3));
+}
+
+#[test]
+fn a_backdated_put_loses_against_a_write_that_its_read_has_not_seen() {
+    let cluster = TestCluster::start(3, 1);
+    let client = cluster.connect();
+    for (key, is_written_between, winner) in [("calm", false, "saved"), ("busy", true, "program")] {
+        client.put(key, "compared", &patient()).expect("stored");
+        let read = client.get(key, &patient()).expect("it is read");
+        if is_written_between {
+            client.put(key, "program", &patient()).expect("stored");
+        }
+        client.put(key, "saved", &patient().context(read.context).backdated(true)).expect("stored");
+        assert_eq!(client.get(key, &patient()).expect("it is read").values, [winner]);
+    }
 }

@@ -49,8 +49,9 @@ fn everything_arrives_and_is_served_over_all_protocols_and_writes_are_refused() 
     let redis = String::from_utf8(replies(node.redis, "HGET hash field\nSET a b")).expect("text");
     assert!(redis.starts_with("$5\r\nvalue\r\n-READONLY") && redis.contains(&names_primary), "{redis}");
     let roles = || replies(node.redis, "ROLE\nINFO replication\nHELLO\nSENTINEL MASTER mymaster");
+    let master = format!("\n{}\r", primary.nodes()[0].redis.ip());
     let is_replica =
-        |said: &str| ["\nslave\r", "role:slave", "\nreplica\r", "s_down"].iter().all(|word| said.contains(word));
+        |said: &str| ["\nslave\r", "role:slave", "\nreplica\r", &master].iter().all(|word| said.contains(word));
     assert!(eventually(|| is_replica(&String::from_utf8_lossy(&roles()))), "{}", roles().escape_ascii());
     let mut http = Http::connect(node.http);
     assert_eq!(http.ask("GET /v1/kv/default/plain", "", b"").body, b"new");

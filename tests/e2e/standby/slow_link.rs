@@ -51,7 +51,7 @@ fn hide(cluster: &mut TestCluster) {
     node.restart();
 }
 
-/// Makes both clusters take writes. A primary does not ask a standby that it has forgotten whether it has taken over.
+/// Makes both clusters take writes. The forgotten standby becomes a separate copy.
 fn promote_unnoticed(shell: &Shell) {
     shell.run("rondo standby follow @A --addr @B");
     await_copy(shell);

@@ -20,6 +20,7 @@ use crate::bar_of;
 use crate::connection::target::{ReadLevel, Request, WriteLevel};
 use crate::limits::{BATCH_LINE_BYTES_MAX, BATCH_WAITS_FOR_MORE};
 use crate::output::refusal::explain;
+use crate::transfer::saved_write::SavedWrite;
 
 /// The arguments of `rondo batch`.
 #[derive(clap::Args, Debug)]
@@ -109,6 +110,9 @@ fn parse(line: &[u8]) -> Result<Step, String> {
     }
     let written: WrittenOperation = serde_json::from_str(text).map_err(|error| match name_odd_character(text) {
         Some(odd) => format!("{error}; {odd}"),
+        None if SavedWrite::begins(line) => {
+            "`rondo standby rejoin` has saved this write: apply it with `rondo import`, which leaves a changed key alone".to_owned()
+        }
         None => error.to_string(),
     })?;
     written.step()

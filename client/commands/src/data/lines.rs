@@ -43,7 +43,7 @@ pub(crate) fn read_lines(
 }
 
 /// Reads a line without its line end. Fails if it has more than `bytes_max` bytes.
-pub(super) fn next_line(reader: &mut impl BufRead, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn next_line(reader: &mut impl BufRead, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
     if reader.take(bytes_max as u64 + 1).read_until(b'\n', &mut line)? == 0 {
         return Ok(None);

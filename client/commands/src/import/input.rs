@@ -19,6 +19,7 @@ use super::table::{self, Escapes};
 use crate::data::lines::open;
 use crate::limits::{IMPORT_HEAD_BYTES, IMPORT_LONG_ROW_BYTES_MAX, IMPORT_ROW_BYTES_MAX};
 use crate::transfer::bad_input;
+use crate::transfer::saved_write::SavedWrite;
 
 pub(super) type Text = Box<dyn Read + Send>;
 
@@ -171,6 +172,15 @@ impl Input {
     /// True if the input is expected to be in the format that `rondo export` writes.
     pub(super) fn is_export(&self, flags: &FileFlags) -> bool {
         matches!(self.format, Format::Json | Format::Jsonl) && flags.key.is_none()
+    }
+
+    /// True if the input is a file of `rondo standby rejoin`.
+    pub(super) fn has_saved_writes(&self, flags: &FileFlags) -> bool {
+        self.is_export(flags) && SavedWrite::begins(&self.head)
+    }
+
+    pub(super) fn into_text(self) -> Text {
+        self.text
     }
 
     /// Parses the input file, and passes all its rows to `sink`. Returns notes to print in the import's final summary.

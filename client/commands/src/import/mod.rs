@@ -13,17 +13,19 @@
 //! the end of the chunk that it was storing, and that the keyspace still has the earlier records.
 
 mod chunks;
+mod conditional;
 mod earlier;
 mod input;
 mod json;
 mod redis_source;
 mod redis_values;
 mod rejects;
+mod saved;
 mod store;
 mod table;
 
 use std::collections::HashSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanCount, ProgressBar};
@@ -55,6 +57,7 @@ pub(super) const HELP: &str = "Examples:
   rondo import prices.tsv.gz --key sku --value price --dry-run
   curl -s https://example.org/users.json | rondo import - --key id
   rondo import --from redis://127.0.0.1:6380/0
+  rondo import unsent                                    # what `rondo standby rejoin` saved; changed keys are left alone
 
 Existing keys are replaced, and the last of several rows with the same key wins. Rows that cannot be stored are named, and written to
 NAME.rejected.jsonl in the current directory; the command then exits with 2. After an interruption, repeat it with --resume.";
@@ -62,7 +65,7 @@ NAME.rejected.jsonl in the current directory; the command then exits with 2. Aft
 /// The arguments of `rondo import`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ImportArguments {
-    /// A CSV, TSV, JSON or JSON lines file, optionally gzipped; `-` reads standard input
+    /// A CSV, TSV, JSON or JSON lines file, optionally gzipped, or the directory of `rondo standby rejoin`; `-` reads standard input
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     file: Option<String>,
     /// A Redis or Valkey server, or any node of a Redis Cluster, `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]`; or a file
@@ -147,7 +150,17 @@ pub(crate) fn import(arguments: &ImportArguments) -> Outcome {
     let began = Instant::now();
     let name = arguments.file.as_ref().or(arguments.from.as_ref()).map_or("-", String::as_str);
     let bar = bar_of(0, "{spinner} {msg}, {elapsed}");
-    let source = Source::open(name, arguments, &bar)?;
+    if let Some(directory) = arguments.file.as_deref().map(Path::new).filter(|path| path.is_dir()) {
+        bar.finish_and_clear();
+        return saved::import_directory(directory, arguments);
+    }
+    let source = match Source::open(name, arguments, &bar)? {
+        Source::File(input) if input.has_saved_writes(&arguments.flags) => {
+            bar.finish_and_clear();
+            return saved::import_file(input, arguments);
+        }
+        source => source,
+    };
     let (mut import, start) = Import::begin(arguments, &source)?;
     let (sink, chunks) = Sink::new(&arguments.prefix);
     let flags = arguments.flags.clone();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rondo_client::blocking::Client;
-use rondo_client::{BadInput, Changed, Context, Error, Get, Level, Operation, Options, Outcome, Refusal};
+use rondo_client::{BadInput, Changed, Context, Error, Get, Level, Operation, Options, Outcome, QuorumKind, Refusal};
 use rondo_common::exit::Failure;
 use rondo_common::text::ttl_word;
 use rondo_protocol::causality::{Hlc, decode_context};
@@ -18,7 +18,7 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use super::ImportArguments;
 use super::chunks::{Origin, Reject};
 use crate::output::refusal::explain;
-use crate::transfer::bulk::{Round, write_all};
+use crate::transfer::bulk::{Answers, Round, write_all};
 use crate::transfer::retry::Retrier;
 use crate::transfer::{ExpiringValue, Record, fence_counter, now_millis};
 
@@ -86,7 +86,7 @@ impl Store {
         })
     }
 
-    fn ttl_of(&self, value: &ExpiringValue, now: u64) -> Option<Duration> {
+    pub(super) fn ttl_of(&self, value: &ExpiringValue, now: u64) -> Option<Duration> {
         value.expires_at.map(|at| Duration::from_millis(at.saturating_sub(now).max(1))).or(self.ttl)
     }
 
@@ -114,7 +114,7 @@ impl Store {
         Ok(refused)
     }
 
-    fn raise_fence_counter(&self, record: &Record) -> Result<Option<Reject>, Failure> {
+    pub(super) fn raise_fence_counter(&self, record: &Record) -> Result<Option<Reject>, Failure> {
         let Some(imported) = record.values.first().and_then(|value| fence_counter::number_of(&value.bytes)) else {
             return Ok(Some(Reject::of_record("this key is the counter of locks, and must be a number", record)));
         };
@@ -176,6 +176,15 @@ impl Store {
         Ok(states)
     }
 
+    pub(super) fn read_majority(&self, gets: Vec<Operation>) -> Answers {
+        self.client.batch(gets, &self.reads.clone().level(Level::Quorum).quorum(QuorumKind::Strict))
+    }
+
+    pub(super) fn write_backdated(&self, writes: Vec<Operation>, backdates: bool) -> Answers {
+        let is_backdated = backdates && self.keyspace.policy == ConflictPolicy::Lww;
+        self.client.batch(writes, &self.reads.clone().level(self.level.unwrap_or_default()).backdated(is_backdated))
+    }
+
     /// The time of the latest version that a context of `key` covers.
     pub(super) fn time_of(&self, key: &[u8], context: &Context) -> Option<Hlc> {
         let token = ObjectKey::new(self.keyspace.name.as_bytes(), key)?.token();
@@ -190,7 +199,7 @@ impl Store {
         }
     }
 
-    fn failure(&self, error: &Error) -> Failure {
+    pub(super) fn failure(&self, error: &Error) -> Failure {
         let failure = Failure::of_write(error);
         match explain(error, &self.client.routing(), self.keyspace.name.as_bytes(), self.level) {
             Some(words) => Failure { message: format!("refused: {words}"), ..failure },

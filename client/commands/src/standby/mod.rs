@@ -18,7 +18,8 @@ use std::time::{Duration, Instant};
 
 use rondo_command_line::{TextReader, expand_home};
 use rondo_common::admin_api::standby::{
-    FOLLOW, FORGET, FollowParams, LIMIT, LimitParams, PROMOTE, PromoteParams, SITE, SWITCH, SiteReport, SwitchParams,
+    DETACH, DetachParams, FOLLOW, FORGET, FollowParams, LIMIT, LimitParams, PROMOTE, PromoteParams, SITE, SWITCH,
+    SiteReport, SwitchParams,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{parse_time, time_text, ttl_word};
@@ -32,7 +33,7 @@ use super::connection::admin_port::{AdminTarget, NodeParams};
 use super::connection::http_client::{AdminAddress, check_private};
 use super::transfer::bad_input;
 use crate::eprint_line;
-use crate::limits::{ADMIN_COMMAND_BYTES_MAX, SITE_CHANGE_WITHIN};
+use crate::limits::{ADMIN_COMMAND_BYTES_MAX, SITE_CHANGE_WITHIN, TERMS_SHOWN};
 
 /// The subcommands of `rondo standby`.
 #[derive(clap::Subcommand, Debug)]
@@ -55,6 +56,9 @@ pub(crate) enum StandbyCommand {
     /// Make this standby the primary without the former one, after a disaster
     #[command(after_help = PROMOTE_HELP)]
     Promote(NodeParams<PromoteArguments>),
+    /// Make this standby a separate cluster that takes writes, for a drill or as a copy; production goes on
+    #[command(after_help = DETACH_HELP)]
+    Detach(NodeParams<DetachArguments>),
     /// Save the writes that only this former primary has, and make it a standby of the new one
     #[command(after_help = rejoin::HELP)]
     Rejoin(NodeParams<rejoin::RejoinArguments>),
@@ -90,6 +94,11 @@ const PROMOTE_HELP: &str = "Example, at the standby:
   rondo standby promote
 The former primary stops taking writes as soon as it reaches this cluster. What programs write there until then is not copied, and
 `rondo standby rejoin` saves it.";
+
+const DETACH_HELP: &str = "Examples, at the standby:
+  rondo standby detach
+  rondo standby follow 10.0.0.1 --discard --even-if-promoted      (ends the drill, and drops its writes)
+The primary forgets this standby, and goes on. Programs that list both sites stay with it. To use this cluster, list only it.";
 
 const LIMIT_HELP: &str = "Examples, at the primary:
   rondo standby limit --hold 12h
@@ -153,6 +162,13 @@ pub(crate) struct PromoteArguments {
 }
 
 #[derive(clap::Args, Debug)]
+pub(crate) struct DetachArguments {
+    /// Detach although the first copy has not ended, or copies were lost
+    #[arg(long)]
+    even_if_incomplete: bool,
+}
+
+#[derive(clap::Args, Debug)]
 pub(crate) struct NamedStandby {
     /// The address or the cluster ID that `rondo standby status` shows
     #[arg(value_name = "STANDBY")]
@@ -183,6 +199,7 @@ fn perform(command: StandbyCommand) -> Outcome {
         StandbyCommand::Verify(NodeParams { params, target }) => verify::verify(&params, &target),
         StandbyCommand::Switch(NodeParams { params, target }) => switch(params, &target),
         StandbyCommand::Promote(NodeParams { params, target }) => promote(&params, &target),
+        StandbyCommand::Detach(NodeParams { params, target }) => detach(&params, &target),
         StandbyCommand::Rejoin(NodeParams { params, target }) => rejoin::rejoin(&params, &target),
         StandbyCommand::Forget(NodeParams { params, target }) => target.send_command(&FORGET, params.name, print_site),
         StandbyCommand::Limit(NodeParams { params, target }) => target.send_command(&LIMIT, params.hold, print_site),
@@ -242,6 +259,11 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
         let limit = ttl_word(Some(Duration::from_secs(seconds.into())));
         writeln!(out, "As a primary, this cluster keeps deletes for an absent standby for at most {limit}.")?;
     }
+    let dated = site.terms.iter().filter_map(|term| Some((term, time_text(term.began_unix_ms?))));
+    for (term, began) in dated.rev().take(TERMS_SHOWN).collect::<Vec<_>>().into_iter().rev() {
+        let primary = if term.primary == site.cluster_id { "this cluster" } else { &term.primary };
+        writeln!(out, "Term {}: {primary} since {began}, by a {}.", term.number, term.cause)?;
+    }
     match site.missing_from_unix_ms {
         Some(0) => writeln!(out, "It was promoted with an incomplete copy: keys of any age may be missing."),
         Some(UNDATED_COPY_MILLIS) => {
@@ -294,7 +316,14 @@ fn switch(SwitchArguments { reached_at }: SwitchArguments, target: &AdminTarget)
 fn promote(arguments: &PromoteArguments, target: &AdminTarget) -> Outcome {
     let PromoteArguments { even_if_alive, even_if_incomplete, even_if_clocks_differ } = *arguments;
     let admin = target.admin.find()?;
-    call(&admin, &PROMOTE, PromoteParams { even_if_alive, even_if_incomplete, even_if_clocks_differ })?;
+    let begun = call(&admin, &PROMOTE, PromoteParams { even_if_alive, even_if_incomplete, even_if_clocks_differ })?;
+    begun.value.notes.iter().for_each(|note| eprint_line(format!("rondo: {note}")));
+    await_role(&admin, CLOCK_WAIT_MAX + SITE_CHANGE_WITHIN)?.show(target.json, print_site)
+}
+
+fn detach(arguments: &DetachArguments, target: &AdminTarget) -> Outcome {
+    let admin = target.admin.find()?;
+    call(&admin, &DETACH, DetachParams { even_if_incomplete: arguments.even_if_incomplete })?;
     await_role(&admin, CLOCK_WAIT_MAX + SITE_CHANGE_WITHIN)?.show(target.json, print_site)
 }
 

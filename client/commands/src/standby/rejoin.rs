@@ -5,26 +5,30 @@
 //! taken writes to keys that are compared already.
 
 use std::collections::BTreeSet;
-use std::fs::DirBuilder;
-use std::io::{self, Write};
+use std::fs::{DirBuilder, File};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use indicatif::HumanCount;
+use rondo_common::admin_api::keyspaces::KeyspaceParams;
 use rondo_common::admin_api::standby::{FENCE, FOLLOW, FollowParams, SITE};
+use rondo_common::config::keyspaces::{level_word, policy_word, quorum_word};
 use rondo_common::exit::{Exit, Failure, Outcome};
-use rondo_common::site_connections::{SiteConnections, link_login};
-use rondo_common::text::{counted, set_bytes};
+use rondo_common::site_connections::{SiteConnections, ask_site, link_login};
+use rondo_common::text::{counted, ttl_word};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::live_values;
 use rondo_protocol::standby::rights::LinkRight;
-use rondo_protocol::standby::unsent::{UnsentKind, UnsentRules};
+use rondo_protocol::standby::unsent::{UnsentRules, version_time};
 use rondo_protocol::topology::Topology;
+use rondo_protocol::topology::history::{KnownSite, SiteHistory};
 use rondo_protocol::topology::site::LinkLogin;
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -39,18 +43,20 @@ use crate::connection::http_client;
 use crate::connection::target::node_addresses;
 use crate::eprint_line;
 use crate::show;
-use crate::transfer::{ExpiringValue, ProgressFile, Record, bad_input};
+use crate::transfer::saved_write::{KEYSPACES_FILE, KeyState, SavedWrite};
+use crate::transfer::{ExpiringValue, ProgressFile, bad_input};
 
 pub(super) const HELP: &str = "Example, at the former primary:
   rondo standby rejoin 10.1.0.1 --save unsent --user link --password-file link.password --ca ca.pem
-The directory gets up to six files for each keyspace. Nothing of them is applied:
-  missing/KEYSPACE.jsonl            values that the new primary lacks; `rondo import` reads this
+The directory gets files of JSON lines, each with a write and the state of its key at the new primary. Nothing of them is applied:
+  missing/KEYSPACE.jsonl            values that the new primary lacks
+  deleted/KEYSPACE.jsonl            deletes that it lacks
   conflicts/KEYSPACE.jsonl          values that it lacks, of keys that it has written too
   doubtful/KEYSPACE.jsonl           values that it lacks, and may have deleted
   replaced/KEYSPACE.jsonl           values that it may have never had, and has overwritten or deleted
-  deleted/KEYSPACE.jsonl            deletes that it lacks; `rondo batch` reads this
+  copied/KEYSPACE.jsonl             values that it had, and has overwritten or deleted
   doubtful-deletes/KEYSPACE.jsonl   deletes of keys that it has written since, or that this cluster may have deleted long ago
-Then this cluster drops its keys, and copies those of the new primary.";
+Then this cluster drops its keys, and copies those of the new primary. `rondo import DIR` there applies the first two kinds.";
 
 const PROGRESS: &str = "rejoin.progress";
 
@@ -83,6 +89,7 @@ struct RejoinProgress<C> {
 
 struct UnsentOutcome {
     files: Vec<SavedFile>,
+    lost_keyspaces: Vec<String>,
     lost_users: Vec<String>,
     user_changes: Vec<String>,
 }
@@ -100,15 +107,17 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
             (Arc::new(here.with_same_trust()), SiteConnections::introduced_by(&link, ca, &addresses).await?);
         let former = SiteReader::open(&here, std::slice::from_ref(&site.address)).await?;
         let primary = SiteReader::open(&Arc::new(there), &addresses).await?;
-        LinkRight::of_login(&primary.layout().topology.access, &link)
-            .check_keyspaces(&[])
-            .map_err(|why| why.to_string())?;
         Ok::<_, String>((former, primary))
     };
-    let even_if_promoted = block_on(async {
+    let (even_if_promoted, keyspaces) = block_on(async {
         let (former, primary) = open().await?;
-        let (own, other) = (former.layout(), primary.layout());
-        check_roles(&own.topology, &other.topology).map(|()| own.topology.is_promoted_beside(&other.topology))
+        let (own, other) = (&former.layout().topology, &primary.layout().topology);
+        let history = history_of(own, own, std::slice::from_ref(&site.address)).await;
+        let theirs = history_of(own, other, &addresses).await;
+        own.check_rejoin(&history, other, &theirs).map_err(|error| error.to_string())?;
+        let keyspaces = own.rejoined_keyspaces(&history);
+        LinkRight::of_login(&other.access, &link).check_keyspaces(&keyspaces).map_err(|why| why.to_string())?;
+        Ok((own.is_promoted_beside(other), keyspaces))
     })?;
     let directory = prepare(&arguments.save, arguments.resume)?;
     if site.role == "primary" || site.role == "paused" {
@@ -119,26 +128,30 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         let state = "this cluster keeps its keys, and takes no writes";
         Failure { message: format!("{}\n  {state}: repeat the command with {remedy}", failure.message), ..failure }
     };
+    // A second standby keeps the hold that it was given.
+    let own_hold = site.links.first().filter(|_| site.role == "standby").map(|link| link.hold_seconds);
+    let hold_seconds = params.hold_seconds.or(own_hold);
     let saved = block_on(async {
-        let (former, primary) = open().await?;
+        let (former, mut primary) = open().await?;
+        primary.keyspaces.clone_from(&keyspaces);
         Ok(save_unsent(former, primary, &directory).await)
     });
-    let (UnsentOutcome { files, lost_users, user_changes }, progress) = saved.flatten().map_err(stays)?;
+    let (UnsentOutcome { files, lost_keyspaces, lost_users, user_changes }, progress) =
+        saved.flatten().map_err(stays)?;
     let site =
-        call(&admin, &FOLLOW, FollowParams { discard: true, even_if_promoted, ..params }).map_err(|failure| {
-            match failure.exit {
+        call(&admin, &FOLLOW, FollowParams { discard: true, even_if_promoted, keyspaces, hold_seconds, ..params })
+            .map_err(|failure| match failure.exit {
                 Exit::Unknown => Failure {
                     message: format!("{}\n  keep {}: it is complete", failure.message, arguments.save.display()),
                     ..failure
                 },
                 _ => stays(failure),
-            }
-        })?;
+            })?;
     progress.remove();
     let path_of = |file: &SavedFile| file.path_in(&directory).display().to_string();
     let json_of = |file: &SavedFile| json!({ "file": path_of(file), "kind": file.kind.directory(), "keys": file.keys });
     let saved: Vec<Value> = files.iter().map(json_of).collect();
-    let object = json!({ "saved": saved, "lost_users": lost_users, "user_changes": user_changes, "site": site.json });
+    let object = json!({ "saved": saved, "lost_keyspaces": lost_keyspaces, "lost_users": lost_users, "user_changes": user_changes, "site": site.json });
     show(target.json, &object, |out| {
         for file @ SavedFile { kind, keys, .. } in &files {
             writeln!(out, "{}: {}", path_of(file), counted(keys, "key"))?;
@@ -147,26 +160,42 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         if files.is_empty() {
             writeln!(out, "The new primary has every write of this cluster, or a later one that replaces it.")?;
         }
+        for name in &lost_keyspaces {
+            writeln!(out, "The new primary has no keyspace {name}. The import creates it, with the same settings.")?;
+        }
+        if !lost_keyspaces.is_empty() || files.iter().any(|file| file.kind.warning().is_none()) {
+            let place = arguments.save.display();
+            writeln!(
+                out,
+                "`rondo import {place}` at the new primary applies what it lacks, and leaves changed keys alone."
+            )?;
+        }
         user_changes.iter().try_for_each(|change| writeln!(out, "{change}"))?;
         print_site(out, &site.value)
     })
 }
 
-fn check_roles(own: &Topology, primary: &Topology) -> Result<(), String> {
-    let replaced_by = |topology: &Topology| topology.site.promotion.map(|promotion| promotion.former);
-    // This comes first, because a former primary that has stopped by itself is no primary either.
-    if replaced_by(own) == Some(primary.cluster_id) && primary.site.term <= own.site.term {
-        return Err(
-            "this cluster has replaced that one: give the command there, with an address of this one".to_owned()
-        );
-    }
-    own.check_follow(primary).map_err(|error| error.to_string())?;
-    match own.site.link() {
-        _ if own.site.term < primary.site.term => Ok(()),
-        // Two standbys of one primary were both promoted.
-        _ if replaced_by(own).is_some() && replaced_by(own) == replaced_by(primary) => Ok(()),
-        Some(link) if link.cluster_id == primary.cluster_id => Err("this cluster follows that one already".to_owned()),
-        Some(_) | None => Err("that cluster has not taken over from this one: use `rondo standby follow`".to_owned()),
+/// The history that the site with the topology `site` reports at `addresses` to the cluster `own`.
+async fn history_of(own: &Topology, site: &Topology, addresses: &[String]) -> SiteHistory {
+    let asked = ask_site(own, KnownSite { cluster_id: site.cluster_id, addresses: addresses.to_vec() }).await;
+    // A site of 0.5.0 keeps no history, and dates no term. Its topology tells what it knows.
+    asked.filter(|standing| standing.term.began != Hlc(0)).map_or_else(|| site.history(), |standing| standing.history)
+}
+
+/// The settings with which `rondo import` creates a keyspace that only the former primary has.
+fn params_of(former: &Topology, keyspace: &Keyspace) -> KeyspaceParams {
+    let has_levels = keyspace.policy != ConflictPolicy::Register;
+    KeyspaceParams {
+        name: keyspace.name.clone(),
+        policy: Some(policy_word(keyspace.policy).to_owned()),
+        replicas: Some(keyspace.replicas),
+        read: Some(level_word(keyspace.read)).filter(|read| has_levels || read == "one"),
+        write: has_levels.then(|| level_word(keyspace.write)),
+        quorum: has_levels.then(|| quorum_word(keyspace.quorum).to_owned()),
+        ttl: keyspace.ttl.map(|ttl| ttl_word(Some(ttl))),
+        ttl_max: keyspace.ttl_max.map(|ttl| ttl_word(Some(ttl))),
+        compression: former.is_compressed(&keyspace.name).then(|| "zstd".to_owned()),
+        even_if_full: false,
     }
 }
 
@@ -217,7 +246,8 @@ async fn save_unsent(
     let comparison = comparison.compare(&unsent, |comparison| save(comparison).map(drop)).await.map_err(refused)?;
     let files = save(&comparison).map_err(refused)?;
     let user_changes = user_changes(&unsent.former.layout().topology, &unsent.primary.layout().topology);
-    Ok((UnsentOutcome { files, lost_users: unsent.lost_users(), user_changes }, file))
+    let lost_keyspaces = unsent.save_lost_keyspaces().map_err(|error| refused(unsent.unwritable(&error)))?;
+    Ok((UnsentOutcome { files, lost_keyspaces, lost_users: unsent.lost_users(), user_changes }, file))
 }
 
 impl KeyJudge for UnsentWrites {
@@ -236,32 +266,37 @@ impl KeyJudge for UnsentWrites {
             let Some(keyspace) = former.keyspace(&String::from_utf8_lossy(key.keyspace())) else { continue };
             let (name, object) = (&keyspace.name, own.objects.get(key));
             let rules = UnsentRules::of(&keyspace, former, primary, now);
-            if let Some(kind) = rules.judge(object, held.objects.get(key)) {
-                self.save(kind, (name, key), object, now).map_err(|error| self.unwritable(&error))?;
-            }
+            let Some(kind) = rules.judge(object, held.objects.get(key)) else { continue };
+            let (mut own, primary) = (state_of(object, now), state_of(held.objects.get(key), now));
+            own.values.retain(|_| !kind.is_delete());
+            let write = SavedWrite { keyspace: name.clone(), key: Bytes::copy_from_slice(key.key()), own, primary };
+            let saved = self.files().for_key(kind, name).and_then(|file| write.write_line(file));
+            saved.map_err(|error| self.unwritable(&error))?;
         }
         Ok(held.upto)
     }
 }
 
+fn state_of(object: Option<&EncodedObject>, now: Hlc) -> KeyState {
+    let values = object.into_iter().flat_map(|object| live_values(object, now)).map(|sibling| ExpiringValue {
+        bytes: Bytes::copy_from_slice(sibling.kind.value().unwrap_or_default()),
+        expires_at: sibling.kind.expires_at().map(Hlc::millis),
+    });
+    KeyState { values: values.collect(), written: object.map(version_time).unwrap_or_default() }
+}
+
 impl UnsentWrites {
-    fn save(
-        &self,
-        kind: UnsentKind,
-        (keyspace, key): (&str, &ObjectKey),
-        object: Option<&EncodedObject>,
-        now: Hlc,
-    ) -> io::Result<()> {
-        let mut files = self.files();
-        let file = files.for_key(kind, keyspace)?;
-        let Some(object) = object.filter(|_| !kind.is_delete()) else {
-            return writeln!(file, "{}", set_bytes(json!({ "op": "delete", "keyspace": keyspace }), "key", key.key()));
-        };
-        let values = live_values(object, now).map(|sibling| ExpiringValue {
-            bytes: Bytes::copy_from_slice(sibling.kind.value().unwrap_or_default()),
-            expires_at: sibling.kind.expires_at().map(Hlc::millis),
-        });
-        Record { key: Bytes::copy_from_slice(key.key()), values: values.collect() }.write_line(file)
+    /// Saves the settings of the keyspaces that the new primary lacks, and returns their names.
+    fn save_lost_keyspaces(&self) -> io::Result<Vec<String>> {
+        let (former, primary) = (&self.former.layout().topology, &self.primary.layout().topology);
+        let lost = former.keyspaces.iter().filter(|keyspace| primary.keyspace(&keyspace.name).is_none());
+        let lost: Vec<KeyspaceParams> = lost.map(|keyspace| params_of(former, keyspace)).collect();
+        if !lost.is_empty() {
+            let file = File::create(self.directory.join(KEYSPACES_FILE))?;
+            serde_json::to_writer_pretty(&file, &lost)?;
+            file.sync_all().and_then(|()| File::open(&self.directory)?.sync_all())?;
+        }
+        Ok(lost.into_iter().map(|params| params.name).collect())
     }
 
     fn files(&self) -> MutexGuard<'_, UnsentFiles> {

@@ -6,6 +6,7 @@ pub(super) mod fence_counter;
 mod progress_file;
 pub(super) mod redis_server;
 pub(super) mod retry;
+pub(super) mod saved_write;
 pub(super) mod written_file;
 
 use std::borrow::Cow;
@@ -70,12 +71,8 @@ impl Record {
 
     /// Writes the record as one line of JSON.
     pub(super) fn write_line(&self, out: &mut impl Write) -> io::Result<()> {
-        let line = match &self.values[..] {
-            [value] => Line::of(value),
-            values => Line { siblings: values.iter().map(Line::of).collect(), ..Line::default() },
-        };
         let (key, key_base64) = text_or_base64(&self.key);
-        serde_json::to_writer(&mut *out, &Line { key, key_base64, ..line })?;
+        serde_json::to_writer(&mut *out, &Line { key, key_base64, ..Line::of_all(&self.values) })?;
         out.write_all(b"\n")
     }
 
@@ -83,18 +80,30 @@ impl Record {
     pub(super) fn parse(text: &str) -> Result<Record, String> {
         let mut line: Line<'_> = serde_json::from_str(text).map_err(|error| without_position(&error))?;
         let key = bytes_of("key", line.key.take(), line.key_base64.take())?;
-        let siblings = core::mem::take(&mut line.siblings);
-        if siblings.is_empty() {
-            return Ok(Record { key, values: vec![line.into_value()?] });
-        }
-        if line.value.is_some() || line.value_base64.is_some() || line.expires_at.is_some() {
-            return Err("with \"siblings\", values and expiry times must be set inside each sibling".to_owned());
-        }
-        Ok(Record { key, values: siblings.into_iter().map(Line::into_value).collect::<Result<_, _>>()? })
+        Ok(Record { key, values: line.into_values()? })
     }
 }
 
 impl Line<'_> {
+    fn of_all(values: &[ExpiringValue]) -> Line<'_> {
+        match values {
+            [value] => Line::of(value),
+            values => Line { siblings: values.iter().map(Line::of).collect(), ..Line::default() },
+        }
+    }
+
+    /// The values of a line whose key is taken.
+    fn into_values(mut self) -> Result<Vec<ExpiringValue>, String> {
+        let siblings = core::mem::take(&mut self.siblings);
+        if siblings.is_empty() {
+            return Ok(vec![self.into_value()?]);
+        }
+        if self.value.is_some() || self.value_base64.is_some() || self.expires_at.is_some() {
+            return Err("with \"siblings\", values and expiry times must be set inside each sibling".to_owned());
+        }
+        siblings.into_iter().map(Line::into_value).collect()
+    }
+
     fn of(ExpiringValue { bytes, expires_at }: &ExpiringValue) -> Line<'_> {
         let (value, value_base64) = text_or_base64(bytes);
         Line { value, value_base64, expires_at: *expires_at, ..Line::default() }

@@ -28,7 +28,7 @@ impl RespSession {
         reply.bulk(b"mode");
         reply.bulk(node.rules.mode().as_bytes());
         reply.bulk(b"role");
-        reply.bulk(if node.state.is_standby { "replica" } else { "master" }.as_bytes());
+        reply.bulk(if node.is_standby { "replica" } else { "master" }.as_bytes());
         reply.bulk(b"modules");
         reply.array(0);
     }

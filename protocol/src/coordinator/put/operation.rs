@@ -121,7 +121,7 @@ impl Put {
     /// needs no load: its timestamp is later than everything that this shard has stored, so it replaces any stored
     /// object.
     pub(super) fn needs_load(&self, seen: &VersionVector) -> bool {
-        !seen.is_empty() || self.plan.policy != ConflictPolicy::Lww
+        !seen.is_empty() || self.plan.policy != ConflictPolicy::Lww || self.plan.options.is_backdated
     }
 
     /// Creates the new version and appends it to the log, or refuses the write. Updates `current` to the key's new

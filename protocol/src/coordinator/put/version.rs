@@ -1,7 +1,7 @@
 //! Turns a write into a version: checks that the write is allowed, assigns its dot, and builds the key's new object.
 
 use super::operation::{Put, PutStage};
-use crate::causality::{ClockError, Dot, VersionVector};
+use crate::causality::{ClockError, Dot, Hlc, VersionVector};
 use crate::coordinator::plan::Plan;
 use crate::event::LoadResult;
 use crate::limits::SIBLINGS_WARN;
@@ -32,6 +32,13 @@ pub(super) fn retimed_context(seen: VersionVector, cx: &Context<'_>) -> VersionV
     }
 }
 
+/// The earliest time that a write may get which replaces the versions `seen`.
+#[cold]
+fn earliest_time_after(seen: &VersionVector, cx: &Context<'_>) -> Hlc {
+    let view = cx.members.view();
+    Hlc(seen.latest().max(view.time_floor()).max(view.sweeps.latest.time).0.saturating_add(1))
+}
+
 impl Put {
     /// Assigns the write its dot and builds the key's new object. Returns `None` if the hybrid clock has reached its
     /// upper bound; the write must then wait until a higher bound is on disk.
@@ -59,7 +66,10 @@ impl Put {
             cx.state.clock.stand_in(cx.now);
         }
         match cx.state.clock.next_dot(cx.now) {
-            Ok(dot) => {
+            Ok(mut dot) => {
+                if self.plan.options.is_backdated && self.plan.policy == ConflictPolicy::Lww {
+                    dot.hlc = dot.hlc.min(earliest_time_after(seen, cx));
+                }
                 debug_assert!(
                     cx.members.view().sweeps.latest.time < dot.hlc || is_any_planted(),
                     "invariant 3 of sweeps: {dot:?} is not later than the latest sweep"

@@ -14,6 +14,7 @@
 
 use super::contacts::Primary;
 use crate::causality::Hlc;
+use crate::limits::FEED_OVERLAP;
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_any_planted, is_planted};
@@ -21,10 +22,12 @@ use crate::ring::TokenRange;
 use crate::standby::limits::{CHECKPOINT_INTERVAL, DESCRIBE_INTERVAL, SWITCH_LAG_MAX};
 use crate::standby::{RingCoverage, StandbyCursor};
 use crate::topology::site::{
-    Enrolment, HandOver, LinkRequest, LinkStage, PrimaryLink, SiteChange, SitePause, SiteRole, SwitchRequest,
+    Enrolment, HandOver, LinkRequest, LinkStage, PrimaryLink, SiteChange, SitePause, SiteRole, Succession,
+    SwitchRequest,
 };
 use crate::topology::{Topology, TopologyChange};
 use crate::watch::feed::Watermark;
+use crate::wire::site_fields::FeedHandover;
 
 #[derive(Debug)]
 pub(super) struct Leader {
@@ -124,12 +127,13 @@ fn takeover(cx: &LeaderContext<'_>) -> Option<SiteChange> {
         confirmed,
         last_switch: 0,
     };
-    Some(SiteChange::TakeOver {
-        since: link.since,
-        writes_from: site.writes_from,
-        former: Some(former),
-        promotion: None,
-    })
+    // The cursor of a feed is as old as its keyspace at most, and expires with the second sweep after it.
+    let created = site.keyspace_ids.iter().map(|(_, id)| id.saturating_sub(site.ballot_base)).max().unwrap_or(0);
+    let swept = cx.primary.topology.sweeps.swept.time;
+    let time_min = if swept == Hlc(0) { swept } else { swept.plus(FEED_OVERLAP) };
+    let feeds = FeedHandover { former: link.cluster_id, epoch_min: created, time_min, epoch: 0 };
+    let succession = Succession::Switch { former, feeds };
+    Some(SiteChange::TakeOver { since: link.since, writes_from: site.writes_from, succession })
 }
 
 /// The change to ask of the primary. It is sent until the primary's topology shows its effect.

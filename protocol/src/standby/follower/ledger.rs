@@ -27,7 +27,8 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
 use crate::standby::limits::{CLOCK_WAIT_MAX, LEASE_AHEAD, SILENT_AFTER};
 use crate::standby::{RingCoverage, StandbyCursor};
-use crate::topology::site::{LinkStage, PrimaryLink, Promotion, SiteChange};
+use crate::topology::site::{LinkStage, PrimaryLink, SiteChange};
+use crate::topology::site_commands::TakeOverPlan;
 use crate::topology::{Member, Topology};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -142,7 +143,7 @@ impl Ledger {
 /// `None` until most keepers have answered that they give no more leases.
 ///
 /// [`own_answer`]: super::StandbyFollower::own_answer
-pub fn promotion(own: &Topology, answers: &[(NodeId, KeeperAnswer)]) -> Option<SiteChange> {
+pub fn promotion(own: &Topology, plan: TakeOverPlan, answers: &[(NodeId, KeeperAnswer)]) -> Option<SiteChange> {
     let link = own.site.link()?;
     let keepers = own.keepers();
     let answer_of = |keeper: &NodeId| {
@@ -156,8 +157,7 @@ pub fn promotion(own: &Topology, answers: &[(NodeId, KeeperAnswer)]) -> Option<S
     let leased = halted.iter().map(|answer| answer.leased_upto).max()?;
     let as_of = link.as_of(halted.iter().map(|answer| answer.progress.as_of));
     let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { leased };
-    let promotion = Some(Promotion { former: link.cluster_id, as_of });
-    Some(SiteChange::TakeOver { since: link.since, writes_from, former: None, promotion })
+    Some(SiteChange::TakeOver { since: link.since, writes_from, succession: plan.succession(link.cluster_id, as_of) })
 }
 
 macro_rules! call_bodies {

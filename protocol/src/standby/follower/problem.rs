@@ -16,7 +16,7 @@ pub(super) enum LinkProblem {
     OtherCluster(String),
     #[error(
         "the primary was restored to an earlier state, so this standby has writes that it lacks: keep them with \
-         `rondo standby promote`, or copy again with `rondo standby follow --discard`"
+         `rondo standby promote --even-if-alive`, or copy again with `rondo standby follow --discard`"
     )]
     Restored,
     #[error(
@@ -36,7 +36,7 @@ pub(super) enum LinkProblem {
         "the keyspaces of the primary are being created; a name that is used again needs all members of this cluster"
     )]
     Mirroring,
-    #[error("a promotion has begun and not ended: run `rondo standby promote` again")]
+    #[error("a promotion has begun and not ended: repeat `rondo standby promote` or `rondo standby detach`")]
     Halted,
     #[error("too few replicas of the primary answer: {0}")]
     NoMajority(String),
@@ -54,6 +54,11 @@ pub(super) enum LinkProblem {
     NoKeeper,
 }
 
+/// Why the standby `own` cannot copy from `primary`, as its status says it.
+pub fn link_problem(own: &Topology, primary: &Topology) -> Option<String> {
+    judge(own, own.site.link()?, primary).err().map(|problem| problem.to_string())
+}
+
 /// Checks that the standby `own` may copy from `primary`. The problems that need an operator come first.
 pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> Result<(), LinkProblem> {
     let saved = link.coverage.least(TokenRange::ALL).epoch;
@@ -64,6 +69,8 @@ pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> R
     } else if primary.epoch < saved.max(link.mirrored) {
         // The standby has seen a later epoch of this primary.
         Err(LinkProblem::Restored)
+    } else if own.is_kept_by_resumed(primary) {
+        Err(LinkProblem::Mirroring)
     } else if !primary.site.is_primary() || primary.site.term != own.site.term {
         Err(LinkProblem::RoleChanged)
     } else if primary.site.released(Release::Forgotten).any(|standby| standby.cluster_id == own.cluster_id) {

@@ -59,7 +59,10 @@ pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Co
         Err(refusal) => return refuse(&request, refusal, cx),
     };
     if is_recreated {
-        return reject(&request, FeedStatus::Recreated, cx);
+        // A keyspace from before this term was dropped and created again by a new copy of the same data.
+        let (site, name) = (&cx.members.view().site, String::from_utf8_lossy(&request.query.filter.selection.keyspace));
+        let is_copied = site.keyspace_id_of(&name).is_some_and(|id| id < site.ballot_base);
+        return reject(&request, if is_copied { FeedStatus::Expired } else { FeedStatus::Recreated }, cx);
     }
     if !cx.state.feeds.accept(&request.query.filter, cx.now.instant) {
         return cx.effects.push(Effect::Changes { origin: request.origin, outcome: ChangesOutcome::TooManyWatches });

@@ -28,11 +28,11 @@ const ROUTED_PREFIX_BYTES: usize = 2;
 /// One decoded item of a data request or batch: either a valid request, or the reason why it is refused.
 pub(super) type Item = Result<DataRequest, Refusal>;
 
-/// Appends the request options: `u8 level | u8 quorum | u8 kind of expiry | u8 zero | u32 deadline`. A time to live
+/// Appends the request options: `u8 level | u8 quorum | u8 kind of expiry | u8 backdated | u32 deadline`. A time to live
 /// (kind 1) or a time of expiry (kind 2) follows as `u64` milliseconds.
 pub(super) fn append_options(options: &RequestOptions, out: &mut Vec<u8>) {
     let expiry = options.ttl.map_or(0, |_| 1 + u8::from(options.is_ttl_absolute));
-    out.extend_from_slice(&[options.level.code(), options.quorum as u8, expiry, 0]);
+    out.extend_from_slice(&[options.level.code(), options.quorum as u8, expiry, options.is_backdated.into()]);
     out.extend_from_slice(&options.deadline.0.to_le_bytes());
     if options.ttl.is_some() {
         options.ttl.append(out);
@@ -49,7 +49,11 @@ pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions,
         2 => (true, true),
         found => return Err(DecodeError::BadValue { what: "option flags", found: found.into() }),
     };
-    reader.zeros(1, "reserved byte in the options")?;
+    let is_backdated = match reader.read("backdating")? {
+        0u8 => false,
+        1 => true,
+        found => return Err(DecodeError::BadValue { what: "backdating", found: found.into() }),
+    };
     let deadline = Deadline(reader.read("deadline")?);
     let ttl: Option<Duration> = if has_ttl { reader.read("time to live")? } else { None };
     if has_ttl && ttl.is_none() {
@@ -62,6 +66,7 @@ pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions,
         deadline,
         ttl,
         is_ttl_absolute,
+        is_backdated,
         takes_any_copy,
     });
     Ok(options.ok_or(Refusal::BadQuorum))

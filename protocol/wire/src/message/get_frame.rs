@@ -56,6 +56,7 @@ impl<'a> GetFrame<'a> {
             deadline: Deadline(u32::from_le_bytes([*d0, *d1, *d2, *d3])),
             ttl: None,
             is_ttl_absolute: false,
+            is_backdated: false,
             takes_any_copy: false,
         };
         Some(GetFrame { request_id: header.request_id, options, key: KeyRef::from_routed(routed)?, bytes })

@@ -80,6 +80,9 @@ pub struct RequestOptions {
     pub ttl: Option<Duration>,
     /// If true, `ttl` counts from 1970 and not from the write. A write keeps an earlier expiry time this way.
     pub is_ttl_absolute: bool,
+    /// If true, a put or delete under last-write-wins gets the earliest time that is later than its context. It then
+    /// replaces what its client has read, and no other write.
+    pub is_backdated: bool,
     /// If true, a single replica may answer a get, even for a register. The answer may be stale, or show a write that
     /// is still in progress. Its causal context must therefore not be used to change the register. This option has no
     /// wire encoding.

@@ -1,6 +1,7 @@
 //! The last fields of a `HELLO_REPLY`, by which a client of several sites finds the primary (`docs/spec/sites.md`).
 
-use crate::encoding::{DecodeError, Field, Reader, numbered};
+use crate::causality::Hlc;
+use crate::encoding::{DecodeError, Field, Reader, fields, numbered, optional};
 use crate::limits::RELATED_CLUSTERS_MAX;
 
 /// The first words of the error with which a standby refuses a request.
@@ -31,9 +32,36 @@ pub struct SiteFields {
     /// Added to an epoch of this cluster, it gives a `since` that is valid at all sites. It is 0 while a member is
     /// known to refuse that.
     pub since_offset: u64,
-    /// The IDs of the cluster's primary, of its standbys, and of the primary that it has replaced.
+    /// The IDs of its primary and of the former ones. A cluster that has had a link and knows none names itself.
     pub related: Vec<u64>,
+    /// `None` if the node runs version 0.5.0.
+    pub term_facts: Option<TermFacts>,
 }
+
+/// The fields that version 0.6.0 has added.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct TermFacts {
+    /// When the term began. It orders two primaries whose terms have the same number.
+    pub began: Hlc,
+    /// True for a separate copy, and for a cluster on copies of another's disks.
+    pub is_separate: bool,
+    pub feeds: Option<FeedHandover>,
+}
+
+/// The feed cursors of the former primary that continue after a switch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FeedHandover {
+    pub former: u64,
+    /// The lowest epoch and the earliest time of their floor.
+    pub epoch_min: u64,
+    pub time_min: Hlc,
+    /// The epoch of this cluster with which they continue.
+    pub epoch: u64,
+}
+
+fields!(TermFacts: began, is_separate, feeds);
+fields!(FeedHandover: former, epoch_min, time_min, epoch);
+optional!(FeedHandover);
 
 impl SiteFields {
     /// True if the cluster takes writes, or has only paused them.
@@ -48,6 +76,7 @@ impl Field for SiteFields {
         self.term.append(out);
         self.since_offset.append(out);
         self.related.append(out);
+        self.term_facts.iter().for_each(|facts| facts.append(out));
     }
 
     fn read(reader: &mut Reader, _: &'static str) -> Result<SiteFields, DecodeError> {
@@ -57,6 +86,6 @@ impl Field for SiteFields {
         let what = "related clusters";
         let count = reader.length(what)?;
         let related = reader.list(count, RELATED_CLUSTERS_MAX, what, |reader| reader.read(what))?;
-        Ok(SiteFields { role, term, since_offset, related })
+        Ok(SiteFields { role, term, since_offset, related, term_facts: reader.read("facts of the term").ok() })
     }
 }

@@ -4,12 +4,8 @@ use core::net::SocketAddr;
 
 use rondo_protocol::access::{Access, Entrance, Principal};
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::standby::takeover::{TAKEOVER_QUERY, takeover_proof};
-use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::hello::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REST_CLIENT_NAME};
-use rondo_protocol::wire::{
-    ClientHello, ClientMessage, Decoded, ErrorCode, ErrorReply, Frame, Opcode, begin_frame, decode_client,
-};
+use rondo_protocol::wire::{ClientHello, ClientMessage, Decoded, ErrorCode, ErrorReply, Frame, decode_client};
 
 use core::num::NonZeroU16;
 use rondo_protocol::ring::VNodeBits;
@@ -42,18 +38,6 @@ impl ClientGreeting {
         let wanted = self.wanted_shard?;
         Some(ShardAliases::of(self.version, bits).map_or(wanted, |aliases| aliases.shard(wanted, shards)))
     }
-}
-
-/// The reply to a first frame with which a primary asks whether this cluster has taken over. `None` for other frames.
-pub fn answer_takeover_query(frame: &Frame, view: &ClusterView) -> Option<Vec<u8>> {
-    if frame.header.known_opcode().ok() != Some(Opcode::Standby) || frame.body[..] != TAKEOVER_QUERY {
-        return None;
-    }
-    let mut out = Vec::new();
-    let reply = begin_frame(&mut out, Opcode::StandbyReply, frame.header.request_id);
-    out.extend(takeover_proof(view.cluster_id, &view.site));
-    reply.finish(&mut out);
-    Some(out)
 }
 
 /// Decodes and checks a client's first frame, which must be `HELLO`, and authenticates the client. `entrance` describes

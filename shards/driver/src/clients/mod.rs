@@ -67,7 +67,7 @@ use connection::ConnectionStage;
 pub use connection::Next;
 use connections::{Answered, Connections};
 pub use gets::{LocalReads, OwnAnswer};
-pub use greeting::{ClientGreeting, answer_takeover_query, greet};
+pub use greeting::{ClientGreeting, greet};
 pub use label::{ClientLabel, ClientProtocol};
 use redis::RedisFront;
 pub(crate) use redis::database_keyspace;

@@ -5,16 +5,19 @@
 
 use rondo_protocol::standby::STANDBY_REFUSAL;
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::topology::Site;
 use rondo_protocol::topology::site::SiteRole;
+use rondo_protocol::view::ClusterView;
 
 use super::Connections;
 use super::standby::ReadOnly;
 
 impl ReadOnly {
     /// Like [`ReadOnly::of`], for a client that wants only the primary.
-    pub(super) fn unless_primary(site: &Site) -> Option<ReadOnly> {
-        let reason = match &site.role {
+    pub(super) fn unless_primary(view: &ClusterView) -> Option<ReadOnly> {
+        let reason = match &view.site.role {
+            SiteRole::Primary if view.history().is_lone_copy(&view.site) => format!(
+                "{STANDBY_REFUSAL} that was detached, and is a separate copy: a program that is to use it lists no other site"
+            ),
             SiteRole::Primary => return None,
             SiteRole::Paused(_) => format!("{STANDBY_REFUSAL} to be, and has paused for a switch"),
             SiteRole::Fenced => format!("{STANDBY_REFUSAL} to be, and no listed site has taken over"),

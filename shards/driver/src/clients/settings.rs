@@ -53,7 +53,8 @@ impl Clients {
     /// after [`Clients::set_layout`].
     pub fn set_users(&mut self, view: &ClusterView, now: Instant) {
         self.connections.read_only = ReadOnly::of(&view.site);
-        self.connections.not_primary = ReadOnly::unless_primary(&view.site);
+        self.connections.not_primary = ReadOnly::unless_primary(view);
+        self.redis.set_role(&mut self.connections, &view.site.role, now);
         self.connections.keyspaces.clone_from(&view.keyspaces);
         let Connections { accounts, all, layout, .. } = &mut self.connections;
         let (access, shards) = (&view.access, view.ring.nodes().len() * usize::from(layout.1.get()));
@@ -76,6 +77,11 @@ impl Clients {
             self.connections.end_with(client, &error, now);
             self.redis.wake(&mut self.connections, client, now, |redis| redis.drop_input());
         }
+    }
+
+    /// Sets the node of another site that Redis clients are told to use. Call it regularly.
+    pub fn set_redis_master(&mut self, master: Option<(String, u16)>, now: Instant) {
+        self.redis.set_master(&mut self.connections, master, now);
     }
 
     /// Sets the time from which a request counts in [`SlowRequests::over_threshold`]. By default none does.

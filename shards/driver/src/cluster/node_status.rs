@@ -7,6 +7,8 @@ use rondo_protocol::cluster::Links;
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Now;
+use rondo_protocol::standby::standing::SiteContacts;
+use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
@@ -23,7 +25,17 @@ pub(crate) struct NodeStatus {
     troubles_of_others: Troubles,
     backup_age: BackupAge,
     move_progress: MoveProgress,
-    site: SiteSummary,
+    site: SiteNotice,
+}
+
+/// What the node has found out about the other sites, for each of its shards.
+#[derive(Clone, Debug, Default)]
+pub struct SiteNotice {
+    pub summary: SiteSummary,
+    pub verdict: SiteVerdict,
+    pub contacts: SiteContacts,
+    /// The Redis address of a node of the primary, if that is another site.
+    pub redis_master: Option<String>,
 }
 
 impl NodeStatus {
@@ -44,8 +56,12 @@ impl NodeStatus {
         self.move_progress = progress;
     }
 
-    pub(crate) fn set_site(&mut self, site: SiteSummary) {
+    pub(crate) fn set_site(&mut self, site: SiteNotice) {
         self.site = site;
+    }
+
+    pub(crate) fn site(&self) -> &SiteNotice {
+        &self.site
     }
 
     /// Builds the reply to a client's `HELLO`. `version` is the connection's protocol version.
@@ -79,8 +95,12 @@ impl NodeStatus {
                 backup: self.backup_age,
                 clock: Some(core.clock_report(now)),
                 moving: view.next.as_ref().map(|_| self.move_progress),
-                site: self.site.clone(),
-                site_fields: Some(view.site.fields(view.ring.nodes().iter().any(|node| is_old(node.id)))),
+                site: self.site.summary.clone(),
+                site_fields: Some(view.site.fields(
+                    (view.cluster_id, &view.history()),
+                    &self.site.verdict,
+                    view.ring.nodes().iter().any(|node| is_old(node.id)),
+                )),
             }),
         }
     }

@@ -2,18 +2,57 @@
 
 use rondo_protocol::Event;
 use rondo_protocol::now::Now;
+use rondo_protocol::standby::standing::{
+    SiteStanding, TAKEOVER_QUERY, is_standing_query, standing_query, takeover_proof,
+};
+use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::standby::{DescribeQuery, PullOutcome, SiteDescription, StandbyReply, StandbyRequest, StandbyTask};
 use rondo_protocol::ticket::Origin;
-use rondo_protocol::wire::SiteSummary;
 use rondo_protocol::wire::reply::Refusal;
+use rondo_protocol::wire::{Frame, Opcode, begin_frame};
 
 use super::Shard;
+use crate::cluster::node_status::SiteNotice;
 use crate::output::Outputs;
 
 impl Shard {
-    /// Sets what clients are told about standbys.
-    pub fn set_site_summary(&mut self, summary: SiteSummary) {
-        self.status.set_site(summary);
+    /// Makes a primary refuse writes until [`Shard::set_site_notice`] says that its node has asked the other sites. Must
+    /// precede the first request.
+    pub fn await_sites(&mut self) {
+        let verdict = SiteVerdict::at_start(self.view().site.is_primary(), &self.view().history());
+        self.set_site_notice(SiteNotice { verdict, ..SiteNotice::default() });
+    }
+
+    pub fn set_site_notice(&mut self, notice: SiteNotice) {
+        self.core.hold_writes(notice.verdict.holds_writes());
+        self.status.set_site(notice);
+    }
+
+    pub fn site_notice(&self) -> &SiteNotice {
+        self.status.site()
+    }
+
+    /// The answer to a [standing query](rondo_protocol::standby::standing).
+    pub fn standing(&self) -> SiteStanding {
+        let view = self.view();
+        SiteStanding::new(view.cluster_id, &view.site, view.history(), self.site_notice().contacts.clone())
+    }
+
+    /// The reply to a first frame with which another site asks for this one's role. `None` for other frames.
+    pub fn answer_site_query(&self, Frame { header, body }: &Frame) -> Option<Vec<u8>> {
+        let view = self.view();
+        let answer = match &body[..] {
+            _ if header.known_opcode().ok() != Some(Opcode::Standby) => return None,
+            query if query == TAKEOVER_QUERY => takeover_proof(view.cluster_id, &view.site),
+            query if query == standing_query(view.cluster_id) => self.standing().to_bytes(),
+            query if is_standing_query(query) => Vec::new(),
+            _ => return None,
+        };
+        let mut out = Vec::new();
+        let reply = begin_frame(&mut out, Opcode::StandbyReply, header.request_id);
+        out.extend(answer);
+        reply.finish(&mut out);
+        Some(out)
     }
 
     /// Serves a request whose right was checked. Returns `None` if an [`Output::Standby`] will answer it.

@@ -16,6 +16,8 @@ pub const SWITCH: Route<SwitchParams, SiteReport> =
     command(|path, params| HttpRequest::post(path, &StandbyParams::Switch(params)));
 pub const PROMOTE: Route<PromoteParams, SiteReport> =
     command(|path, params| HttpRequest::post(path, &StandbyParams::Promote(params)));
+pub const DETACH: Route<DetachParams, SiteReport> =
+    command(|path, params| HttpRequest::post(path, &StandbyParams::Detach(params)));
 pub const FORGET: Route<String, SiteReport> =
     command(|path, name| HttpRequest::post(path, &StandbyParams::Forget { name }));
 pub const LIMIT: Route<LimitParams, SiteReport> =
@@ -30,6 +32,8 @@ pub enum StandbyParams {
     /// Begins a switch. The answer does not wait for its end.
     Switch(SwitchParams),
     Promote(PromoteParams),
+    /// Makes the cluster a separate copy.
+    Detach(DetachParams),
     /// `name` is the address or the cluster ID of a standby.
     Forget {
         name: String,
@@ -81,6 +85,13 @@ pub struct PromoteParams {
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
+pub struct DetachParams {
+    #[serde(default)]
+    pub even_if_incomplete: bool,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
 pub struct LimitParams {
     /// The longest hold that the cluster grants a standby; `None` removes the limit.
     #[serde(deserialize_with = "nullable")]
@@ -106,9 +117,29 @@ pub struct SiteReport {
     /// The longest hold that this cluster grants a standby, if it has a limit.
     #[serde(default)]
     pub hold_max_seconds: Option<u32>,
+    /// True if the cluster was detached, or follows one that was.
+    #[serde(default)]
+    pub is_separate: bool,
+    /// The latest terms that the cluster knows, oldest first.
+    #[serde(default)]
+    pub terms: Vec<TermReport>,
+    /// An address of each site that the cluster asks for later terms.
+    #[serde(default)]
+    pub known_sites: Vec<String>,
     /// The data that a command has dropped, and its warnings.
     #[serde(default)]
     pub notes: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct TermReport {
+    pub number: u16,
+    /// The ID of the cluster that was the primary.
+    pub primary: String,
+    #[serde(deserialize_with = "nullable")]
+    pub began_unix_ms: Option<u64>,
+    /// `switch`, `promotion`, `resumption`, `separation` or `unknown`.
+    pub cause: String,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

@@ -90,6 +90,7 @@ fn checks() -> Vec<Check> {
         check("POST /admin/standby fence", standby::FENCE, nothing),
         check("POST /admin/standby switch", standby::SWITCH, without_do),
         check("POST /admin/standby promote", standby::PROMOTE, without_do),
+        check("POST /admin/standby detach", standby::DETACH, without_do),
         check("POST /admin/standby forget", standby::FORGET, name),
         check("POST /admin/standby limit", standby::LIMIT, without_do),
         check("GET /admin/damage", damage::DAMAGE, nothing),

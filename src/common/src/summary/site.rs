@@ -11,15 +11,19 @@ const REFUSING_ROLES: [&str; 2] = ["This cluster is a standby", "This cluster ta
 /// The words after the address of a standby that the primary has given up.
 pub const STANDBY_LOST: &str = "is lost:";
 
+/// The first words of the sentence about another site that takes writes too.
+pub const TWO_PRIMARIES: &str = "Two sites take writes:";
+
 impl Summary {
     /// The summary of a cluster whose site is described by `sentences`. A standby is not well during its first copy, or
     /// while it is behind. A primary serves all requests whatever its standbys do, so only a lost one counts, which
     /// needs an operator.
     #[must_use]
     pub fn with_site(mut self, is_site_well: bool, sentences: &[String]) -> Summary {
-        if sentences.iter().any(|sentence| sentence.contains(STANDBY_LOST)) {
+        let troubles = [(TWO_PRIMARIES, "another site takes writes too"), (STANDBY_LOST, "a standby is lost")];
+        if let Some((_, what)) = troubles.iter().find(|(words, _)| sentences.iter().any(|it| it.contains(words))) {
             if self.is_well {
-                self.text = "The nodes are healthy, but a standby is lost.".into();
+                self.text = format!("The nodes are healthy, but {what}.");
                 self.remedy = Some("`rondo standby status` says what to do.".into());
             }
             self.is_well = false;

@@ -4,15 +4,18 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
+use rondo_driver::SiteNotice;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::standby::follower::{KeeperAnswer, MemberReport, StandbyAction, StandbyFollower, StandbyProgress};
-use rondo_protocol::standby::limits::PULL_WITHIN;
-use rondo_protocol::standby::takeover::{TakeoverWatch, on_takeover_answer, takeover_proof};
+use rondo_protocol::standby::limits::{PULL_WITHIN, SILENT_SITE_ASKED_EVERY};
+use rondo_protocol::standby::standing::{SiteContacts, SiteStanding};
+use rondo_protocol::standby::watch::{SiteVerdict, SiteWatch};
 use rondo_protocol::standby::{CopyOutcome, StandbyReply, StandbyRequest, StandbyTask};
-use rondo_protocol::topology::TopologyChange;
-use rondo_protocol::topology::site::{Enrolment, PrimaryLink};
+use rondo_protocol::topology::history::KnownSite;
+use rondo_protocol::topology::site::PrimaryLink;
+use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::wire::next_frame;
 
 use super::{FAULT_TIME, MILLI, QUANTUM};
@@ -26,6 +29,9 @@ use crate::world::World;
 /// The longest time between two steps of a follower.
 const STEP_GAP: Duration = Duration::from_millis(20);
 
+/// The time between two steps of a watch.
+const WATCH_GAP: Duration = Duration::from_millis(100);
+
 /// A node in one of its lives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Host {
@@ -38,7 +44,10 @@ struct Host {
 struct Hosted {
     life: u64,
     follower: Option<StandbyFollower>,
-    takeover_watch: Option<TakeoverWatch>,
+    /// The watch, the topology that it has seen last, and the time of its next step.
+    watch: Option<(SiteWatch, Topology, Instant)>,
+    /// When the watch has last proposed a change.
+    proposed_at: Option<Instant>,
     step_at: Instant,
 }
 
@@ -66,10 +75,10 @@ enum Traffic {
         from: NodeId,
         answer: KeeperAnswer,
     },
-    /// A takeover query arrives at the standby, and its answer at the node `from`.
-    Takeover {
+    /// A query of the watch arrives at the other site, and its answer at the node `from`.
+    Standing {
         from: Host,
-        standby: Enrolment,
+        site: KnownSite,
     },
 }
 
@@ -182,15 +191,40 @@ impl SiteLink {
                 StandbyFollower::adopt(&mut hosted.follower, (node.id, node.shards), topology, node.now(now));
                 let host = Host { site, seat, life: node.life };
                 let actions = hosted.follower.as_mut().map(|follower| follower.step(node.now(now)));
-                if self.asks_standbys {
-                    let progress = node.shards()[0].core().site_progress();
-                    let watch = hosted.takeover_watch.get_or_insert_with(|| TakeoverWatch::new(&topology.site));
-                    for standby in watch.due(topology, node.id, &progress, node.now(now).instant) {
-                        self.send(host, 0, Traffic::Takeover { from: host, standby }, now);
-                    }
-                }
+                self.watch_sites(host, world);
                 actions.into_iter().flatten().for_each(|action| self.perform(host, action, world));
             }
+        }
+    }
+
+    /// Runs the watch of `host`. Without [`SiteLink::asks_standbys`] its queries are lost.
+    fn watch_sites(&mut self, host: Host, world: &mut World) {
+        let (node, hosted, at) = (&world.nodes[host.seat.0], &mut self.hosts[host.site][host.seat.0], world.now());
+        let Some(own) = node.shards()[0].driver.decided().filter(|own| own.site.is_used()) else { return };
+        let now = node.now(at);
+        let (watch, seen, step_at) =
+            hosted.watch.get_or_insert_with(|| (SiteWatch::new(&own.history(), now), own.clone(), at));
+        if at < *step_at {
+            return;
+        }
+        *step_at = at + WATCH_GAP;
+        if seen.epoch != own.epoch {
+            watch.adopt(seen, own);
+            seen.clone_from(own);
+        }
+        let contacts = contacts_of(node, own);
+        let (due, verdict) = (watch.due(own, &contacts.progress, now.instant), watch.verdict(own, &contacts, now));
+        let may_propose = hosted.proposed_at.is_none_or(|proposed| proposed + SILENT_SITE_ASKED_EVERY <= at);
+        let change = may_propose.then(|| watch.next_change(own, node.id, now)).flatten();
+        hosted.proposed_at = change.as_ref().map(|_| at).or(hosted.proposed_at);
+        if matches!(verdict, SiteVerdict::Twin(_)) {
+            world.broken("standby", format!("{} takes its cluster for a twin", host.seat));
+        }
+        let notice = SiteNotice { verdict, contacts, ..SiteNotice::default() };
+        world.nodes[host.seat.0].shards_mut().iter_mut().for_each(|shard| shard.driver.set_site_notice(notice.clone()));
+        change.into_iter().for_each(|change| world.propose_at(host.seat, TopologyChange::Site(change)));
+        for site in due.into_iter().filter(|_| self.asks_standbys).collect::<Vec<_>>() {
+            self.send(host, 0, Traffic::Standing { from: host, site }, at);
         }
     }
 
@@ -284,14 +318,15 @@ impl SiteLink {
                     self.traffic.at(arrival, Traffic::Answer { to: from, from: world.cluster.id(to), answer });
                 }
             }
-            Traffic::Takeover { from, standby } => {
-                let decided = |node: &Node| node.shards().first().and_then(|shard| shard.driver.decided()).cloned();
-                let asked = worlds[1 - from.site].nodes.iter().find(|node| address_of(node.id) == standby.address);
-                let asker = Some(&worlds[from.site].nodes[from.seat.0]).filter(|node| node.life == from.life);
-                let Some((theirs, own)) = asked.and_then(decided).zip(asker.and_then(decided)) else { return };
-                let answer = takeover_proof(theirs.cluster_id, &theirs.site);
-                if let Some(change) = on_takeover_answer(&own, standby.cluster_id, &answer) {
-                    worlds[from.site].propose_at(from.seat, TopologyChange::Site(change));
+            Traffic::Standing { from, site } => {
+                let is_asked = |node: &&Node| site.addresses.contains(&address_of(node.id)) && node.serving().is_some();
+                let asked = worlds[1 - from.site].nodes.iter().filter(is_asked);
+                let answers = asked.map(|node| node.shards()[0].driver.standing().to_bytes());
+                let answers = answers.filter_map(|answer| SiteStanding::decode(site.cluster_id, answer.into()));
+                let answer = answers.max_by_key(|standing| standing.history.latest().rank());
+                let (node, hosted) = (&worlds[from.site].nodes[from.seat.0], &mut self.hosts[from.site][from.seat.0]);
+                if let Some((watch, own, _)) = hosted.watch.as_mut().filter(|_| node.life == from.life) {
+                    watch.on_answer(own, site.cluster_id, answer, node.now(now).instant);
                 }
             }
             Traffic::Answer { to, from, answer } => {
@@ -324,4 +359,11 @@ fn through_wire(request: &StandbyRequest) -> StandbyRequest {
     let frame =
         next_frame(&mut BytesMut::from(&bytes[..]), FRAME_BODY_BYTES_MAX).ok().flatten().expect("a whole frame");
     StandbyRequest::decode(frame.body).expect("a follower's request can be decoded")
+}
+
+fn contacts_of(node: &Node, own: &Topology) -> SiteContacts {
+    let followed_at =
+        own.site.link().iter().flat_map(|link| link.addresses.iter().chain(&link.learnt)).cloned().collect();
+    let addresses = own.members.iter().map(|member| address_of(member.id())).collect();
+    SiteContacts { addresses, followed_at, progress: node.shards()[0].core().site_progress(), redis: Vec::new() }
 }

@@ -10,6 +10,7 @@ use rondo_protocol::standby::{DescribeQuery, RingCoverage, StandbyCursor, Standb
 use rondo_protocol::topology::site::{
     Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteError, SiteRole,
 };
+use rondo_protocol::topology::site_commands::TakeOverPlan;
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::PeerVersion;
@@ -142,7 +143,7 @@ impl Operator {
                 let answers = followers.map(|(seat, follower)| {
                     (world.cluster.id(seat), follower.own_answer(world.nodes[seat.0].now(now)))
                 });
-                promotion(&own, &answers.collect::<Vec<_>>())
+                promotion(&own, TakeOverPlan::default(), &answers.collect::<Vec<_>>())
                     .into_iter()
                     .for_each(|change| worlds[standby].request(TopologyChange::Site(change)));
             }

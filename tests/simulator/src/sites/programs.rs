@@ -88,7 +88,9 @@ impl Programs {
     fn probe(&mut self, world: &World) -> Option<SiteReport> {
         let node = &world.nodes[self.random.pick(&world.cluster.members()).0];
         let topology = node.serving().and_then(|_| node.shards().first()?.driver.decided())?;
-        let (cluster_id, epoch, fields) = (topology.cluster_id, topology.epoch, Some(topology.site.fields(false)));
+        let (cluster_id, epoch, verdict) =
+            (topology.cluster_id, topology.epoch, &node.shards()[0].driver.site_notice().verdict);
+        let fields = Some(topology.site.fields((cluster_id, &topology.history()), verdict, false));
         (!self.random.happens(LOSSES)).then_some(SiteReport { cluster_id, epoch, fields, addresses: Vec::new() })
     }
 

@@ -9,7 +9,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{FeedSelection, Watermark};
 use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader, read_body};
-use crate::limits::{FEED_CURSOR_BEHIND_MAX, FEED_OVERLAP};
+use crate::limits::{CLOCK_SKEW_MAX, FEED_CURSOR_BEHIND_MAX, FEED_OVERLAP};
+use crate::message::site_fields::FeedHandover;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::Token;
@@ -85,6 +86,18 @@ impl FeedCursor {
     /// The cluster whose feed has returned this cursor.
     pub fn cluster_id(&self) -> u64 {
         self.cluster_id
+    }
+
+    /// The cursor with which the feed continues at the cluster `cluster_id`, which has taken over by a switch. `None` if
+    /// `handover` does not cover this cursor.
+    ///
+    /// A change that the feed has not reported reached the former primary after the floor, and its standby later still.
+    pub fn handed_over(&self, cluster_id: u64, handover: FeedHandover) -> Option<FeedCursor> {
+        let FeedHandover { former, epoch_min, time_min, epoch } = handover;
+        let is_covered = self.cluster_id == former && epoch_min <= self.floor.epoch && time_min <= self.floor.time;
+        let time = self.floor.time.minus(CLOCK_SKEW_MAX);
+        let floor = Watermark { epoch, time };
+        is_covered.then(|| FeedCursor { cluster_id, floor, time, behind: Vec::new(), ..self.clone() })
     }
 
     pub(super) fn check(&self, cluster_id: u64, selection: &FeedSelection) -> Result<(), CursorError> {

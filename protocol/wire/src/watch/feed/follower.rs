@@ -249,6 +249,21 @@ impl FeedFollower {
         (self.resume, self.routed, self.floor) = Default::default();
     }
 
+    /// True if [`FeedFollower::next_event`] has an event without a further request.
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    /// The cursor from which another follower could continue. `None` while that would miss an event or a listing.
+    pub fn resume_point(&self) -> Option<FeedCursor> {
+        if self.resume.is_some() || !self.events.is_empty() || matches!(self.stage, FeedStage::Starting { .. }) {
+            return self.resume.clone();
+        }
+        let mut cursor = self.cursor();
+        cursor.listed = (self.stage == FeedStage::Listing).then_some(self.listed);
+        Some(cursor)
+    }
+
     /// Returns the next event.
     pub fn next_event(&mut self, now: Instant) -> Option<FeedFollowerEvent> {
         if let Some(event) = self.events.pop_front() {

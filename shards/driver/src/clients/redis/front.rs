@@ -11,6 +11,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::Keyspace;
 use rondo_redis::{ClientFacts, CommandStats, NodeFacts, RespSession, UnsupportedCounts};
 
+use super::failover::Announced;
 use super::lanes::Lanes;
 use super::tasks::{Task, TaskKind};
 use super::texts::append_error;
@@ -24,7 +25,7 @@ use crate::clients::label::ClientProtocol;
 
 #[derive(Debug, Default)]
 pub(in crate::clients) struct RedisFront {
-    states: Slab<RedisConnection>,
+    pub(super) states: Slab<RedisConnection>,
     pub(super) shared: SharedState,
 }
 
@@ -35,6 +36,7 @@ pub(super) struct SharedState {
     pub(super) node: NodeFacts,
     /// True if the node is draining and starts no commands of Redis Cluster clients.
     pub(super) is_leaving: bool,
+    pub(super) announced: Announced,
     pub(super) turns: ScriptTurns,
     /// Keyspaces that some shards of the node may not know yet.
     pub(super) awaited: Vec<String>,

@@ -37,6 +37,7 @@
 
 mod commands;
 mod edit;
+mod failover;
 mod flush;
 mod front;
 mod gets;
@@ -115,6 +116,8 @@ struct RedisConnection {
     is_woken: bool,
     /// True while the connection submits its queued commands as requests, after it has parsed the available input.
     is_sending: bool,
+    /// True if the connection is from the time when this cluster was the primary, and is to be closed.
+    must_reconnect: bool,
     /// The number of other replicas that have acknowledged the connection's last write, as reported by `WAIT`.
     replicas: i64,
 }
@@ -162,6 +165,7 @@ impl RedisConnection {
             awaits_tick: false,
             is_woken: false,
             is_sending: false,
+            must_reconnect: false,
             replicas: 0,
         }
     }

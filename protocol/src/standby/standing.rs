@@ -1,0 +1,108 @@
+//! The query by which one site asks another for its role and its history, and the answer.
+//!
+//! A primary has no login at its standby, and may not trust its certificates. So the query needs neither, and is sent
+//! in place of `HELLO`. It has a hash of the ID of the cluster that is meant, and the answer has that ID. A stranger who
+//! asks gets no answer, and a stranger at that address cannot give one.
+//!
+//! Version 0.5.0 knows only the *takeover query*. Its answer is a hash of both IDs and the term, if the cluster was
+//! promoted.
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+
+use crate::causality::Hlc;
+use crate::encoding::{Field, Reader, fields};
+use crate::topology::Topology;
+use crate::topology::history::{SiteHistory, Term, TermCause};
+use crate::topology::site::{Release, Site};
+
+/// The body of a `STANDBY` frame that asks for [`takeover_proof`].
+pub const TAKEOVER_QUERY: [u8; 1] = [3];
+/// The first byte of a [`standing_query`].
+const STANDING_QUERY: u8 = 4;
+
+/// What a site reports about itself.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SiteStanding {
+    pub cluster_id: u64,
+    /// True if it takes writes, or has only paused them.
+    pub is_primary: bool,
+    /// Its own term, or that of its primary.
+    pub term: Term,
+    pub history: SiteHistory,
+    /// The standbys that an operator has forgotten there.
+    pub forgotten: Vec<u64>,
+    pub contacts: SiteContacts,
+}
+
+/// The facts of a [`SiteStanding`] that are not in the topology.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SiteContacts {
+    /// The client addresses that the members advertise.
+    pub addresses: Vec<String>,
+    /// The Redis addresses of the members that take writes.
+    pub redis: Vec<String>,
+    /// The addresses at which a standby follows its primary.
+    pub followed_at: Vec<String>,
+    /// How far each link with another cluster is.
+    pub progress: Vec<(u64, Hlc)>,
+}
+
+fields!(SiteStanding: cluster_id, is_primary, term, history, forgotten, contacts);
+fields!(SiteContacts: addresses, redis, followed_at, progress);
+
+/// The body of a `STANDBY` frame that asks the cluster `cluster_id` for its standing.
+pub fn standing_query(cluster_id: u64) -> Vec<u8> {
+    let hash = Sha256::new_with_prefix("rondo standing").chain_update(cluster_id.to_le_bytes()).finalize();
+    [&[STANDING_QUERY], &hash[..]].concat()
+}
+
+/// True if `body` is a [`standing_query`] for any cluster.
+pub fn is_standing_query(body: &[u8]) -> bool {
+    body.first() == Some(&STANDING_QUERY)
+}
+
+impl SiteStanding {
+    pub fn new(cluster_id: u64, site: &Site, history: SiteHistory, contacts: SiteContacts) -> SiteStanding {
+        let forgotten = site.released(Release::Forgotten).map(|standby| standby.cluster_id).collect();
+        let term = history.term_of(site, cluster_id);
+        SiteStanding { cluster_id, is_primary: site.is_primary(), term, history, forgotten, contacts }
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.append(&mut bytes);
+        bytes
+    }
+
+    /// Decodes the answer of the cluster `cluster_id`. A later version may add bytes.
+    pub fn decode(cluster_id: u64, answer: Bytes) -> Option<SiteStanding> {
+        let standing: SiteStanding = Reader::new(answer).read("standing").ok()?;
+        (standing.cluster_id == cluster_id).then_some(standing)
+    }
+
+    /// The standing that a site of 0.5.0 proves to the primary `own` by its `answer` to [`TAKEOVER_QUERY`].
+    pub fn of_takeover_proof(own: &Topology, cluster_id: u64, answer: &[u8]) -> Option<SiteStanding> {
+        let (own_history, number) = (own.history(), own.site.term.saturating_add(1));
+        let term = Term { number, began: Hlc(0), primary: cluster_id, cause: TermCause::Promotion };
+        let history = SiteHistory { lineage: own_history.lineage, terms: vec![own.term(), term], ..Default::default() };
+        let (forgotten, contacts) = Default::default();
+        let standing = SiteStanding { cluster_id, is_primary: true, term, history, forgotten, contacts };
+        (answer == proof(cluster_id, own.cluster_id, number)).then_some(standing)
+    }
+
+    pub(super) fn progress_of(&self, cluster_id: u64) -> Hlc {
+        self.contacts.progress.iter().find(|(other, _)| *other == cluster_id).map_or(Hlc(0), |(_, time)| *time)
+    }
+}
+
+/// The answer of the cluster `cluster_id` to [`TAKEOVER_QUERY`]. It is empty unless the cluster has replaced another.
+pub fn takeover_proof(cluster_id: u64, site: &Site) -> Vec<u8> {
+    let promotion = site.promotion.filter(|promotion| !promotion.is_separation());
+    promotion.map(|promotion| proof(cluster_id, promotion.former, site.term)).unwrap_or_default()
+}
+
+fn proof(promoted: u64, former: u64, term: u16) -> Vec<u8> {
+    let ids = Sha256::new_with_prefix("rondo takeover").chain_update(promoted.to_le_bytes());
+    ids.chain_update(former.to_le_bytes()).chain_update(term.to_le_bytes()).finalize().to_vec()
+}
