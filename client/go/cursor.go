@@ -93,3 +93,20 @@ func parseCursor(text string) (*feedCursor, *Error) {
 	}
 	return c, nil
 }
+
+// handedOver returns the cursor with which a feed continues at a site that has taken over by a switch, or nil. A change
+// that the feed has not reported reached the former primary after the floor, and its standby later still.
+func (c *feedCursor) handedOver(to *stay) *feedCursor {
+	h := to.feeds
+	if c == nil || h == nil || c.clusterID != h.former || c.floor.epoch < h.epochMin || c.floor.time < h.timeMin {
+		return nil
+	}
+	time := c.floor.time - min(c.floor.time, handoverMargin)
+	return &feedCursor{
+		clusterID: to.clusterID, selection: c.selection, floor: watermark{epoch: h.epoch, time: time}, time: time,
+		listed: c.listed, isListing: c.isListing,
+	}
+}
+
+// handoverMargin is half a second, by which the clocks of a site's nodes may differ.
+const handoverMargin = 500 << 16

@@ -107,15 +107,30 @@ func (f *feed) init(query FeedQuery) *Error {
 		return failure(ErrRejected, "the cursor belongs to another cluster, keyspace, prefix or part: start without it")
 	}
 	if !isOwn {
-		f.restart(true)
-		return nil
+		f.resume = f.resume.handedOver(f.stay)
 	}
-	f.stage, f.floor, f.listed = following, f.resume.floor, f.resume.listed
-	f.latest, f.unconfirmed = f.resume.latest, f.resume.latest
-	if f.resume.isListing {
+	f.continueAt(f.resume)
+	return nil
+}
+
+// continueAt begins again at a cursor, or with a listing if that is nil.
+func (f *feed) continueAt(c *feedCursor) {
+	if f.restart(c == nil); c == nil {
+		return
+	}
+	f.resume, f.stage, f.floor, f.listed, f.latest, f.unconfirmed = c, following, c.floor, c.listed, c.latest, c.latest
+	if c.isListing {
 		f.stage = listing
 	}
-	return nil
+}
+
+// floorCursor has what a cursor of the cluster needs for a handover. It is nil before the feed has a floor.
+func (f *feed) floorCursor(clusterID uint64) *feedCursor {
+	if f.stage == starting {
+		return nil
+	}
+	selection := xxh3.Sum64(f.selection)
+	return &feedCursor{clusterID: clusterID, selection: selection, floor: f.floor, listed: f.listed, isListing: f.stage == listing}
 }
 
 func (f *feed) restart(lists bool) {
@@ -138,7 +153,10 @@ func (f *feed) turn(now time.Time) *Error {
 		return f.stall(refusal(refusalEpochTooOld, ""), now)
 	}
 	t = f.client.topology.Load()
-	if f.moveTo(t) || t.epoch < f.floor.epoch || f.routed != nil && t.epoch < f.routed.epoch {
+	if former := f.stay; f.moveTo(t) {
+		f.continueAt(f.floorCursor(former.clusterID).handedOver(t.stay))
+	}
+	if t.epoch < f.floor.epoch || f.routed != nil && t.epoch < f.routed.epoch {
 		f.restart(true)
 	}
 	if f.reroute(t) {

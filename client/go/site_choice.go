@@ -12,6 +12,7 @@ import (
 //
 //  1. The client moves only within the family: the clusters that links connect with the one at which it has started.
 //  2. It moves only to a primary, and never to an earlier term.
+//  3. Both hold once its cluster has had a link, and is no separate copy. Until then it gives way to any such primary.
 //
 // Nodes of version 0.4.0 state no role. The refusal of the current site names the primary instead.
 type siteChoice struct {
@@ -34,12 +35,20 @@ type listedSite struct {
 
 // firstEligible returns the site at which the client may start, or -1.
 func (c *siteChoice) firstEligible() int {
+	first := -1
 	for index, site := range c.sites {
-		if site.report != nil && (index == 0 || !site.report.hasNeverHadALink()) {
-			return index
+		if site.report == nil || index > 0 && site.report.hasNeverHadALink() {
+			continue
+		}
+		if first < 0 {
+			first = index
+		}
+		chosen := c.sites[first].report
+		if chosen.isSeparate && !site.report.isSeparate || chosen.isProvisional() && site.report.isEstablished() {
+			first = index
 		}
 	}
-	return -1
+	return first
 }
 
 // start chooses the first site. It returns false if no report is eligible.
@@ -73,17 +82,52 @@ func (c *siteChoice) onProbe(index int, report *siteReport) bool {
 	if site.report, site.named = report, nil; report == nil || c.accepted == nil {
 		return false
 	}
-	if report.clusterID == c.accepted.clusterID && report.topology.epoch >= c.accepted.topology.epoch {
+	// The current site may run on copies of the disks of the cluster that has answered.
+	current := c.sites[c.current].report
+	isAtTwin := current != nil && current.isSeparate && !report.isSeparate
+	isLater := report.clusterID == c.accepted.clusterID && report.topology.epoch >= c.accepted.topology.epoch
+	if isLater && c.counts(report) && !isAtTwin {
 		c.accepted = report
 	}
-	return c.followTerms() || c.followRefusal(index, named)
+	hasGivenWay := c.giveWay()
+	return c.followTerms() || hasGivenWay || c.followRefusal(index, named)
+}
+
+// objection says why the client would not move to a site that answers. It is empty if it would.
+func (c *siteChoice) objection(index int) string {
+	switch r := c.sites[index].report; {
+	case r == nil || !r.hasRole || c.accepted == nil:
+		return ""
+	case !c.counts(r):
+		return "it is a separate copy of the data"
+	case c.accepted.hasRole && !c.family[r.clusterID]:
+		return "its cluster is not linked with the one in use"
+	}
+	return ""
+}
+
+// counts is false for a separate copy, which still has the number under which it was a site of the family.
+func (c *siteChoice) counts(r *siteReport) bool {
+	return r != nil && (!r.isSeparate || c.accepted.isSeparate)
+}
+
+func (c *siteChoice) giveWay() bool {
+	index := slices.IndexFunc(c.sites, func(site listedSite) bool {
+		return site.report != nil && site.report.isPrimary && site.report.isEstablished()
+	})
+	if index < 0 || !c.accepted.isProvisional() {
+		return false
+	}
+	c.family = map[uint64]bool{}
+	c.choose(index)
+	return true
 }
 
 func (c *siteChoice) followTerms() bool {
 	c.growFamily()
 	best := -1
 	for index, site := range c.sites {
-		if c.isCandidate(site.report) && (best < 0 || site.report.term > c.sites[best].report.term) {
+		if c.isCandidate(site.report) && (best < 0 || site.report.outranks(c.sites[best].report)) {
 			best = index
 		}
 	}
@@ -98,7 +142,7 @@ func (c *siteChoice) growFamily() {
 	for size := 0; size < len(c.family); {
 		size = len(c.family)
 		for _, site := range c.sites {
-			if site.report != nil && slices.ContainsFunc(site.report.clusters(), isInFamily) {
+			if c.counts(site.report) && slices.ContainsFunc(site.report.clusters(), isInFamily) {
 				c.addToFamily(site.report.clusters()...)
 			}
 		}
@@ -107,8 +151,9 @@ func (c *siteChoice) growFamily() {
 
 func (c *siteChoice) isCandidate(r *siteReport) bool {
 	own := c.accepted
-	return r != nil && r.isPrimary && own.hasRole && c.family[r.clusterID] && r.clusterID != own.clusterID &&
-		(r.term > own.term || r.term == own.term && !own.isPrimary)
+	return c.counts(r) && r.isPrimary && own.hasRole && c.family[r.clusterID] && r.clusterID != own.clusterID &&
+		(r.outranks(own) || r.term == own.term && !own.isPrimary) &&
+		(!r.hasNeverHadALink() || slices.Contains(own.related, r.clusterID))
 }
 
 func (c *siteChoice) followRefusal(index int, named []string) bool {

@@ -2,7 +2,9 @@ package rondo
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -22,13 +24,16 @@ type sites struct {
 	choice siteChoice
 	// failures has the error of each site's latest probe.
 	failures []*Error
-	movedAt  time.Time
+	// warned has the cause that was last logged for each site.
+	warned  []string
+	movedAt time.Time
 }
 
 func newSites(c *Client, addresses [][]string) *sites {
 	s := &sites{client: c, addresses: addresses, probed: make(chan struct{}, 1)}
 	for _, site := range addresses {
 		s.wanted, s.failures = append(s.wanted, make(chan struct{}, 1)), append(s.failures, nil)
+		s.warned = append(s.warned, "")
 		s.choice.sites = append(s.choice.sites, listedSite{addresses: site})
 	}
 	return s
@@ -43,6 +48,7 @@ func (s *sites) start(ctx context.Context) *Error {
 		s.client.spawn(func() { s.keepProbing(index) })
 	}
 	s.awaitReports(ctx)
+	defer s.warn()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -93,12 +99,10 @@ func (s *sites) keepProbing(index int) {
 		if c.life.Err() != nil {
 			return
 		}
-		if err != nil {
-			c.log.Debug("rondo: cannot probe a site", "site", index+1, "error", err)
-		}
 		if to := s.onProbe(index, report, err); to >= 0 {
 			c.log.Info("rondo: the client has moved to the primary", "site", to+1, "addresses", s.addresses[to])
 		}
+		s.warn()
 		if !c.sleep(c.life, siteProbeGap-time.Since(began)) ||
 			!c.sleepUnless(c.life, s.wanted[index], siteProbeInterval-time.Since(began)) {
 			return
@@ -134,17 +138,55 @@ func (s *sites) onProbe(index int, report *siteReport, err *Error) int {
 	return -1
 }
 
-// onRefusal takes the message of a standby.
-func (s *sites) onRefusal(from *stay, message string) {
+// problem says why the client cannot use a site. It is empty if it can. The caller holds mu.
+func (s *sites) problem(index int) string {
+	why := s.choice.objection(index)
+	if err := s.failures[index]; err != nil {
+		why = strings.TrimPrefix(err.Error(), "rondo: ")
+	}
+	if why == "" {
+		return ""
+	}
+	return fmt.Sprintf("the client cannot use site %d: %s", index+1, why)
+}
+
+// warn logs the problems with a new cause, once the client has started.
+func (s *sites) warn() {
+	var problems []string
+	s.mu.Lock()
+	for index := range s.addresses {
+		problem := s.problem(index)
+		// The nodes of a site that is down differ only in their addresses.
+		cause := problem[strings.LastIndex(problem, ": ")+1:]
+		if s.choice.accepted != nil && cause != s.warned[index] {
+			if s.warned[index] = cause; problem != "" {
+				problems = append(problems, problem)
+			}
+		}
+	}
+	s.mu.Unlock()
+	for _, problem := range problems {
+		s.client.log.Warn("rondo: " + problem)
+	}
+}
+
+// onRefusal takes the message of a standby. It returns the problems of the sites, as an ending for that message.
+func (s *sites) onRefusal(from *stay, message string) (ending string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for index := range s.addresses {
+		if problem := s.problem(index); problem != "" {
+			ending += "; " + problem
+		}
+	}
 	if from.hasEnded() {
-		return
+		return ending
 	}
 	if time.Since(s.movedAt) >= takeOverTime {
 		s.choice.onRefusal(message)
 	}
 	s.probeSoon()
+	return ending
 }
 
 // onFailure takes the error of an attempt at the current site, which may be lost.

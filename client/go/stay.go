@@ -20,6 +20,8 @@ type stay struct {
 	seeds     []*peer
 	// sinceOffset makes an epoch of this cluster valid at all sites. It is 0 unless the client has several.
 	sinceOffset atomic.Uint64
+	// feeds is set if this site has taken over by a switch.
+	feeds *feedHandover
 	// ended is nil for a client of one site.
 	ended chan struct{}
 	// isProbe marks the stay of a probe, whose connections accept any cluster, and close after the handshake.
@@ -53,6 +55,7 @@ func (c *Client) moveTo(addresses []string, report *siteReport) {
 	next := c.newStay(addresses)
 	next.clusterID, next.ended = report.clusterID, make(chan struct{})
 	next.sinceOffset.Store(report.sinceOffset)
+	next.feeds = report.feeds
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// A report may lead to several moves, and adopt writes to the topology.

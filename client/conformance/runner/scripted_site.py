@@ -19,12 +19,21 @@ class ScriptedSite:
     related: list[int] = field(default_factory=list)
     # The addresses that the refusals of a standby name.
     primary: str = ""
+    # The fields of 0.6.0: when the term began, whether it is a separate copy, and the cluster whose feeds go on.
+    facts: tuple[int, bool, int | None] | None = None
 
     def end_of_hello(self) -> bytes:
         """The optional fields of a HELLO_REPLY, with a move of keys and a sentence that a client must skip."""
         earlier = text("scripted") + bytes(8 + 16 + 28) + struct.pack("<BHIBI", 1, 500, 9, 0, 1) + text("All is well.")
         fields = (ROLES[self.role], self.term, since_offset(self.term), len(self.related), *self.related)
-        return earlier + struct.pack(f"<BHQI{len(self.related)}Q", *fields) * self.has_fields
+        return earlier + struct.pack(f"<BHQI{len(self.related)}Q", *fields) * self.has_fields + self._facts()
+
+    def _facts(self) -> bytes:
+        if self.facts is None:
+            return b""
+        began, is_separate, former = self.facts
+        handover = b"\0" if former is None else struct.pack("<BQQQQ", 1, former, 0, 0, 1)
+        return struct.pack("<Q?", began, is_separate) + handover
 
     def refusal(self, name: str, hello: bytes) -> bytes | None:
         """The body of the ERROR for the request `name`, on a connection that began with `hello`."""

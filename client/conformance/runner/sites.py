@@ -1,5 +1,7 @@
 """The steps of a scenario that concern several sites."""
 
+from dataclasses import replace
+
 from adapter import eventually, require
 from frames import change_id_offset
 from ledger import Ledger
@@ -21,7 +23,14 @@ def scripted_sites(count: int, has_fields: bool, **settings: int) -> list[Script
 def set_role(nodes: ScriptedCluster, role: str, term: int, related: list[ScriptedCluster]) -> None:
     assert nodes.site
     primary = ",".join(node.address for other in related[:1] for node in other.nodes)
-    nodes.change_site(ScriptedSite(nodes.site.has_fields, role, term, [other.cluster for other in related], primary))
+    clusters = [other.cluster for other in related]
+    nodes.change_site(replace(nodes.site, role=role, term=term, related=clusters, primary=primary))
+
+
+def set_facts(nodes: ScriptedCluster, facts: dict[str, str], sites: list[ScriptedCluster]) -> None:
+    assert nodes.site
+    former = sites[int(facts["feeds"])].cluster if "feeds" in facts else None
+    nodes.change_site(replace(nodes.site, facts=(int(facts.get("began", 0)), "separate" in facts, former)))
 
 
 def switch(sites: list[ScriptedCluster], to: ScriptedCluster) -> None:

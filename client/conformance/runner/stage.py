@@ -155,6 +155,8 @@ class Stage:
                 require(names == {"HELLO"}, f"the other cluster has received {names or 'no HELLO'}")
             case ["role", role, term, *related]:
                 sites.set_role(nodes, role, int(term), [self._scripted_sites[int(site)] for site in related])
+            case ["facts", *facts]:
+                sites.set_facts(nodes, dict(fact.split("=") for fact in facts), self._scripted_sites)
             case ["switch", site]:
                 sites.switch(self._scripted_sites, self._scripted_sites[int(site)])
                 self._step(["site", site])

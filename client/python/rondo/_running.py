@@ -1,6 +1,7 @@
 """Runs native calls: in a thread, in a greenlet of gevent or eventlet, or in an asyncio event loop."""
 
 import asyncio
+import logging
 import os
 import socket
 import weakref
@@ -11,14 +12,22 @@ from ._results import result_of
 
 T = TypeVar("T")
 
+_log = logging.getLogger("rondo")
 _completions: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _native.Completions]" = weakref.WeakKeyDictionary()
 
 
 def wait(call: "_native.Call[T]") -> T:
     """Blocks until the call has ended. Other greenlets run meanwhile, if their library has patched `socket`."""
     is_green = socket.socket.__module__.startswith(("gevent", "eventlet"))
-    result: T = result_of(_wait_in_greenlet(call) if is_green else call.wait())
+    result: T = result_of(_after_warnings(_wait_in_greenlet(call) if is_green else call.wait()))
     return result
+
+
+def _after_warnings(reply: object) -> object:
+    """Logs the warnings about sites that a client cannot use, and returns `reply`."""
+    for warning in _native.take_warnings():
+        _log.warning("%s", warning)
+    return reply
 
 
 def _wait_in_greenlet(call: "_native.Call[Any]") -> object:
@@ -44,7 +53,7 @@ async def run(call: "_native.Call[T]") -> T:
     future: asyncio.Future[object] = loop.create_future()
     running = completions.start(call, future)
     try:
-        result: T = result_of(await future)
+        result: T = result_of(_after_warnings(await future))
         return result
     except asyncio.CancelledError:
         # The result may have arrived with the cancellation. It may be a lock, so the traceback must not keep it.

@@ -105,6 +105,7 @@ impl Connections {
             }
             None => login,
         };
+        crate::warnings::keep();
         let addresses = sites.concat();
         let sites = (sites.len() != 1).then(|| Sites::new(sites)).transpose();
         let sites = sites.map_err(|error| invalid_argument(py, error.to_string()))?;

@@ -13,6 +13,7 @@ mod following;
 mod handles;
 mod keyspace;
 mod reply;
+mod warnings;
 
 #[pyo3::pymodule]
 mod _native {
@@ -24,6 +25,7 @@ mod _native {
         following::Events,
         handles::{Lock, Update},
         keyspace::Keyspace,
+        warnings::take_warnings,
     };
 
     #[pymodule_export]

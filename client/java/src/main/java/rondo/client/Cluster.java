@@ -97,6 +97,7 @@ final class Cluster implements EventLoop.Host {
         Stay next = new Stay(addresses, false);
         next.clusterId = report.clusterId();
         next.sinceOffset = report.fields().sinceOffset();
+        next.feeds = report.fields().facts().feeds();
         stay = next;
         limits = report.limits();
         peers.values().forEach(peer -> peer.isRetired = true);

@@ -330,10 +330,12 @@ final class Connection implements EventLoop.Handler {
         if (!reported.isOfStandby()) {
             return rejection("refused: " + reported.message());
         }
-        if (cluster.sites != null) {
-            cluster.sites.onRefusal(peer.stay, reported.message());
+        String message = peer.name + ": refused: " + reported.message();
+        if (cluster.sites == null) {
+            return RondoException.standbyRefusal(message, false);
         }
-        return RondoException.standbyRefusal(peer.name + ": refused: " + reported.message(), cluster.sites != null);
+        cluster.sites.onRefusal(peer.stay, reported.message());
+        return RondoException.standbyRefusal(message + cluster.sites.problems(), true);
     }
 
     private RondoException rejection(String reason) {

@@ -19,6 +19,9 @@ record FeedCursor(
     /** Takes the place of a node's number in the entry for the latest watermark. */
     private static final long LATEST_ENTRY = 0xFFFF_FFFFL;
 
+    /** Half a second, by which the clocks of a site's nodes may differ. */
+    private static final long HANDOVER_MARGIN = 500L << 16;
+
     /** A shard has reported all that it stored up to this time. */
     record Watermark(long epoch, long time) {}
 
@@ -66,6 +69,20 @@ record FeedCursor(
             throw new RondoException(
                     ErrorKind.BAD_INPUT, "the cursor is damaged or does not come from a feed: start without it");
         }
+    }
+
+    /**
+     * Returns the cursor with which a feed continues at a site that has taken over by a switch, or null. A change that
+     * the feed has not reported reached the former primary after the floor, and its standby later still.
+     */
+    FeedCursor handedOver(Stay to) {
+        SiteFields.FeedHandover handover = to.feeds;
+        if (handover == null || clusterId != handover.former() || floor.epoch < handover.epochMin()
+                || floor.time < handover.timeMin()) {
+            return null;
+        }
+        long start = Math.max(0, floor.time - HANDOVER_MARGIN);
+        return new FeedCursor(to.clusterId, selection, new Watermark(handover.epoch(), start), start, Map.of(), 0, listed);
     }
 
     Watermark watermarkOf(long node) {

@@ -126,15 +126,23 @@ final class FeedFollower extends Follower {
         List.of(first, last).forEach(token -> out.u64(token.longValue()).u64(token.shiftRight(64).longValue()));
         selection = out.toArray();
         hasListingCursors = wanted.hasListingCursors;
-        resume = wanted.cursor;
-        if (resume == null) {
+        if (wanted.cursor == null) {
             restart(wanted.lists);
         } else {
-            floor = resume.floor();
-            latest = resume.latest();
+            continueAt(wanted.cursor);
+        }
+    }
+
+    /** Begins again at a cursor, or with a listing if that is null. */
+    private void continueAt(FeedCursor cursor) {
+        restart(cursor == null);
+        if (cursor != null) {
+            resume = cursor;
+            floor = cursor.floor();
+            latest = cursor.latest();
             unconfirmed = latest;
-            stage = resume.listed() == null ? Stage.FOLLOWING : Stage.LISTING;
-            listed = Objects.requireNonNullElse(resume.listed(), 0L);
+            stage = cursor.listed() == null ? Stage.FOLLOWING : Stage.LISTING;
+            listed = Objects.requireNonNullElse(cursor.listed(), 0L);
         }
     }
 
@@ -148,7 +156,7 @@ final class FeedFollower extends Follower {
             return null;
         }
         if (isOfOtherCluster) {
-            restart(true);
+            continueAt(resume.handedOver(stay));
         }
         if (resume != null && cluster.topology.epoch < floor.epoch()) {
             survey(now);
@@ -194,7 +202,12 @@ final class FeedFollower extends Follower {
 
     @Override
     void onMove() {
-        restart(true);
+        // A cursor that is not used yet is handed over in the next turn.
+        if (resume == null) {
+            Long token = stage == Stage.LISTING ? listed : null;
+            var cursor = new FeedCursor(stay.clusterId, Xxh3.sum64(selection), floor, 0, Map.of(), 0, token);
+            continueAt(stage == Stage.STARTING ? null : cursor.handedOver(cluster.stay));
+        }
     }
 
     @Override

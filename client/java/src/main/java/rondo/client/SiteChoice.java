@@ -16,6 +16,7 @@ import java.util.Set;
  * <ol>
  *   <li>The client moves only within the family: the clusters that links connect with the one at which it has started.
  *   <li>It moves only to a primary, and never to an earlier term.
+ *   <li>Both hold once its cluster has had a link, and is no separate copy. Until then it gives way to any such primary.
  * </ol>
  *
  * Nodes of version 0.4.0 state no role. The refusal of the current site names the primary instead.
@@ -35,6 +36,10 @@ final class SiteChoice {
             List<Long> all = new ArrayList<>(fields.related());
             all.add(clusterId);
             return all;
+        }
+
+        boolean isSeparate() {
+            return fields.facts().isSeparate();
         }
 
         boolean hasMemberAt(Address address) {
@@ -63,9 +68,17 @@ final class SiteChoice {
 
     /** Returns the site at which the client may start, or null. */
     Site firstEligible() {
-        return sites.stream()
-                .filter(site -> site.report != null && (site == sites.get(0) || !site.report.fields.hasNeverHadALink()))
-                .findFirst().orElse(null);
+        Site first = null;
+        for (Site site : sites) {
+            if (site.report == null || site != sites.get(0) && site.report.fields.hasNeverHadALink()) {
+                continue;
+            }
+            if (first == null || first.report.isSeparate() && !site.report.isSeparate()
+                    || first.report.fields.isProvisional() && site.report.fields.isEstablished()) {
+                first = site;
+            }
+        }
+        return first;
     }
 
     /** Chooses the first site. Returns false if no report is eligible. */
@@ -93,17 +106,51 @@ final class SiteChoice {
         if (report == null || accepted == null) {
             return false;
         }
-        if (report.clusterId == accepted.clusterId && report.topology.epoch >= accepted.topology.epoch) {
+        // The current site may run on copies of the disks of the cluster that has answered.
+        boolean isAtTwin = current.report != null && current.report.isSeparate() && !report.isSeparate();
+        boolean isLater = report.clusterId == accepted.clusterId && report.topology.epoch >= accepted.topology.epoch;
+        if (isLater && counts(report) && !isAtTwin) {
             accepted = report;
         }
-        return followTerms() || followRefusal(site, named);
+        boolean hasGivenWay = giveWay();
+        return followTerms() || hasGivenWay || followRefusal(site, named);
+    }
+
+    /** Says why the client would not move to a site that answers. Returns null if it would. */
+    String objection(Site site) {
+        if (site.report == null || !site.report.fields.hasRole() || accepted == null) {
+            return null;
+        }
+        if (!counts(site.report)) {
+            return "it is a separate copy of the data";
+        }
+        boolean isUnrelated = accepted.fields.hasRole() && !family.contains(site.report.clusterId);
+        return isUnrelated ? "its cluster is not linked with the one in use" : null;
+    }
+
+    /** False for a separate copy, which still has the number under which it was a site of the family. */
+    private boolean counts(Report report) {
+        return report != null && (!report.isSeparate() || accepted.isSeparate());
+    }
+
+    private boolean giveWay() {
+        for (Site site : sites) {
+            boolean isEstablished =
+                    site.report != null && site.report.fields.isPrimary() && site.report.fields.isEstablished();
+            if (isEstablished && accepted.fields.isProvisional()) {
+                family.clear();
+                choose(site);
+                return true;
+            }
+        }
+        return false;
     }
 
     private boolean followTerms() {
         growFamily();
         Site best = null;
         for (Site site : sites) {
-            if (isCandidate(site.report) && (best == null || site.report.fields.term() > best.report.fields.term())) {
+            if (isCandidate(site.report) && (best == null || site.report.fields.outranks(best.report.fields))) {
                 best = site;
             }
         }
@@ -117,7 +164,7 @@ final class SiteChoice {
         for (int size = 0; size < family.size(); ) {
             size = family.size();
             for (Site site : sites) {
-                if (site.report != null && site.report.clusters().stream().anyMatch(family::contains)) {
+                if (counts(site.report) && site.report.clusters().stream().anyMatch(family::contains)) {
                     site.report.clusters().forEach(this::addToFamily);
                 }
             }
@@ -126,9 +173,10 @@ final class SiteChoice {
 
     private boolean isCandidate(Report report) {
         SiteFields own = accepted.fields;
-        return report != null && report.fields.isPrimary() && own.hasRole() && family.contains(report.clusterId)
+        return counts(report) && report.fields.isPrimary() && own.hasRole() && family.contains(report.clusterId)
                 && report.clusterId != accepted.clusterId
-                && (report.fields.term() > own.term() || report.fields.term() == own.term() && !own.isPrimary());
+                && (!report.fields.hasNeverHadALink() || own.related().contains(report.clusterId))
+                && (report.fields.outranks(own) || report.fields.term() == own.term() && !own.isPrimary());
     }
 
     private boolean followRefusal(Site site, List<Address> named) {

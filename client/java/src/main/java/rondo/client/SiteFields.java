@@ -9,11 +9,24 @@ import java.util.List;
  * @param hasRole false for a node up to version 0.4.0, which sends none of the fields
  * @param isPrimary also true while the primary has paused for a switch
  * @param related the numbers of the clusters with which it has or had a link
+ * @param facts the fields that a node of version 0.5.0 lacks
  */
-record SiteFields(boolean hasRole, boolean isPrimary, int term, long sinceOffset, List<Long> related) {
+record SiteFields(boolean hasRole, boolean isPrimary, int term, long sinceOffset, List<Long> related, TermFacts facts) {
+    /** The field {@code feeds} is null unless the cluster has taken over by a switch. */
+    record TermFacts(long began, boolean isSeparate, FeedHandover feeds) {
+        static final TermFacts NONE = new TermFacts(0, false, null);
+    }
+
+    /** Names the feed cursors of the former primary that continue after a switch. */
+    record FeedHandover(long former, long epochMin, long timeMin, long epoch) {}
+
     static final SiteFields NONE = new SiteFields(false, false, 0, 0, List.of());
     static final int PRIMARY = 1;
     static final int PAUSED = 2;
+
+    SiteFields(boolean hasRole, boolean isPrimary, int term, long sinceOffset, List<Long> related) {
+        this(hasRole, isPrimary, term, sinceOffset, related, TermFacts.NONE);
+    }
 
     /** Decodes what follows the topology. */
     static SiteFields decode(Decoder in) throws Decoder.Malformed {
@@ -29,7 +42,28 @@ record SiteFields(boolean hasRole, boolean isPrimary, int term, long sinceOffset
         while (related.size() < count) {
             related.add(in.u64());
         }
-        return new SiteFields(true, role == PRIMARY || role == PAUSED, term, sinceOffset, related);
+        TermFacts facts = TermFacts.NONE;
+        if (in.hasMore()) {
+            long began = in.u64();
+            boolean isSeparate = in.u8() != 0;
+            facts = new TermFacts(
+                    began, isSeparate, in.u8() == 0 ? null : new FeedHandover(in.u64(), in.u64(), in.u64(), in.u64()));
+        }
+        return new SiteFields(true, role == PRIMARY || role == PAUSED, term, sinceOffset, related, facts);
+    }
+
+    /** True for a cluster that gives way to any established primary. */
+    boolean isProvisional() {
+        return hasNeverHadALink() || facts.isSeparate;
+    }
+
+    boolean isEstablished() {
+        return !related.isEmpty() && !facts.isSeparate;
+    }
+
+    /** Compares two primaries. */
+    boolean outranks(SiteFields other) {
+        return term > other.term || term == other.term && facts.began > other.facts.began;
     }
 
     /** False if the node does not tell. */

@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
 import rondo.client.Request.Reply;
 
 /**
@@ -34,6 +35,8 @@ final class Sites {
         private EventLoop.Timer timer;
         private boolean isWanted;
         private long began;
+        /** The cause of the problem that was last logged. */
+        private String warned = "";
 
         Prober(SiteChoice.Site site) {
             this.site = site;
@@ -65,10 +68,26 @@ final class Sites {
             long pause = isWanted ? Limits.SITE_PROBE_GAP : Limits.SITE_PROBE_INTERVAL;
             timer = cluster.loop.schedule(began + pause, this::probe);
             failure = reply.error();
-            if (failure != null) {
-                Log.write(Level.DEBUG, "cannot probe a site: " + failure.getMessage(), null);
-            }
             onProbe(site, failure == null ? reply.connection().report : null);
+            if (choice.accepted != null) {
+                probers.forEach(Prober::warn);
+            }
+        }
+
+        /** Says why the client cannot use the site. It is empty if it can. */
+        String problem() {
+            String why = failure != null ? failure.getMessage() : choice.objection(site);
+            return why == null ? "" : "the client cannot use site " + (choice.sites.indexOf(site) + 1) + ": " + why;
+        }
+
+        private void warn() {
+            String problem = problem();
+            // The nodes of a site that is down differ only in their addresses.
+            String cause = problem.substring(problem.lastIndexOf(": ") + 1);
+            if (!problem.isEmpty() && !cause.equals(warned)) {
+                Log.write(Level.WARNING, problem, null);
+            }
+            warned = cause;
         }
     }
 
@@ -93,6 +112,12 @@ final class Sites {
             choice.onRefusal(message);
         }
         probers.forEach(Prober::probeSoon);
+    }
+
+    /** The problems of the sites, as an ending for the message of a standby. */
+    String problems() {
+        return probers.stream().map(Prober::problem).filter(problem -> !problem.isEmpty())
+                .map(problem -> "; " + problem).collect(Collectors.joining());
     }
 
     /** Takes the error of an attempt at the current site, which may be lost. */
@@ -133,6 +158,7 @@ final class Sites {
         grace = null;
         if (choice.start()) {
             move();
+            probers.forEach(Prober::warn);
             starting.complete(null);
         } else if (probers.get(0).failure != null) {
             starting.completeExceptionally(probers.get(0).failure);

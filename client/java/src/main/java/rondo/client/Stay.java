@@ -22,6 +22,8 @@ final class Stay {
     long clusterId;
     /** Makes an epoch of this cluster valid at all sites. It is 0 unless the client has several. */
     long sinceOffset;
+    /** Null unless this site has taken over by a switch. */
+    SiteFields.FeedHandover feeds;
     boolean hasEnded;
     /** They run once, when the stay ends. The limits of calls bound them. */
     final Set<Runnable> waiting = new LinkedHashSet<>();
