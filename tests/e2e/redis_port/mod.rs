@@ -5,3 +5,4 @@ mod redis_differential;
 mod redis_programs;
 mod redis_suites;
 mod scripts;
+mod sentinel_sites;

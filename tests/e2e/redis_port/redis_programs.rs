@@ -19,7 +19,7 @@ fn run(mut command: Command, program: &str, arguments: &[String]) {
 }
 
 /// A command for `program`, if it is installed and `probe` succeeds.
-fn with(program: &str, probe: &[&str], what: &str) -> Option<Command> {
+pub(super) fn with(program: &str, probe: &[&str], what: &str) -> Option<Command> {
     let modules = concat!(env!("CARGO_MANIFEST_DIR"), "/target/tools/node_modules");
     let command = || {
         let mut command = Command::new(program);
