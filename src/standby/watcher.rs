@@ -8,6 +8,7 @@ use rondo_protocol::standby::limits::SILENT_SITE_ASKED_EVERY;
 use rondo_protocol::standby::standing::{SiteContacts, SiteStanding};
 use rondo_protocol::standby::watch::{SiteVerdict, SiteWatch};
 use rondo_protocol::topology::history::SiteHistory;
+use rondo_protocol::topology::site::SiteChange;
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::{Node, NodeStatus};
 use tokio::task::JoinSet;
@@ -18,13 +19,15 @@ pub(super) struct SiteWatcher {
     queries: JoinSet<(u64, Option<SiteStanding>)>,
     /// The epoch and the time of the last proposal.
     proposed: Option<(u64, Instant)>,
+    /// Since when this node has had news for the stored history.
+    has_news_since: Option<Instant>,
     verdict: SiteVerdict,
 }
 
 impl SiteWatcher {
     pub(super) fn new(history: &SiteHistory, now: Now) -> SiteWatcher {
-        let verdict = SiteVerdict::Clear;
-        SiteWatcher { watch: SiteWatch::new(history, now), queries: JoinSet::new(), proposed: None, verdict }
+        let (watch, verdict) = (SiteWatch::new(history, now), SiteVerdict::Clear);
+        SiteWatcher { watch, queries: JoinSet::new(), proposed: None, has_news_since: None, verdict }
     }
 
     /// Takes a new topology of the node.
@@ -32,6 +35,7 @@ impl SiteWatcher {
         if self.watch.adopt(before, own) {
             self.queries = JoinSet::new();
         }
+        self.has_news_since.take_if(|_| before.options.history != own.options.history);
     }
 
     /// Takes the answers that have arrived, and sends the queries that are due.
@@ -48,6 +52,7 @@ impl SiteWatcher {
         let has_proposed = |(epoch, at)| epoch == own.epoch && now.instant < at + SILENT_SITE_ASKED_EVERY;
         if !self.proposed.is_some_and(has_proposed)
             && let Some(change) = self.watch.next_change(own, node.view().me, now)
+            && self.has_turn(&change, own, node.view().me, now.instant)
         {
             self.proposed = Some((own.epoch, now.instant));
             node.propose(TopologyChange::Site(change));
@@ -58,6 +63,13 @@ impl SiteWatcher {
             self.verdict = verdict.clone();
         }
         verdict
+    }
+
+    /// All keepers get the same news. They store it in turns, because competing proposals delay an operator's change.
+    fn has_turn(&mut self, change: &SiteChange, own: &Topology, me: NodeId, now: Instant) -> bool {
+        let is_news = matches!(change, SiteChange::Remember { .. } | SiteChange::Forget { .. });
+        let turn = own.keepers().iter().position(|keeper| *keeper == me).unwrap_or(0) as u32;
+        !is_news || *self.has_news_since.get_or_insert(now) + SILENT_SITE_ASKED_EVERY * (1 + 2 * turn) <= now
     }
 
     /// The Redis address of a node of the primary, if that is another site. The members here name different ones.
