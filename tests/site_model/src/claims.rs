@@ -59,9 +59,11 @@ impl World {
             return None;
         }
         let is_reported = matches!(other.verdict, SiteVerdict::EarlierRival(_));
-        // The earlier one may get its answers from another site with the ID of the later one.
-        let is_unique = self.sites.iter().filter(|site| site.id() == other.id()).count() == 1;
-        (self.knows(earlier, later) && is_unique || self.knows(later, earlier) && !is_reported).then(|| {
+        // A query for the ID of two sites may reach the other one.
+        let is_unique = |site: &Site| self.sites.iter().filter(|it| it.id() == site.id()).count() == 1;
+        let (must_stop, must_report) =
+            (self.knows(earlier, later) && is_unique(other), self.knows(later, earlier) && is_unique(one));
+        (must_stop || must_report && !is_reported).then(|| {
             (Claim::OnePrimary, format!("{earlier} takes writes beside {later}, which says {:?}", other.verdict))
         })
     }
@@ -91,7 +93,7 @@ impl World {
             |other: &usize| *other != at && before.sites[*other].takes_writes() && !self.sites[*other].takes_writes();
         let has_other_data = |other: &usize| {
             let data = self.sites[*other].meant.data;
-            data == before.sites[*other].meant.data && data != self.sites[at].meant.data
+            !self.sites[*other].meant.is_separate && data != self.sites[at].meant.data
         };
         let stopped = (0..SITES).filter(has_other_data).find(has_stopped)?;
         Some((Claim::ProductionGoesOn, format!("{at} has other data, and has stopped {stopped}")))

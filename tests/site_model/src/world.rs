@@ -141,11 +141,14 @@ impl World {
             primary.site.standbys.iter().filter(|it| it.release() != Some(Release::Forgotten) && it.cluster_id != id);
         let siblings: Vec<_> =
             enrolled.filter_map(|standby| Some((standby.cluster_id, site_at(&standby.address)?))).collect();
+        let is_separate = self.sites[to].topology.history().is_separate();
         self.sites[to].note_progress(id, now);
         let site = &mut self.sites[at];
         site.note_progress(primary.cluster_id, now);
-        (site.meant.has_keys, site.meant.data, site.meant.is_separate) =
-            (meant.has_keys, meant.data, meant.is_separate);
+        site.meant.has_keys = meant.has_keys;
+        if is_separate == meant.is_separate {
+            (site.meant.data, site.meant.is_separate) = (meant.data, is_separate);
+        }
         site.meant.knows = siblings.into_iter().chain([(primary.cluster_id, to)]).collect();
         let link = site.topology.site.link().filter(|_| site.topology.site.is_copying())?;
         let coverage =
