@@ -30,7 +30,8 @@ fn a_client_starts_at_the_related_primary_of_the_highest_term() {
     assert_eq!(first_of([report(A, Paused, 0, &[B]), report(B, Standby, 0, &[A])]), Some(0));
     assert_eq!(first_of([report(A, Standby, 0, &[B]), report(B, Primary, 0, &[])]), Some(1));
     assert_eq!(first_of([report(A, Primary, 0, &[]), report(B, Primary, 1, &[A])]), Some(1));
-    assert_eq!(first_of([report(A, Primary, 0, &[]), report(B, Primary, 9, &[C])]), Some(0));
+    assert_eq!(first_of([report(A, Primary, 0, &[A]), report(B, Primary, 9, &[C])]), Some(0));
+    assert_eq!(first_of([report(A, Primary, 0, &[]), report(B, Primary, 9, &[C])]), Some(1), "A may be rebuilt");
     assert_eq!(first_of([None, report(B, Standby, 0, &[A])]), Some(1));
     assert_eq!(first_of([None, report(B, Primary, 0, &[])]), None, "it may be empty");
     assert_eq!(first_of([None, None]), None);

@@ -94,7 +94,7 @@ impl Shop {
 
 /// The numbers in the former primary's values of a saved file, which may be absent.
 fn saved(shell: &Shell, file: &str) -> BTreeSet<u64> {
-    let own = format!(r#"cat unsent/{file}.jsonl 2> /dev/null | sed 's/"primary":.*//'"#);
+    let own = format!(r#"grep -sho '.*"primary":' unsent/{file}.jsonl"#);
     let values = shell.try_run(&format!(r#"{own} | grep -o '"value":"[0-9 ]*"' | cut -d'"' -f4"#)).1;
     numbers_in(&[values])
 }
@@ -120,7 +120,8 @@ fn commands() -> Vec<String> {
 fn closed_cluster(shards: usize, settings: &str) -> TestCluster {
     let mut cluster = TestCluster::lay_out(3, shards);
     let shell = Shell::beside(&cluster);
-    shell.run("umask 077; od -An -N32 -tx1 /dev/urandom | tr -d ' \\n' > cluster.key");
+    let secret = format!("{shards:02x}c0ffee").repeat(8);
+    shell.run(&format!("umask 077; echo {secret} > cluster.key"));
     let key = cluster.directory.path().join("cluster.key");
     cluster.configure(&format!("cluster-key-file = {key:?}\n{settings}"));
     (0..3).for_each(|index| cluster.node(index).launch());
@@ -143,7 +144,9 @@ fn a_shop_survives_a_drill_a_switch_the_loss_of_a_site_and_the_way_back() {
         shell.environment.push(format!("SOCKET_{name}={}/n0/admin.sock", cluster.directory.path().display()));
     }
     let password = first_word(&shell.run("sudo rondo user create shop --write default,carts,registers"));
-    let operator = first_word(&shell.run("sudo rondo user create operator --all-rights | tee operator.password"));
+    let operator = first_word(
+        &shell.run("sudo rondo user create operator --all-rights > operator.password; cat operator.password"),
+    );
     let mut printed: String = set_up.iter().map(|command| shell.run(command)).collect();
     shell.define("@rondo ", format!("RONDO_USER=operator RONDO_PASSWORD={operator} RONDO_CACERT=ca.pem rondo "));
     let login = Login::new("shop", password).trust_pem(shell.run("cat ca.pem")).expect("a CA file");

@@ -218,16 +218,19 @@ fn a_limit_needs_new_members_but_no_new_standby() {
 
 #[test]
 fn no_advice_leads_to_dropping_the_writes_of_a_promoted_site() {
-    let [mut former, promoted, mut second] = [(); 3].map(|()| TestCluster::start(1, 1));
+    let [mut former, mut promoted, mut second] = [(); 3].map(|()| TestCluster::start(1, 1));
     let mut shell = shell_of(&former, &promoted);
     shell.define("@C", second.nodes()[0].client);
     shell.run("rondo put early x && rondo standby follow @A --addr @B && rondo standby follow @A --addr @C");
     await_copy(&shell);
     shell.wait_for("rondo standby status --addr @C", 0, "has every write");
     former.node(0).kill();
+    // The two standbys are promoted without hearing of each other.
+    promoted.node(0).kill();
     shell.wait_for("rondo standby promote --addr @C", 0, "may be missing");
     shell.run("rondo put at-c x --addr @C");
     second.node(0).kill();
+    promoted.node(0).restart();
     shell.wait_for("rondo standby promote --addr @B", 0, "may be missing");
     shell.run("rondo put at-b x --addr @B");
     second.node(0).restart();

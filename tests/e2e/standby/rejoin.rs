@@ -80,14 +80,14 @@ fn the_import_leaves_each_key_that_has_changed_since_the_comparison_and_can_be_r
     shell.expect("rondo import unsent --addr @B", 3, "7 of 16 saved writes applied");
     shell.expect("rondo import unsent --addr @B", 3, "7 had been applied already");
     let values =
-        run_in_each("for key in calm busy cleared dropped; do rondo get $key @IN --addr @B; echo; done 2>&- | xargs");
+        run_in_each("echo $(for key in calm busy cleared dropped; do rondo get $key @IN --addr @B; echo; done 2>&-)");
     assert_eq!(values, "unsent newer\nunsent newer\nunsent newer newer\n");
     shell.expect("rondo add visits 1 --keyspace late --addr @B", 0, "8");
     shell.expect("rondo import unsent/missing/carts.jsonl --keyspace default --addr @B", 2, "of keyspace carts");
 
     // The operator decides for the saved values.
     shell.expect("grep busy unsent.conflicts.jsonl > chosen.jsonl && rondo import chosen.jsonl --addr @B", 0, "3 of 3");
-    assert_eq!(run_in_each("rondo get busy @IN --addr @B | xargs"), "unsent\n".repeat(3));
+    assert_eq!(run_in_each("echo $(rondo get busy @IN --addr @B)"), "unsent\n".repeat(3));
 }
 
 #[test]
