@@ -21,7 +21,7 @@ fn each_planted_bug_breaks_its_claim() {
         (Planted::TwinUnnoticed, Claim::OnePrimary),
         (Planted::PartialCopyTakesOver, Claim::ProductionGoesOn),
         (Planted::NewStandbyIsRelated, Claim::ProductionGoesOn),
-        (Planted::DrillTakesOver, Claim::Programs),
+        (Planted::DrillTakesOver, Claim::ProductionGoesOn),
         (Planted::EmptySiteUsed, Claim::Programs),
         (Planted::TermUnreported, Claim::Programs),
         (Planted::RejoinFollowsAll, Claim::FollowsAsAsked),
