@@ -1,6 +1,10 @@
 //! An import stores the rows of its file as that is at the end. An export has the keys as they are at the end.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+
+use flate2::read::MultiGzDecoder;
 
 use super::Story;
 use super::stage::{Content, Stage, compare, content_in, ensure, numbered, resume_flag, summary_in};
@@ -96,6 +100,17 @@ pub(super) fn set_up_export(stage: &mut Stage) -> Box<dyn Story> {
     Box::new(Export { content, file: if stage.below(3) == 0 { "out.gz" } else { "out" } })
 }
 
+impl Export {
+    fn lines(&self, stage: &Stage) -> io::Result<String> {
+        let file = File::open(stage.path(self.file))?;
+        if self.file.ends_with(".gz") {
+            io::read_to_string(MultiGzDecoder::new(file))
+        } else {
+            io::read_to_string(file)
+        }
+    }
+}
+
 impl Story for Export {
     fn line(&self, resumes: bool) -> String {
         format!("rondo export rows --to {} --timeout 30s --json {}", self.file, resume_flag(resumes))
@@ -123,7 +138,8 @@ impl Story for Export {
     }
 
     fn check(&self, stage: &Stage, code: i32, said: &str) -> Result<(), String> {
-        compare(&content_in(&stage.shell.try_run(&format!("zcat -f {}", self.file)).1)?, &self.content)?;
+        let lines = self.lines(stage).map_err(|error| format!("cannot read {}: {error}", self.file))?;
+        compare(&content_in(&lines)?, &self.content)?;
         let keys = said.lines().last().and_then(|line| summary_in(line)["keys"].as_u64());
         ensure((code, keys) == (0, Some(self.content.len() as u64)), "the count of the model")?;
         ensure(stage.shell.run("ls out*").trim() == self.file, "no further file")
