@@ -123,7 +123,7 @@ impl StandbyHost {
         }
     }
 
-    /// What the node has found out about the other sites.
+    /// The node's findings about the other sites.
     pub(crate) fn verdict(&self) -> SiteVerdict {
         self.verdict.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

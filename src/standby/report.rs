@@ -154,7 +154,7 @@ fn term_report(term: &Term) -> TermReport {
     TermReport { number: term.number, primary, began_unix_ms, cause: cause.to_owned() }
 }
 
-/// What the operator of a replaced primary can do.
+/// The advice for the operator of a replaced primary.
 fn way_back(view: &ClusterView, history: &SiteHistory) -> String {
     let (address, latest) = (history.successor_address(&view.site, view.cluster_id), history.latest());
     if latest.primary == view.cluster_id && view.site.term < latest.number {

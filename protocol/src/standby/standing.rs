@@ -21,7 +21,7 @@ pub const TAKEOVER_QUERY: [u8; 1] = [3];
 /// The first byte of a [`standing_query`].
 const STANDING_QUERY: u8 = 4;
 
-/// What a site reports about itself.
+/// A site's report about itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SiteStanding {
     pub cluster_id: u64,

@@ -18,7 +18,7 @@ pub struct WriteCommand {
     pub even_if_incomplete: bool,
 }
 
-/// What a site has just found out about the others.
+/// A site's latest findings about the other sites.
 #[derive(Debug, Default)]
 pub struct SiteSurvey {
     pub standings: Vec<SiteStanding>,

@@ -1,4 +1,4 @@
-//! Which site takes writes after drills, restarts and clones, and which one programs use.
+//! The site that takes writes after drills, restarts and clones, and the one that programs use.
 
 use std::net::TcpStream;
 use std::time::Duration;

@@ -37,7 +37,7 @@ pub(crate) enum Health {
     Lost,
 }
 
-/// What the operator's commands have made of a site.
+/// The state of a site according to the operator's commands.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Meant {
     /// Sites with the same number hold the same data. An empty cluster and a separate copy get a new one.

@@ -28,7 +28,7 @@ pub(crate) struct NodeStatus {
     site: SiteNotice,
 }
 
-/// What the node has found out about the other sites, for each of its shards.
+/// The node's findings about the other sites, for each of its shards.
 #[derive(Clone, Debug, Default)]
 pub struct SiteNotice {
     pub summary: SiteSummary,
