@@ -155,7 +155,8 @@ impl UnsentRules {
         let differs = held.is_some_and(|held| !live_values(own, now).eq(live_values(held, now)));
         if !(lacks(held, own, policy, now) || differs && written.is_some_and(is_later)) {
             // Only siblings tell whether the later write has seen this one.
-            let kind = if version_time(own) < self.copied_before { UnsentKind::Copied } else { UnsentKind::Replaced };
+            let is_copied = version_time(own) < self.copied_before && !is_planted(Planted::CopiedValuesMixed);
+            let kind = if is_copied { UnsentKind::Copied } else { UnsentKind::Replaced };
             return (has_value && differs && policy != ConflictPolicy::Siblings).then_some(kind);
         }
         // Applying `missing` and `deleted` must undo no write of the new primary.
@@ -290,8 +291,12 @@ mod tests {
     #[test]
     fn a_replaced_value_from_before_the_end_of_the_copy_is_kept_apart() {
         let rules = UnsentRules { copied_before: second(900), ..rules(ConflictPolicy::Lww) };
-        let judged = [899, 900].map(|at| rules.judge(Some(&value(at)), Some(&value(2000))));
-        assert_eq!(judged, [Some(UnsentKind::Copied), Some(UnsentKind::Replaced)]);
+        let judge = || [899, 900].map(|at| rules.judge(Some(&value(at)), Some(&value(2000))));
+        assert_eq!(judge(), [Some(UnsentKind::Copied), Some(UnsentKind::Replaced)]);
+        plant(Some(Planted::CopiedValuesMixed));
+        let judged = judge();
+        plant(None);
+        assert_eq!(judged, [Some(UnsentKind::Replaced); 2]);
     }
 
     #[test]

@@ -377,6 +377,16 @@ pub enum Planted {
     RefusedChangeIsWrite,
     /// Planted bug: the import of saved writes overwrites a key that has changed since the comparison.
     ImportIgnoresChange,
+    /// Planted bug: the import of saved writes puts all of them into the keyspace `default`.
+    SavedKeyspaceIgnored,
+    /// Planted bug: `rejoin` saves the values that were certainly copied among those that may be lost.
+    CopiedValuesMixed,
+    /// Planted bug: a former primary neither closes the connections of Redis clients nor announces the new master.
+    SentinelClientsUntold,
+    /// Planted bug: a client does not say why it cannot use a listed site.
+    UnusableSiteUnnamed,
+    /// Planted bug: a feed lists all keys after a planned switch.
+    FeedListsAfterSwitch,
     /// Planted bug: a primary compares its term with that of a cluster which has enrolled, and does not follow yet.
     NewStandbyIsRelated,
     /// Planted bug: a promoted cluster waits for a time that a wrong clock has named.

@@ -6,6 +6,7 @@ mod drill;
 mod expired;
 mod following;
 mod mistakes;
+mod programs;
 mod rejoin;
 mod rights;
 mod role;

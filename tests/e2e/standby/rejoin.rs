@@ -30,6 +30,28 @@ fn an_import_of_the_missing_values_brings_back_no_key_that_the_new_primary_has_d
 }
 
 #[test]
+fn a_saved_file_is_imported_into_its_own_keyspace() {
+    let (mut former, mut promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    let shell = shell_of(&former, &promoted);
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    promoted.node(0).kill();
+    shell.run("rondo put cart milk --keyspace carts");
+    former.node(0).kill();
+    promoted.node(0).restart();
+    shell.wait_for("rondo standby promote --addr @B", 0, "may be missing");
+    former.node(0).restart();
+    shell.run("rondo standby rejoin @B --save unsent");
+
+    let keyspaces_after = |import: &str| {
+        shell.expect(&format!("{import} unsent/missing/carts.jsonl --addr @B"), 0, "1 of 1");
+        ["default", "carts"].map(|name| shell.try_run(&format!("rondo get cart --keyspace {name} --addr @B")).0 == 0)
+    };
+    assert_eq!(keyspaces_after("rondo import"), [false, true]);
+    assert_eq!(keyspaces_after("RONDO_PLANTED=SavedKeyspaceIgnored rondo import"), [true, true]);
+}
+
+#[test]
 #[ignore = "second tier: slow"]
 fn a_key_whose_tombstone_the_new_primary_has_purged_is_saved_as_doubtful() {
     let mut former = TestCluster::start(1, 1);

@@ -17,6 +17,7 @@ use rondo_client::blocking::Client;
 use rondo_common::admin_api::keyspaces::{CREATE_KEYSPACE, KeyspaceParams};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::counted;
+use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::standby::unsent::UnsentKind;
 use serde::Serialize;
 use serde_json::json;
@@ -159,7 +160,8 @@ impl<'a> SavedImport<'a> {
         let mut by_keyspace = BTreeMap::<String, Vec<SavedWrite>>::new();
         for write in group {
             self.tally.read += 1;
-            by_keyspace.entry(write.keyspace.clone()).or_default().push(write);
+            let keyspace = if is_planted(Planted::SavedKeyspaceIgnored) { "default" } else { &write.keyspace };
+            by_keyspace.entry(keyspace.to_owned()).or_default().push(write);
         }
         for (keyspace, writes) in by_keyspace {
             let Some(store) = self.store_of(&keyspace)? else {

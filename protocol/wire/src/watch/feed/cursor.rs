@@ -95,6 +95,7 @@ impl FeedCursor {
     pub fn handed_over(&self, cluster_id: u64, handover: FeedHandover) -> Option<FeedCursor> {
         let FeedHandover { former, epoch_min, time_min, epoch } = handover;
         let is_covered = self.cluster_id == former && epoch_min <= self.floor.epoch && time_min <= self.floor.time;
+        let is_covered = is_covered && !is_planted(Planted::FeedListsAfterSwitch);
         let time = self.floor.time.minus(CLOCK_SKEW_MAX);
         let floor = Watermark { epoch, time };
         is_covered.then(|| FeedCursor { cluster_id, floor, time, behind: Vec::new(), ..self.clone() })
