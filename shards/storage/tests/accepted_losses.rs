@@ -1,4 +1,4 @@
-//! Damage whose loss is accepted is not found again, and takes no other key with it.
+//! Damage among two versions of each key. An accepted loss is not found again, and takes no other key with it.
 
 use bytes::Bytes;
 use rondo_protocol::ring::{Token, TokenRange};
@@ -139,4 +139,30 @@ fn an_acceptance_that_a_power_cut_interrupts_can_be_repeated() {
         accept(&after, &wounds_of(5));
         assert_eq!(content(&open(&after)), all_but(5), "after step {step}");
     }
+}
+
+#[test]
+fn a_merge_reads_a_record_again_that_the_disk_has_returned_wrong_once() {
+    let disk = two_versions();
+    let ((file, offset), mut store, object) = (place_of(&disk, 22), open(&disk), Bytes::from(vec![8; 2 * PAGE_BYTES]));
+    disk.garble_once(&file, offset + 100);
+    for lsn in (200..220).map(Lsn) {
+        let entry = |key| SortedEntry { token: token(key), routed: b"key", object: Some(&object), lsn };
+        write_checkpoint(&mut store, &table_of((1..=KEYS).filter(|key| *key != 22).map(entry), lsn)).expect("written");
+        store.compact().expect("merged");
+    }
+    assert!(disk.has_garbled() && !disk.paths().contains(&file));
+    assert!(content(&store).contains(&122));
+}
+
+#[test]
+#[cfg(feature = "planted")]
+fn runs_that_are_out_of_order_are_a_loss() {
+    use rondo_storage::planted::{StorageBug, plant};
+    let disk = two_versions();
+    assert_eq!(open(&disk).losses(), []);
+    plant(Some(StorageBug::RunsOpenedOutOfOrder));
+    let losses = open(&disk).losses();
+    plant(None);
+    assert!(losses.iter().any(|loss| loss.from <= token(22) && token(22) <= loss.to), "{losses:?}");
 }

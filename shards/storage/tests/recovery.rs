@@ -350,6 +350,35 @@ fn one_manifest_is_enough_and_without_any_the_store_tells() {
 }
 
 #[test]
+fn a_start_restores_the_lost_copy_of_the_wounds() {
+    let disk = TracedDisk::default();
+    let path = small_log(&disk, &mut MemorySortedStore::new(), true);
+    disk.spoil(&path, |bytes| bytes[batch_at(1) + 200] ^= 1);
+    let mut sorted = MemorySortedStore::new();
+    for lost in [None, Some("wounds"), Some("wounds.copy")] {
+        lost.inspect(|path| disk.lose(path));
+        let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("opened");
+        assert_eq!(read_all(&mut shard, &sorted).0.len(), 1, "{lost:?}");
+        assert!(lost.is_none_or(|path| disk.paths().contains(&path.to_owned())), "{lost:?}");
+    }
+}
+
+#[test]
+fn a_loss_that_an_interrupted_start_has_recorded_is_not_reported_again() {
+    let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
+    let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("fresh");
+    shard.put_all(0..4, |key| object(key, 100));
+    shard.checkpoint(&mut sorted).expect("checkpointed");
+    shard.seal().expect("sealed");
+    // Both starts find an empty store, as if the first had ended before it could change that.
+    let reported = || {
+        let shard = Shard::open(&disk, &mut MemorySortedStore::new(), small_options()).expect("opened");
+        (shard.recovered.report.wounds.len(), shard.recovered.store.wounds().len())
+    };
+    assert_eq!([reported(), reported()], [(1, 1), (0, 1)]);
+}
+
+#[test]
 fn lost_wounds_are_taken_for_the_worst() {
     let disk = TracedDisk::default();
     let path = small_log(&disk, &mut MemorySortedStore::new(), true);

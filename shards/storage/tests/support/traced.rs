@@ -29,6 +29,8 @@ struct State {
     reads: (usize, usize),
     /// Pages of files that cannot be read, until they are written again.
     unreadable: BTreeSet<(usize, usize)>,
+    /// A byte of a file that is wrong in its next read alone.
+    garbled: Option<(usize, usize)>,
     /// Files of which a write or a sync has failed, and whether they were touched afterwards.
     failed: BTreeSet<usize>,
     touched_after_failure: bool,
@@ -184,6 +186,16 @@ impl TracedDisk {
         let mut state = self.state();
         let file = state.names[path];
         state.unreadable.extend(pages.map(|page| (file, head_bytes() / PAGE_BYTES + page)));
+    }
+
+    /// Makes the next read of this byte return a wrong one.
+    pub fn garble_once(&self, path: &str, offset: usize) {
+        let mut state = self.state();
+        state.garbled = Some((state.names[path], head_bytes() + offset));
+    }
+
+    pub fn has_garbled(&self) -> bool {
+        self.state().garbled.is_none()
     }
 
     pub fn lose(&self, path: &str) {
@@ -347,6 +359,9 @@ impl RawFile for StoredFile {
             return Err(io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()));
         }
         buffer[..to - from].copy_from_slice(&content[from..to]);
+        if let Some((_, at)) = state.garbled.take_if(|(file, at)| *file == self.id && (from..to).contains(at)) {
+            buffer[at - from] ^= 1;
+        }
         Ok(to - from)
     }
 
