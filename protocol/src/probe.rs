@@ -103,6 +103,8 @@ probes! {
     DigestPageRequested,
     ObjectPageRequested,
     ImportStepBegun,
+    /// The step also places its piece.
+    PlacementBegun,
     DropBegun,
     /// All pieces of a fill are placed, and its second pull is queued.
     FillPlaced,
@@ -114,12 +116,13 @@ probes! {
 
 impl Probe {
     /// The probes that are not rare. Each begins a span in which two threads or nodes know different things.
-    pub const WINDOWS: [Probe; 10] = [
+    pub const WINDOWS: [Probe; 11] = [
         Probe::ShardRestarted,
         Probe::CheckpointBegun,
         Probe::DigestPageRequested,
         Probe::ObjectPageRequested,
         Probe::ImportStepBegun,
+        Probe::PlacementBegun,
         Probe::DropBegun,
         Probe::FillPlaced,
         Probe::RingAdopted,

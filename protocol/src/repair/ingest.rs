@@ -31,8 +31,8 @@
 //! | c | record 800, in a run | c, which the receiver's record hides | c, because it is listed as hidden |
 //! | d | record 600, replaced by 990 after its page was read | the old d | the new d |
 //!
-//! `Ingest::note_page` asserts the receiver's part of invariant 1, `Ingest::end_step` asserts 2, and `end_fill` asserts
-//! 3 to 5. The simulator's checker `fills` compares the data of both replicas. [`fill`] has the states of one fill,
+//! `Ingest::note_page` asserts the receiver's part of invariant 1, `Ingest::end_step` asserts 2 and 3, and `end_fill`
+//! asserts 4 and 5. The simulator's checker `fills` compares the data of both replicas. [`fill`] has the states of one fill,
 //! [`slots`] decides which fills share a file, and [`state`] queues the pages for the store.
 
 pub(crate) mod fill;
@@ -141,6 +141,9 @@ pub(super) fn write_next(cx: &mut Context<'_>) {
     }
     let (import, write) = step.begin(cx.state.clock.bound_appended());
     probe::reach(Probe::ImportStepBegun);
+    if import.placed_at.is_some() {
+        probe::reach(Probe::PlacementBegun);
+    }
     cx.effects.push(Effect::Import(Box::new(import)));
     cx.state.repair.ingest.under_way = Some(write);
 }
@@ -176,7 +179,6 @@ fn end_fill(fill: Fill, cx: &mut Context<'_>) {
     if !fill.is_exact {
         return;
     }
-    debug_assert!(fill.has_ended(), "invariant 3: a fill counts as exact before all its pages are placed");
     debug_assert!(
         !repair.ingest.unfinished.contains_key(&task.group),
         "invariant 5: an interrupted fill counts as exact"

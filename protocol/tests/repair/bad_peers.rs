@@ -11,7 +11,8 @@ use std::sync::Arc;
 use rondo_protocol::event::Event;
 use rondo_protocol::limits::{
     COMPARE_PARTS_MAX, FILL_QUEUED_BYTES, LIST_ITEMS_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX,
-    PULL_ANSWER_MIN, PULL_PATIENCE_MAX, PULL_TIME_MAX, PULLS_MAX, READ_REPAIRS_MAX, WANTED_PARTS_MAX,
+    PULL_ANSWER_MIN, PULL_PATIENCE_MAX, PULL_TIME_MAX, PULLS_MAX, READ_REPAIRS_MAX, SCANS_PER_PEER_MAX,
+    WANTED_PARTS_MAX,
 };
 use rondo_protocol::node::NodeId;
 use rondo_protocol::object::KeyedObject;
@@ -367,6 +368,22 @@ fn a_flood_of_questions_leaves_room_for_others() {
     assert!(world.told.iter().any(|message| matches!(message, PeerMessage::Compared { .. })), "{:?}", world.told);
     world.pass(Duration::from_secs(30));
     check_served(&mut world);
+}
+
+#[test]
+fn one_peer_gets_exactly_its_share_of_the_scans() {
+    let mut world = world(&Shape { bits: 6, ..shape() });
+    world.set_guests(has_nothing);
+    world.repair();
+    world.nodes[0].scans_hang = true;
+    world.told.clear();
+    for vnode in (0..64).map(VNode) {
+        let (group, parts) = (ReplicaGroup { vnode, ..GROUP }, vec![TreeNode::WHOLE]);
+        world.say("guest", 0, PeerMessage::Compare { ticket: TICKET, group, parts, reads_store: true });
+    }
+    world.pass(Duration::from_millis(10));
+    let refusals = world.told.iter().filter(|message| matches!(message, PeerMessage::PullRefused { .. }));
+    assert_eq!(refusals.count(), 64 - SCANS_PER_PEER_MAX);
 }
 
 #[test]

@@ -7,10 +7,15 @@ use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::Event;
 use rondo_protocol::limits::OBJECTS_ANSWER_BYTES;
+use rondo_protocol::node::NodeId;
+use rondo_protocol::planted::{Planted, plant};
 use rondo_protocol::repair::RecordVerdict::{Accepted, Rejected};
+use rondo_protocol::repair::messages::{CursorBase, RepairCursor};
 use rondo_protocol::repair::{RecordCheck, RecordChunk};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, Token, TokenRange, VNode};
+use rondo_protocol::ticket::Lsn;
 use rondo_protocol::wire::PeerVersion;
+use rondo_protocol::wire::peer::PeerMessage;
 
 use super::world::{Shape, World, key, key_where, largest, version};
 
@@ -174,6 +179,38 @@ fn a_damaged_object_that_an_old_hint_has_replaced_during_a_fill_is_no_miss_of_th
     world.repair();
     assert!(world.nodes[0].store == world.nodes[1].store, "the replicas differ");
     assert_eq!(world.stats(1).cursor_misses, 0);
+}
+
+/// A pull from a holder leaves out its old objects, so it does not replace the comparison after a fill that is not exact.
+#[test]
+fn a_cursor_for_the_origin_of_the_source_completes_no_fill_if_that_is_only_a_holder() {
+    let compares = |bug| {
+        let (nodes, guests) = (vec!["n2"], vec!["n1", "n3"]);
+        let shape = Shape { nodes, guests, bits: 3, is_second_coming: true, ..Shape::default() };
+        let (mut world, view, holder) = (shape.build(), shape.view(1, "n2"), NodeId::of_name("n3"));
+        let copies = view.copies().next().expect("there are keyspaces");
+        let mut groups = view.ring.bits().vnodes().map(|vnode| ReplicaGroup { vnode, copies });
+        let is_fit = |group: &ReplicaGroup| view.is_replica(*group) && view.replicas(*group).all(|node| node != holder);
+        let group = groups.find(is_fit).expect("one of eight");
+        let of_holder = RepairCursor { life: 3, lineage: 3, upto: Lsn(100) };
+        let born_empty = CursorBase { upto: Lsn(0), imported: None, older: None };
+        plant(bug);
+
+        world.set_empty_guests(of_holder, born_empty);
+        world.open_links(&["n3"]);
+        world.say("n3", 0, PeerMessage::HintsHeld { group, bytes: 1 });
+        world.pass(Duration::from_secs(1));
+        assert!(world.message_counts.contains_key("HintsTaken"), "{:?}", world.message_counts);
+
+        let filled = CursorBase { imported: Some((holder, of_holder)), ..born_empty };
+        world.set_empty_guests(RepairCursor { life: 1, lineage: 1, upto: Lsn(5) }, filled);
+        world.told.clear();
+        world.open_links(&["n1"]);
+        world.pass(Duration::from_secs(60));
+        plant(None);
+        world.told.iter().any(|told| matches!(told, PeerMessage::Compare { group: asked, .. } if *asked == group))
+    };
+    assert_eq!([None, Some(Planted::FormerCursorProves)].map(compares), [true, false]);
 }
 
 #[test]

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::Event;
 use rondo_protocol::node::NodeId;
-use rondo_protocol::ring::{NextRing, Ring, TokenRange};
+use rondo_protocol::repair::RepairCommand;
+use rondo_protocol::ring::{NextRing, Ring, TokenRange, VNode};
 use rondo_protocol::topology::Sweeps;
 use rondo_protocol::view::ClusterView;
 
@@ -34,6 +35,53 @@ fn fingerprints_are_dropped_with_the_data_that_were_lost() {
     world.deliver(1, Event::Wounded { ranges: vec![TokenRange::ALL] });
     world.repair();
     assert_eq!(world.nodes[1].store.len(), 100, "a node that trusts its earlier state finds no difference");
+}
+
+#[test]
+fn a_repair_from_a_replica_that_has_lost_data_too_counts_as_uncertain() {
+    for (wounded, is_uncertain) in [(1..2, false), (0..2, true)] {
+        let mut world = repaired_world();
+        wounded.for_each(|node| world.deliver(node, Event::Wounded { ranges: vec![TokenRange::ALL] }));
+        world.repair();
+        assert_eq!(0 < world.stats(0).heals_uncertain + world.stats(1).heals_uncertain, is_uncertain);
+    }
+}
+
+#[test]
+fn an_accepted_loss_is_still_repaired_from_the_reachable_replicas() {
+    let mut world = Shape { nodes: vec!["n1", "n2", "n3"], copies: 3, bits: 2, ..Shape::default() }.build();
+    world.open_links(&[]);
+    world.repair();
+    (0..100).for_each(|number| world.write(1, key("lww", number), version(1, -1000, 100)));
+    world.deliver(0, support::link(NodeId::of_name("n3"), false));
+    world.deliver(0, Event::Wounded { ranges: vec![TokenRange::ALL] });
+    world.deliver(0, Event::Ordered { order: RepairCommand::AcceptLoss { vnodes: vec![VNode(0)] } });
+    assert_eq!(world.stats(0).vnodes_wounded, 4);
+    world.pass(Duration::from_secs(5));
+    assert_eq!((world.stats(0).vnodes_wounded, world.nodes[0].store.len()), (3, 100));
+}
+
+#[test]
+fn a_pull_fails_at_once_when_its_disk_fills_up() {
+    let mut world = repaired_world();
+    let object = version(1, -1000, 100);
+    (100..1000).for_each(|number| world.write(0, key("lww", number), object.clone()));
+    world.make_room(1, 110 * object.bytes().len());
+    world.deliver(1, Event::Ordered { order: RepairCommand::Compare { copies: None, source: None } });
+    world.pass(Duration::from_millis(500));
+    let stats = world.stats(1);
+    assert!((110..1000).contains(&world.nodes[1].store.len()) && 0 < stats.pulls_failed, "{stats:?}");
+}
+
+#[test]
+fn each_sweep_is_counted_once() {
+    let mut world = repaired_world();
+    let sweeps = Sweeps::default().with(2, Hlc::from_millis(START_MILLIS - 5000));
+    for epoch in [2, 3] {
+        let view = ClusterView { sweeps, ..Arc::unwrap_or_clone(Shape::default().view(epoch, "n1")) };
+        world.deliver(0, Event::ViewChanged { view: Arc::new(view) });
+    }
+    assert_eq!(world.stats(0).sweeps, 1);
 }
 
 #[test]

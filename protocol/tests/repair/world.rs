@@ -16,7 +16,9 @@ use rondo_protocol::limits::{PEER_BODY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, KeyedObject, SiblingKind};
-use rondo_protocol::repair::messages::{SourceState, StoredRecords};
+use rondo_protocol::repair::messages::{
+    ChangeAnswer, CursorBase, FillPage, RecordPage, RepairCursor, SourceState, StartOffer, StoredRecords,
+};
 use rondo_protocol::repair::{RecordCheck, RecordVerdict, SelfCheck};
 use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBits};
 use rondo_protocol::shard_core::{Boot, ShardCore};
@@ -245,6 +247,34 @@ impl World {
                 vec![PeerMessage::Start { ticket, source_state, offer: Box::default() }]
             }
             message => guest_answers(message),
+        });
+    }
+
+    /// Makes all guests empty sources with this `cursor` and `base`, whose pages omit a record.
+    pub(crate) fn set_empty_guests(&mut self, cursor: RepairCursor, base: CursorBase) {
+        let source_state = SourceState { is_whole: true, cursor: Some(cursor), ..SourceState::default() };
+        self.guest_answers = Box::new(move |message| match message {
+            PeerMessage::WantStart { ticket, .. } => {
+                let offer = Box::new(StartOffer { base: Some(base), cursors: Vec::new() });
+                vec![PeerMessage::Start { ticket, source_state, offer }]
+            }
+            PeerMessage::WantPage { ticket, ask, .. } => {
+                let page = FillPage::from(RecordPage { first: ask.tokens.first, next: None, records: Bytes::new() });
+                vec![PeerMessage::Page { ticket, source_state, page: Box::new(page) }]
+            }
+            PeerMessage::WantChanges { ticket, ask, .. } => {
+                let answer = ChangeAnswer {
+                    first: ask.tokens.first,
+                    next: None,
+                    is_behind: false,
+                    objects: Vec::new(),
+                    cursors: Vec::new(),
+                    preview: None,
+                    matches: Bytes::new(),
+                };
+                vec![PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }]
+            }
+            _ => Vec::new(),
         });
     }
 

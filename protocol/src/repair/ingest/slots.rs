@@ -74,6 +74,10 @@ impl FillSlots {
         self.slots.each_ref().map(|slot| slot.pull).into_iter().flatten()
     }
 
+    pub(super) fn pieces(&self) -> impl Iterator<Item = &Piece> {
+        self.slots.iter().filter_map(|slot| slot.piece.as_ref())
+    }
+
     pub(super) fn piece(&mut self, slot: usize) -> &mut Option<Piece> {
         &mut self.slots[slot].piece
     }

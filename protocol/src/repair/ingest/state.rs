@@ -244,6 +244,19 @@ impl Ingest {
                 "invariant 2: an exact fill does not know all its hidden keys"
             );
         }
+        debug_assert!(
+            self.do_fills_await_their_pieces(),
+            "invariant 3: a fill does not wait for a piece with its pages"
+        );
+    }
+
+    /// True if each piece that is open or queued is among the open pieces of all fills that have records in it.
+    fn do_fills_await_their_pieces(&self) -> bool {
+        let mut pieces = self.slots.pieces().chain(self.queue.iter().filter_map(|step| step.ended.as_ref()));
+        pieces.all(|piece| {
+            let mut fills = piece.groups.iter().filter_map(|group| self.fills.get(group));
+            fills.all(|fill| fill.open_pieces.contains(&piece.number))
+        })
     }
 
     /// Removes the rest of a piece whose write has failed.
@@ -353,6 +366,11 @@ mod tests {
     use crate::repair::scheduler::Urgency;
     use crate::ring::Copies;
 
+    fn page_of(vnode: VNode, bits: VNodeBits) -> RecordChunk {
+        let (group, records) = (ReplicaGroup { vnode, copies: Copies::default() }, Bytes::from_static(b"records"));
+        RecordChunk { group, tokens: bits.tokens(vnode), records: StoredRecords::plain(records), latest: None }
+    }
+
     /// Receives the only page of the second virtual node, and queues its piece to be placed.
     fn receive(ingest: &mut Ingest, bits: VNodeBits) {
         let group = ReplicaGroup { vnode: VNode(1), copies: Copies::default() };
@@ -369,9 +387,8 @@ mod tests {
             since: Lsn(0),
             must_compare: false,
         };
-        let records = StoredRecords::plain(Bytes::from_static(b"records"));
         ingest.begin_fill(task, Some(Lsn(0)));
-        ingest.add_page(0, RecordChunk { group, tokens: bits.tokens(group.vnode), records, latest: None }, Instant(0));
+        ingest.add_page(0, page_of(group.vnode, bits), Instant(0));
         ingest.end_pages(group);
         ingest.end_piece(0);
     }
@@ -399,5 +416,22 @@ mod tests {
         assert!(end_write(&mut ingest, after).is_none());
         begin_write(&mut ingest);
         assert!(end_write(&mut ingest, after).is_some());
+    }
+
+    #[test]
+    fn a_page_that_does_not_follow_its_piece_begins_another() {
+        let (mut ingest, bits) = (Ingest::default(), VNodeBits::new(2).expect("few"));
+        [1, 2, 2].into_iter().for_each(|vnode| ingest.add_page(0, page_of(VNode(vnode), bits), Instant(0)));
+        let steps: Vec<_> = ingest.queue.iter().map(|step| (step.chunks.len(), step.ended.is_some())).collect();
+        assert_eq!(steps, [(2, true), (1, false)]);
+    }
+
+    #[test]
+    fn the_file_of_each_discarded_piece_is_removed() {
+        let (mut ingest, bits) = (Ingest::default(), VNodeBits::new(2).expect("few"));
+        receive(&mut ingest, bits);
+        ingest.forget();
+        let steps: Vec<_> = ingest.queue.iter().map(|step| (step.slot, step.is_first, step.chunks.len())).collect();
+        assert_eq!(steps, [(0, true, 0)]);
     }
 }

@@ -186,7 +186,8 @@ impl Pull {
                 self.fills.push(child);
                 continue;
             }
-            let is_small = objects <= FEW_OBJECTS || (*own_mark == 0 && objects <= WANTED_OBJECTS);
+            let is_few = (objects as usize) < probe::small(FEW_OBJECTS as usize + 1);
+            let is_small = is_few || (*own_mark == 0 && objects <= WANTED_OBJECTS);
             if is_small || child.level() == PART_LEVEL_MAX {
                 // Decide whether to send the local hashes, so that the source can skip those objects. If it has far
                 // fewer objects, receiving all of them is cheaper.

@@ -129,7 +129,7 @@ fn end_with_refusals(pull: &Pull, task: PullTask, cx: &mut Context<'_>) {
     repair.counters.pulls_failed += 1;
     repair.counters.comparisons_refused += u64::from(task.is_asked);
     repair.stalls.on_failure(Stall { group: task.group, source: task.source, trouble: Trouble::ObjectsRefused }, now);
-    repair.scheduler.progress_mut(task).lacks_only_owed = pull.refused.len() < REFUSED_KEYS_MAX;
+    repair.scheduler.progress_mut(task).lacks_only_owed = pull.refused.len() < probe::small(REFUSED_KEYS_MAX);
     let [least, most] = REFUSED_PAUSES;
     repair.scheduler.ended_with_refusals(task, now + Duration::from_secs(pull.bytes >> 20).clamp(least, most));
     wounds::narrow(task.group.vnode, cx);

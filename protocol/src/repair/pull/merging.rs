@@ -174,7 +174,7 @@ impl Pull {
 
     /// Leaves the object of `token` to later pulls.
     fn note_refused(&mut self, token: Token, cx: &mut Context<'_>) {
-        if self.refused.len() < REFUSED_KEYS_MAX {
+        if self.refused.len() < probe::small(REFUSED_KEYS_MAX) {
             self.refused.insert(token);
             self.progress(cx).owed.insert(token);
         } else {

@@ -175,7 +175,7 @@ impl Pull {
 
     /// Repeats the current slice with the local digests, once a wounded source has sent many bytes without them.
     pub(super) fn compare_if_costly(&mut self) {
-        if !self.fetches_all_of_wounded() || self.bytes <= WOUNDED_FETCHED_BYTES_MAX {
+        if !self.fetches_all_of_wounded() || self.bytes <= probe::small(WOUNDED_FETCHED_BYTES_MAX as usize) as u64 {
             return;
         }
         let Some(walk) = self.walk() else { return };

@@ -170,3 +170,19 @@ impl Wounds {
         self.wide.retain(|vnode| self.ranges.contains_key(vnode));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_halves_of_a_split_virtual_node_keep_the_kind_of_its_wound() {
+        let [before, after] = [2, 3].map(|bits| VNodeBits::new(bits).expect("few"));
+        let mut wounds = Wounds::default();
+        wounds.add(VNode(1), before.tokens(VNode(1)), false);
+        wounds.add(VNode(2), TokenRange::single(before.tokens(VNode(2)).last), true);
+        wounds.split(1, after);
+        let kinds: Vec<_> = wounds.vnodes().map(|vnode| (vnode.0, wounds.is_wide(vnode))).collect();
+        assert_eq!(kinds, [(2, true), (3, true), (5, false)]);
+    }
+}
