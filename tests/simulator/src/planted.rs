@@ -211,7 +211,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::TrimTrustsOneMoment),
     ];
 
-    /// The bugs without a hunt. A file in `failures` shows each, or [`crate::strength`] searches for it.
+    /// The bugs without a hunt. A file in `failures` or a test of repair shows each.
     const OF_SCENARIO_FILES: [Bug; 6] = [
         Bug::Protocol(ProtocolBug::OutdatedPageCached),
         Bug::Protocol(ProtocolBug::OldPieceCredited),

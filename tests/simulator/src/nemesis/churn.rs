@@ -1,5 +1,7 @@
 //! The commands of an operator who changes the ring every few seconds.
 
+use core::time::Duration;
+
 use rondo_protocol::now::Instant;
 
 use crate::fault::{Fault, FaultKind, Seat};
@@ -19,7 +21,10 @@ pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script:
         if random.happens(Permille(250)) {
             // This node misses the move, and may hold it up.
             script.push(Step { at, fault: Fault::Crash { nodes: vec![node] } });
-            script.push(Step { at: at + random.millis(1000, 7000), fault: Fault::Start { nodes: vec![node] } });
+            let back_at = at + random.millis(1000, 7000);
+            script.push(Step { at: back_at, fault: Fault::Start { nodes: vec![node] } });
+            // Its first client comes before any peer.
+            script.push(Step { at: back_at + Duration::from_micros(1), fault: Fault::ReadOne { node } });
             at = at + random.millis(1, 300);
             let new = Seat(nodes - 1 - random.index(profile.joining));
             let fault = random.pick(&[Fault::Replace { old: node, new }, Fault::Leave { node }]).clone();

@@ -19,6 +19,11 @@ use crate::random::{Permille, Random};
 /// The longest lag in milliseconds. Faults that last longer would outlast the checkers' patience.
 const LAG_MAX: u64 = 3000;
 
+/// The share of the seeds with a changing ring whose traps split it in one of the [`WINDOWS_OF_VNODES`].
+const SPLITS_UNDER_STORE: Permille = Permille(300);
+/// The windows in which the store works on a virtual node.
+const WINDOWS_OF_VNODES: [Probe; 3] = [Probe::DigestPageRequested, Probe::PlacementBegun, Probe::DropBegun];
+
 /// The fault that a probe triggers.
 #[derive(Clone, Copy, Debug)]
 enum Reaction {
@@ -41,6 +46,10 @@ pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script:
     // Half of the seeds spend all their traps on one window and one reaction.
     if random.happens(Permille(500)) {
         (probes, reactions) = (vec![*random.pick(&Probe::WINDOWS)], vec![*random.pick(&reactions)]);
+    }
+    // A split renumbers the virtual nodes under all work that the store has in progress.
+    if profile.churns && random.happens(SPLITS_UNDER_STORE) {
+        (probes, reactions) = (vec![*random.pick(&WINDOWS_OF_VNODES)], vec![Reaction::Split]);
     }
     let gap_max = if profile.churns { 1000 } else { profile.step_gap.as_millis().max(300) as u64 };
     let mut at = Instant(0);
@@ -71,7 +80,7 @@ pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script:
 /// The hand-overs whose lag keeps the window of `probe` open.
 fn handovers_that_end(probe: Probe) -> Option<[Handover; 2]> {
     match probe {
-        Probe::CheckpointBegun | Probe::ImportStepBegun | Probe::DropBegun => {
+        Probe::CheckpointBegun | Probe::ImportStepBegun | Probe::PlacementBegun | Probe::DropBegun => {
             Some([Handover::Flush, Handover::Flushed])
         }
         Probe::DigestPageRequested | Probe::ObjectPageRequested => Some([Handover::Request, Handover::Answer]),
