@@ -196,6 +196,14 @@ impl SharedStore {
         self.state().content()
     }
 
+    /// The tokens of the blocks that cannot be read. [`SharedStore::content`] has older versions of their keys.
+    pub fn gaps(&self) -> Vec<TokenRange> {
+        let state = self.state();
+        let limits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
+        let page = state.directory.inspect(|| state.runs.scan(TokenRange::ALL, limits, false));
+        page.expect("no read of a checker fails").gaps.iter().map(Wound::tokens).collect()
+    }
+
     pub fn is_compaction_due(&self) -> bool {
         self.state().is_compaction_due
     }

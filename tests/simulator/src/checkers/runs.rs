@@ -72,12 +72,14 @@ pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D
     }
 }
 
-/// Checks that no cache entry differs from the object stored in the runs.
-pub fn check_cache(memory: &ShardStore, stored: &Content) -> Result<(), String> {
+/// Checks that no cache entry differs from the object stored in the runs. The cache keeps the keys of an unreadable
+/// block, one of the `gaps`, until the store thread has reported it.
+pub fn check_cache(memory: &ShardStore, stored: &Content, gaps: impl Fn() -> Vec<TokenRange>) -> Result<(), String> {
     let is_hidden = |(token, routed): &(Token, Bytes), object| {
         memory.cached(*token, routed).is_some_and(|cached| cached.as_ref() != Some(object))
     };
-    match stored.iter().find(|(key, stored)| is_hidden(key, &stored.object)) {
+    let is_readable = |token: Token| !gaps().iter().any(|gap| gap.contains(token));
+    match stored.iter().find(|(key, stored)| is_hidden(key, &stored.object) && is_readable(key.0)) {
         Some((key, _)) => Err(format!("the cache has another object of {} than the runs", name(key))),
         None => Ok(()),
     }

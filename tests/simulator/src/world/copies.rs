@@ -42,6 +42,7 @@ impl World {
         self.dots.forget_clocks(node.id);
         (self.rolled_back_at, self.has_lost_majority) = (Some(self.now()), true);
         self.majority_loss = Some(MajorityLoss::Rollback);
+        self.passing.on_rollback();
         self.coverage.met(FaultKind::RolledBack);
     }
 

@@ -35,6 +35,14 @@ pub(crate) struct Passing {
     visits: Vec<(Instant, Option<Instant>)>,
     dropped: Instant,
     created: Instant,
+    /// The last drop before a data directory was rolled back. M8 does not cover the keys from before it.
+    undone_drop: Instant,
+}
+
+impl Passing {
+    pub(super) fn on_rollback(&mut self) {
+        self.undone_drop = self.dropped;
+    }
 }
 
 impl World {
@@ -115,7 +123,7 @@ impl World {
         if origin.1 != HOME {
             return false;
         }
-        let (now, Passing { visits, dropped, created }) = (self.schedule.now(), &mut self.passing);
+        let (now, Passing { visits, dropped, created, undone_drop }) = (self.schedule.now(), &mut self.passing);
         let visit = &mut visits[origin.0 as usize];
         match reply {
             DataReply::Stored { .. } => visit.1 = Some(now),
@@ -124,7 +132,8 @@ impl World {
                 let numbers = object
                     .siblings()
                     .filter_map(|sibling| core::str::from_utf8(sibling.kind.value()?).ok()?.parse().ok());
-                let is_former = |number: &usize| visits[*number].1.is_some_and(|stored| stored < *dropped);
+                let is_former =
+                    |number: &usize| visits[*number].1.is_some_and(|stored| (*undone_drop..*dropped).contains(&stored));
                 if let Some(former) = numbers.into_iter().find(is_former) {
                     let what = format!("visit {} found what visit {former} has left in a former keyspace", origin.0);
                     self.broken("passing", what);

@@ -53,7 +53,8 @@ impl World {
         }
         let node = &self.nodes[of.seat.0];
         let shard = node.shards().get(place).filter(|shard| !shard.core().repair_claims().is_changing_in_bulk());
-        let checked = shard.map(|shard| check_cache(shard.driver.store(), &node.sorted[place].content()));
+        let sorted = &node.sorted[place];
+        let checked = shard.map(|shard| check_cache(shard.driver.store(), &sorted.content(), || sorted.gaps()));
         if let Some(Err(what)) = checked {
             self.broken("runs", format!("{:?}: {what}", self.place(of)));
         }
