@@ -43,6 +43,8 @@ fn a_saved_file_is_imported_into_its_own_keyspace() {
     former.node(0).restart();
     shell.run("rondo standby rejoin @B --save unsent");
 
+    shell.expect("cp -r unsent half && touch half/rejoin.progress && rondo import half --addr @B", 2, "--resume");
+
     let keyspaces_after = |import: &str| {
         shell.expect(&format!("{import} unsent/missing/carts.jsonl --addr @B"), 0, "1 of 1");
         ["default", "carts"].map(|name| shell.try_run(&format!("rondo get cart --keyspace {name} --addr @B")).0 == 0)

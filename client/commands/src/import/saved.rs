@@ -30,7 +30,7 @@ use crate::connection::admin_client::call;
 use crate::connection::admin_port;
 use crate::data::lines::next_line;
 use crate::limits::{IMPORT_LONG_ROW_BYTES_MAX, KEYSPACE_ARRIVES_WITHIN, SAVED_WRITES_BYTES, SAVED_WRITES_MAX};
-use crate::transfer::saved_write::{KEYSPACES_FILE, SavedWrite};
+use crate::transfer::saved_write::{KEYSPACES_FILE, PROGRESS_FILE, SavedWrite};
 use crate::transfer::{bad_input, find_keyspace};
 use crate::{eprint_line, show};
 
@@ -64,6 +64,11 @@ pub(super) fn import_directory(directory: &Path, arguments: &ImportArguments) ->
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot import {}: {why}", directory.display()));
     let is_known = |name: &str| name == KEYSPACES_FILE || UnsentKind::ALL.iter().any(|kind| kind.directory() == name);
     let names = list(directory).map_err(|error| unusable(&error))?;
+    if names.contains(&directory.join(PROGRESS_FILE)) {
+        return Err(unusable(
+            &"`rondo standby rejoin` has not ended, so writes may be missing; repeat it with --resume",
+        ));
+    }
     if let Some(other) =
         names.iter().find(|path| !path.file_name().is_some_and(|name| is_known(&name.to_string_lossy())))
     {

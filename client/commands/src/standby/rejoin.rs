@@ -43,7 +43,7 @@ use crate::connection::http_client;
 use crate::connection::target::node_addresses;
 use crate::eprint_line;
 use crate::show;
-use crate::transfer::saved_write::{KEYSPACES_FILE, KeyState, SavedWrite};
+use crate::transfer::saved_write::{KEYSPACES_FILE, KeyState, PROGRESS_FILE, SavedWrite};
 use crate::transfer::{ExpiringValue, ProgressFile, bad_input};
 
 pub(super) const HELP: &str = "Example, at the former primary:
@@ -57,8 +57,6 @@ The directory gets files of JSON lines, each with a write and the state of its k
   copied/KEYSPACE.jsonl             values that it had, and has overwritten or deleted
   doubtful-deletes/KEYSPACE.jsonl   deletes of keys that it has written since, or that this cluster may have deleted long ago
 Then this cluster drops its keys, and copies those of the new primary. `rondo import DIR` there applies the first two kinds.";
-
-const PROGRESS: &str = "rejoin.progress";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RejoinArguments {
@@ -204,7 +202,7 @@ fn prepare(directory: &Path, resumes: bool) -> Result<PathBuf, Failure> {
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot save to {}: {why}", directory.display()));
     DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(|error| unusable(&error))?;
     match std::fs::read_dir(&directory).map_err(|error| unusable(&error))?.next() {
-        Some(_) if !directory.join(PROGRESS).exists() => Err(unusable(&"it is not empty")),
+        Some(_) if !directory.join(PROGRESS_FILE).exists() => Err(unusable(&"it is not empty")),
         Some(_) if !resumes => Err(unusable(&"it is not empty; --resume continues the command that has written it")),
         Some(_) | None => Ok(directory),
     }
@@ -218,7 +216,7 @@ async fn save_unsent(
 ) -> Result<(UnsentOutcome, ProgressFile), Failure> {
     let (own, other) = (former.layout(), primary.layout());
     let (epoch, job) = (own.topology.epoch, format!("{:x} {}", own.topology.cluster_id, other.identity()));
-    let file = ProgressFile::new(directory.join(PROGRESS), job);
+    let file = ProgressFile::new(directory.join(PROGRESS_FILE), job);
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot resume in {}: {why}", directory.display()));
     let (comparison, saved) = match file.read::<RejoinProgress<ComparisonProgress>>().map_err(|why| unusable(&why))? {
         Some(progress) if progress.epoch != epoch => {

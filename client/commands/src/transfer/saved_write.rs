@@ -11,6 +11,8 @@ use super::{ExpiringValue, Line, bytes_of, text_or_base64, without_position};
 
 /// The file in the directory of `rejoin` that has the settings of the keyspaces which the new primary lacks.
 pub(crate) const KEYSPACES_FILE: &str = "keyspaces.json";
+/// The file that this directory has until `rejoin` has ended.
+pub(crate) const PROGRESS_FILE: &str = "rejoin.progress";
 
 /// A write of a former primary, and the state of its key at the new one.
 #[derive(Clone, PartialEq, Eq, Debug)]
