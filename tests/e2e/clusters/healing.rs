@@ -207,7 +207,7 @@ fn deleted_keys_leave_the_disks_when_every_member_has_heard_of_it() {
     assert!(client.batch(deletes, &patient()).iter().all(Result::is_ok), "two of three are enough");
     let first = cluster.nodes()[0].admin;
     let names_the_absent = || {
-        let blocked = http_get(first, "/status").is_some_and(|(_, said)| said.contains(r#"{"name":"n2","seconds":"#));
+        let blocked = http_get(first, "/status").is_some_and(|(_, said)| said.contains(r#""name":"n2","seconds":"#));
         blocked && KEYS as f64 <= metric(first, "rondo_dead_objects")
     };
     assert!(eventually(names_the_absent), "{:?}", http_get(first, "/status"));
