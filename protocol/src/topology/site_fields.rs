@@ -44,6 +44,7 @@ impl Site {
         related.extend((related.is_empty() && has_had_link).then_some(cluster_id));
         let feeds = history.feeds.filter(|_| self.is_primary());
         let began = history.term_of(self, cluster_id).began;
+        let began = if is_planted(Planted::TermUnreported) { Default::default() } else { began };
         SiteFields {
             role,
             term: if is_lone_copy || is_twin || is_planted(Planted::TermUnreported) { 0 } else { self.term },
