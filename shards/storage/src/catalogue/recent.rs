@@ -114,15 +114,15 @@ impl RecentKeys {
 
     /// Estimates how the writes in the memtable change each keyspace's key counts. To do so, looks up each sampled
     /// memtable key in `table`, the index of the key names already stored.
-    pub(super) fn changes(self, table: &NameTable, samples: &Samples) -> io::Result<RecentChanges> {
+    pub(super) fn changes(&self, table: &NameTable, samples: &Samples) -> io::Result<RecentChanges> {
         let mut changes = RecentChanges::new();
-        for (keyspace, recent) in self.keyspaces {
-            let counted = samples.keyspaces.get(&keyspace).map(KeyspaceSample::counted_levels).unwrap_or_default();
+        for (keyspace, recent) in &self.keyspaces {
+            let counted = samples.keyspaces.get(keyspace).map(KeyspaceSample::counted_levels).unwrap_or_default();
             let mut change = RecentChange { level: counted.keys.max(recent.levels.keys), ..RecentChange::default() };
             for (name, exists) in &recent.names {
                 let (rank, rank_min) = (rank_of(name.token), recent.levels.rank_for(name.bytes()));
                 let stored =
-                    if samples.has(&keyspace, name.token) { table.get(name.token, &name.routed)? } else { None };
+                    if samples.has(keyspace, name.token) { table.get(name.token, &name.routed)? } else { None };
                 for (version, times) in stored.iter().map(|stored| (stored, -1)).chain(exists.then_some((name, 1))) {
                     if change.level <= rank {
                         change.tally.count(version, times);
@@ -136,7 +136,7 @@ impl RecentKeys {
                     }
                 }
             }
-            changes.insert(keyspace, change);
+            changes.insert(keyspace.clone(), change);
         }
         Ok(changes)
     }

@@ -296,6 +296,23 @@ fn keys_of_the_memtable_count_before_their_checkpoint() {
 }
 
 #[test]
+fn a_key_of_the_memtable_that_a_fill_also_brings_counts_once() {
+    let mut store = open(&Watched::default(), MemoryHome::default());
+    let mut memory = ShardStore::new(StoreLimits::default(), 4, Lsn(0), 0, false);
+    for (lsn, routed) in (1..).map(Lsn).zip((0..10).map(|number| routed("a", number))) {
+        memory.append(
+            lsn,
+            LogRecord::Object { token: Token::of_routed(&routed), routed: &routed, object: "value".into() },
+        );
+    }
+    let mut recent = RecentKeys::default();
+    assert!(memory.sample_recent(&mut recent));
+    assert_eq!(count(&store.step(0, Some(recent)), "a").keys, 10);
+    store.import(import_of(&table("a", 3..12, "value", Lsn(0))))().expect("written");
+    assert_eq!(count(&settle(&store), "a").keys, 12);
+}
+
+#[test]
 fn keys_leave_the_counts_when_they_expire_and_the_catalogue_when_they_are_purged() {
     let mut store = open(&Watched::default(), MemoryHome::default());
     write(&mut store, "a", 0..10, "value");

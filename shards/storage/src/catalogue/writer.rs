@@ -41,6 +41,8 @@ pub(super) struct CatalogueWriter {
     /// The names of the entries in `values` that have changed but are not yet written to the database.
     unsaved: BTreeSet<String>,
     recent: RecentChanges,
+    /// The sample behind `recent`, and whether it must be compared with the names again.
+    sample: Option<(RecentKeys, bool)>,
     horizon: u64,
     /// True if the disk is full. The catalogue then does not write to its database, because the write-ahead log needs
     /// the remaining space.
@@ -66,6 +68,7 @@ impl CatalogueWriter {
             values: NamedValues::new(),
             unsaved: BTreeSet::new(),
             recent: RecentChanges::new(),
+            sample: None,
 
             horizon: 0,
             is_full: false,
@@ -116,7 +119,7 @@ impl CatalogueWriter {
         tracing::warn!(%error, "the key catalogue failed and is being rebuilt; until then, listing keys scans all keyspaces");
         self.failures += 1;
         self.rest_steps = (1 << self.failures.min(16)).min(CATALOGUE_REST_STEPS_MAX);
-        self.recent.clear();
+        (self.recent, self.sample) = Default::default();
         let open = self.open.take();
         let erased = guarded(|| {
             self.unseal()?;
@@ -173,7 +176,7 @@ impl CatalogueWriter {
 
     /// Inserts the keys of a memtable into the catalogue, after a checkpoint has written that memtable to the store.
     pub(super) fn enter(&mut self, table: &FrozenMemtable) {
-        self.recent.clear();
+        (self.recent, self.sample) = Default::default();
         let (is_full, horizon) = (self.is_full, self.horizon);
         self.attempt(|open| {
             open.upto = open.upto.max(table.last_lsn());
@@ -201,6 +204,7 @@ impl CatalogueWriter {
         }
         let (horizon, disk_bytes_max) = (self.horizon, self.limits.disk_bytes_max());
         let had_work = self.open.as_ref().is_some_and(OpenCatalogue::has_work);
+        let was_stale = self.open.as_ref().is_some_and(|open| !open.stale.is_empty());
 
         self.attempt(|open| {
             if disk_bytes_max < open.table.engine.disk_bytes() {
@@ -208,6 +212,10 @@ impl CatalogueWriter {
             }
             open.step(store, horizon)
         });
+        // A fill brings names that the sample of the memtable may have counted as new.
+        if was_stale && self.open.as_ref().is_some_and(|open| open.stale.is_empty()) {
+            self.sample.iter_mut().for_each(|(_, is_due)| *is_due = true);
+        }
         // Wait several steps before restoring the up-to-date marker (*seal*). During a bulk import it would otherwise
         // be written and removed again and again.
         self.unsealed_steps = self.unsealed_steps.saturating_add((!self.is_sealed).into());
@@ -270,10 +278,13 @@ impl CatalogueWriter {
     pub(super) fn report(&mut self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         // Ignore a memtable sample that predates the last checkpoint. Its stale entries would cancel that checkpoint's
         // changes to the key counts.
-        if let (Some(recent), Some(open)) = (recent, &self.open)
-            && open.upto <= recent.after
+        let recent = recent.filter(|recent| self.open.as_ref().is_some_and(|open| open.upto <= recent.after));
+        self.sample = recent.map(|recent| (recent, true)).or(self.sample.take());
+        if let (Some((sample, is_due)), Some(open)) = (&mut self.sample, &self.open)
+            && *is_due
         {
-            match guarded(|| recent.changes(&open.table, &open.samples)) {
+            *is_due = false;
+            match guarded(|| sample.changes(&open.table, &open.samples)) {
                 Ok(changes) => self.recent = changes,
                 Err(error) => self.lose(&error),
             }
