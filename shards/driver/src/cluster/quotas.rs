@@ -54,8 +54,7 @@ impl ShardUse {
         catalogue: &CatalogueJobs,
         core: &ShardCore,
     ) -> ShardUse {
-        // The view may have changed since the last tick.
-        let foreign = catalogue.counted_foreign().zip(core.foreign_keys()).map(|(then, now)| then.zip(now, u64::max));
+        let foreign = catalogue.counted_foreign();
         let catalogue = catalogue.report();
         let is_counted = catalogue.is_complete && foreign.is_some() && core.wounded_vnodes().next().is_none();
         let stored = |quota: &KeyspaceQuota| {

@@ -64,6 +64,7 @@ impl Shard {
             self.drop_marking = DropMarking::Removing;
         }
         self.handle(now, Event::ViewChanged { view: Arc::clone(view) }, out);
+        self.catalogue.observe_foreign(self.core.foreign_keys());
         self.look_for_old_copy(now, before, out);
         self.sibling_keys.forget_dropped(self.core.view());
         if has_new_compression {

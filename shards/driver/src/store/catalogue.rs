@@ -50,6 +50,12 @@ impl CatalogueJobs {
         self.foreign.bound()
     }
 
+    /// Notes the current foreign keys. Called on each tick, and after each change of the view, because a small former copy
+    /// may be removed before the next tick.
+    pub(crate) fn observe_foreign(&mut self, foreign: Option<ForeignKeys>) {
+        foreign.into_iter().for_each(|current| self.foreign.observe(current));
+    }
+
     /// Drives the background work of the catalogue. Collects the last job's report, and sends the next job to the store
     /// thread if it is due. Called on each tick.
     pub(crate) fn tick(
@@ -59,7 +65,7 @@ impl CatalogueJobs {
         (store, foreign): (&ShardStore, Option<ForeignKeys>),
         thread: &mut StoreThread,
     ) {
-        foreign.into_iter().for_each(|current| self.foreign.observe(current));
+        self.observe_foreign(foreign);
         match self.answer.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,
             Some(Ok(report)) => {
