@@ -160,14 +160,31 @@ impl RingCoverage {
                 Some(_) | None => pieces.push((first, cursor)),
             }
         }
-        let join = |pair: &[(Token, StandbyCursor)]| match pair {
-            [(first, earlier), (_, later)] => (*first, earlier.least(later)),
-            _ => pair[0].clone(),
-        };
-        while PIECES_MAX < pieces.len() {
-            pieces = pieces.chunks(2).map(join).collect();
+        let mut compacted = RingCoverage(pieces);
+        compacted.join(TokenRange::ALL, PIECES_MAX);
+        compacted
+    }
+
+    /// Joins neighbours until at most `count_max` pieces begin in `range`. Each interrupted pass leaves one, so a copy of
+    /// many hours would collect thousands. It takes those that repeat the least work, so it undoes no first copy if it
+    /// has a choice.
+    pub(super) fn join(&mut self, range: TokenRange, count_max: usize) {
+        let start = self.0.partition_point(|(first, _)| *first < range.first);
+        let mut end = self.index_of(range.last) + 1;
+        while start + count_max.max(1) < end {
+            let width = |index: usize| {
+                let last = self.0.get(index + 1).map_or(u128::MAX, |(next, _)| next.0 - 1);
+                ((last - self.0[index].0.0) >> 64) + 1
+            };
+            let repeated = |index: &usize| {
+                let (one, next) = (self.0[*index].1.as_of.0, self.0[index + 1].1.as_of.0);
+                width(if one < next { index + 1 } else { *index }) * u128::from(one.abs_diff(next))
+            };
+            let Some(index) = (start..end - 1).min_by_key(repeated) else { return };
+            let (_, next) = self.0.remove(index + 1);
+            self.0[index].1 = self.0[index].1.least(&next);
+            end -= 1;
         }
-        RingCoverage(pieces)
     }
 
     fn index_of(&self, token: Token) -> usize {
@@ -219,6 +236,18 @@ mod tests {
         assert_eq!(coverage.most_behind(TokenRange::ALL), TokenRange::ALL);
         assert_eq!(coverage.least(TokenRange::new(0, 5)), at(100));
         assert_eq!(coverage.compacted(), RingCoverage::new(at(95)));
+    }
+
+    #[test]
+    fn checkpoint_of_a_copy_of_hours_keeps_all_its_progress() {
+        let (mut coverage, step) = (RingCoverage::new(at(0)), u128::MAX / 64 / 100);
+        for minute in 0..50 {
+            for first in (0..64).map(|copier| (copier * 100 + minute) * step) {
+                coverage.improve(TokenRange::new(first, first + step - 1), &at(1_800_000_000 + 60 * minute as u64));
+            }
+        }
+        let (permille, compacted) = (coverage.copied_permille(), coverage.compacted());
+        assert!(499 <= permille && compacted.copied_permille() == permille && compacted.0.len() <= PIECES_MAX);
     }
 
     #[test]
