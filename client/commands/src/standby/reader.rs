@@ -17,7 +17,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::object::{EncodedObject, KeyedObject};
 use rondo_protocol::planted::{Planted, is_planted};
-use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use rondo_protocol::standby::limits::{PASS_INTERVAL, PULL_BYTES_MAX, PULL_BYTES_MIN};
 use rondo_protocol::standby::{
     DescribeQuery, ObjectMark, PullOutcome, PullPage, PullQuery, PullSelection, SiteDescription, StandbyReply,
@@ -174,36 +174,59 @@ impl SiteReader {
 
     async fn read_once(&self, tokens: TokenRange, selection: &PullSelection) -> Result<Vec<PullPage>, String> {
         let (layout, mut asked) = (self.layout(), JoinSet::new());
-        let sources: usize = layout.routes.values().map(|(_, shards)| usize::from(shards.get())).sum();
+        let mut sources = Vec::new();
         for member @ Member { name, .. } in layout.topology.present() {
             let (address, shards) = layout.routes.get(&member.id()).ok_or_else(|| format!("{name} does not answer"))?;
-            for shard in (0..shards.get()).map(ShardIndex) {
-                let request = StandbyRequest::Pull(Box::new(PullQuery {
-                    cluster_id: layout.topology.cluster_id,
-                    epoch: layout.topology.epoch,
-                    node: member.id(),
-                    shard,
-                    shards: *shards,
-                    tokens,
-                    keyspaces: self.keyspaces.clone(),
-                    selection: selection.clone(),
-                    bytes_max: (COMPARED_BYTES / sources).clamp(PULL_BYTES_MIN, PULL_BYTES_MAX) as u32,
-                    progress: (0, Hlc(0)),
-                }));
-                let (connections, address, name) = (Arc::clone(&self.connections), Arc::clone(address), name.clone());
-                asked.spawn(async move {
-                    match connections.ask(&address, shard, &request).await.map_err(|why| format!("{name} at {why}"))? {
-                        StandbyReply::Pulled(PullOutcome::Page(page)) => Ok(*page),
-                        StandbyReply::Pulled(PullOutcome::Refused(refusal)) => {
-                            Err(format!("{name} at {address}: {}", Error::Refused { refusal, retry_after: None }))
-                        }
-                        _ => Err(format!("{name} at {address} has answered another request")),
+            let parts = parts_of(selection, tokens, (layout.topology.vnode_bits, *shards));
+            sources.extend(parts.into_iter().map(|part| (member, address, *shards, part)));
+        }
+        let bytes_max = (COMPARED_BYTES / sources.len().max(1)).clamp(PULL_BYTES_MIN, PULL_BYTES_MAX) as u32;
+        for (member @ Member { name, .. }, address, shards, (shard, selection)) in sources {
+            let request = StandbyRequest::Pull(Box::new(PullQuery {
+                cluster_id: layout.topology.cluster_id,
+                epoch: layout.topology.epoch,
+                node: member.id(),
+                shard,
+                shards,
+                tokens,
+                keyspaces: self.keyspaces.clone(),
+                selection,
+                bytes_max,
+                progress: (0, Hlc(0)),
+            }));
+            let (connections, address, name) = (Arc::clone(&self.connections), Arc::clone(address), name.clone());
+            asked.spawn(async move {
+                match connections.ask(&address, shard, &request).await.map_err(|why| format!("{name} at {why}"))? {
+                    StandbyReply::Pulled(PullOutcome::Page(page)) => Ok(*page),
+                    StandbyReply::Pulled(PullOutcome::Refused(refusal)) => {
+                        Err(format!("{name} at {address}: {}", Error::Refused { refusal, retry_after: None }))
                     }
-                });
-            }
+                    _ => Err(format!("{name} at {address} has answered another request")),
+                }
+            });
         }
         asked.join_all().await.into_iter().collect()
     }
+}
+
+/// The shards of a member that own selected tokens, each with its part of `selection`. The others are not asked, so that
+/// the pages of a narrow range are large.
+fn parts_of(
+    selection: &PullSelection,
+    tokens: TokenRange,
+    (bits, shards): (VNodeBits, NonZeroU16),
+) -> BTreeMap<ShardIndex, PullSelection> {
+    let PullSelection::Prefixes(prefixes) = selection else {
+        let vnodes = (bits.vnode(tokens.first).0..=bits.vnode(tokens.last).0).map(VNode);
+        return vnodes.map(|vnode| (bits.shard_of(vnode, shards), selection.clone())).collect();
+    };
+    // One shard is always asked, because each read states the member's clock.
+    let first = prefixes.first().map_or(tokens.first, |prefix| ObjectMark::tokens(*prefix).first);
+    let mut owned = BTreeMap::from([(bits.shard_at(first, shards), Vec::new())]);
+    for prefix in prefixes {
+        owned.entry(bits.shard_at(ObjectMark::tokens(*prefix).first, shards)).or_default().push(*prefix);
+    }
+    owned.into_iter().map(|(shard, prefixes)| (shard, PullSelection::Prefixes(prefixes))).collect()
 }
 
 impl SiteLayout {
