@@ -98,7 +98,7 @@ pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use runs::{
     Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
-    DeviceWork, Findings, RunDisk, RunSetMark, RunStore, SharedDevice, StoreDamage,
+    DeviceWork, Findings, RunDisk, RunSetMark, RunStore, SharedDevice, StoreDamage, page_of,
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_losses::{LossAcceptance, damaged_keys, wound_outdated_copy};

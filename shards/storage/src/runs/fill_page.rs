@@ -7,14 +7,20 @@
 //! The receiver derives the entry of a plain record from its object, so a page of plain records has no entries.
 
 use super::compression::{DictionaryTable, ForeignDictionary};
-use super::file::record::{Codec, Entry, Kind, Record, Spot, codec_of, damaged, key_of, length_of, parse_record};
+use super::file::record::{
+    Codec, Entry, Kind, Record, Spot, codec_of, damaged, key_of, length_of, parse_record, write_record,
+};
 use crate::bytes_at::{u32_at, u64_at};
+use crate::keys::stored_key;
 use crate::limits::{OBJECT_BYTES_MAX, RUN_DICTIONARIES_MAX};
 use crate::record::Lsn;
 use bytes::Bytes;
+use rondo_protocol::object::KeyedObject;
 use rondo_protocol::repair::messages::{PageDictionary, StoredRecords};
 use std::io;
 
+/// At least the bytes of a record besides its key and its object.
+const RECORD_OVERHEAD_BYTES: usize = 48;
 const ENTRY_BYTES: usize = 21;
 const NO_DICTIONARY: u8 = u8::MAX;
 
@@ -73,6 +79,15 @@ impl PageBuilder {
         let dictionaries = self.dictionaries.iter().map(ForeignDictionary::for_page).collect();
         StoredRecords { records: self.records.into(), entries: self.entries.into(), dictionaries }
     }
+}
+
+/// Encodes `objects`, which ascend, as a page of plain records.
+pub fn page_of(objects: &[KeyedObject]) -> StoredRecords {
+    let mut records = Vec::with_capacity(objects.iter().map(|keyed| keyed.bytes() + RECORD_OVERHEAD_BYTES).sum());
+    for KeyedObject { key, object } in objects {
+        write_record(&mut records, &stored_key(key.token(), key.routed()), Lsn(0), Kind::Object, object.bytes());
+    }
+    StoredRecords::plain(records.into())
 }
 
 /// A record of a page whose checksum was verified.

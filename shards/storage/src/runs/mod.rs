@@ -73,6 +73,7 @@ pub(crate) use file::run::{Run, UnloadedRun};
 pub(crate) use file::writer::RunWriter;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use fill_page::PageReader;
+pub use fill_page::page_of;
 pub use findings::Findings;
 pub(crate) use indexes::fences::Fences;
 pub(crate) use indexes::index_files::index_files;

@@ -222,7 +222,6 @@ impl Record {
 }
 
 /// Appends a plain record to `out`.
-#[cfg(any(test, feature = "testing"))]
 pub(crate) fn write_record(out: &mut Vec<u8>, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) {
     encode_record(out, key, lsn, (kind, Codec::Plain), object);
 }
