@@ -8,7 +8,9 @@ use crate::causality::hlc::Hlc;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::object::EncodedObject;
+use crate::object::KeyedObject;
 use crate::repair::{FailedCheck, RecordChunk};
+use crate::ring::ReplicaGroup;
 use crate::ring::{ObjectKey, TokenRange};
 use crate::standby::StandbyOutcome;
 use crate::ticket::{Lsn, Origin, Ticket};
@@ -81,6 +83,8 @@ pub enum Effect {
     /// a time. A step that places a piece must not begin before the preceding log records are durable, because one of
     /// them bounds its timestamps.
     Import(Box<ImportStep>),
+    /// Like [`Effect::Import`], for a whole piece.
+    ImportObjects(Box<ObjectImport>),
     /// Delete these token ranges from the sorted store. Nothing is deleted if the store already holds a write that is
     /// newer than log position `upto`. Answered like [`Effect::Import`].
     DropRanges {
@@ -102,6 +106,15 @@ pub enum Effect {
     Append { lsn: Lsn, record: Record },
     /// Close the links to a node that sends invalid messages.
     Disconnect { peer: PeerShard },
+}
+
+/// Objects of a standby's first copy, which become one piece. Each must pass a [`crate::repair::RecordCheck`].
+#[derive(Clone, Debug)]
+pub struct ObjectImport {
+    /// No page is empty, and the tokens of all objects ascend.
+    pub pages: Vec<(ReplicaGroup, Vec<KeyedObject>)>,
+    /// See [`ImportStep::time_max`].
+    pub time_max: Hlc,
 }
 
 /// Pages to append to the unfinished piece of a slot. Each record must pass a [`crate::repair::RecordCheck`].

@@ -96,6 +96,11 @@ probes! {
     /// A member of a standby copies a range of a silent member.
     CopierTakenOver,
     StandbyCopyRefused,
+    StandbyCopiesSingly,
+    StandbyImportBegun,
+    StandbyImportHidden,
+    StandbyPullRests,
+    StandbyPullsOverlap,
     StandbyPassAborted,
 
     ShardRestarted,

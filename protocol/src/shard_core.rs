@@ -45,6 +45,7 @@ use crate::shard_state::durability::Durability;
 use crate::shard_state::first_contact::FirstContact;
 use crate::shard_state::shard_clock::ShardClock;
 use crate::shard_state::stop_notice::StopNotice;
+use crate::standby::operation::BatchSender;
 use crate::standby::state::StandbyState;
 use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, Stats, WriteCounters};
 use crate::ticket::Ticket;
@@ -160,6 +161,7 @@ impl ShardCore {
             Event::Wounded { ranges } => losses::on_loss(&ranges, operations, cx),
             Event::Exported { ticket, page } => store_scan::exported(ticket, *page, operations, cx),
             Event::Ingested { is_whole, imported } => {
+                standby::receive::on_imported(is_whole, &imported, operations, cx);
                 if repair::ingested(is_whole, *imported, operations, cx) {
                     watch::restart_all(operations, cx);
                 }
@@ -580,7 +582,7 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
         register::finish_event(operations, cx);
     }
     write_back::finish_event(operations, cx);
-    standby::copy::finish_event(operations, cx);
+    standby::finish_event(operations, cx);
     wake::end_cut_short(operations, cx);
     repair::finish_event(operations, cx);
     watch::finish_event(cx);
@@ -627,6 +629,7 @@ fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &
         | PeerMessage::WantStart { ticket, .. }
         | PeerMessage::WantScanStatus { ticket, .. }
         | PeerMessage::WantPage { ticket, .. } => PeerMessage::PullRefused { ticket, refusal },
+        PeerMessage::CopyBatch { ticket, .. } => PeerMessage::Replicated { ticket, outcome: Err(refusal) },
         PeerMessage::ListKeys { ticket, .. } => PeerMessage::KeysListed { ticket, answer: KeyAnswer::Refused(refusal) },
         // The holder offers its hints again.
         PeerMessage::HintsHeld { .. } | PeerMessage::HintsTaken { .. } => return true,
@@ -687,6 +690,9 @@ fn deliver(
     match message {
         PeerMessage::Replicate { ticket, key, object } => {
             replica::replicate(question(ticket), key, (object, known), operations, cx);
+        }
+        PeerMessage::CopyBatch { ticket, group, is_first, objects } => {
+            standby::receive::begin(BatchSender::Peer(question(ticket)), (group, is_first), objects, operations, cx);
         }
         // The driver answers a fetch whose cursor covers the key unless it is checked, and removes any other cursor.
         PeerMessage::Fetch { ticket, key, digest_only, cover } => {

@@ -58,6 +58,8 @@ pub struct Stats {
     pub standby_objects_sent: u64,
     /// Objects of the primary that a majority of this standby's replicas has taken.
     pub standby_objects_copied: u64,
+    /// Objects of the primary that this replica has stored without its log.
+    pub standby_objects_imported: u64,
     /// Expired objects whose values were dropped while a standby delayed the sweeps.
     pub standby_objects_trimmed: u64,
     /// Gauge: change feed requests in progress.
@@ -215,5 +217,5 @@ counters! {
 
 counters! {
     /// Counters of the objects that pass between a primary and its standbys.
-    StandbyCounters: standby_objects_sent, standby_objects_copied, standby_objects_trimmed
+    StandbyCounters: standby_objects_sent, standby_objects_copied, standby_objects_imported, standby_objects_trimmed
 }

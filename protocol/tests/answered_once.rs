@@ -129,7 +129,7 @@ impl World {
                 Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } | Effect::ScanAmong { ticket, .. } => {
                     self.pending.push(Event::Scanned { ticket, page: ScannedPage::default() });
                 }
-                Effect::Import { .. } | Effect::DropRanges { .. } => {
+                Effect::Import { .. } | Effect::ImportObjects(_) | Effect::DropRanges { .. } => {
                     self.pending
                         .push(Event::Ingested { is_whole: self.dice.throw(4) != 0, imported: Default::default() });
                 }

@@ -16,7 +16,7 @@ use axum::{Extension, Json};
 use rondo_common::admin_api::standby::{FollowParams, PromoteParams, SITE, SiteReport, StandbyParams, SwitchParams};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::follower::ClockLead;
-use rondo_protocol::standby::limits::{LINK_ADDRESSES_MAX, SWITCH_WITHIN};
+use rondo_protocol::standby::limits::{COPY_RATE_MIN, LINK_ADDRESSES_MAX, SWITCH_WITHIN};
 use rondo_protocol::topology::history::KnownSite;
 use rondo_protocol::topology::site::{SiteChange, SiteError};
 use rondo_protocol::topology::{Release, Topology, TopologyChange, TopologyOptions};
@@ -72,6 +72,7 @@ fn execute(insight: &Insight, node: &Node, params: StandbyParams, host: &Standby
         StandbyParams::Detach(params) => return promote::detach(node, &topology, &params, host),
         StandbyParams::Forget { name } => return forget(node, &topology, &name, host),
         StandbyParams::Limit(params) => limit(node, topology.options.clone(), params.hold_seconds),
+        StandbyParams::LimitRate(params) => limit_rate(node, topology.options.clone(), params.bytes_per_second),
     }
     .map(|()| Vec::new())
 }
@@ -125,6 +126,15 @@ fn limit(node: &Node, known: TopologyOptions, hold_max_seconds: Option<u32>) -> 
         return Err(refusal(StatusCode::BAD_REQUEST, "the hold must be at least 1 second; null removes the limit"));
     }
     let wanted = TopologyOptions { hold_max_seconds, ..known.clone() };
+    decide(node, TopologyChange::SetOptions { known, wanted }).map(drop)
+}
+
+fn limit_rate(node: &Node, known: TopologyOptions, copy_bytes_a_second: Option<u64>) -> Result<(), Refusal> {
+    if copy_bytes_a_second.is_some_and(|rate| rate < COPY_RATE_MIN) {
+        let why = format!("the rate must be at least {COPY_RATE_MIN} bytes a second: give a size such as 20MB");
+        return Err(refusal(StatusCode::BAD_REQUEST, why));
+    }
+    let wanted = TopologyOptions { copy_bytes_a_second, ..known.clone() };
     decide(node, TopologyChange::SetOptions { known, wanted }).map(drop)
 }
 

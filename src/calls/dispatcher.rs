@@ -56,7 +56,7 @@ fn handler_of(kind: CallKind) -> Handler {
         CallKind::Insight => {
             Handler::Slow(|services, question| services.with_node(|node| services.insight.answer_call(node, question)))
         }
-        CallKind::StandbyReport => Handler::Follower(standby::on_report),
+        CallKind::StandbyReport | CallKind::BoundReport => Handler::Follower(standby::on_report),
         CallKind::OwnAnswer => Handler::Follower(|follower, _, now| Some(follower.own_answer(now))),
         CallKind::HasKeys => Handler::KeyCheck,
         CallKind::CheckStandbyVersion => Handler::Empty,

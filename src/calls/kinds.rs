@@ -42,6 +42,8 @@ pub(crate) enum CallKind {
     /// Delays the next step of a move while the request's field `is_held` is true. The response's field `lacks_snapshot`
     /// is true if a backup runs on the called node and has not taken its snapshot.
     HoldMove = 14,
+    /// Binary. Like `StandbyReport`, with what bounds the copy. The answer may have a forecast.
+    BoundReport = 15,
 }
 
 /// The request of [`CallKind::Insight`].
@@ -103,7 +105,7 @@ pub(crate) enum RestartCall {
 }
 
 impl CallKind {
-    const ALL: [CallKind; 14] = [
+    const ALL: [CallKind; 15] = [
         CallKind::Backup,
         CallKind::ShowJob,
         CallKind::CancelJob,
@@ -118,6 +120,7 @@ impl CallKind {
         CallKind::HasKeys,
         CallKind::CheckStandbyVersion,
         CallKind::HoldMove,
+        CallKind::BoundReport,
     ];
 
     /// Returns `None` for a kind that only later versions have.
@@ -135,7 +138,8 @@ mod tests {
         let known: Vec<String> =
             (0..100).filter_map(|number| Some(format!("{number} {:?}", CallKind::of(number)?))).collect();
         let released = "1 Backup, 2 ShowJob, 3 CancelJob, 4 Keys, 5 CheckTarget, 6 BackupRecord, 7 Prune, \
-            8 CheckVersion, 9 Insight, 10 StandbyReport, 11 OwnAnswer, 12 HasKeys, 13 CheckStandbyVersion, 14 HoldMove";
+            8 CheckVersion, 9 Insight, 10 StandbyReport, 11 OwnAnswer, 12 HasKeys, 13 CheckStandbyVersion, 14 HoldMove, \
+            15 BoundReport";
         assert_eq!(known.join(", "), released);
     }
 }

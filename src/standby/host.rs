@@ -1,6 +1,7 @@
 //! The thread that runs the node's [`StandbyFollower`]: it performs the follower's actions, and returns their outcomes.
 //! It also runs the [`SiteWatcher`].
 
+use std::collections::BTreeMap;
 use std::io;
 use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,7 +15,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{self, Now};
 use rondo_protocol::standby::follower::{ClockLead, KeeperAnswer, MemberReport, StandbyAction, StandbyFollower};
-use rondo_protocol::standby::limits::{SILENT_AFTER, SITES_AWAITED_AT_START};
+use rondo_protocol::standby::limits::{OLD_REPORTS_FOR, SILENT_AFTER, SITES_AWAITED_AT_START};
 use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::standby::{CopyOutcome, StandbyOutcome, StandbyReply, StandbyTask};
 use rondo_protocol::topology::site::LinkLogin;
@@ -22,7 +23,7 @@ use rondo_protocol::topology::{Release, Topology};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SiteSummary;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_shards::{IncomingCall, Node, NodeStatus, SiteNotice};
+use rondo_shards::{CallAnswer, IncomingCall, Node, NodeStatus, SiteNotice};
 use tokio::task::JoinSet;
 
 use super::report::{LinkProgress, site_report};
@@ -60,6 +61,8 @@ struct HostThread {
     /// The connections to the primary, and what they were made from.
     connections: Option<(Arc<SiteConnections>, LinkTrust)>,
     running: JoinSet<Option<ActionOutcome>>,
+    /// The keepers of version 0.5.0 or earlier, and when each has refused a report.
+    old_keepers: BTreeMap<NodeId, Instant>,
     published_at: Instant,
     /// When the follower began with its link.
     linked_at: Instant,
@@ -70,9 +73,11 @@ struct HostThread {
 type LinkTrust = (LinkLogin, Access);
 
 enum ActionOutcome {
-    Reply(u64, Result<StandbyReply, String>),
+    Reply(u64, Result<(StandbyReply, usize), String>),
     Copied(u64, CopyOutcome),
     Answer(NodeId, KeeperAnswer),
+    /// The keeper does not know the current form of a report.
+    OldKeeper(NodeId),
 }
 
 impl StandbyHost {
@@ -98,6 +103,7 @@ impl StandbyHost {
             follower: None,
             connections: None,
             running: JoinSet::new(),
+            old_keepers: BTreeMap::new(),
             published_at: Instant::now(),
             linked_at: Instant::now(),
             problem: String::new(),
@@ -200,15 +206,16 @@ impl HostThread {
                 let connections = self.connections.as_ref().map(|(connections, _)| Arc::clone(connections));
                 self.running.spawn(async move {
                     let reply = match connections {
-                        Some(connections) => connections.ask(&address, shard, &request).await,
+                        Some(connections) => connections.ask_and_count(&address, shard, &request).await,
                         None => Err("its certificate authority is unusable".to_owned()),
                     };
                     Some(ActionOutcome::Reply(id, reply))
                 });
             }
-            StandbyAction::Copy { id, shard, epoch, objects } => {
+            StandbyAction::Copy { id, shard, task } => {
                 // A full inbox drops the task, and the follower needs the objects to try again.
-                let outcome = node.standby_task(shard, StandbyTask::Copy { epoch, objects: objects.clone() });
+                let objects = task.objects.clone();
+                let outcome = node.standby_task(shard, StandbyTask::Copy(task));
                 self.running.spawn(async move {
                     Some(match outcome.recv_async().await {
                         Ok(StandbyOutcome::Copied(outcome)) => ActionOutcome::Copied(id, outcome),
@@ -219,13 +226,20 @@ impl HostThread {
                 });
             }
             StandbyAction::Report { to, report } => {
-                let outcome = node.call(to, CallKind::StandbyReport as u16, report.to_bytes(), SILENT_AFTER);
+                self.old_keepers.retain(|_, refused_at| refused_at.elapsed() < OLD_REPORTS_FOR);
+                let (kind, report) = match self.old_keepers.contains_key(&to) {
+                    true => (CallKind::StandbyReport, report.in_old_form()),
+                    false => (CallKind::BoundReport, report),
+                };
+                let outcome = node.call(to, kind as u16, report.to_bytes(), SILENT_AFTER);
                 self.running.spawn(async move {
-                    let body = body_of(outcome.recv_async().await.ok()).ok()?;
-                    Some(ActionOutcome::Answer(to, KeeperAnswer::decode(body).ok()?))
+                    match outcome.recv_async().await.ok() {
+                        Some(Ok(CallAnswer { status: 501, .. })) => Some(ActionOutcome::OldKeeper(to)),
+                        outcome => Some(ActionOutcome::Answer(to, KeeperAnswer::decode(body_of(outcome).ok()?).ok()?)),
+                    }
                 });
             }
-            StandbyAction::Propose(change) => node.propose(change),
+            StandbyAction::Propose(change) => node.propose(*change),
         }
     }
 
@@ -236,6 +250,7 @@ impl HostThread {
             (ActionOutcome::Reply(id, reply), Some(follower)) => follower.on_reply(id, reply, now),
             (ActionOutcome::Copied(id, outcome), Some(follower)) => follower.on_copied(id, outcome, now),
             (ActionOutcome::Answer(keeper, answer), Some(follower)) => follower.on_answer(keeper, answer, now),
+            (ActionOutcome::OldKeeper(keeper), _) => drop(self.old_keepers.insert(keeper, Instant::now())),
             (ActionOutcome::Reply(..) | ActionOutcome::Copied(..) | ActionOutcome::Answer(..), None) => {}
         }
     }
@@ -261,7 +276,8 @@ impl HostThread {
                     ShardIndex(0),
                     StandbyTask::Note { cluster_id: link.cluster_id, as_of: progress.as_of },
                 );
-                LinkProgress::Standby { since: link.since, progress, clock_lead: follower.clock_lead(self.now()) }
+                let (clock_lead, catch_up) = (follower.clock_lead(self.now()), follower.catch_up(self.now().instant));
+                LinkProgress::Standby { since: link.since, progress, clock_lead, catch_up }
             }
             None => LinkProgress::Primary(node.site_progress()),
         };
@@ -307,7 +323,7 @@ fn log_releases(before: Option<&Topology>, topology: &Topology) {
     }
 }
 
-/// The handler of [`CallKind::StandbyReport`].
+/// The handler of [`CallKind::StandbyReport`] and [`CallKind::BoundReport`].
 pub(crate) fn on_report(follower: &mut StandbyFollower, call: &IncomingCall, now: Now) -> Option<KeeperAnswer> {
     follower.on_report(call.from(), &MemberReport::decode(call.body.clone()).ok()?, now)
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use indicatif::HumanDuration;
-use rondo_common::admin_api::standby::{LinkReport, SiteReport, TermReport};
+use rondo_common::admin_api::standby::{CatchUpReport, LinkReport, SiteReport, TermReport};
 use rondo_common::summary::{STANDBY_LOST, TWO_PRIMARIES};
 use rondo_common::text::time_text;
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::standby::follower::{ClockLead, StandbyProgress};
+use rondo_protocol::standby::follower::{CatchUp, ClockLead, CopyBound, StandbyProgress};
 use rondo_protocol::standby::limits::{BEHIND_AFTER, SILENT_AFTER, UNDATED_COPY_MILLIS};
 use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::topology::Release;
@@ -28,7 +28,7 @@ pub(super) enum LinkProgress {
     /// How far each standby has said that it is.
     Primary(Vec<(u64, Hlc)>),
     /// `since` identifies the link.
-    Standby { since: u64, progress: StandbyProgress, clock_lead: Option<ClockLead> },
+    Standby { since: u64, progress: StandbyProgress, clock_lead: Option<ClockLead>, catch_up: Option<CatchUp> },
 }
 
 impl Default for LinkProgress {
@@ -92,6 +92,7 @@ pub(super) fn site_report(
         is_separate: history.is_separate(),
         terms: history.terms.iter().map(term_report).collect(),
         known_sites: history.sites.iter().filter_map(|site| site.addresses.first().cloned()).collect(),
+        copy_bytes_per_second_max: view.options.copy_bytes_a_second,
         hold_max_seconds: view.options.hold_max_seconds,
         ..SiteReport::default()
     };
@@ -171,11 +172,11 @@ fn way_back(view: &ClusterView, history: &SiteHistory) -> String {
 }
 
 fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress, now_ms: u64) {
-    let (StandbyProgress { as_of, copied_permille, problem }, clock_lead) = match known {
-        LinkProgress::Standby { since, progress, clock_lead } if *since == link.since => {
-            (progress.clone(), *clock_lead)
+    let (StandbyProgress { as_of, copied_permille, problem }, clock_lead, catch_up) = match known {
+        LinkProgress::Standby { since, progress, clock_lead, catch_up } if *since == link.since => {
+            (progress.clone(), *clock_lead, *catch_up)
         }
-        LinkProgress::Standby { .. } | LinkProgress::Primary(_) => (StandbyProgress::default(), None),
+        LinkProgress::Standby { .. } | LinkProgress::Primary(_) => (StandbyProgress::default(), None, None),
     };
     // The first copy ends with its checkpoint: until then reads are refused, and a restart would repeat it.
     let as_of = millis_of(link.as_of([])).map(|saved| saved.max(as_of.millis()));
@@ -189,6 +190,8 @@ fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress
         None if link.has_lost_copies => "Its copy is incomplete.".to_owned(),
         None => format!("Its first copy is {} % done; it serves reads afterwards.", copied_permille / 10),
     });
+    let catch_up = catch_up.filter(|_| problem.is_none());
+    report.sentences.extend(catch_up.map(|catch_up| outlook(catch_up, as_of.is_none())));
     report.sentences.extend(problem.iter().map(|problem| format!("It does not advance: {problem}.")));
     if !link.keyspaces.is_empty() && problem.as_ref().is_some_and(|problem| problem.contains("--discard")) {
         report
@@ -204,7 +207,31 @@ fn add_primary(report: &mut SiteReport, link: &PrimaryLink, known: &LinkProgress
         copied_permille: Some(if as_of.is_some() { 1000 } else { copied_permille }),
         problem,
         hold_seconds: link.hold_seconds,
+        catch_up: catch_up.map(|catch_up| CatchUpReport {
+            seconds_left: catch_up.time_left().map(|time| time.as_secs()),
+            bound: bound_texts(catch_up.bound).0.to_owned(),
+        }),
     });
+}
+
+fn outlook(catch_up: CatchUp, is_first_copy: bool) -> String {
+    let forecast = match (catch_up.time_left().map(HumanDuration), is_first_copy) {
+        (Some(time), true) => format!("At its current rate, that copy ends in {time}"),
+        (Some(time), false) => format!("At its current rate, it catches up in {time}"),
+        (None, true) => "That copy has not advanced recently".to_owned(),
+        (None, false) => "It is falling further behind".to_owned(),
+    };
+    format!("{forecast}. It mostly waits for {}.", bound_texts(catch_up.bound).1)
+}
+
+/// The name of a bound in JSON, and its description.
+fn bound_texts(bound: CopyBound) -> (&'static str, &'static str) {
+    match bound {
+        CopyBound::RateLimit => ("rate_limit", "the limit of `rondo standby limit --rate`"),
+        CopyBound::Standby => ("standby", "the disks or cores of this cluster"),
+        CopyBound::PrimaryOrLink => ("primary_or_link", "the primary's disks or cores, or the bandwidth of the link"),
+        CopyBound::RoundTrip => ("round_trip", "round trips to the primary"),
+    }
 }
 
 fn add_standby(
@@ -239,6 +266,7 @@ fn add_standby(
         copied_permille: None,
         problem: None,
         hold_seconds: hold.as_secs() as u32,
+        catch_up: None,
     });
 }
 

@@ -82,6 +82,7 @@ pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InF
         // The request of a pull has a ticket of its own.
         Some(Operation::Pull(_)) | None => pull::peer_too_old(ticket, peer, operations, cx),
         Some(Operation::KeyList(_)) => key_list::peer_too_old(ticket, peer, operations, cx),
+        Some(Operation::StandbyCopy(_)) => crate::standby::copy::peer_too_old(ticket, peer, operations, cx),
         Some(_) => {}
     }
 }

@@ -30,7 +30,7 @@ use crate::replica::merge::Merge;
 use crate::replica::serve_fetch::ServeFetch;
 use crate::ring::ObjectKey;
 use crate::shard_state::context::Context;
-use crate::standby::operation::{ObjectCopy, PageRead};
+use crate::standby::operation::{BatchCopy, PageRead, ReceivedBatch};
 use crate::ticket::Ticket;
 use crate::watch::feed::scan::operation::FeedScan;
 use crate::wire::peer::FetchAnswer;
@@ -398,16 +398,26 @@ impl OperationKind for Box<PageRead> {
         self.durable(cx)
     }
 
-    fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.refuse(Refusal::DiskFailed, cx)
-    }
-
     fn on_local_failure(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         self.refuse(refusal, cx)
     }
 }
 
-impl OperationKind for ObjectCopy {
+impl OperationKind for Box<ReceivedBatch> {
+    fn write_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.woken(cx)
+    }
+
+    fn on_epoch_end(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.refuse(Refusal::EpochTooOld, cx)
+    }
+}
+
+impl OperationKind for BatchCopy {
     fn key_plan(&self) -> Option<&Plan> {
         Some(&self.plan)
     }

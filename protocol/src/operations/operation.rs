@@ -27,7 +27,7 @@ use crate::replica::merge::Merge;
 use crate::replica::serve_fetch::ServeFetch;
 use crate::ring::ObjectKey;
 use crate::shard_state::context::Context;
-use crate::standby::operation::{ObjectCopy, PageRead};
+use crate::standby::operation::{BatchCopy, PageRead, ReceivedBatch};
 use crate::ticket::Ticket;
 use crate::watch::feed::scan::operation::FeedScan;
 use crate::wire::peer::FetchAnswer;
@@ -77,7 +77,9 @@ pub(crate) enum Operation {
     /// The read of a page for a standby.
     StandbyPull(Box<PageRead>),
     /// The merge of one of the primary's objects into the replicas of this standby.
-    StandbyCopy(ObjectCopy),
+    StandbyCopy(BatchCopy),
+    /// A batch of a standby at one of its replicas.
+    StandbyBatch(Box<ReceivedBatch>),
     /// The replacement of an expired object with a tombstone.
     Trim(Trim),
     /// The replacement of an object from the future with its retimed form.
@@ -109,6 +111,7 @@ macro_rules! each_kind {
             Operation::FeedScan($kind) => $call,
             Operation::StandbyPull($kind) => $call,
             Operation::StandbyCopy($kind) => $call,
+            Operation::StandbyBatch($kind) => $call,
             Operation::Trim($kind) => $call,
             Operation::Retime($kind) => $call,
         }

@@ -162,6 +162,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         Some(Operation::KeyList(_)) => return key_list::woken(ticket, operations, cx),
         Some(Operation::StoreScan(_)) => return store_scan::go_on(ticket, operations, cx),
         Some(Operation::Pull(_)) => return pull::woken(ticket, operations, cx),
+        Some(Operation::StandbyPull(_)) => return crate::standby::serve::woken(ticket, operations, cx),
         Some(operation) => operation.on_timer(cx),
         None => return,
     };

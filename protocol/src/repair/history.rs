@@ -8,10 +8,11 @@
 //!    an earlier life of the process has used. So each life has a unique name, and the next one remembers up to which
 //!    record the two logs certainly agree. A cursor from an earlier life is valid up to that record, and a cursor from
 //!    an unknown life is invalid.
-//! 2. **Each object that arrives gets a new record number.** There are two exceptions. Fills assign no number, and a
-//!    change of a keyspace's replication factor moves old records into another replica group. So each cursor includes
-//!    the group's *lineage*, a number whose change invalidates the cursor. It changes before either exception can
-//!    occur: when data are lost, and when the ring changes. No cursor is issued until the fill has ended.
+//! 2. **Each object that arrives gets a new record number.** There are two exceptions. Fills and the first copy of a
+//!    standby assign no number, and a change of a keyspace's replication factor moves old records into another replica
+//!    group. So each cursor includes the group's *lineage*, a number whose change invalidates the cursor. It changes
+//!    before either exception can occur: when data are lost, when the ring changes, and at an import of that copy. No
+//!    cursor is issued until the fill or the import has ended.
 //!
 //! A replica without a cursor can start from the *base* of a group ([`CursorBase`]), if the shard knows one.
 //!

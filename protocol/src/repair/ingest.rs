@@ -45,7 +45,7 @@ use super::cursors::{Naming, PullPosition, ReplicaCursor};
 use super::messages::{CursorBase, RepairCursor, StoredRecords};
 use super::record_check::RecordChunk;
 use super::scheduler::PullTask;
-use super::{hints, pull};
+use super::{copy_import, hints, pull};
 use crate::effect::Effect;
 use crate::event::Imported;
 use crate::limits::FILL_SLOTS;
@@ -57,7 +57,7 @@ use crate::shard_state::context::Context;
 use crate::ticket::Lsn;
 use crate::watch::feed;
 use fill::{Fill, FillPages, WholeFill};
-use state::BulkWrite;
+use state::{BulkKind, BulkWrite};
 
 /// Starts the fills that wait for a slot, and passes the next step of an import to the store.
 pub(super) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
@@ -197,24 +197,24 @@ pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     let ranges = vnodes.iter().map(|vnode| cx.members.view().ring.bits().tokens(*vnode)).collect();
     probe::reach(Probe::DropBegun);
     cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });
-    let write = BulkWrite { changed: vnodes, import: None, is_outdated: false };
+    let write = BulkWrite { changed: vnodes, kind: BulkKind::Drop, is_outdated: false };
     let before = cx.state.repair.ingest.under_way.replace(write);
     debug_assert!(before.is_none(), "one bulk change at a time");
 }
 
 /// Handles the end of a bulk write. `is_whole` is false if it has failed. Returns true if the stored keys may have changed.
 pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
-    cx.state.repair.counters.repair_objects += imported.records;
     cx.state.clock.pass(imported.latest);
     let repair = &mut cx.state.repair;
-    let Some(BulkWrite { changed, import, .. }) = repair.ingest.under_way.take() else { return false };
+    let Some(BulkWrite { changed, kind, .. }) = repair.ingest.under_way.take() else { return false };
     let bits = cx.members.view().ring.bits();
     // The fingerprints follow the log, which this write has bypassed. So do the feeds below.
     for vnode in &changed {
         repair.fingerprints.forget(*vnode, bits.tokens(*vnode));
     }
-    match import {
-        Some(step) => {
+    match kind {
+        BulkKind::Fill(step) => {
+            repair.counters.repair_objects += imported.records;
             repair.ingest.end_step(&step, is_whole, &imported, bits);
             if !changed.is_empty() {
                 feed::serve::filled(&changed.iter().copied().collect::<Vec<_>>(), operations, cx);
@@ -225,7 +225,12 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
                 pull::on_store_progress(ticket, operations, cx);
             }
         }
-        None => {
+        BulkKind::Copy => {
+            // A fill or a new ring may have set a base meanwhile.
+            changed.iter().for_each(|vnode| copy_import::end_history(*vnode, cx));
+            feed::serve::filled(&changed.iter().copied().collect::<Vec<_>>(), operations, cx);
+        }
+        BulkKind::Drop => {
             repair.counters.vnodes_dropped += if is_whole { changed.len() as u64 } else { 0 };
             hints::dropped(&changed, operations, cx);
         }

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 
 use super::behind_cause::BehindCause;
 use super::ended_pull::EndedPull;
+use super::rate_limiter::RepairTraffic;
 use super::scheduler::Tally;
 use super::self_checks::kinds::{FailedCheck, SelfCheck};
 use super::stalls::Stall;
 use super::state::RepairState;
+use crate::limits::{FILL_PAGE_BYTES_SERVING, OBJECTS_ANSWER_BYTES};
 use crate::membership::Membership;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
@@ -180,6 +182,17 @@ impl RepairState {
         (self.is_whole() && self.scheduler.has_heard_all() || is_planted(Planted::FillSpansSweeps))
             && (self.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
             && !self.begun_before.iter().copied().any(is_running)
+    }
+
+    /// Charges a scan for a standby like a page of a fill. Returns the time until which its pull must pause.
+    pub(crate) fn spend_on_standby(&mut self, bytes: u64, now: Instant) -> Option<Instant> {
+        self.rate_limiter.spend(RepairTraffic::Records, bytes, now);
+        self.rate_limiter.rests_until(RepairTraffic::Records, now)
+    }
+
+    /// The largest page for a standby. Requests wait while a page is compressed.
+    pub(crate) fn standby_page_bytes(&self, now: Instant) -> usize {
+        if self.rate_limiter.is_limited(now) { FILL_PAGE_BYTES_SERVING } else { OBJECTS_ANSWER_BYTES }
     }
 
     pub(crate) fn foreign_keys(&self) -> Option<super::ForeignKeys> {

@@ -49,6 +49,7 @@
 //! | the source restarts, crashes or is restored from a copy | is valid up to the last durable record of its life. It is invalid if that life is not among the source's last 16, or if the source starts in another epoch than it has saved |
 //! | single records of the source or of the owner are damaged | stays valid, because their repair writes new records |
 //! | the source has any other loss | is invalid: the source draws a new lineage, and issues no cursor until it is repaired |
+//! | the source imports objects of a standby's first copy, or starts during that copy | is invalid |
 //! | the source becomes a replica | is invalid, likewise until the source is in the current ring. The owner drops a holder's cursor then |
 //! | the source stops being a replica | becomes a holder's cursor |
 //! | the owner has any other loss, a wound at its start, or a failed self-check | is dropped |
@@ -75,6 +76,7 @@ mod change_scan;
 pub(crate) mod claims;
 mod command;
 mod complete;
+pub(crate) mod copy_import;
 mod cursors;
 mod digest_sums;
 mod disk_space;

@@ -118,7 +118,7 @@ impl RepairRateLimiter {
         if self.is_limited(now) { MERGED_OBJECTS_MAX.into() } else { MERGED_OBJECTS_IDLE }
     }
 
-    fn is_limited(&self, now: Instant) -> bool {
+    pub(super) fn is_limited(&self, now: Instant) -> bool {
         self.is_core_busy || self.device_until.is_some_and(|until| now < until + PULL_ANSWER_MIN)
     }
 

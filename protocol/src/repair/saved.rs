@@ -108,6 +108,10 @@ impl RepairState {
     /// Restores the repair cursors and the log history that were saved before the restart. They are discarded if the
     /// topology epoch has changed, or if the recovered log is shorter than it was when they were saved.
     pub(super) fn resume(&mut self, boot: &Boot) {
+        // Objects of a standby's first copy may have bypassed the log since the save.
+        if boot.view.site.is_copying() {
+            return;
+        }
         let is_valid = |saved: &SavedCursors| {
             let is_in_log = saved.lives.iter().all(|life| life.upto <= boot.recovered);
             saved.version == VERSION && saved.epoch == boot.view.epoch && is_in_log

@@ -25,7 +25,7 @@ impl PeerRequest {
     }
 
     /// Acknowledges or refuses a replicated object.
-    pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
+    pub(crate) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         let outcome = if self.is_outdated(cx) { Err(Refusal::EpochTooOld) } else { outcome };
         cx.state.replica_counters.busy += u64::from(outcome == Err(Refusal::Busy));
         cx.send_back(self.peer, PeerMessage::Replicated { ticket: self.ticket, outcome });

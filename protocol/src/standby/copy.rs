@@ -1,98 +1,128 @@
-//! Merges batches of the primary's objects into a strict majority of the standby's replicas.
+//! Sends the primary's objects to the standby's replicas, until a strict majority has stored them.
+//!
+//! A task of the follower is cut into *batches*, each with consecutive objects of one replica group.
 //!
 //! ```text
 //! queued ──capacity──► sent to all replicas ──a majority has it──► counted as copied
 //!    │                      │                                           │ all have answered,
-//!    │ its batch was        │ too few replicas are left, the            │ or `COPY_GRACE` is over
-//!    │ refused              │ deadline, or a new epoch                  ▼
+//!    │ another batch of     │ too few replicas are left, the            │ or `COPY_GRACE` is over
+//!    │ its task has failed  │ deadline, or a new epoch                  ▼
 //!    ╰──────► returned ◄────╯                                         ended
 //! ```
-//! The drawing shows one object. A batch ends when each of its objects is counted or returned. Its outcome has the
-//! returned ones, which the follower sends again. A merge is idempotent, so it does no harm that some replicas have
-//! them.
+//! The drawing shows one batch. It takes up capacity until it has ended, and a replica answers only when it has stored
+//! the batch. So the slowest replica sets the pace, without refusing anything.
+//!
+//! A task ends when each of its objects is counted or returned. Its outcome has the returned ones, which the follower
+//! sends again. A merge is idempotent, so it does no harm that some replicas have them.
 
-use bytes::Bytes;
+use std::collections::VecDeque;
 
-use super::limits::{COPIES_MAX, COPY_BYTES_MAX};
-use super::operation::ObjectCopy;
-use super::pages::StandbyOutcome;
-use super::state::CopyBatch;
+use super::limits::{BATCH_BYTES_MAX, BATCH_OBJECTS_MAX, COPIES_MAX, COPY_BYTES_MAX, SINGLE_COPIES_FOR};
+use super::operation::{BatchCopy, BatchSender};
+use super::pages::{CopyTask, StandbyOutcome};
+use super::receive;
+use super::state::RunningTask;
 use crate::coordinator::plan::{Access, Plan};
 use crate::effect::Effect;
-use crate::object::{EncodedObject, KeyedObject};
+use crate::membership::Membership;
+use crate::node::PeerShard;
+use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::probe::{self, Probe};
-use crate::replica;
 use crate::shard_state::context::Context;
-use crate::ticket::Origin;
+use crate::ticket::{Origin, Ticket};
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 use crate::wire::request::{Level, QuorumKind, RequestOptions};
 
-pub(super) fn begin(origin: Origin, epoch: u64, objects: Vec<KeyedObject>, cx: &mut Context<'_>) {
+pub(super) fn begin(origin: Origin, CopyTask { epoch, is_first, objects }: CopyTask, cx: &mut Context<'_>) {
     let standby = &mut cx.state.standby;
-    let batch = CopyBatch { origin, epoch, queued: objects.into(), open: 0, failed: Vec::new(), refusal: None };
-    standby.last_batch += 1;
-    standby.batches.insert(standby.last_batch, batch);
+    let task =
+        RunningTask { origin, epoch, is_first, queued: objects.into(), open: 0, failed: Vec::new(), refusal: None };
+    standby.last_task += 1;
+    standby.tasks.insert(standby.last_task, task);
 }
 
-/// Counts the local merges, starts queued objects, and reports the batches that have ended.
-#[inline]
-pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
-    if cx.state.standby.has_work() {
-        proceed(operations, cx);
+/// Counts this shard's own answers, starts queued batches, and reports the tasks that have ended. Returns true if it has
+/// started a batch.
+pub(super) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
+    while let Some((ticket, outcome)) = cx.state.standby.own_answers.pop() {
+        let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { continue };
+        let progress = copy.on_answer((copy.plan.coordinator, copy.plan.epoch), outcome, cx);
+        operations.settle(ticket, progress);
     }
-}
-
-#[inline(never)]
-fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
-    // A local merge that ends frees capacity, and an object that starts may end its local merge at once.
-    loop {
-        if let Some((ticket, outcome)) = cx.state.standby.take_merged() {
-            let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { continue };
-            let progress = copy.on_answer((copy.plan.coordinator, copy.plan.epoch), outcome, cx);
-            operations.settle(ticket, progress);
-        } else if !start_next(operations, cx) {
-            break;
-        }
+    let mut has_started = false;
+    while start_next(operations, cx) {
+        has_started = true;
     }
-    report_ended_batches(cx);
+    report_ended_tasks(cx);
+    has_started
 }
 
-fn report_ended_batches(cx: &mut Context<'_>) {
-    for (_, batch) in cx.state.standby.batches.extract_if(.., |_, batch| batch.has_ended()) {
-        let CopyBatch { origin, queued, mut failed, refusal, .. } = batch;
+/// Handles a replica of version 0.5.0 or earlier, which has not got the batch `ticket`.
+pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { return };
+    probe::reach(Probe::StandbyCopiesSingly);
+    cx.state.standby.sends_singly_until = cx.now.instant + SINGLE_COPIES_FOR;
+    let progress = copy.on_answer((peer.node, copy.plan.epoch), Err(Refusal::Busy), cx);
+    operations.settle(ticket, progress);
+}
+
+fn report_ended_tasks(cx: &mut Context<'_>) {
+    for (_, task) in cx.state.standby.tasks.extract_if(.., |_, task| task.has_ended()) {
+        let RunningTask { origin, queued, mut failed, refusal, .. } = task;
         failed.extend(queued);
+        failed.sort_by_key(|keyed| keyed.key.token());
         let outcome = Box::new(StandbyOutcome::Copied(refusal.map_or(Ok(()), |refusal| Err((refusal, failed)))));
         cx.effects.push(Effect::Standby { origin, outcome });
     }
 }
 
-/// Starts the oldest queued object. Returns false if there is none, or no capacity for it.
+/// Starts the next batch of the oldest task. Returns false if there is none, or no capacity for it.
 fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     let standby = &mut cx.state.standby;
     if COPIES_MAX <= standby.copies || COPY_BYTES_MAX <= standby.copy_bytes {
         return false;
     }
-    let mut running = standby.batches.iter_mut().filter(|(_, batch)| batch.refusal.is_none());
-    let next = running.find_map(|(number, batch)| Some((*number, batch.epoch, batch.queued.pop_front()?)));
-    let Some((number, epoch, keyed)) = next else { return false };
-    let planned = plan(&keyed, epoch, operations, cx);
-    let Some(batch) = cx.state.standby.batches.get_mut(&number) else { return false };
+    let is_single = cx.now.instant < standby.sends_singly_until;
+    let is_due = |(_, task): &(&u64, &mut RunningTask)| task.refusal.is_none() && !task.queued.is_empty();
+    let Some((&number, task)) = standby.tasks.iter_mut().find(is_due) else { return false };
+    let (epoch, is_first) = (task.epoch, task.is_first);
+    let mut objects = take_batch(&mut task.queued, if is_single { 1 } else { BATCH_OBJECTS_MAX }, cx.members);
+    let planned = plan(&objects[0], epoch, operations, cx);
+    let Some(task) = cx.state.standby.tasks.get_mut(&number) else { return false };
     match planned {
         Err(refusal) => {
             probe::reach(Probe::StandbyCopyRefused);
-            batch.failed.push(keyed);
-            batch.refusal = Some(refusal);
+            task.failed.extend(objects);
+            task.refusal = Some(refusal);
         }
-        // Invariant 5: the standby has had this version, and may have purged the tombstone that replaced it.
-        Ok(_) if keyed.object.touched() <= cx.members.view().sweeps.latest.time => {}
         Ok(plan) => {
-            batch.open += 1;
-            send(ObjectCopy { batch: Some(number), keyed, plan, refusal: Refusal::NotEnoughReplicas }, operations, cx);
+            // Invariant 5: the standby has had the other versions, and may have purged the tombstones that replaced them.
+            objects.retain(|keyed| cx.members.view().sweeps.latest.time < keyed.object.touched());
+            if !objects.is_empty() {
+                task.open += 1;
+                let copy = BatchCopy { task: Some(number), objects, plan, refusal: Refusal::NotEnoughReplicas };
+                send(copy, (is_first, is_single), operations, cx);
+            }
         }
     }
     true
+}
+
+/// Removes the first of `queued`, which is not empty, and the following objects of its replica group that fit.
+fn take_batch(queued: &mut VecDeque<KeyedObject>, count_max: usize, members: &Membership) -> Vec<KeyedObject> {
+    let ring = &members.view().ring;
+    let (vnode, group) = (ring.vnode(queued[0].key.token()), members.group(&queued[0].key));
+    let mut bytes = 0;
+    let fits = |keyed: &&KeyedObject| {
+        bytes += keyed.bytes();
+        bytes <= BATCH_BYTES_MAX && ring.vnode(keyed.key.token()) == vnode
+    };
+    let count = queued.iter().take(count_max).take_while(fits).count().max(1);
+    let (batch, others): (Vec<_>, Vec<_>) = queued.drain(..count).partition(|keyed| members.group(&keyed.key) == group);
+    others.into_iter().rev().for_each(|keyed| queued.push_front(keyed));
+    batch
 }
 
 fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>) -> Result<Plan, Refusal> {
@@ -120,28 +150,31 @@ fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>
     if plan.quorum.can_still_be_reached() { Ok(plan) } else { Err(Refusal::NotEnoughReplicas) }
 }
 
-/// Sends the object to the other replicas, and merges it into this shard's store if that is one.
-fn send(copy: ObjectCopy, operations: &mut InFlight, cx: &mut Context<'_>) {
+/// Sends the batch to its replicas, of which this shard may be one.
+fn send(copy: BatchCopy, (is_first, is_single): (bool, bool), operations: &mut InFlight, cx: &mut Context<'_>) {
     debug_assert!(
-        cx.members.view().sweeps.latest.time < copy.keyed.object.touched(),
+        copy.objects.iter().all(|keyed| cx.members.view().sweeps.latest.time < keyed.object.touched()),
         "invariant 5: a standby merges an object from before its latest sweep"
     );
     cx.state.standby.copies += 1;
-    cx.state.standby.copy_bytes += copy.keyed.bytes();
-    let KeyedObject { key, object } = copy.keyed.clone();
-    let deadline = copy.plan.deadline;
+    cx.state.standby.copy_bytes += copy.bytes();
+    let (objects, group, deadline) = (copy.objects.clone(), copy.plan.group, copy.plan.deadline);
     let ticket = operations.insert(Operation::StandbyCopy(copy), Some(deadline));
     let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { return };
     let own = copy.plan.place(copy.plan.coordinator, cx).filter(|own| copy.plan.is_replica(*own));
+    let message = || match &objects[..] {
+        [KeyedObject { key, object }] if is_single => {
+            PeerMessage::Replicate { ticket, key: key.clone(), object: object.clone() }
+        }
+        _ => PeerMessage::CopyBatch { ticket, group, is_first, objects: objects.clone() },
+    };
     for place in copy.plan.quorum.replicas().places().filter(|place| Some(*place) != own) {
-        if !cx.send(&copy.plan, place, PeerMessage::Replicate { ticket, key: key.clone(), object: object.clone() }) {
+        if !cx.send(&copy.plan, place, message()) {
             copy.plan.quorum.record_failure(place);
         }
     }
     if own.is_some() && !copy.plan.is_recovering {
-        // The memtable must not keep the whole page in memory.
-        let object = EncodedObject::from_checked(Bytes::copy_from_slice(object.bytes()));
-        replica::merge_for_standby(ticket, key.copied(), object, operations, cx);
+        receive::begin(BatchSender::Own(ticket), (group, is_first), objects, operations, cx);
     } else {
         let progress = copy.advance(cx);
         operations.settle(ticket, progress);

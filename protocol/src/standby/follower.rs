@@ -9,7 +9,8 @@
 //! ```
 //! The member learns the primary's topology (`contacts`), copies its slices of the ring (`copier`, `pass`), and reports
 //! its cursors to the keepers (`ledger`). The first keeper that reaches the primary makes the decisions of the link
-//! (`leader`). The slice of a silent member goes to another one. Two members may copy the same slice without harm.
+//! (`leader`). The slice of a silent member goes to another one. Two members may copy the same slice without harm. All
+//! passes of a member share one `window`.
 //!
 //! The caller performs the [`StandbyAction`]s of [`StandbyFollower::step`], and returns an outcome for each one that
 //! has an ID. It calls `step` after each outcome, and every few tens of milliseconds.
@@ -18,15 +19,19 @@ mod actions;
 mod clock;
 mod contacts;
 mod copier;
+mod forecast;
 mod leader;
 mod ledger;
 mod pass;
 mod problem;
+mod window;
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
-use super::limits::{COPIERS_PER_MEMBER_MAX, COPIERS_WANTED, HURRIED_INTERVAL, REPORT_INTERVAL, SILENT_AFTER};
+use super::limits::{
+    COPIERS_PER_MEMBER_MAX, COPIERS_WANTED, HELD_PIECES_MAX, HURRIED_INTERVAL, REPORT_INTERVAL, SILENT_AFTER,
+};
 use super::{CopyOutcome, RingCoverage, StandbyReply};
 use crate::causality::Hlc;
 use crate::node::NodeId;
@@ -43,12 +48,14 @@ pub use clock::ClockLead;
 use clock::PrimaryClock;
 use contacts::Contacts;
 use copier::RangeCopier;
+pub use forecast::{CatchUp, CopyBound};
 use leader::{Leader, LeaderContext};
-use ledger::Ledger;
 pub use ledger::{KeeperAnswer, MemberReport, StandbyProgress, promotion};
+use ledger::{Ledger, Trailing};
 use pass::PassContext;
 use problem::LinkProblem;
 pub use problem::link_problem;
+use window::CopyWindow;
 
 #[derive(Debug)]
 pub struct StandbyFollower {
@@ -62,6 +69,7 @@ pub struct StandbyFollower {
     verdict: Option<((u64, u64), Result<(), LinkProblem>)>,
     coverage: RingCoverage,
     copiers: BTreeMap<TokenRange, RangeCopier>,
+    window: CopyWindow,
     /// Used only while this member is a keeper.
     ledger: Ledger,
     leader: Leader,
@@ -83,8 +91,10 @@ impl StandbyFollower {
                 known.own = own.clone();
                 known.link = link.clone();
                 known.contacts.set_addresses(link);
-                known.coverage.improve_all(&link.coverage);
-                known.ledger.coverage.improve_all(&link.coverage);
+                for coverage in [&mut known.coverage, &mut known.ledger.coverage] {
+                    coverage.improve_all(&link.coverage);
+                    coverage.join(TokenRange::ALL, HELD_PIECES_MAX);
+                }
                 known.answers.retain(|keeper, _| own.keepers().contains(keeper));
             }
             Some(_) | None => {
@@ -98,6 +108,7 @@ impl StandbyFollower {
                     verdict: None,
                     coverage: link.coverage.clone(),
                     copiers: BTreeMap::new(),
+                    window: CopyWindow::new(now.instant),
                     ledger: Ledger::new(link, now.instant),
                     leader: Leader::new(now.instant),
                     answers: BTreeMap::new(),
@@ -124,7 +135,8 @@ impl StandbyFollower {
         }
         let lease = self.lease();
         let as_of = self.progress(now.instant).as_of;
-        let StandbyFollower { own, link, shards, contacts, clock, coverage, copiers, actions, .. } = self;
+        let StandbyFollower { own, link, shards, contacts, clock, coverage, copiers, window, actions, .. } = self;
+        window.step(copiers.values().map(RangeCopier::unstored_bytes).sum(), now.instant);
         match contacts.primary_mut().filter(|_| may_pass) {
             Some(primary) => {
                 let cx = &mut PassContext {
@@ -135,6 +147,7 @@ impl StandbyFollower {
                     clock,
                     coverage,
                     actions,
+                    window,
                     lease,
                     as_of,
                     now,
@@ -146,8 +159,10 @@ impl StandbyFollower {
         self.actions.take()
     }
 
-    /// Handles the outcome of [`StandbyAction::Ask`]. The error is a text for operators.
-    pub fn on_reply(&mut self, id: u64, reply: Result<StandbyReply, String>, now: Now) {
+    /// Handles the outcome of [`StandbyAction::Ask`]: a reply with its bytes on the link, or a text for operators.
+    pub fn on_reply(&mut self, id: u64, outcome: Result<(StandbyReply, usize), String>, now: Now) {
+        self.window.on_reply(id, outcome.as_ref().map_or(0, |(_, bytes)| *bytes), now.instant);
+        let reply = outcome.map(|(reply, _)| reply);
         if let Some(copier) = self.copiers.values_mut().find(|copier| copier.has_request(id)) {
             return copier.on_reply(id, reply, now.instant);
         }
@@ -167,7 +182,9 @@ impl StandbyFollower {
             return None;
         }
         self.ledger.add(from, report, now.instant);
-        Some(self.ledger.answer(&self.own, report.epoch, self.clock.earliest(now.instant), now))
+        let answer = self.ledger.answer(&self.own, report.epoch, self.clock.earliest(now.instant), now);
+        let catch_up = Trailing(report.bound.0.and_then(|_| self.ledger.catch_up(&answer, now)));
+        Some(KeeperAnswer { catch_up, ..answer })
     }
 
     /// Handles the answer of `keeper` to a report.
@@ -195,6 +212,11 @@ impl StandbyFollower {
                 StandbyProgress { as_of, copied_permille: saved.copied_permille(), problem }
             }
         }
+    }
+
+    /// When the standby will have caught up, if it has been behind for some seconds and still copies.
+    pub fn catch_up(&self, now: Instant) -> Option<CatchUp> {
+        self.latest_answer(now)?.catch_up.0
     }
 
     /// The site whose clock is ahead, if the clocks differ. It stays known after the primary is lost.
@@ -227,7 +249,7 @@ impl StandbyFollower {
         let coverage = &self.ledger.coverage;
         let cx = LeaderContext { me: self.me, own: &self.own, link: &self.link, primary, coverage, may_pass, now };
         if let Some(change) = self.leader.next_change(&cx) {
-            self.actions.push(StandbyAction::Propose(change));
+            self.actions.push(StandbyAction::Propose(Box::new(change)));
         }
         let link_request = leader::next_link_request(&cx);
         self.contacts.set_link_request(link_request);
@@ -252,6 +274,7 @@ impl StandbyFollower {
         let own = (0..count).filter(|index| follower_of(*index) == self.me);
         let ranges: Vec<TokenRange> =
             own.filter_map(|index| FeedSelection::slice(index as u16, count as u16)).collect();
+        self.window.divide((ranges.len(), count), self.own.options.copy_bytes_a_second, now);
         // A range that stays keeps its pass in progress.
         let mut before = core::mem::take(&mut self.copiers);
         self.copiers = ranges
@@ -274,6 +297,7 @@ impl StandbyFollower {
             reaches_primary,
             pieces: pieces.map(|(range, cursor)| (range, cursor.clone())).collect(),
             problem: problem.map(|problem| problem.to_string()).unwrap_or_default(),
+            bound: Trailing(Some(self.window.bound())),
         };
         for keeper in self.own.keepers() {
             if keeper != self.me {

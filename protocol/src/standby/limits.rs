@@ -17,6 +17,8 @@ pub const PULL_BYTES_MIN: usize = 32 * 1024;
 pub const PULL_ITEMS_MAX: usize = 16 * 1024;
 /// A shard replies with a partial page after this time, so that a long scan does not look like a failure.
 pub const PULL_SCAN_TIME_MAX: Duration = Duration::from_millis(500);
+/// A scan that has read this many bytes from the disk is background work, which yields to requests as a fill does.
+pub const PULL_PACED_FROM_BYTES: u64 = 64 * 1024;
 /// This many of a shard's virtual nodes are cheaper to read in one range than to seek to one by one.
 pub const JOINED_VNODES_MAX: u128 = 4;
 /// The pulls that a shard serves at a time. Each holds a page.
@@ -24,22 +26,52 @@ pub const PULLS_SERVED_MAX: usize = 32;
 /// The time without a byte sent or received after which a request to the other site has failed.
 pub const PULL_WITHIN: Duration = Duration::from_secs(10);
 
-/// The objects that a shard of a standby is merging at a time, and their bytes.
-pub const COPIES_MAX: usize = 4096;
-pub const COPY_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How long an object that a majority holds waits for the other replicas. They then get it by repair.
-pub const COPY_GRACE: Duration = Duration::from_millis(200);
+/// The batches that a shard of a standby is sending to their replicas, and their bytes.
+pub const COPIES_MAX: usize = 2048;
+pub const COPY_BYTES_MAX: usize = 6 * 1024 * 1024;
+/// The objects in one batch, and the bytes from which it takes no further one.
+pub const BATCH_OBJECTS_MAX: usize = 4096;
+pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// How long a batch that a majority holds waits for the other replicas. A slow replica thus slows the copy down to a
+/// few MB a second for each shard. One that is slower still gets the objects by repair.
+pub const COPY_GRACE: Duration = Duration::from_secs(1);
+/// For how long a shard sends single objects after it has met a replica that takes no batches.
+pub const SINGLE_COPIES_FOR: Duration = Duration::from_secs(60);
+/// The batches that wait at a replica, and the objects that it is merging at a time.
+pub const BATCHES_QUEUED_MAX: usize = 3 * COPIES_MAX;
+pub const BATCH_MERGES_MAX: usize = 2048;
+/// The fewest objects, or else bytes, that a replica writes past its log. For fewer, a file of their own costs more.
+pub const IMPORT_OBJECTS_MIN: usize = 256;
+pub const IMPORT_BYTES_MIN: usize = 256 * 1024;
+/// Batches of the first copy wait for their neighbours for this time, or until that many bytes wait.
+pub const IMPORT_GATHERED_FOR: Duration = Duration::from_millis(100);
+pub const IMPORT_GATHERED_BYTES: usize = 8 * 1024 * 1024;
 
-/// The copiers of one member, and of all members together unless there are more members. A copier waits for round
-/// trips.
+/// The copiers of one member, and of all members together unless there are more members. Each leaves two ranges in a
+/// checkpoint, and asks every shard of the primary in each pass.
 pub const COPIERS_PER_MEMBER_MAX: usize = 4;
 pub const COPIERS_WANTED: usize = 64;
-/// The bytes of pages that a copier requests at a time. It may hold as many again that are not merged yet.
-pub const COPIER_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The requests that a copier has in progress.
-pub const COPIER_REQUESTS_MAX: usize = 64;
+/// The window of a member: the bytes that it has requested and its replicas have not stored. It begins at the second
+/// size, so that it does not flood a slow link.
+pub const WINDOW_BYTES_MIN: usize = 256 * 1024;
+pub const WINDOW_BYTES_FIRST: usize = 16 * 1024 * 1024;
+pub const WINDOW_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// A reply that takes longer shrinks the window. The pages in flight are lost with each new epoch.
+pub const REPLY_TIME_WANTED: Duration = Duration::from_secs(3);
+/// Under a limit on the rate, the window holds the bytes of this time, and a pause saves up no more than those.
+pub const LIMITED_BURST: Duration = Duration::from_millis(500);
+/// The lowest limit on the rate, in bytes a second. Passes without any writes need some of it.
+pub const COPY_RATE_MIN: u64 = 100_000;
+/// The pulls that a member has in progress. Each takes a connection.
+pub const MEMBER_PULLS_MAX: usize = 512;
+/// The pulls that one pass has in progress at one shard of the primary.
+pub const SOURCE_PULLS_MAX: usize = 4;
+/// The smallest page that a pass asks of a shard from which it expects only marks.
+pub const MARK_PAGE_BYTES_MIN: usize = 4096;
 /// The marks of copied objects that a pass remembers behind its slowest source.
 pub const KNOWN_MARKS_MAX: usize = 128 * 1024;
+/// The full pages of marks that a pass holds, from which on it reads only at its frontier.
+pub const MARK_PAGES_MAX: usize = 8;
 /// The time between the starts of two passes. Each pass walks the primary's memtables.
 pub const PASS_INTERVAL: Duration = Duration::from_millis(300);
 /// The interval of passes, reports and descriptions during a switch.
@@ -51,8 +83,10 @@ pub const RETRY_FOR: Duration = Duration::from_secs(1);
 pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(8);
 /// Ranges whose cursors are closer than this count as one. Joining them repeats that much of the writes.
 pub const CURSORS_APART_MAX: Duration = Duration::from_secs(10);
-/// The ranges with different cursors in a checkpoint.
+/// The ranges with different cursors in a checkpoint, in the memory of a member, and in the report of one copier.
 pub const PIECES_MAX: usize = 256;
+pub const HELD_PIECES_MAX: usize = 4 * PIECES_MAX;
+pub const COPIER_PIECES_MAX: usize = 4;
 
 /// How often a member asks the primary for its topology.
 pub const DESCRIBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,6 +98,13 @@ pub const SILENT_AFTER: Duration = Duration::from_secs(3);
 pub const LEASE_AHEAD: Duration = Duration::from_millis(1500);
 /// How often the cursors are saved in the topology. A restarted member repeats at most this much of the writes.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The lag from which the keepers forecast when the standby will have caught up.
+pub const FORECAST_FROM_LAG: Duration = Duration::from_secs(5);
+/// A forecast needs the progress of the first time, and uses that of the second one at most.
+pub const FORECAST_TIMES: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(30)];
+/// For how long a member sends its reports in the form of version 0.5.0 to a keeper that has refused the current one.
+pub const OLD_REPORTS_FOR: Duration = Duration::from_secs(60);
 
 /// The lag above which a switch does not pause the primary, because the pause would be too long.
 pub const SWITCH_LAG_MAX: Duration = Duration::from_secs(3);

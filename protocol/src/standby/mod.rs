@@ -4,14 +4,14 @@
 //! standby member ──PULL: tokens, log position──► every shard of the primary
 //!                ◄─objects, or marks of them────  the first replica sends an object, the others 12 bytes
 //!                ──PULL: unknown marks─────────►
-//!                ──merge─► a majority of its own replicas
+//!                ──batches─► a majority of its own replicas
 //! ```
 //! A *mark* identifies one state of one key ([`ObjectMark`]).
 //!
 //! Each member of the standby follows a slice of the ring, in *passes* ([`follower`]). A pass asks every shard of the
-//! primary what it has stored since the previous pass (`serve`), and merges that into the standby (`copy`). The primary
-//! keeps no queue, so an absent standby costs it nothing but tombstones. A [`StandbyCursor`] records how far a range of
-//! tokens has come. The roles, and the changes between them, are part of the topology ([`crate::topology::site`]).
+//! primary what it has stored since the previous pass (`serve`), and sends that to the standby's replicas (`copy`), which
+//! store it (`receive`). The primary keeps no queue, so an absent standby costs it nothing but tombstones. A
+//! [`StandbyCursor`] records how far a range of tokens has come. The roles, and the changes between them, are part of the topology ([`crate::topology::site`]).
 //!
 //! Following one replica of each key would be wrong: an acknowledged write may have missed it, and its disk may be
 //! lost. Following timestamps would be wrong too, because hints and repairs arrive late.
@@ -56,6 +56,7 @@ pub mod limits;
 mod messages;
 pub(crate) mod operation;
 mod pages;
+pub(crate) mod receive;
 pub mod record;
 pub mod rights;
 pub(crate) mod serve;
@@ -70,8 +71,8 @@ pub use messages::{
     StandbyRequest,
 };
 pub use pages::{
-    CopyOutcome, ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,
-    StandbyTask,
+    CopyOutcome, CopyTask, ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince,
+    StandbyOutcome, StandbyTask,
 };
 
 use crate::operations::in_flight::InFlight;
@@ -82,7 +83,26 @@ use crate::ticket::Origin;
 pub(crate) fn begin(origin: Origin, task: StandbyTask, operations: &mut InFlight, cx: &mut Context<'_>) {
     match task {
         StandbyTask::Pull(query) => serve::begin(origin, query, operations, cx),
-        StandbyTask::Copy { epoch, objects } => copy::begin(origin, epoch, objects, cx),
+        StandbyTask::Copy(task) => copy::begin(origin, task, cx),
         StandbyTask::Note { cluster_id, as_of } => cx.state.standby.note(cluster_id, as_of, cx.members.view()),
+    }
+}
+
+/// Continues the copies of a standby after an event.
+#[inline]
+pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
+    if cx.state.standby.has_work() {
+        proceed(operations, cx);
+    }
+}
+
+/// The shard is a replica of most batches that it sends, so each side may give the other more to do.
+#[inline(never)]
+fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
+    loop {
+        receive::proceed(operations, cx);
+        if !copy::proceed(operations, cx) {
+            return;
+        }
     }
 }

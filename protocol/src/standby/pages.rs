@@ -15,10 +15,20 @@ use crate::wire::reply::Refusal;
 pub enum StandbyTask {
     /// Reads a page for another cluster. The caller has checked its right.
     Pull(Box<PullQuery>),
-    /// Merges objects of the primary, which were requested in the standby's epoch `epoch`. The shard owns their keys.
-    Copy { epoch: u64, objects: Vec<KeyedObject> },
+    /// Stores objects of the primary at their replicas. The shard owns their keys.
+    Copy(CopyTask),
     /// Records how far the link with the other cluster is. It has no outcome.
     Note { cluster_id: u64, as_of: Hlc },
+}
+
+#[derive(Clone, Debug)]
+pub struct CopyTask {
+    /// The standby's epoch in which the objects were requested.
+    pub epoch: u64,
+    /// True if the objects are all that the primary has of their tokens, and the standby has not copied those yet.
+    pub is_first: bool,
+    /// In the order of tokens.
+    pub objects: Vec<KeyedObject>,
 }
 
 #[derive(Clone, Debug)]

@@ -4,6 +4,8 @@
 //! begin ──► scanning ──the range has ended, the page is full, or its time is over──► syncing ──durable──► replied
 //!   ╰───────────╰──another epoch or shard, wounded, stopping, too many, a hung disk──► refused
 //! ```
+//! A scan that reads much from the disk is paced like a fill, so it yields to the shard's requests.
+//!
 //! The shard keeps nothing between two pulls. To find what is new, it uses the best starting point that the request has
 //! (`method_for`):
 //!
@@ -13,7 +15,9 @@
 //! | a watermark | while it knows a record of the virtual node from before that time | the records after that one |
 //! | the horizon | always | all objects, and skips those up to that time |
 
-use super::limits::{JOINED_VNODES_MAX, PULL_BYTES_MAX, PULL_ITEMS_MAX, PULL_SCAN_TIME_MAX, PULLS_SERVED_MAX};
+use super::limits::{
+    JOINED_VNODES_MAX, PULL_BYTES_MAX, PULL_ITEMS_MAX, PULL_PACED_FROM_BYTES, PULL_SCAN_TIME_MAX, PULLS_SERVED_MAX,
+};
 use super::operation::PageRead;
 use super::pages::{
     ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince, StandbyOutcome,
@@ -25,7 +29,7 @@ use crate::limits::{PEER_WAIT_MAX, SCAN_RANGES_MAX};
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::operations::progress::Progress;
-use crate::probe;
+use crate::probe::{self, Probe};
 use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode};
 use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Origin, Ticket};
@@ -94,7 +98,7 @@ fn is_well_formed(query: &PullQuery) -> bool {
     is_sorted && query.tokens.first <= query.tokens.last
 }
 
-fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
+fn start(origin: Origin, mut query: Box<PullQuery>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let (standby, as_of) = query.progress;
     cx.state.standby.note(standby, as_of, cx.members.view());
     if feed::lacks_bound(cx) {
@@ -112,6 +116,7 @@ fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &
         marks: Vec::new(),
         objects: Vec::new(),
     };
+    query.bytes_max = query.bytes_max.min(cx.state.repair.standby_page_bytes(cx.now.instant) as u32);
     let scanned = query.tokens;
     let ends_at = cx.now.instant + PULL_SCAN_TIME_MAX;
     let read = PageRead {
@@ -124,6 +129,8 @@ fn start(origin: Origin, query: Box<PullQuery>, operations: &mut InFlight, cx: &
         width: u128::MAX,
         is_dense: false,
         ends_at,
+        is_full: false,
+        is_resting: false,
     };
     let ticket = operations.insert(Operation::StandbyPull(Box::new(read)), Some(ends_at + PEER_WAIT_MAX));
     cx.state.standby.pulls += 1;
@@ -157,12 +164,37 @@ fn take_scan(ticket: Ticket, read: &mut PageRead, found: ScannedPage, cx: &mut C
         read.width = read.width.saturating_add(read.width / 2 + 1);
     }
     let view = cx.members.view();
-    if let Err(left_out) = found.objects.into_iter().try_for_each(|found| add(read, found, view)) {
-        read.page.next = Some(left_out);
-        return finish(ticket, read, cx);
+    let left_out = found.objects.into_iter().try_for_each(|found| add(read, found, view)).err();
+    read.is_full = left_out.is_some();
+    read.page.next = left_out.or((last < read.query.tokens.last).then(|| Token(last.0 + 1)));
+    let is_paced = probe::small(PULL_PACED_FROM_BYTES as usize) as u64 <= found.bytes;
+    match is_paced.then(|| cx.state.repair.spend_on_standby(found.bytes, cx.now.instant)).flatten() {
+        Some(until) => {
+            probe::reach(Probe::StandbyPullRests);
+            read.is_resting = true;
+            Progress::WaitsUntil(until.min(read.ends_at))
+        }
+        None => go_on(ticket, read, cx),
     }
-    read.page.next = (last < read.query.tokens.last).then(|| Token(last.0 + 1));
-    if read.ends_at <= cx.now.instant { finish(ticket, read, cx) } else { scan_next(ticket, read, cx) }
+}
+
+/// Handles the timer of a pull: the end of its rest, or its deadline.
+pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::StandbyPull(read)) = operations.get_mut(ticket) else { return };
+    let has_rested = core::mem::take(&mut read.is_resting);
+    let progress = match admit(&read.query, cx) {
+        _ if !has_rested => read.refuse(Refusal::DiskFailed, cx),
+        Err(refusal) => read.refuse(refusal, cx),
+        Ok(()) => match go_on(ticket, read, cx) {
+            Progress::Waits => Progress::WaitsUntil(read.ends_at + PEER_WAIT_MAX),
+            other => other,
+        },
+    };
+    operations.settle(ticket, progress);
+}
+
+fn go_on(ticket: Ticket, read: &mut PageRead, cx: &mut Context<'_>) -> Progress {
+    if read.is_full || read.ends_at <= cx.now.instant { finish(ticket, read, cx) } else { scan_next(ticket, read, cx) }
 }
 
 /// Adds an object or its mark to the page, if the pull selects it. Returns its token as the error if the page is full.

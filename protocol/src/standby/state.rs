@@ -6,6 +6,7 @@ use super::limits::{PAUSE_GRACE, PAUSE_GRACE_MAX};
 use crate::causality::Hlc;
 use crate::now::Instant;
 use crate::object::KeyedObject;
+use crate::ring::{ReplicaGroup, TokenRange};
 use crate::stats::{StandbyCounters, Stats};
 use crate::ticket::{Origin, Ticket};
 use crate::topology::site::SiteRole;
@@ -16,13 +17,22 @@ use crate::wire::reply::Refusal;
 pub(crate) struct StandbyState {
     /// The number of pulls that this shard is serving.
     pub(super) pulls: usize,
-    /// The batches of objects to merge, by the order of their arrival.
-    pub(super) batches: BTreeMap<u64, CopyBatch>,
-    pub(super) last_batch: u64,
-    /// The number and the bytes of the objects that are being merged.
+    /// The follower's tasks, by the order of their arrival.
+    pub(super) tasks: BTreeMap<u64, RunningTask>,
+    pub(super) last_task: u64,
+    /// The number and the bytes of the batches that this shard is sending.
     pub(super) copies: usize,
     pub(super) copy_bytes: usize,
-    /// The outcomes of the merges into this shard's own store. They are delivered at the end of the current event.
+    /// Until this time each batch has one object, which is sent as a replicated write.
+    pub(super) sends_singly_until: Instant,
+    /// This shard's answers to its own batches. They are delivered at the end of the current event.
+    pub(super) own_answers: Vec<(Ticket, Result<(), Refusal>)>,
+    /// The received batches in each of their stages, oldest first. Some may have ended.
+    pub(super) gathered: Vec<GatheredBatch>,
+    pub(super) importing: Vec<Ticket>,
+    pub(super) to_merge: VecDeque<Ticket>,
+    /// The number of objects that are being merged, and the outcomes that their batches have not got yet.
+    pub(super) merges: usize,
     merged: Vec<(Ticket, Result<(), Refusal>)>,
     /// How far the link with each other cluster is.
     progress: BTreeMap<u64, Hlc>,
@@ -35,18 +45,30 @@ pub(crate) struct StandbyState {
 }
 
 #[derive(Debug)]
-pub(super) struct CopyBatch {
+pub(super) struct RunningTask {
     pub(super) origin: Origin,
     pub(super) epoch: u64,
+    pub(super) is_first: bool,
     pub(super) queued: VecDeque<KeyedObject>,
-    /// The number of objects that have started, and have no outcome yet.
+    /// The number of batches that have started, and have no outcome yet.
     pub(super) open: usize,
     pub(super) failed: Vec<KeyedObject>,
-    /// Set once an object has failed. The queued ones are then returned without an attempt.
+    /// Set once a batch has failed. The queued objects are then returned without an attempt.
     pub(super) refusal: Option<Refusal>,
 }
 
-impl CopyBatch {
+/// A batch of the first copy that waits for its neighbours.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GatheredBatch {
+    pub(super) ticket: Ticket,
+    pub(super) group: ReplicaGroup,
+    pub(super) tokens: TokenRange,
+    pub(super) count: usize,
+    pub(super) bytes: usize,
+    pub(super) until: Instant,
+}
+
+impl RunningTask {
     pub(super) fn has_ended(&self) -> bool {
         self.open == 0 && (self.queued.is_empty() || self.refusal.is_some())
     }
@@ -55,18 +77,15 @@ impl CopyBatch {
 impl StandbyState {
     #[inline]
     pub(super) fn has_work(&self) -> bool {
-        self.copies != 0 || !self.batches.is_empty()
+        self.copies + self.merges + self.tasks.len() + self.gathered.len() + self.to_merge.len() != 0
     }
 
     pub(crate) fn report_merged(&mut self, ticket: Ticket, outcome: Result<(), Refusal>) {
-        // A copy that has ended needs no outcome, and nothing would take it from the queue.
-        if self.copies != 0 {
-            self.merged.push((ticket, outcome));
-        }
+        self.merged.push((ticket, outcome));
     }
 
     pub(super) fn take_merged(&mut self) -> Option<(Ticket, Result<(), Refusal>)> {
-        self.merged.pop()
+        self.merged.pop().inspect(|_| self.merges -= 1)
     }
 
     /// Records how far the link with `cluster_id` is, if the view has such a link.

@@ -118,6 +118,13 @@ const FEATURES: &[Feature] = &[
         named: NamedFeatures::bit(5),
         is_used: |topology| topology.options.time_corrections.is_some(),
     },
+    Feature {
+        name: "a limit on the rate of a standby",
+        release: "0.6.0",
+        version: PeerVersion::Seven,
+        named: NamedFeatures::bit(6),
+        is_used: |topology| topology.options.copy_bytes_a_second.is_some(),
+    },
 ];
 
 const _: () = assert!(FEATURES.len() <= u64::BITS as usize);

@@ -30,6 +30,8 @@ tagged! {
         time_corrections: Vec<DecidedCorrection> = 8,
         /// The terms and the related sites. Read it through `Site::history`.
         history: Box<SiteHistory> = 9,
+        /// The most bytes a second that this cluster takes from its primary while it is a standby.
+        copy_bytes_a_second: u64 = 10,
     }
 }
 

@@ -298,6 +298,14 @@ pub enum PeerMessage {
     Quotas {
         report: Box<QuotaReport>,
     },
+    /// Objects of the primary for a replica of its standby. The answer is `Replicated`, once all are durable.
+    CopyBatch {
+        ticket: Ticket,
+        group: ReplicaGroup,
+        /// True if the standby has not copied these tokens yet, so that the objects may bypass the log.
+        is_first: bool,
+        objects: Vec<KeyedObject>,
+    },
 }
 
 impl PeerMessage {
@@ -321,6 +329,7 @@ impl PeerMessage {
             | PeerMessage::WantPage { .. }
             | PeerMessage::Page { .. } => PeerVersion::Six,
             PeerMessage::WantScanStatus { .. } | PeerMessage::ScanStatus { .. } => PeerVersion::Seven,
+            PeerMessage::CopyBatch { .. } => PeerVersion::Eight,
             _ => PeerVersion::One,
         }
     }
@@ -340,7 +349,7 @@ impl PeerMessage {
     /// True if this message must not pass the pages that wait on its link. All others may.
     #[inline]
     pub fn stays_behind_pages(&self) -> bool {
-        self.is_page() || matches!(self, PeerMessage::ScanStatus { .. })
+        self.is_page() || matches!(self, PeerMessage::ScanStatus { .. } | PeerMessage::CopyBatch { .. })
     }
 
     /// Returns the virtual node that this request concerns. Returns `None` for answers and for messages that concern no
@@ -361,6 +370,7 @@ impl PeerMessage {
             | PeerMessage::WantStart { group, .. }
             | PeerMessage::WantPage { group, .. }
             | PeerMessage::WantScanStatus { group, .. }
+            | PeerMessage::CopyBatch { group, .. }
             | PeerMessage::HintsHeld { group, .. }
             | PeerMessage::HintsTaken { group, .. } => Some(group.vnode),
             PeerMessage::ListKeys { ask, .. } => ask.vnodes.first().copied(),

@@ -250,4 +250,5 @@ messages! {
     Call { ticket, kind, body }
     Called { ticket, status, body }
     Quotas { report }
+    CopyBatch { ticket, group, is_first, objects }
 }

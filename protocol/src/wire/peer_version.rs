@@ -22,7 +22,7 @@ numbered! {
         /// Adds the status of a scan for repair, a requested size and a preview for its answers, the echo in
         /// heartbeats, named features, and topologies with options.
         Seven = 7,
-        /// Adds to a comparison whether the source must read its store.
+        /// Adds to a comparison whether the source must read its store, and adds the batches of a standby.
         Eight = 8,
     }
 }

@@ -419,6 +419,7 @@ impl World {
                     | Effect::ScanSince { .. }
                     | Effect::ScanAmong { .. }
                     | Effect::Import { .. }
+                    | Effect::ImportObjects(_)
                     | Effect::DropRanges { .. }
                     | Effect::Export { .. }
                     | Effect::Append { .. }

@@ -358,6 +358,7 @@ impl Stage {
                 | Effect::Standby { .. }
                 | Effect::Disconnect { .. }
                 | Effect::Import { .. }
+                | Effect::ImportObjects(_)
                 | Effect::DropRanges { .. }
                 | Effect::Export { .. }
                 | Effect::CheckFailed(_)

@@ -46,6 +46,7 @@ impl Names<'_> {
             }
             Effect::Scan { .. } | Effect::ScanSince { .. } | Effect::ScanAmong { .. } => "scan".to_owned(),
             Effect::Import(step) => format!("import {}", step.chunks.len()),
+            Effect::ImportObjects(import) => format!("import {}", import.pages.len()),
             Effect::DropRanges { ranges, .. } => format!("drop {}", ranges.len()),
             Effect::Export { .. } => "export".to_owned(),
             Effect::Healed { .. } => "healed".to_owned(),

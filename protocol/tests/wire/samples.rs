@@ -665,6 +665,11 @@ pub fn peer_samples() -> Vec<Sample> {
         reads_store: true,
     };
     let latest = latest.chain([(PeerVersion::Eight, ("compare_8", "COMPARE in version 8, from the store", compare_8))]);
+    let objects = vec![KeyedObject { key: key("city"), object: object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]) }];
+    let batch =
+        PeerMessage::CopyBatch { ticket: Ticket { index: 3, generation: 9 }, group: GROUP, is_first: true, objects };
+    let latest =
+        latest.chain([(PeerVersion::Eight, ("copy_batch", "COPY_BATCH with one object of a first copy", batch))]);
     for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));

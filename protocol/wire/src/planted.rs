@@ -339,6 +339,12 @@ pub enum Planted {
     CursorBeforeCopies,
     /// Planted bug: an object counts as copied although no majority of the standby's replicas has taken it.
     FailedCopyCounts,
+    /// Planted bug: a replica of a standby does not merge an imported object that a stored record hides.
+    CopyStaysHidden,
+    /// Planted bug: repair cursors stay valid when objects of a standby's first copy bypass the log.
+    CursorOutlivesCopy,
+    /// Planted bug: a standby asks only the shard of the primary that is furthest behind, and for one page at a time.
+    CopyHasNoWindow,
     /// Planted bug: a standby continues although its primary has purged tombstones that it has not seen.
     ExpiredStandbyFollows,
     /// Planted bug: a standby keeps the keys of a keyspace that its primary has dropped and created again.

@@ -127,7 +127,7 @@ impl SiteConnections {
     /// Asks one address to describe its cluster, and distinguishes a refusal from silence.
     pub async fn probe(&self, address: &Arc<str>) -> ProbeOutcome {
         let request = StandbyRequest::Describe(Box::default());
-        match self.exchange(address, ShardIndex(0), &request).await {
+        match self.exchange(address, ShardIndex(0), &request).await.map(|(reply, _)| reply) {
             Ok(StandbyReply::Described(description)) => ProbeOutcome::Described(description),
             Ok(StandbyReply::Pulled(_)) => ProbeOutcome::Refused("it is still starting".to_owned()),
             Err(error) if is_answer(&error) => ProbeOutcome::Refused(text_of(&error)),
@@ -143,6 +143,16 @@ impl SiteConnections {
         shard: ShardIndex,
         request: &StandbyRequest,
     ) -> Result<StandbyReply, String> {
+        self.ask_and_count(address, shard, request).await.map(|(reply, _)| reply)
+    }
+
+    /// Like [`SiteConnections::ask`], and also returns the bytes that the reply has taken on the link.
+    pub async fn ask_and_count(
+        &self,
+        address: &Arc<str>,
+        shard: ShardIndex,
+        request: &StandbyRequest,
+    ) -> Result<(StandbyReply, usize), String> {
         self.exchange(address, shard, request).await.map_err(|error| format!("{address}: {}", text_of(&error)))
     }
 
@@ -157,7 +167,7 @@ impl SiteConnections {
         address: &Arc<str>,
         shard: ShardIndex,
         request: &StandbyRequest,
-    ) -> io::Result<StandbyReply> {
+    ) -> io::Result<(StandbyReply, usize)> {
         let (destination, mut connection) = if let StandbyRequest::Pull(query) = request {
             let node = SiteNode { cluster_id: query.cluster_id, id: query.node };
             (Destination::Shard(node, shard), self.connect_to_node(address, node, shard).await?)
@@ -174,7 +184,7 @@ impl SiteConnections {
             locked(&self.idle).values_mut().for_each(|all| all.retain(|other| other.node != connection.node));
         })?;
         locked(&self.idle).entry(destination).or_default().push(connection);
-        decode_standby_reply(&body).map_err(io::Error::other)
+        Ok((decode_standby_reply(&body).map_err(io::Error::other)?, body.len()))
     }
 
     /// Tries the addresses that may lead to `node`. The error is that of `address`, if it was tried.

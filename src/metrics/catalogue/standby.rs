@@ -36,6 +36,11 @@ pub(super) const STANDBYS: &[Family] = &[
         Shard(|s| s.stats.standby_objects_copied),
     ),
     counter(
+        "rondo_standby_objects_imported_total",
+        "Objects of the initial copy that this node has written to data files without the log",
+        Shard(|s| s.stats.standby_objects_imported),
+    ),
+    counter(
         "rondo_standby_objects_trimmed_total",
         "Expired objects whose values were dropped while a standby delayed the sweeps",
         Shard(|s| s.stats.standby_objects_trimmed),

@@ -115,7 +115,7 @@ fn parse_count(typed: &str) -> Result<u64, String> {
     parse_limit(typed, || typed.replace('_', "").parse().ok(), "a whole number such as 5000")
 }
 
-fn parse_size(typed: &str) -> Result<u64, String> {
+pub(crate) fn parse_size(typed: &str) -> Result<u64, String> {
     let (number, unit) = typed.split_at(typed.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(typed.len()));
     let unit = Some(unit.trim()).filter(|unit| !unit.is_empty()).unwrap_or("b");
     let bytes = || {

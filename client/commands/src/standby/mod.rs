@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use rondo_command_line::{TextReader, expand_home};
 use rondo_common::admin_api::standby::{
-    DETACH, DetachParams, FOLLOW, FORGET, FollowParams, LIMIT, LimitParams, PROMOTE, PromoteParams, SITE, SWITCH,
-    SiteReport, SwitchParams,
+    DETACH, DetachParams, FOLLOW, FORGET, FollowParams, LIMIT, LIMIT_RATE, LimitParams, LimitRateParams, PROMOTE,
+    PromoteParams, SITE, SWITCH, SiteReport, SwitchParams,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{parse_time, time_text, ttl_word};
@@ -27,6 +27,7 @@ use rondo_protocol::standby::limits::{
     CLOCK_WAIT_MAX, HURRIED_INTERVAL, PAUSE_MAX, SWITCH_LAG_MAX, SWITCH_WITHIN, UNDATED_COPY_MILLIS,
 };
 
+use super::cluster::quotas::parse_size;
 use super::cluster::users::parse_user;
 use super::connection::admin_client::{Answered, call};
 use super::connection::admin_port::{AdminTarget, NodeParams};
@@ -67,7 +68,7 @@ pub(crate) enum StandbyCommand {
         after_help = "Example, at the primary:\n  rondo standby forget 10.1.0.1:7600\nA standby that still runs stops copying, until `rondo standby follow` is repeated there."
     )]
     Forget(NodeParams<NamedStandby>),
-    /// Limit how long this cluster keeps deletes for an absent standby
+    /// Limit how long a primary keeps deletes for an absent standby, or how fast a standby copies
     #[command(after_help = LIMIT_HELP)]
     Limit(NodeParams<LimitArguments>),
 }
@@ -100,11 +101,12 @@ const DETACH_HELP: &str = "Examples, at the standby:
   rondo standby follow 10.0.0.1 --discard --even-if-promoted      (ends the drill, and drops its writes)
 The primary forgets this standby, and goes on. Programs that list both sites stay with it. To use this cluster, list only it.";
 
-const LIMIT_HELP: &str = "Examples, at the primary:
-  rondo standby limit --hold 12h
-  rondo standby limit --hold none
-The limit also applies to the standbys that follow already, whatever hold they have asked for. A standby that is away for longer is
-given up, and needs a new copy.";
+const LIMIT_HELP: &str = "Examples:
+  rondo standby limit --hold 12h      (at the primary)
+  rondo standby limit --rate 50MB     (at the standby)
+  rondo standby limit --rate none
+The hold also applies to the standbys that follow already, whatever hold they have asked for. A standby that is away for longer is
+given up, and needs a new copy. Each site keeps its own limits through a switch.";
 
 /// How to reach the primary.
 #[derive(clap::Args, Debug)]
@@ -176,10 +178,14 @@ pub(crate) struct NamedStandby {
 }
 
 #[derive(clap::Args, Debug)]
+#[group(required = true, multiple = false)]
 pub(crate) struct LimitArguments {
     /// The longest hold that a standby gets, or `none`
     #[arg(long, value_name = "TIME", value_parser = parse_limit)]
-    hold: LimitParams,
+    hold: Option<LimitParams>,
+    /// The most bytes a second that all nodes of this cluster take from their primary, after compression, or `none`
+    #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
+    rate: Option<LimitRateParams>,
 }
 
 pub(crate) fn run(command: StandbyCommand) -> Outcome {
@@ -202,7 +208,10 @@ fn perform(command: StandbyCommand) -> Outcome {
         StandbyCommand::Detach(NodeParams { params, target }) => detach(&params, &target),
         StandbyCommand::Rejoin(NodeParams { params, target }) => rejoin::rejoin(&params, &target),
         StandbyCommand::Forget(NodeParams { params, target }) => target.send_command(&FORGET, params.name, print_site),
-        StandbyCommand::Limit(NodeParams { params, target }) => target.send_command(&LIMIT, params.hold, print_site),
+        StandbyCommand::Limit(NodeParams { params, target }) => match (params.hold, params.rate) {
+            (Some(hold), _) => target.send_command(&LIMIT, hold, print_site),
+            (None, rate) => target.send_command(&LIMIT_RATE, rate.expect("one of the flags is required"), print_site),
+        },
     }
 }
 
@@ -246,6 +255,11 @@ fn parse_limit(typed: &str) -> Result<LimitParams, String> {
     Ok(LimitParams { hold_seconds })
 }
 
+fn parse_rate(typed: &str) -> Result<LimitRateParams, String> {
+    let bytes_per_second = if typed == "none" { None } else { Some(parse_size(typed.trim_end_matches("/s"))?) };
+    Ok(LimitRateParams { bytes_per_second })
+}
+
 fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
     if site.role == "primary" {
         writeln!(
@@ -258,6 +272,9 @@ fn print_site(out: &mut dyn Write, site: &SiteReport) -> io::Result<()> {
     if let Some(seconds) = site.hold_max_seconds {
         let limit = ttl_word(Some(Duration::from_secs(seconds.into())));
         writeln!(out, "As a primary, this cluster keeps deletes for an absent standby for at most {limit}.")?;
+    }
+    if let Some(rate) = site.copy_bytes_per_second_max {
+        writeln!(out, "As a standby, this cluster copies at most {} a second.", indicatif::DecimalBytes(rate))?;
     }
     let dated = site.terms.iter().filter_map(|term| Some((term, time_text(term.began_unix_ms?))));
     for (term, began) in dated.rev().take(TERMS_SHOWN).collect::<Vec<_>>().into_iter().rev() {

@@ -55,7 +55,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Compare { parts, .. } => size_of_val(parts.as_slice()),
         PeerMessage::Compared { summaries, .. } => size_of_val(summaries.as_slice()),
         PeerMessage::Want { wanted, .. } => wanted.iter().map(|part| size_of_val(part) + part.known.len() * 8).sum(),
-        PeerMessage::Objects { objects, .. } => {
+        PeerMessage::Objects { objects, .. } | PeerMessage::CopyBatch { objects, .. } => {
             objects.iter().map(|given| size_of_val(given) + given.key.routed().len() + given.object.bytes().len()).sum()
         }
         PeerMessage::WantChanges { ask, .. } => size_of_val(ask.known.as_slice()),

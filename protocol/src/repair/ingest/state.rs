@@ -36,7 +36,7 @@ pub(crate) struct Ingest {
     queue: VecDeque<QueuedStep>,
     queued_bytes: usize,
     pieces_begun: u64,
-    pub(super) under_way: Option<BulkWrite>,
+    pub(in crate::repair) under_way: Option<BulkWrite>,
     /// The dictionaries of recent pages by their hash, oldest first. Sources do not send these again.
     dictionaries: VecDeque<(u64, Bytes)>,
 }
@@ -56,17 +56,24 @@ pub(super) struct QueuedStep {
 
 /// A bulk write that the store is executing.
 #[derive(Debug)]
-pub(super) struct BulkWrite {
+pub(in crate::repair) struct BulkWrite {
     /// The virtual nodes whose stored keys the write changes.
-    pub(super) changed: BTreeSet<VNode>,
-    /// `None` if the write drops these virtual nodes.
-    pub(super) import: Option<RunningStep>,
+    pub(in crate::repair) changed: BTreeSet<VNode>,
+    pub(in crate::repair) kind: BulkKind,
     /// True if the ring has changed since the write began.
-    pub(super) is_outdated: bool,
+    pub(in crate::repair) is_outdated: bool,
 }
 
 #[derive(Debug)]
-pub(super) struct RunningStep {
+pub(in crate::repair) enum BulkKind {
+    Fill(RunningStep),
+    /// An import of a standby's first copy.
+    Copy,
+    Drop,
+}
+
+#[derive(Debug)]
+pub(in crate::repair) struct RunningStep {
     slot: usize,
     piece: u64,
     /// The groups of the step's pages.
@@ -81,7 +88,8 @@ impl QueuedStep {
         let sent = chunks.iter().map(|chunk| chunk.group).collect();
         let (placed_at, placed) = ended.map_or((None, Vec::new()), |piece| (Some(piece.tokens), piece.groups));
         let changed = placed.iter().map(|group| group.vnode).collect();
-        let write = BulkWrite { changed, import: Some(RunningStep { slot, piece, sent, placed }), is_outdated: false };
+        let write =
+            BulkWrite { changed, kind: BulkKind::Fill(RunningStep { slot, piece, sent, placed }), is_outdated: false };
         (ImportStep { slot: slot as u8, is_first, chunks, placed_at, time_max }, write)
     }
 }
@@ -310,7 +318,7 @@ impl Ingest {
 /// Questions.
 impl Ingest {
     /// True if [`super::proceed`] has nothing to do.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(in crate::repair) fn is_idle(&self) -> bool {
         self.fills.is_empty() && self.queue.is_empty() && self.slots.is_idle()
     }
 
@@ -326,9 +334,11 @@ impl Ingest {
 
     /// Like [`Ingest::is_filling`], but false if only the other groups of the virtual node get records.
     pub(crate) fn changes_keys_of(&self, group: ReplicaGroup) -> bool {
-        let step = self.under_way.as_ref().filter(|write| !write.is_outdated).and_then(|write| write.import.as_ref());
         self.fills.contains_key(&group)
-            || step.map_or_else(|| self.is_changing(group.vnode), |step| step.placed.contains(&group))
+            || match &self.under_way {
+                Some(BulkWrite { kind: BulkKind::Fill(step), is_outdated: false, .. }) => step.placed.contains(&group),
+                Some(_) | None => self.is_changing(group.vnode),
+            }
     }
 
     /// The source of the fill of `group`, if one is in progress.
@@ -356,7 +366,7 @@ impl Ingest {
     /// True if repair must wait for a drop of virtual nodes, because the ring has changed meanwhile. This node may be a
     /// replica of them again. Repair would then skip objects that are still present but about to be dropped.
     pub(crate) fn delays_pulls(&self) -> bool {
-        self.under_way.as_ref().is_some_and(|write| write.import.is_none() && write.is_outdated)
+        self.under_way.as_ref().is_some_and(|write| matches!(write.kind, BulkKind::Drop) && write.is_outdated)
     }
 }
 
@@ -398,7 +408,9 @@ mod tests {
     }
 
     fn end_write(ingest: &mut Ingest, bits: VNodeBits) -> Option<Fill> {
-        let step = ingest.under_way.take().and_then(|write| write.import).expect("a step is under way");
+        let Some(BulkWrite { kind: BulkKind::Fill(step), .. }) = ingest.under_way.take() else {
+            panic!("no step is under way")
+        };
         ingest.end_step(&step, true, &Imported::default(), bits);
         ingest.take_ended_fill()
     }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use super::ledger::MemberReport;
 use crate::node::{NodeId, ShardIndex};
-use crate::object::KeyedObject;
-use crate::standby::StandbyRequest;
+use crate::standby::{CopyTask, StandbyRequest};
 use crate::topology::TopologyChange;
 
 #[derive(Debug)]
@@ -13,11 +12,11 @@ pub enum StandbyAction {
     /// Send a request to a shard of the primary. It fails after [`PULL_WITHIN`](crate::standby::limits::PULL_WITHIN).
     Ask { id: u64, address: Arc<str>, shard: ShardIndex, request: StandbyRequest },
     /// Pass a [`StandbyTask::Copy`](crate::standby::StandbyTask::Copy) to a shard of this node.
-    Copy { id: u64, shard: ShardIndex, epoch: u64, objects: Vec<KeyedObject> },
+    Copy { id: u64, shard: ShardIndex, task: CopyTask },
     /// Send a report to the follower of a keeper, and return its answer. Both may be lost.
     Report { to: NodeId, report: MemberReport },
     /// Propose a change of the standby's topology. Its outcome does not matter.
-    Propose(TopologyChange),
+    Propose(Box<TopologyChange>),
 }
 
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::problem::LinkProblem;
 use crate::now::Instant;
 use crate::probe::{self, Probe};
 use crate::ring::TokenRange;
-use crate::standby::limits::{CURSORS_APART_MAX, HURRIED_INTERVAL, PASS_INTERVAL};
+use crate::standby::limits::{COPIER_PIECES_MAX, CURSORS_APART_MAX, HURRIED_INTERVAL, PASS_INTERVAL};
 use crate::standby::{CopyOutcome, StandbyReply};
 use crate::topology::site::SiteRole;
 
@@ -60,7 +60,8 @@ impl RangeCopier {
         }
     }
 
-    fn begin_pass(&mut self, cx: &PassContext<'_>) {
+    fn begin_pass(&mut self, cx: &mut PassContext<'_>) {
+        cx.coverage.join(self.range, COPIER_PIECES_MAX);
         let range = if self.deferring_since.is_some() { self.range } else { cx.coverage.most_behind(self.range) };
         if range != self.range {
             self.memory = PassMemory::default();
@@ -101,6 +102,11 @@ impl RangeCopier {
         if begun.is_some_and(|begun| begun + CURSORS_APART_MAX < now) {
             self.memory = PassMemory::default();
         }
+    }
+
+    /// The bytes of the received objects that the standby's replicas have not stored yet.
+    pub(super) fn unstored_bytes(&self) -> usize {
+        self.pass.as_ref().map_or(0, |pass| pass.copies.bytes())
     }
 
     pub(super) fn has_request(&self, id: u64) -> bool {

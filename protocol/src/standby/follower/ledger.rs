@@ -19,13 +19,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::forecast::{CatchUp, CopyBound, Forecast};
 use crate::causality::Hlc;
-use crate::encoding::{DecodeError, Field, fields, read_body};
+use crate::encoding::{DecodeError, Field, Reader, fields, read_body};
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
-use crate::standby::limits::{CLOCK_WAIT_MAX, LEASE_AHEAD, SILENT_AFTER};
+use crate::standby::limits::{CLOCK_WAIT_MAX, LEASE_AHEAD, REPORT_INTERVAL, SILENT_AFTER};
 use crate::standby::{RingCoverage, StandbyCursor};
 use crate::topology::site::{LinkStage, PrimaryLink, SiteChange};
 use crate::topology::site_commands::TakeOverPlan;
@@ -39,6 +40,8 @@ pub struct MemberReport {
     pub(super) reaches_primary: bool,
     pub(super) pieces: Vec<(TokenRange, StandbyCursor)>,
     pub(super) problem: String,
+    /// `None` in the form of version 0.5.0, whose answer has no forecast.
+    pub(super) bound: Trailing<CopyBound>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,6 +54,29 @@ pub struct KeeperAnswer {
     /// The members that report, and reach the primary.
     pub(super) alive: Vec<NodeId>,
     pub(super) progress: StandbyProgress,
+    pub(super) catch_up: Trailing<CatchUp>,
+}
+
+/// A last field that version 0.5.0 lacks. It takes no bytes if it is `None`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Trailing<T>(pub(super) Option<T>);
+
+impl<T: Field> Field for Trailing<T> {
+    fn append(&self, out: &mut Vec<u8>) {
+        self.0.iter().for_each(|field| field.append(out));
+    }
+
+    fn read(reader: &mut Reader, what: &'static str) -> Result<Trailing<T>, DecodeError> {
+        (reader.remaining() != 0).then(|| reader.read(what)).transpose().map(Trailing)
+    }
+}
+
+impl MemberReport {
+    /// The report for a keeper of version 0.5.0 or earlier.
+    #[must_use]
+    pub fn in_old_form(self) -> MemberReport {
+        MemberReport { bound: Trailing(None), ..self }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -62,8 +88,8 @@ pub struct StandbyProgress {
     pub problem: String,
 }
 
-fields!(MemberReport: since, epoch, reaches_primary, pieces, problem);
-fields!(KeeperAnswer: since, lease, leased_upto, alive, progress);
+fields!(MemberReport: since, epoch, reaches_primary, pieces, problem, bound);
+fields!(KeeperAnswer: since, lease, leased_upto, alive, progress, catch_up);
 fields!(StandbyProgress: as_of, copied_permille, problem);
 
 #[derive(Debug)]
@@ -72,6 +98,9 @@ pub(super) struct Ledger {
     /// When each member has last reported that it reaches the primary.
     able: BTreeMap<NodeId, Instant>,
     problems: BTreeMap<NodeId, (Instant, String)>,
+    /// The least cursor of each member's last report, and what bounds its copy.
+    bounds: BTreeMap<NodeId, (Hlc, CopyBound)>,
+    forecast: Forecast,
     begun: Instant,
     /// No answer has allowed copies beyond this time, even if the clock was set back since.
     leased: Hlc,
@@ -83,6 +112,8 @@ impl Ledger {
             coverage: link.coverage.clone(),
             able: BTreeMap::new(),
             problems: BTreeMap::new(),
+            bounds: BTreeMap::new(),
+            forecast: Forecast::default(),
             begun: now,
             leased: Hlc(0),
         }
@@ -93,6 +124,8 @@ impl Ledger {
         for (range, cursor) in report.pieces.iter().filter(|(range, _)| range.first <= range.last) {
             self.coverage.improve(*range, cursor);
         }
+        let as_of = report.pieces.iter().map(|(_, cursor)| cursor.as_of).min();
+        self.bounds.extend(as_of.zip(report.bound.0).map(|bound| (from, bound)));
         if report.reaches_primary {
             self.able.insert(from, now);
         }
@@ -130,12 +163,22 @@ impl Ledger {
                 copied_permille: self.coverage.copied_permille(),
                 problem: problem.unwrap_or_default(),
             },
+            catch_up: Trailing(None),
         };
         debug_assert!(
             answer.lease <= self.leased && (answer.lease == Hlc(0) || answer.leased_upto == Hlc(0)),
             "invariant 8: a keeper allows copies beyond the time that it states for a promotion"
         );
         answer
+    }
+
+    /// The outlook to add to `answer`. Its bound is that of the member that is furthest behind.
+    pub(super) fn catch_up(&mut self, answer: &KeeperAnswer, now: Now) -> Option<CatchUp> {
+        // The first reports after a start replace the cursors of the checkpoint at once.
+        let is_copying = answer.progress.problem.is_empty() && self.begun + REPORT_INTERVAL * 4 <= now.instant;
+        self.forecast.observe(is_copying.then_some(&self.coverage), now);
+        self.bounds.retain(|node, _| answer.alive.contains(node));
+        self.forecast.catch_up(self.bounds.values().min_by_key(|(as_of, _)| *as_of)?.1)
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! first token ────── committed ────── frontier ────── last token
-//!             cursors are set   marks are resolved,    sources read on,
-//!                               objects are merged     at most two pages ahead
+//!             cursors are set   marks are resolved,    sources read on, as far as
+//!                               objects are stored     the window allows (`asking`)
 //! ```
 //! A *source* is one shard of the primary. The *frontier* is the token that all sources have reached. A mark before it
 //! whose object no source has sent is fetched from its own source. So a member may fail at any time: the others then
@@ -20,8 +20,10 @@
 //! | B sends the object y | copies y, and drops the mark of C |
 //! | most replicas of the standby hold x and y | sets the cursor of their tokens |
 
+mod asking;
 mod copies;
 mod source;
+mod spans;
 
 use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,24 +32,21 @@ use super::actions::Actions;
 use super::clock::{ClockReading, PrimaryClock};
 use super::contacts::Primary;
 use super::problem::LinkProblem;
+use super::window::CopyWindow;
 use crate::causality::Hlc;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::ring::{Token, TokenRange, VNode};
-use crate::standby::limits::{
-    CLOCK_WAIT_MAX, COPIER_BYTES_MAX, COPIER_REQUESTS_MAX, KNOWN_MARKS_MAX, PULL_BYTES_MAX, PULL_BYTES_MIN,
-    PULL_ITEMS_MAX, UNDATED_COPY_MILLIS,
-};
-use crate::standby::{
-    ObjectMark, PullPosition, PullQuery, PullSelection, PullSince, RingCoverage, StandbyCursor, StandbyReply,
-};
+use crate::standby::limits::{CLOCK_WAIT_MAX, KNOWN_MARKS_MAX, PULL_ITEMS_MAX, UNDATED_COPY_MILLIS};
+use crate::standby::{ObjectMark, PullPosition, RingCoverage, StandbyCursor, StandbyReply};
 use crate::topology::site::{PrimaryLink, SiteRole};
 use crate::topology::{Member, Topology};
 use crate::watch::feed::Watermark;
 use copies::{Deferred, PendingCopies};
-use source::{PassSource, SourceReply};
+use source::{PassSource, ReadStage, SourceFailure, SourceRead};
+use spans::{PageDensity, SourceLayout};
 
 pub(super) struct PassContext<'a> {
     pub(super) own: &'a Topology,
@@ -58,6 +57,7 @@ pub(super) struct PassContext<'a> {
     pub(super) clock: &'a mut PrimaryClock,
     pub(super) coverage: &'a mut RingCoverage,
     pub(super) actions: &'a mut Actions,
+    pub(super) window: &'a mut CopyWindow,
     /// The time up to which objects may be copied.
     pub(super) lease: Hlc,
     /// How far the whole standby is.
@@ -90,6 +90,9 @@ pub(super) struct Pass {
     base: StandbyCursor,
     /// The shards of the members that have not failed.
     sources: Vec<PassSource>,
+    /// The shard of each pull in progress.
+    requests: BTreeMap<u64, PeerShard>,
+    density: PageDensity,
     /// The members that are not asked or have failed. It includes those in `undone`.
     passed_over: Vec<NodeId>,
     /// The members that were restored to a state before their watermark in `base`.
@@ -117,11 +120,12 @@ impl Pass {
                 passed_over.push(node);
                 continue;
             };
-            let vnodes = (bits.vnode(range.first).0..=bits.vnode(range.last).0).map(VNode);
-            let owners: BTreeSet<ShardIndex> = vnodes.map(|vnode| bits.shard_of(vnode, shards)).collect();
-            sources.extend(
-                owners.into_iter().map(|shard| PassSource::new(PeerShard { node, shard }, shards, range.first)),
-            );
+            let mut owned: BTreeMap<ShardIndex, Vec<VNode>> = BTreeMap::new();
+            for vnode in (bits.vnode(range.first).0..=bits.vnode(range.last).0).map(VNode) {
+                owned.entry(bits.shard_of(vnode, shards)).or_default().push(vnode);
+            }
+            let source = |(shard, vnodes)| PassSource::new(PeerShard { node, shard }, shards, vnodes, range.first);
+            sources.extend(owned.into_iter().map(source));
         }
         Pass {
             range,
@@ -130,6 +134,8 @@ impl Pass {
             asked_at: cx.now,
             base: cx.coverage.least(range),
             sources,
+            requests: BTreeMap::new(),
+            density: PageDensity::default(),
             passed_over,
             undone: Vec::new(),
             known: BTreeSet::new(),
@@ -171,12 +177,13 @@ impl Pass {
     }
 
     pub(super) fn has_request(&self, id: u64) -> bool {
-        self.sources.iter().any(|source| source.request == Some(id)) || self.copies.has_request(id)
+        self.requests.contains_key(&id) || self.copies.has_request(id)
     }
 
     pub(super) fn on_reply(&mut self, id: u64, reply: Result<StandbyReply, String>, now: Instant) {
-        if let Some(source) = self.sources.iter_mut().find(|source| source.request == Some(id)) {
-            source.on_reply(reply, now);
+        let to = self.requests.remove(&id);
+        if let Some(source) = self.sources.iter_mut().find(|source| Some(source.to) == to) {
+            source.on_reply(id, reply, now);
         }
     }
 
@@ -186,10 +193,8 @@ impl Pass {
         self.take_pages(cx);
         self.copies.defer(cx.lease.max(cx.now.wall).plus(CLOCK_WAIT_MAX));
         self.copies.send(self.own_epoch, cx.lease, cx.actions, cx.now.instant);
-        // `None` once all sources have reached the end of the range.
-        let frontier = self.sources.iter().filter_map(|source| source.next).min();
-        self.resolve_marks(frontier, memory, cx.now.instant);
-        self.ask(frontier, memory, cx);
+        self.resolve_marks(memory);
+        self.ask(memory, cx);
         self.commit(memory, cx);
     }
 
@@ -219,10 +224,10 @@ impl Pass {
     fn drop_failed(&mut self, cx: &mut PassContext<'_>) {
         for source in &mut self.sources {
             cx.primary.seems_outdated |= core::mem::take(&mut source.has_other_epoch);
-            match &source.reply {
-                Some(SourceReply::Failed(reason)) => cx.primary.on_failure(source.to, reason, cx.now.instant),
-                Some(SourceReply::Undone) => self.undone.push(source.to.node),
-                Some(SourceReply::Page(_)) | None => continue,
+            match &source.failure {
+                Some(SourceFailure::Failed(reason)) => cx.primary.on_failure(source.to, reason, cx.now.instant),
+                Some(SourceFailure::Undone) => self.undone.push(source.to.node),
+                None => continue,
             }
             self.passed_over.push(source.to.node);
         }
@@ -231,49 +236,55 @@ impl Pass {
 
     /// Takes the pages of the members whose shards have all replied. Only one of them can tell that it was restored.
     fn take_pages(&mut self, cx: &mut PassContext<'_>) {
-        let is_unheard = |source: &&PassSource| source.first.is_none() && source.reply.is_none();
-        let unheard: BTreeSet<NodeId> = self.sources.iter().filter(is_unheard).map(|source| source.to.node).collect();
+        let unheard = self.sources.iter().filter(|source| !source.has_replied());
+        let unheard: BTreeSet<NodeId> = unheard.map(|source| source.to.node).collect();
         for source in self.sources.iter_mut().filter(|source| !unheard.contains(&source.to.node)) {
-            let Some(SourceReply::Page(mut page)) = source.reply.take() else { continue };
-            if source.first.is_none() {
-                let reading =
-                    ClockReading { wall: page.wall, asked_at: self.asked_at.instant, heard_at: cx.now.instant };
-                cx.clock.add(source.to.node, reading);
-            }
-            let mut objects = Vec::with_capacity(page.objects.len());
-            for keyed in core::mem::take(&mut page.objects) {
-                let is_new = self.known.insert(ObjectMark::of(&keyed));
-                if is_new {
-                    objects.push(keyed);
+            let (node, mut is_first) = (source.to.node, source.first.is_none());
+            while let Some((mut page, span)) = source.take_page() {
+                if core::mem::take(&mut is_first) {
+                    let (asked_at, heard_at) = (self.asked_at.instant, cx.now.instant);
+                    cx.clock.add(node, ClockReading { wall: page.wall, asked_at, heard_at });
                 }
+                let (view, passed_over) = (&cx.primary.view, &self.passed_over[..]);
+                if let Some(span) = span {
+                    self.density.add(&page, span, SourceLayout { view, passed_over, node, vnodes: &source.vnodes });
+                    source.marks.extend(page.marks.iter().filter(|mark| !self.known.contains(mark)));
+                }
+                page.objects.retain(|keyed| self.known.insert(ObjectMark::of(keyed)));
+                let is_first_copy = span.is_some() && !self.base.is_copied();
+                self.copies.add((page.objects, is_first_copy), (cx.own.vnode_bits, cx.shards), cx.now.instant);
             }
-            self.copies.add(objects, (cx.own.vnode_bits, cx.shards), cx.now.instant);
-            source.advance(page);
         }
     }
 
+    /// The first token that some source has not read. `None` once all have reached the end of the range.
+    fn frontier(&self) -> Option<Token> {
+        self.sources.iter().filter_map(PassSource::first_unread).min()
+    }
+
     /// Drops the marks whose objects have arrived, and prepares a fetch of the others that are before the frontier.
-    fn resolve_marks(&mut self, frontier: Option<Token>, memory: &PassMemory, now: Instant) {
-        let bound = frontier.map(|frontier| ObjectMark::new(frontier, 0));
-        let is_due = |mark: &ObjectMark| bound.is_none_or(|bound| *mark < bound);
+    fn resolve_marks(&mut self, memory: &PassMemory) {
+        let frontier = self.frontier();
         for index in 0..self.sources.len() {
             let source = &mut self.sources[index];
-            if source.fetch.is_some() || !source.is_idle(now) || !source.marks.front().is_some_and(is_due) {
+            if source.fetch().is_some() || !source.has_marks_before(frontier) {
                 continue;
             }
-            let due: Vec<ObjectMark> = source.marks.drain(..source.marks.partition_point(is_due)).collect();
+            let later = frontier.map(|frontier| source.marks.split_off(&ObjectMark::new(frontier, 0)));
+            let due = core::mem::replace(&mut source.marks, later.unwrap_or_default());
             let is_unknown = |mark: &ObjectMark| !self.known.contains(mark) && !memory.known.contains(mark);
             let unknown = due.into_iter().filter(|mark| is_unknown(mark) && !is_planted(Planted::MarksIgnored));
-            let fetches = || self.sources.iter().filter_map(|source| source.fetch.as_ref());
+            let fetches: Vec<&SourceRead> = self.sources.iter().filter_map(PassSource::fetch).collect();
             // A mark that another source is fetching waits for the result.
-            let (mut waiting, mut wanted): (Vec<_>, Vec<_>) =
-                unknown.partition(|mark| fetches().any(|(marks, _)| marks.binary_search(mark).is_ok()));
+            let (mut waiting, mut fetched): (Vec<_>, Vec<_>) =
+                unknown.partition(|mark| fetches.iter().any(|fetch| fetch.fetched.binary_search(mark).is_ok()));
             // So do the marks that do not fit into one request.
-            waiting.extend(wanted.drain(wanted.len().min(PULL_ITEMS_MAX)..));
-            waiting.sort_unstable();
-            let source = &mut self.sources[index];
-            waiting.into_iter().rev().for_each(|mark| source.marks.push_front(mark));
-            source.fetch = (!wanted.is_empty()).then_some((wanted, self.range.first));
+            waiting.extend(fetched.drain(fetched.len().min(PULL_ITEMS_MAX)..));
+            let (source, bytes_max) = (&mut self.sources[index], self.density.fetch_bytes(fetched.len()));
+            source.marks.extend(waiting);
+            if !fetched.is_empty() {
+                source.reads.push(SourceRead { tokens: self.range, fetched, bytes_max, stage: ReadStage::Due });
+            }
         }
         // Bounds the memory of a long pass. No source can still name a mark before its first open token.
         if probe::small(KNOWN_MARKS_MAX) < self.known.len()
@@ -281,62 +292,6 @@ impl Pass {
         {
             self.known = self.known.split_off(&ObjectMark::new(open, 0));
         }
-    }
-
-    /// Sends the next request of each idle source, as far as the limits allow.
-    fn ask(&mut self, frontier: Option<Token>, memory: &PassMemory, cx: &mut PassContext<'_>) {
-        // Backpressure: the standby's own replicas are slower than the primary.
-        if COPIER_BYTES_MAX <= self.copies.bytes() {
-            return;
-        }
-        let bytes_max = (COPIER_BYTES_MAX / self.sources.len().max(1)).clamp(PULL_BYTES_MIN, PULL_BYTES_MAX) as u32;
-        let in_progress = self.sources.iter().filter(|source| source.request.is_some()).count();
-        let mut free = COPIER_REQUESTS_MAX.saturating_sub(in_progress);
-        for index in 0..self.sources.len() {
-            let source = &self.sources[index];
-            if free == 0 || !source.is_idle(cx.now.instant) {
-                continue;
-            }
-            let Some((first, selection)) = self.next_selection(source, frontier, memory) else { continue };
-            let tokens = TokenRange { first, ..self.range };
-            let keyspaces = cx.link.keyspaces.clone();
-            let progress = (cx.own.cluster_id, cx.as_of);
-            let complete = |query| PullQuery { tokens, keyspaces, selection, bytes_max, progress, ..query };
-            self.sources[index].request = cx.primary.pull((source.to, source.shards), cx.actions, complete);
-            free -= 1;
-        }
-    }
-
-    /// The first token and the selection of the next request to `source`. `None` if it is done, or too far ahead.
-    fn next_selection(
-        &self,
-        source: &PassSource,
-        frontier: Option<Token>,
-        memory: &PassMemory,
-    ) -> Option<(Token, PullSelection)> {
-        // With another number of shards, this shard has other keys and another log.
-        let known = memory.positions.get(&source.to).filter(|(_, shards)| *shards == source.shards);
-        let position = known.map(|(position, _)| *position);
-        // A fetch comes first, because the cursor waits for it.
-        if let Some((marks, first)) = &source.fetch {
-            let mut prefixes: Vec<u64> = marks.iter().map(|mark| mark.prefix).collect();
-            prefixes.dedup();
-            let selection = match position {
-                Some(position) => PullSelection::ChangedPrefixes((position, prefixes)),
-                None => PullSelection::Prefixes(prefixes),
-            };
-            return Some((*first, selection));
-        }
-        // The marks beyond the frontier stay in memory, so a fast source waits for the slowest one.
-        let is_near = Some(source.paged_from) <= frontier && source.marks.len() <= 2 * PULL_ITEMS_MAX;
-        let first = source.next.filter(|_| is_near)?;
-        let since = PullSince {
-            position,
-            watermark: self.base.watermark_of(source.to.node),
-            horizon: self.base.horizon,
-            passed_over: self.passed_over.clone(),
-        };
-        Some((first, PullSelection::Changes(since)))
     }
 
     /// Sets the cursor of the tokens that are completely copied.

@@ -126,5 +126,7 @@ numbered! {
         /// Since peer version 7: the opcode of `PeerMessage::WantScanStatus`.
         WantScanStatus = 0xb0,
         ScanStatus = 0xb1,
+        /// Since peer version 8: the opcode of `PeerMessage::CopyBatch`.
+        CopyBatch = 0xb2,
     }
 }

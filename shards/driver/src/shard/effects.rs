@@ -1,5 +1,6 @@
 //! Passes events to the protocol core, and routes each of its effects to the part that performs it.
 
+use crate::store::bulk::step_of;
 use crate::store::wounds;
 use rondo_protocol::cluster::LinkAction;
 use rondo_protocol::effect::Record;
@@ -84,6 +85,7 @@ impl Shard {
                     ref message @ (PeerMessage::ListKeys { ticket, .. }
                     | PeerMessage::WantChanges { ticket, .. }
                     | PeerMessage::WantScanStatus { ticket, .. }
+                    | PeerMessage::CopyBatch { ticket, .. }
                     | PeerMessage::WantStart { ticket, .. }),
                 ..
             } if self.peers.links().version_of(to).is_some_and(|version| version < message.since()) => {
@@ -107,6 +109,7 @@ impl Shard {
                     self.bulk.import(now, *step, self.core.view(), &mut self.store, &mut self.floor);
                 }
             }
+            Effect::ImportObjects(import) => self.perform(now, Effect::Import(Box::new(step_of(*import))), out),
             Effect::DropRanges { ranges, upto } => {
                 if self.may_change_in_bulk() {
                     self.bulk.drop_ranges(ranges, upto, &mut self.store);

@@ -6,19 +6,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rondo_protocol::Event;
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::effect::{ExportAsk, ImportStep};
+use rondo_protocol::effect::{ExportAsk, ImportStep, ObjectImport};
 use rondo_protocol::event::{ExportedRecords, Imported};
-use rondo_protocol::limits::CLOCK_SKEW_MAX;
+use rondo_protocol::limits::{CLOCK_SKEW_MAX, FILL_SLOTS};
 use rondo_protocol::now::Now;
+use rondo_protocol::object::KeyedObject;
 use rondo_protocol::planted::{Planted, is_planted};
-use rondo_protocol::repair::{RecordCheck, RecordVerdict};
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::repair::{RecordCheck, RecordChunk, RecordVerdict};
+use rondo_protocol::ring::{ReplicaGroup, TokenRange};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ClusterView;
 use rondo_storage::bulk::{
     BulkChange, ExportedPage, Import, ImportOutcome, ImportReport, ImportedPage, Offered, RangeExport,
 };
-use rondo_storage::{Lsn, ShardStore, StoreRequest};
+use rondo_storage::{Lsn, ShardStore, StoreRequest, page_of};
 
 use super::overwrites::Floor;
 use crate::output::{Output, Outputs};
@@ -67,6 +68,17 @@ pub(crate) fn exported(page: ExportedPage) -> Event {
     let ExportedPage { tag, records, next, has_omitted, read_bytes, lsn_max, checkpoint } = page;
     let page = ExportedRecords { records, next, has_omitted, read_bytes, lsn_max, checkpoint };
     Event::Exported { ticket: Ticket::from_u64(tag), page: Box::new(page) }
+}
+
+/// Encodes the objects of a standby's first copy as the pages of a fill. They use the slot after those of fills.
+pub(crate) fn step_of(ObjectImport { pages, time_max }: ObjectImport) -> ImportStep {
+    let chunk_of = |(group, objects): &(ReplicaGroup, Vec<KeyedObject>)| {
+        let tokens = TokenRange { first: objects.first()?.key.token(), last: objects.last()?.key.token() };
+        Some(RecordChunk { group: *group, tokens, records: page_of(objects), latest: None })
+    };
+    let chunks: Vec<RecordChunk> = pages.iter().filter_map(chunk_of).collect();
+    let placed_at = chunks.iter().map(|chunk| chunk.tokens).reduce(|all, next| TokenRange { last: next.last, ..all });
+    ImportStep { slot: FILL_SLOTS as u8, is_first: true, chunks, placed_at, time_max }
 }
 
 impl BulkRequests {

@@ -22,6 +22,8 @@ pub const FORGET: Route<String, SiteReport> =
     command(|path, name| HttpRequest::post(path, &StandbyParams::Forget { name }));
 pub const LIMIT: Route<LimitParams, SiteReport> =
     command(|path, params| HttpRequest::post(path, &StandbyParams::Limit(params)));
+pub const LIMIT_RATE: Route<LimitRateParams, SiteReport> =
+    command(|path, params| HttpRequest::post(path, &StandbyParams::LimitRate(params)));
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
@@ -39,6 +41,7 @@ pub enum StandbyParams {
         name: String,
     },
     Limit(LimitParams),
+    LimitRate(LimitRateParams),
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
@@ -98,6 +101,14 @@ pub struct LimitParams {
     pub hold_seconds: Option<u32>,
 }
 
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct LimitRateParams {
+    /// The most that the cluster takes from its primary, after compression; `None` removes the limit.
+    #[serde(deserialize_with = "nullable")]
+    pub bytes_per_second: Option<u64>,
+}
+
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct SiteReport {
     pub cluster_id: String,
@@ -117,6 +128,9 @@ pub struct SiteReport {
     /// The longest hold that this cluster grants a standby, if it has a limit.
     #[serde(default)]
     pub hold_max_seconds: Option<u32>,
+    /// The most that this cluster takes from a primary, if it has a limit.
+    #[serde(default)]
+    pub copy_bytes_per_second_max: Option<u64>,
     /// True if the cluster was detached, or follows one that was.
     #[serde(default)]
     pub is_separate: bool,
@@ -156,6 +170,18 @@ pub struct LinkReport {
     #[serde(deserialize_with = "nullable")]
     pub problem: Option<String>,
     pub hold_seconds: u32,
+    /// Set at a standby that has been behind for some seconds, and still copies.
+    #[serde(default)]
+    pub catch_up: Option<CatchUpReport>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct CatchUpReport {
+    /// The time until the initial copy ends, or the lag is made up. `None` if the backlog does not shrink.
+    #[serde(deserialize_with = "nullable")]
+    pub seconds_left: Option<u64>,
+    /// `rate_limit`, `standby`, `primary_or_link` or `round_trip`.
+    pub bound: String,
 }
 
 const fn command<Q>(encode: fn(&'static str, Q) -> HttpRequest) -> Route<Q, SiteReport> {

@@ -93,6 +93,7 @@ fn checks() -> Vec<Check> {
         check("POST /admin/standby detach", standby::DETACH, without_do),
         check("POST /admin/standby forget", standby::FORGET, name),
         check("POST /admin/standby limit", standby::LIMIT, without_do),
+        check("POST /admin/standby limit_rate", standby::LIMIT_RATE, without_do),
         check("GET /admin/damage", damage::DAMAGE, nothing),
         check("GET /admin/damage/keys", damage::DAMAGED_KEYS, |_| Some("default".to_owned())),
         check("POST /admin/damage/accept", damage::ACCEPT_LOSS, without_do),

@@ -32,6 +32,13 @@ const STEP_GAP: Duration = Duration::from_millis(20);
 /// The time between two steps of a watch.
 const WATCH_GAP: Duration = Duration::from_millis(100);
 
+const LATENCIES: [(Duration, Duration); 4] = [
+    (Duration::ZERO, MILLI),
+    (Duration::ZERO, Duration::from_millis(10)),
+    (Duration::ZERO, Duration::from_millis(50)),
+    (Duration::from_millis(80), Duration::from_millis(125)),
+];
+
 /// A node in one of its lives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Host {
@@ -63,7 +70,7 @@ enum Traffic {
     },
     Reply {
         number: u64,
-        reply: Result<StandbyReply, String>,
+        reply: Result<(StandbyReply, usize), String>,
     },
     Report {
         from: Host,
@@ -97,7 +104,10 @@ pub(super) struct SiteLink {
     /// The host and the ID of each request and copy in progress.
     pending: BTreeMap<u64, (Host, u64)>,
     last_number: u64,
-    latency_max: Duration,
+    /// The least and the usual most time in one direction.
+    pub(super) latency: (Duration, Duration),
+    /// The time of the first pull since this was cleared.
+    pub(super) first_pull: Option<Instant>,
     losses: Permille,
     delays: Permille,
     pub(super) outages: Vec<Outage>,
@@ -121,7 +131,8 @@ impl SiteLink {
             traffic: Schedule::default(),
             pending: BTreeMap::new(),
             last_number: 0,
-            latency_max: *random.pick(&[MILLI, MILLI * 10, MILLI * 50]),
+            latency: *random.pick(&LATENCIES),
+            first_pull: None,
             losses: perhaps(&mut random, &[2, 20]),
             delays: perhaps(&mut random, &[5, 30]),
             outages: (0..random.below(3)).map(|_| outage(&mut random)).collect(),
@@ -163,9 +174,11 @@ impl SiteLink {
     }
 
     pub(super) fn on_reply(&mut self, number: u64, reply: &StandbyReply, now: Instant) {
-        let reply = StandbyReply::decode(reply.to_bytes().into()).expect("a node's reply can be decoded");
+        let encoded = reply.to_bytes();
+        let bytes = encoded.len();
+        let reply = StandbyReply::decode(encoded.into()).expect("a node's reply can be decoded");
         if let Some((host, _)) = self.pending.get(&number) {
-            self.send(*host, number, Traffic::Reply { number, reply: Ok(reply) }, now);
+            self.send(*host, number, Traffic::Reply { number, reply: Ok((reply, bytes)) }, now);
         }
     }
 
@@ -237,6 +250,7 @@ impl SiteLink {
                 world
                     .trace
                     .note(now, "ask", &[id], || format!("{} asks {address}/{}: {request:?}", host.seat, shard.0));
+                self.first_pull = self.first_pull.or(matches!(request, StandbyRequest::Pull(_)).then_some(now));
                 self.pending.insert(number, (host, id));
                 self.traffic.at(now + PULL_WITHIN, Traffic::Reply { number, reply: Err("timed out".to_owned()) });
                 let (site, address) = (1 - host.site, address.to_string());
@@ -247,13 +261,9 @@ impl SiteLink {
                     now,
                 );
             }
-            StandbyAction::Copy { id, shard, epoch, objects } => {
+            StandbyAction::Copy { id, shard, task } => {
                 self.pending.insert(number, (host, id));
-                world.post(
-                    host.seat,
-                    shard,
-                    ShardEvent::SiteTask(number, Box::new(StandbyTask::Copy { epoch, objects })),
-                );
+                world.post(host.seat, shard, ShardEvent::SiteTask(number, Box::new(StandbyTask::Copy(task))));
             }
             StandbyAction::Report { to, report } => {
                 let (to, report) =
@@ -263,7 +273,7 @@ impl SiteLink {
                     self.traffic.at(arrival, Traffic::Report { from: host, to, report });
                 }
             }
-            StandbyAction::Propose(change) => world.propose_at(host.seat, change),
+            StandbyAction::Propose(change) => world.propose_at(host.seat, *change),
         }
     }
 
@@ -275,7 +285,7 @@ impl SiteLink {
             let noticed = now + self.random.time(MILLI, MILLI * 800);
             return self.traffic.at(noticed, Traffic::Reply { number, reply: Err("the connection broke".to_owned()) });
         }
-        let arrival = now + self.delay(self.latency_max);
+        let arrival = now + self.latency.0 + self.delay(self.latency.1 - self.latency.0);
         self.traffic.at(arrival, traffic);
     }
 

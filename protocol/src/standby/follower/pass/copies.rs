@@ -17,10 +17,10 @@ use crate::node::ShardIndex;
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::ring::{Token, VNodeBits};
-use crate::standby::CopyOutcome;
 use crate::standby::follower::actions::{Actions, StandbyAction};
 use crate::standby::follower::problem::LinkProblem;
 use crate::standby::limits::{RETRY_PAUSE, SILENT_AFTER};
+use crate::standby::{CopyOutcome, CopyTask};
 use crate::wire::reply::Refusal;
 
 #[derive(Debug, Default)]
@@ -39,6 +39,7 @@ pub(in crate::standby::follower) struct Deferred {
 #[derive(Debug)]
 struct PendingBatch {
     shard: ShardIndex,
+    is_first: bool,
     /// Empty while the shard has them.
     objects: Vec<KeyedObject>,
     /// The lowest token and the latest time of the objects that the batch began with.
@@ -52,8 +53,13 @@ struct PendingBatch {
 }
 
 impl PendingCopies {
-    /// Divides the objects of a page among the shards of this node.
-    pub(super) fn add(&mut self, objects: Vec<KeyedObject>, (bits, shards): (VNodeBits, NonZeroU16), now: Instant) {
+    /// Divides the objects of a page among the shards of this node. `is_first` is that of their [`CopyTask`].
+    pub(super) fn add(
+        &mut self,
+        (objects, is_first): (Vec<KeyedObject>, bool),
+        (bits, shards): (VNodeBits, NonZeroU16),
+        now: Instant,
+    ) {
         let mut batches: BTreeMap<ShardIndex, PendingBatch> = BTreeMap::new();
         for keyed in objects {
             // A page is in the order of tokens, so a shard's first object has its lowest one.
@@ -61,6 +67,7 @@ impl PendingCopies {
             let shard = bits.shard_at(first, shards);
             let batch = batches.entry(shard).or_insert_with(|| PendingBatch {
                 shard,
+                is_first,
                 objects: Vec::new(),
                 first,
                 latest: Hlc(0),
@@ -102,7 +109,8 @@ impl PendingCopies {
                 objects.iter().all(|keyed| keyed.object.latest() <= lease),
                 "invariant 8: an object is copied beyond the time that most keepers allow"
             );
-            batch.request = Some(actions.begin(|id| StandbyAction::Copy { id, shard: batch.shard, epoch, objects }));
+            let task = CopyTask { epoch, is_first: batch.is_first, objects };
+            batch.request = Some(actions.begin(|id| StandbyAction::Copy { id, shard: batch.shard, task }));
         }
     }
 
@@ -122,7 +130,7 @@ impl PendingCopies {
         self.batches.iter().any(|batch| batch.request == Some(id))
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(in crate::standby::follower) fn bytes(&self) -> usize {
         self.batches.iter().map(|batch| batch.bytes).sum()
     }
 
