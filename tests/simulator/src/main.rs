@@ -90,6 +90,15 @@ enum Command {
         #[arg(long)]
         trace: bool,
     },
+    /// Copy 72 MB to a standby over a long link, twice, and bound the round trips. Even seeds have 48 shards.
+    Backlog {
+        /// The number of seeds.
+        #[arg(long, default_value_t = 2)]
+        seeds: u64,
+        /// On a violation, show the trace.
+        #[arg(long)]
+        trace: bool,
+    },
     /// Run repair on large stores and over slow links, and check its progress. Prints each violation.
     Size {
         /// The number of seeds.
@@ -167,6 +176,7 @@ fn main() -> ExitCode {
             trace,
         ),
         Command::Sites { seeds, from, trace } => each_seed(sites::run, from..from + seeds, trace),
+        Command::Backlog { seeds, trace } => each_seed(sites::run_backlog, 0..seeds, trace),
         Command::Size { seeds, from, trace } => each_seed(size::run, from..from + seeds, trace),
         Command::Retiming { seeds, from, trace } => each_seed(retiming::run, from..from + seeds, trace),
         Command::Gossip { members, seed } => gossip(&members, seed),

@@ -38,7 +38,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 170] = [
+    pub const ALL: [Bug; 173] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -193,6 +193,9 @@ impl Bug {
         Bug::Protocol(ProtocolBug::ClaimNeedsNoMajority),
         Bug::Protocol(ProtocolBug::CursorBeforeCopies),
         Bug::Protocol(ProtocolBug::FailedCopyCounts),
+        Bug::Protocol(ProtocolBug::CopyStaysHidden),
+        Bug::Protocol(ProtocolBug::CursorOutlivesCopy),
+        Bug::Protocol(ProtocolBug::CopyHasNoWindow),
         Bug::Protocol(ProtocolBug::ExpiredStandbyFollows),
         Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored),
         Bug::Protocol(ProtocolBug::RecoveredStandbyFollows),
@@ -239,6 +242,9 @@ impl Bug {
         if let Some(story) = self.site_story() {
             return sites::run_calm(seed, story);
         }
+        if self == Bug::Protocol(ProtocolBug::CopyHasNoWindow) {
+            return sites::run_backlog(seed, trace);
+        }
         if self.needs_two_sites() {
             return sites::run(seed, trace);
         }
@@ -258,6 +264,9 @@ impl Bug {
     fn site_story(self) -> Option<SiteStory> {
         match self {
             Bug::Protocol(ProtocolBug::ExpiredStandbyFollows) => Some(SiteStory::LongOutage),
+            Bug::Protocol(ProtocolBug::CopyStaysHidden | ProtocolBug::CursorOutlivesCopy) => {
+                Some(SiteStory::InterruptedCopy)
+            }
             Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored) => Some(SiteStory::UnseenRenewal),
             Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
             Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),

@@ -116,7 +116,7 @@ impl Default for Profile {
 }
 
 impl SmallLimits {
-    fn draw(random: &mut Random) -> SmallLimits {
+    pub(crate) fn draw(random: &mut Random) -> SmallLimits {
         SmallLimits {
             count_max: *random.pick(&[1, 2, 4]),
             hint_bytes_max: *random.pick(&[16 << 10, 256 << 10]),

@@ -124,6 +124,7 @@ pub const STEPS: &[Step] = &[
     full("store-planted", Background, Release("rondo-store-model", "planted --starts 1 --from FROM000000"))
         .after(&["checked"]),
     full("site-model", Background, Release("rondo-site-model", "--depth 4")).after(&["checked"]),
+    full("backlog", Background, Release("rondo-simulator", "backlog")).after(&["checked"]),
     full("objective", Background, Release("rondo-simulator", "objective --quick")).after(&["checked"]),
     full("gossip", Background, Release("rondo-simulator", "gossip")).after(&["checked"]),
     full("planted", Background, Release("rondo-simulator", "planted")).after(&["checked"]),

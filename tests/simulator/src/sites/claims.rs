@@ -2,7 +2,7 @@
 //!
 //! - `standby`: a majority of the standby's replicas has each write that a majority acknowledged before the claimed
 //!   time, and no value that such a write has replaced. In the end both clusters have the same values and
-//!   users. No cluster is linked while a member has an earlier version.
+//!   users, and so have the standby's replicas. No cluster is linked while a member has an earlier version.
 //! - `takeover`: the same holds for a new primary and the writes of earlier ones. After a switch these are all writes,
 //!   and after a promotion those before its time. Each write of a primary is later than all that it has copied.
 //! - `standby-backup`: a standby that may be backed up has the writes from before its link.
@@ -166,6 +166,20 @@ pub(super) fn difference(sites: &mut Sites) -> Option<String> {
             |number: &usize| writes.all[*number].ack.as_ref().is_some_and(|ack| ack.keyspace_id != keyspace_id);
         let differs = of_standby != of_both || is_exact && of_standby != of_primary || of_standby.iter().any(is_former);
         differs.then(|| format!("{key:?} is {primary:?} at the primary, and {standby:?} at the standby"))
+    })
+}
+
+/// Describes a replica of the standby that lacks a value of another one, if there is one. Registers need only a majority.
+pub(super) fn lagging_replica(sites: &mut Sites) -> Option<String> {
+    let world = &mut sites.worlds[sites.operator.standby()];
+    let mut keys = sites.writes.keys.iter().filter(|(_, history)| history.policy != ConflictPolicy::Register);
+    keys.find_map(|(key, history)| {
+        let all = merged(world, key, history);
+        world.cluster.replicas_of(key).into_iter().find_map(|seat| {
+            let copy = world.sound_copy_at(seat, key)?;
+            let differs = values(copy.as_ref(), 0, world) != values(all.as_ref(), 0, world);
+            differs.then(|| format!("{key:?} is {copy:?} at {seat}, and {all:?} at all replicas together"))
+        })
     })
 }
 

@@ -2,8 +2,9 @@
 //!
 //! `link` runs the followers and carries their traffic, `operator` gives the commands, `writes` has the clients, and
 //! `programs` follow the primary. `claims`, `rejoin` and `trims` check what the clusters claim, and `losses` has the
-//! conditions of those claims. The worlds advance in turns of `QUANTUM`.
+//! conditions of those claims. `backlog` counts the round trips of a large copy. The worlds advance in turns of `QUANTUM`.
 
+mod backlog;
 mod claims;
 mod link;
 mod losses;
@@ -26,6 +27,7 @@ use crate::plan::Plan;
 use crate::random::{Permille, Random};
 use crate::simulation::{self, Report};
 use crate::world::{SiteMail, World};
+pub use backlog::run_backlog;
 use link::SiteLink;
 use losses::SiteLosses;
 use operator::Operator;
@@ -58,6 +60,8 @@ pub(crate) struct Sites {
     lasting_jump: Duration,
     /// The steps of wall clocks that a story still has to make, latest first.
     clock_steps: Vec<ClockStep>,
+    /// True until a story has interrupted the first copy.
+    interrupts_copy: bool,
     turns: u64,
 }
 
@@ -74,6 +78,15 @@ pub fn run_calm(seed: u64, story: SiteStory) -> Report {
 
 /// Plays a plan. The seed draws the requests, the link's outages, and all latencies.
 pub fn play(plan: &SitesPlan, seed: u64, readable: bool) -> Report {
+    let must_trim = plan.story == Some(SiteStory::ExpiringValues) && plan.is_calm;
+    perform(plan, (seed, readable), |sites| sites.act(must_trim))
+}
+
+fn perform(
+    plan: &SitesPlan,
+    (seed, readable): (u64, bool),
+    act: impl FnOnce(&mut Sites) -> Result<(), Violation>,
+) -> Report {
     let mut random = Random::from_seed(seed ^ 0x91a7_57e2);
     let worlds = plan.sites.each_ref().map(|Plan { profile, steps }| {
         let mut world = World::new(profile.clone(), random.draw(), readable);
@@ -96,13 +109,13 @@ pub fn play(plan: &SitesPlan, seed: u64, readable: bool) -> Report {
         clocks_ahead: Duration::ZERO,
         lasting_jump: Duration::ZERO,
         clock_steps: Vec::new(),
+        interrupts_copy: false,
         turns: 0,
     };
     // A primary of 0.4.0 does not ask its standbys, and goes on writing.
     sites.link.asks_standbys = plan.story.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
     plan.story.into_iter().for_each(|story| story.arrange(&mut sites));
-    let must_trim = plan.story == Some(SiteStory::ExpiringValues) && plan.is_calm;
-    let verdict = simulation::guarded(|| sites.act(must_trim));
+    let verdict = simulation::guarded(|| act(&mut sites));
     let [one, other] = sites.worlds.map(|world| simulation::report(world, Ok(()), Vec::new()));
     let of_site = |site: usize, tail: Vec<String>| tail.into_iter().map(move |line| format!("site {site} {line}"));
     let tail = of_site(0, one.tail).chain(of_site(1, other.tail)).collect();
@@ -126,6 +139,9 @@ impl Sites {
         self.await_caught_up()?;
         self.reach("standby", "the clusters do not become equal", |sites| {
             claims::difference(sites).map_or(Ok(()), Err)
+        })?;
+        self.reach("standby", "the replicas of the standby do not become equal", |sites| {
+            claims::lagging_replica(sites).map_or(Ok(()), Err)
         })?;
         self.reach("takeover", "the programs cannot change their registers", |sites| {
             let site = sites.programs.common_site()?;
@@ -258,6 +274,7 @@ impl Sites {
             }
         }
         self.link.step(&mut self.worlds);
+        self.interrupt_copy();
         self.writes.step(&mut self.worlds, &self.operator, &self.programs);
         Ok(())
     }

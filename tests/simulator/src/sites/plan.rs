@@ -16,11 +16,13 @@ use rondo_protocol::now::Instant;
 use crate::fault::{self, Fault, FaultKind, Seat};
 use crate::nemesis;
 use crate::plan::{Plan, Step};
-use crate::profile::Profile;
+use crate::profile::{Profile, SmallLimits};
 use crate::random::{Permille, Random};
 
 pub(super) const MILLI: Duration = Duration::from_millis(1);
 pub(super) const FAULT_TIME: Duration = Duration::from_secs(14);
+/// In some seeds each node of a site has this many times its usual shards.
+const MANY_SHARDS: u16 = 4;
 /// The most keys in each keyspace.
 pub(super) const KEYS_MAX: usize = 24;
 
@@ -59,6 +61,8 @@ pub enum SiteStory {
     JumpBesideExpiry,
     /// A node of the primary starts while its clock is a day ahead and no peer is up. It restarts with the right time.
     LoneStartInFuture,
+    /// The first copy has many pages. Meanwhile a member of the standby is cut off, and the link fails for a moment.
+    InterruptedCopy,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,7 +75,7 @@ pub(super) enum OperatorCommand {
 
 impl SiteStory {
     /// The stories that seeds combine with other faults.
-    pub(super) const ALL: [SiteStory; 8] = [
+    pub(super) const ALL: [SiteStory; 9] = [
         SiteStory::LongOutage,
         SiteStory::UnseenRenewal,
         SiteStory::UnheardPromotion,
@@ -80,6 +84,7 @@ impl SiteStory {
         SiteStory::ExpiringValues,
         SiteStory::WrongKeeperClock,
         SiteStory::FutureWrites,
+        SiteStory::InterruptedCopy,
     ];
 }
 
@@ -160,7 +165,12 @@ fn profile_of(site: u64, story: Option<SiteStory>, random: &mut Random) -> Profi
             profile.sweep_interval = SWEEP_INTERVAL;
             profile.lose_keepers();
         }
+        Some(SiteStory::InterruptedCopy) => profile.small_limits = Some(SmallLimits::draw(random)),
         Some(_) | None => {}
+    }
+    if random.happens(Permille(100)) {
+        profile.shards.iter_mut().for_each(|shards| *shards *= MANY_SHARDS);
+        profile.vnode_bits = profile.vnode_bits.max(5);
     }
     profile
 }

@@ -71,6 +71,7 @@ impl SiteStory {
                 primary.plan_fault(at(13), Fault::Start { nodes: members });
                 (3600, None, Vec::new())
             }
+            SiteStory::InterruptedCopy => (3600, None, Vec::new()),
             SiteStory::ExpiringValues | SiteStory::JumpBesideExpiry => {
                 sites.writes.expiring = Permille(700);
                 if self == SiteStory::JumpBesideExpiry {
@@ -86,6 +87,27 @@ impl SiteStory {
         (operator.script, operator.hold_seconds, operator.follow_at) = (script, hold_seconds, Instant(0));
         // A later write of a key would hide what is wrong with it.
         sites.writes.rate = Permille(40);
+        if self == SiteStory::InterruptedCopy {
+            (sites.operator.follow_at, sites.writes.rate, sites.interrupts_copy) = (at(6), Permille(300), true);
+        }
+    }
+}
+
+impl Sites {
+    /// Plans the faults of [`SiteStory::InterruptedCopy`] once the copy has begun.
+    pub(super) fn interrupt_copy(&mut self) {
+        let Some(now) = self.link.first_pull.filter(|_| self.interrupts_copy) else { return };
+        self.interrupts_copy = false;
+        if Instant(0) + FAULT_TIME < now + Duration::from_secs(4) {
+            return;
+        }
+        let from = now + self.random.time(Duration::ZERO, self.link.latency.1 * 6);
+        self.link.outages.push(Outage { from, until: from + Duration::from_millis(1200), nodes: u64::MAX });
+        let standby = &mut self.worlds[1];
+        let (left, right) = standby.cluster.seats().partition(|seat| seat.0 == 0);
+        standby.plan_fault(standby.now(), Fault::Partition { left, right });
+        standby.plan_fault(now + Duration::from_secs(4), Fault::Mend);
+        self.writes.rate = Permille(60);
     }
 }
 

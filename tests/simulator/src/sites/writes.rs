@@ -123,6 +123,18 @@ impl Writes {
         due.first().map_or(Ok(()), |key| Err(format!("{key:?}")))
     }
 
+    /// Puts a value of `bytes` under the last-write-wins key `name`.
+    pub(super) fn put(&mut self, name: &str, bytes: usize, site: usize, world: &mut World) {
+        let (number, (keyspace, policy)) = (self.all.len(), KEYSPACES[0]);
+        let key = ObjectKey::new(keyspace.as_bytes(), name.as_bytes()).expect("a short key");
+        let history = KeyHistory { policy, acknowledged: Vec::new(), is_mortal: false, context: Bytes::new() };
+        self.keys.entry(key.clone()).or_insert(history);
+        self.all.push(SiteWrite { site, key: key.clone(), ack: None });
+        let (options, value) = (RequestOptions::default(), Bytes::from(format!("{number:0bytes$}")));
+        let seat = world.cluster.replicas_of(&key)[0];
+        world.post_write(seat, number as u64, DataRequest::Put { key, options, context: Bytes::new(), value });
+    }
+
     fn send(&mut self, key: ObjectKey, site: usize, world: &mut World) {
         let (number, random) = (self.all.len(), &mut self.random);
         let history = self.keys.get_mut(&key).expect("it is one of the keys");

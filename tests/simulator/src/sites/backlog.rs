@@ -1,0 +1,95 @@
+//! The checker `progress` for two sites: bounds the round trips of a first copy, and of catching up after a cut.
+//!
+//! The round trip is so long that nothing else counts. Even seeds have many shards with small virtual nodes, and odd ones
+//! few shards with large ones.
+
+use core::time::Duration;
+
+use rondo_protocol::now::Instant;
+
+use super::link::Outage;
+use super::{MILLI, Sites, SitesPlan, TURNS_PER_LOOK, claims};
+use crate::checkers::Violation;
+use crate::plan::Plan;
+use crate::profile::Profile;
+use crate::random::Permille;
+use crate::simulation::Report;
+
+const ROUND_TRIP: Duration = Duration::from_millis(600);
+const KEYS: usize = 1200;
+const VALUE_BYTES: usize = 60_000;
+const PUTS_AT_ONCE: usize = 8;
+const NODES: usize = 3;
+/// With this much for each member in each round trip, 21 members copy 1,000 MB a second over a link of 80 ms.
+const BYTES_A_ROUND_TRIP: usize = 3_900_000;
+/// The first pages of a pass, and the report of its cursors.
+const ROUND_TRIPS_OF_PASS: u32 = 2;
+/// A description of the primary, and the probes of its members.
+const ROUND_TRIPS_AFTER_CUT: u32 = 3;
+
+pub fn run_backlog(seed: u64, readable: bool) -> Report {
+    let shapes = if seed.is_multiple_of(2) { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
+    let mut plan = SitesPlan::default();
+    for (site, (shards, vnode_bits)) in shapes.into_iter().enumerate() {
+        let profile =
+            Profile { site: Some(site as u64 + 1), vnode_bits, has_costs: true, ..Profile::calm(NODES, shards) };
+        plan.sites[site] = Plan { profile, steps: Vec::new() };
+    }
+    super::perform(&plan, (seed, readable), Sites::copy_backlogs)
+}
+
+impl Sites {
+    fn copy_backlogs(&mut self) -> Result<(), Violation> {
+        self.worlds.iter_mut().for_each(|world| world.faults_on = false);
+        self.link.heal();
+        self.link.latency = (ROUND_TRIP / 2, ROUND_TRIP / 2);
+        self.writes.rate = Permille(0);
+        self.operator.end_script();
+        self.load()?;
+        self.copy("the first copy", 0)?;
+        self.link.outages.push(Outage { from: self.now(), until: Instant(u64::MAX), nodes: u64::MAX });
+        self.load()?;
+        self.link.heal();
+        self.copy("catching up", ROUND_TRIPS_AFTER_CUT)
+    }
+
+    fn load(&mut self) -> Result<(), Violation> {
+        self.pass(MILLI * 1000)?;
+        let (mut due, deadline): (Vec<usize>, _) = ((0..KEYS).collect(), self.now() + super::HEAL_TIME_MAX);
+        while !due.is_empty() && self.now() < deadline {
+            let (first, keys) = (self.writes.all.len(), due.split_off(due.len().saturating_sub(PUTS_AT_ONCE)));
+            keys.iter().for_each(|key| self.writes.put(&format!("large{key}"), VALUE_BYTES, 0, &mut self.worlds[0]));
+            self.pass(MILLI * 40)?;
+            let failed = keys.into_iter().zip(&self.writes.all[first..]).filter(|(_, write)| write.ack.is_none());
+            due.extend(failed.map(|(key, _)| key));
+        }
+        if due.is_empty() { Ok(()) } else { Err(Violation::new("progress", format!("{} puts have failed", due.len()))) }
+    }
+
+    fn pass(&mut self, time: Duration) -> Result<(), Violation> {
+        let until = self.now() + time;
+        while self.now() < until {
+            self.take_turn()?;
+        }
+        Ok(())
+    }
+
+    /// Runs until the standby has all writes, and checks the round trips from its first pull on.
+    fn copy(&mut self, work: &str, extra_round_trips: u32) -> Result<(), Violation> {
+        let of_bytes = (KEYS * VALUE_BYTES).div_ceil(NODES * BYTES_A_ROUND_TRIP) as u32;
+        let (began, round_trips_max) = (self.now(), of_bytes + ROUND_TRIPS_OF_PASS + extra_round_trips);
+        self.link.first_pull = None;
+        while claims::claimed(self).is_none_or(|claimed| claimed < began) {
+            let limit =
+                self.link.first_pull.map_or(began + super::HEAL_TIME_MAX, |at| at + ROUND_TRIP * round_trips_max);
+            if limit < self.now() {
+                let what = format!("{work} takes more than {round_trips_max} round trips: {}", self.describe());
+                return Err(Violation::new("progress", what));
+            }
+            (0..TURNS_PER_LOOK).try_for_each(|_| self.take_turn())?;
+            self.operator.act(&mut self.worlds, &mut self.link);
+        }
+        claims::check(self)?;
+        claims::difference(self).map_or(Ok(()), |what| Err(Violation::new("standby", what)))
+    }
+}
