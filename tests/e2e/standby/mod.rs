@@ -13,6 +13,7 @@ mod role;
 mod serving;
 mod slow_link;
 mod terms;
+mod throughput;
 
 use crate::support::TestCluster;
 use crate::support::shell::Shell;

@@ -1,0 +1,103 @@
+//! The initial copy between sites of different shapes, its limit, and its forecast.
+
+use rondo_client::Operation;
+use serde_json::Value;
+
+use super::{await_copy, shell_of};
+use crate::released::{released, unpack_program};
+use crate::support::account::patient;
+use crate::support::shell::Shell;
+use crate::support::{TestCluster, eventually, metric};
+
+const KEYS: usize = 3000;
+const VALUE_BYTES: usize = 2000;
+
+/// Writes values that no compression shrinks.
+fn load(cluster: &TestCluster) {
+    let mut state = 1u64;
+    let mut byte = move || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 56) as u8
+    };
+    let puts =
+        (0..KEYS).map(|key| Operation::put(format!("k{key}"), (0..VALUE_BYTES).map(|_| byte()).collect::<Vec<_>>()));
+    assert!(cluster.connect().batch(puts.collect(), &patient()).iter().all(Result::is_ok));
+}
+
+fn sum(cluster: &TestCluster, name: &str) -> f64 {
+    cluster.nodes().iter().map(|node| metric(node.admin, name)).sum()
+}
+
+fn link_of(shell: &Shell) -> Value {
+    let status: Value =
+        serde_json::from_str(&shell.try_run("rondo standby status --json --addr @B").1).unwrap_or_default();
+    status["links"][0].clone()
+}
+
+fn expect_equal(shell: &Shell) {
+    shell.expect(
+        "rondo standby verify --addr @B",
+        0,
+        "The clusters agree. Keys compared, including deleted ones: 3,000.",
+    );
+}
+
+#[test]
+fn the_initial_copy_bypasses_the_log_between_sites_of_other_shapes_and_outlasts_a_crash() {
+    let primary = TestCluster::start_with(1, 2, "vnode-bits = 4\n");
+    let mut standby = TestCluster::start_with(3, 1, "vnode-bits = 3\n");
+    let shell = shell_of(&primary, &standby);
+    shell.run("rondo keyspace alter default --compression zstd");
+    load(&primary);
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    assert!(eventually(|| KEYS as f64 <= sum(&standby, "rondo_standby_objects_imported_total")));
+    (0..3).for_each(|index| standby.node(index).kill());
+    (0..3).for_each(|index| standby.node(index).launch());
+    standby.wait_until_in_sync();
+    expect_equal(&shell);
+}
+
+#[test]
+fn a_limited_copy_says_when_it_ends_and_goes_on_after_restarts_of_both_sites() {
+    let (mut primary, mut standby) = (TestCluster::start(1, 2), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
+    load(&primary);
+    shell.expect("rondo standby limit --rate 20 --addr @B", 2, "at least 100000 bytes a second");
+    shell.expect("rondo standby limit --rate fast --addr @B", 2, "a size such as");
+    shell.expect("rondo standby limit --rate 100kB --addr @B", 0, "copies at most 100.00 kB a second");
+    shell.run("rondo standby follow @A --addr @B");
+    let said = shell.wait_for("rondo standby status --addr @B", 6, "that copy ends in");
+    assert!(said.contains("It mostly waits for the limit of `rondo standby limit --rate`"), "{said}");
+    assert_eq!(link_of(&shell)["catch_up"]["bound"], "rate_limit");
+    for cluster in [&mut primary, &mut standby] {
+        cluster.node(0).kill();
+        cluster.node(0).restart();
+    }
+    shell.wait_for("rondo standby limit --rate none --addr @B", 0, "");
+    await_copy(&shell);
+    assert!(link_of(&shell)["catch_up"].is_null());
+    expect_equal(&shell);
+}
+
+#[test]
+#[ignore = "second tier: needs a released program"]
+fn released_primaries_standbys_and_members_of_a_standby_take_part_in_a_copy() {
+    for commit in ["ed1d7901", "75cc1762"] {
+        let Some(folder) = released(commit) else { return };
+        // The old nodes of the primary and of the standby. Two of three are a majority, so they must take the copies.
+        for old in [[0..1, 0..0], [0..0, 0..3], [0..0, 1..3]] {
+            let mut sites = [TestCluster::lay_out(1, 2), TestCluster::lay_out(3, 1)];
+            let program = unpack_program(&folder, sites[0].directory.path());
+            for (cluster, nodes) in sites.iter_mut().zip(old) {
+                nodes.for_each(|index| cluster.node(index).program = program.clone());
+                cluster.found();
+            }
+            let shell = shell_of(&sites[0], &sites[1]);
+            load(&sites[0]);
+            shell.run("rondo standby follow @A --addr @B");
+            await_copy(&shell);
+            expect_equal(&shell);
+        }
+    }
+}
