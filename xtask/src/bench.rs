@@ -99,6 +99,9 @@ enum Part {
     Watch,
     /// A standby behind a slow link: its lag, its cost, its first copy and its catching up. Not part of the default run.
     Standby,
+    /// The round trips and bytes of listings, feeds, exports, comparisons and restores at 3, 48 and 192 shards. Not part
+    /// of the default run.
+    RoundTrips,
     /// Two shards compared with one. Not part of the default run.
     Shards,
     /// The tail latency of gets during checkpoints and merges. Not part of the default run.
@@ -141,6 +144,7 @@ fn measure(options: &BenchOptions, harness: &Harness, report: &mut Report) -> Re
         Some(Part::Clients) => clients::measure(harness, options.jedis.as_deref(), report),
         Some(Part::Transfer) => transfer::measure(harness, report),
         Some(Part::Watch) => watch::measure(harness, report),
+        Some(Part::RoundTrips) => standby::round_trips::measure(harness, report),
         Some(Part::Standby) => standby::measure(harness, report),
         Some(Part::Shards) => shards::measure(harness, report),
         Some(Part::Tails) => tails::measure(harness, report),

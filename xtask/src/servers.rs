@@ -152,14 +152,16 @@ impl Etcd {
     }
 }
 
-/// Takes the peer address of a node, and returns the one at which the others are to reach it.
+/// Takes an address of a node, and returns the one at which others are to reach it.
 pub type PeerRoute = Box<dyn Fn(SocketAddr) -> std::io::Result<SocketAddr> + Sync>;
 
 /// The surroundings of the nodes of a [`Cluster`].
+#[derive(Default)]
 pub struct ClusterOptions {
     /// Runs each node in a control group of its own, which needs root.
     pub memory_mib: Option<u64>,
     pub peer_route: Option<PeerRoute>,
+    pub client_route: Option<PeerRoute>,
 }
 
 /// A rondo cluster on loopback.
@@ -195,7 +197,7 @@ impl Cluster {
         flags: &[&str],
         memory_mib: Option<u64>,
     ) -> Result<Cluster, String> {
-        Cluster::start_with(program, count, flags, ClusterOptions { memory_mib, peer_route: None })
+        Cluster::start_with(program, count, flags, ClusterOptions { memory_mib, ..ClusterOptions::default() })
     }
 
     /// Like [`Cluster::start`], with these `options`.
@@ -244,6 +246,8 @@ impl Cluster {
         self.groups.extend(group);
         let advertised = self.options.peer_route.as_ref().map(|route| route(peer)).transpose();
         let advertised = advertised.map_err(|error| format!("no route to {peer}: {error}"))?;
+        let for_clients = self.options.client_route.as_ref().map(|route| route(client)).transpose();
+        let for_clients = for_clients.map_err(|error| format!("no route to {client}: {error}"))?;
         command
             .args(["serve", &format!("--name=n{index}"), &format!("--rack=r{index}")])
             .args((!join.is_empty()).then(|| format!("--join={}", join.join(","))))
@@ -255,6 +259,7 @@ impl Cluster {
                 format!("--http-listen={}", if index == 0 { self.http } else { free_address()? }),
             ])
             .args(advertised.map(|address| format!("--peer-advertise={address}")))
+            .args(for_clients.map(|address| format!("--advertise={address}")))
             .args(match self.flags.iter().any(|flag| flag.starts_with("--shards=")) {
                 true => Vec::new(),
                 false => vec!["--shards=1".to_owned(), format!("--cores={core}")],

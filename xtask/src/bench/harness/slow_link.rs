@@ -18,10 +18,18 @@ pub struct SlowLink {
     /// In both directions.
     pub bytes: AtomicU64,
     pub is_cut: AtomicBool,
+    /// The longest chain of requests of which each was sent after the reply to the previous one.
+    pub round_trips: AtomicU64,
     /// Half of the round trip.
     one_way: Duration,
     /// The bytes a second of both directions together, and the time at which the link has sent all that it has read.
     rate: Option<(u64, Mutex<Instant>)>,
+}
+
+#[derive(Clone, Copy)]
+enum Direction {
+    Request,
+    Reply,
 }
 
 impl SlowLink {
@@ -45,30 +53,46 @@ impl SlowLink {
 
     fn connect(self: &Arc<Self>, near: TcpStream, target: SocketAddr) -> io::Result<()> {
         let far = TcpStream::connect(target)?;
-        self.carry(near.try_clone()?, far.try_clone()?)?;
-        self.carry(far, near)
+        let depth = Arc::new(AtomicU64::new(0));
+        self.carry(near.try_clone()?, far.try_clone()?, (Direction::Request, Arc::clone(&depth)))?;
+        self.carry(far, near, (Direction::Reply, depth))
     }
 
-    fn carry(self: &Arc<Self>, mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
+    /// `depth` is the place of the connection's last request in a chain of round trips.
+    fn carry(
+        self: &Arc<Self>,
+        mut from: TcpStream,
+        mut to: TcpStream,
+        (direction, depth): (Direction, Arc<AtomicU64>),
+    ) -> io::Result<()> {
         to.set_nodelay(true)?;
         // The rate bounds the queue. Without one, the peers have one request on a connection at a time.
-        let ((sender, delayed), link) = (mpsc::channel::<(Instant, Vec<u8>)>(), Arc::clone(self));
+        let ((sender, delayed), link) = (mpsc::channel::<(Instant, u64, Vec<u8>)>(), Arc::clone(self));
         thread::spawn(move || {
             let bytes = link.rate.as_ref().map_or(PIECE_BYTES, |(rate, _)| rate.div_ceil(PIECES_A_SECOND) as usize);
             let mut piece = vec![0; bytes];
             while let Ok(read @ 1..) = from.read(&mut piece) {
                 link.wait_for_turn(read);
+                let replied = match direction {
+                    Direction::Request => {
+                        depth.store(link.round_trips.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+                        0
+                    }
+                    Direction::Reply => depth.load(Ordering::Relaxed),
+                };
                 if link.is_cut.load(Ordering::Relaxed)
-                    || sender.send((Instant::now() + link.one_way, piece[..read].to_vec())).is_err()
+                    || sender.send((Instant::now() + link.one_way, replied, piece[..read].to_vec())).is_err()
                 {
                     break;
                 }
                 link.bytes.fetch_add(read as u64, Ordering::Relaxed);
             }
         });
+        let link = Arc::clone(self);
         thread::spawn(move || {
-            let sent = delayed.into_iter().try_for_each(|(due, piece)| {
+            let sent = delayed.into_iter().try_for_each(|(due, replied, piece)| {
                 thread::sleep(due.saturating_duration_since(Instant::now()));
+                link.round_trips.fetch_max(replied, Ordering::Relaxed);
                 to.write_all(&piece)
             });
             sent.and(to.shutdown(Shutdown::Both))

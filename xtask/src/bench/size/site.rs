@@ -88,7 +88,7 @@ impl<'a> Site<'a> {
         let flags: Vec<&str> =
             [&config, "--redis-listen=", "--unready-seconds=0"].into_iter().chain(shards.as_deref()).collect();
         let route = link.map(|link| Box::new(move |peer| link.lead_to(peer)) as PeerRoute);
-        let options = ClusterOptions { memory_mib: None, peer_route: route };
+        let options = ClusterOptions { peer_route: route, ..ClusterOptions::default() };
         let cluster = Cluster::start_with(&harness.programs.rondo, nodes, &flags, options)?;
         let site = Site {
             cluster,
