@@ -29,6 +29,10 @@ const SMALL: f64 = 0.25;
 const OUTPUT_MAX: f64 = 0.8;
 /// The fewest runs that a join must replace completely.
 const RUNS_MIN: usize = 4;
+/// The fewest if its output is small again, unless the runs have a mean fullness below [`TINY`]. A run that grows by one
+/// piece after another would otherwise be written again for every three.
+const GROWING_RUNS_MIN: usize = 32;
+const TINY: f64 = 1.0 / 512.0;
 /// For each run that it replaces, a join may copy this fullness from runs that stay.
 const COPIED_PER_RUN: f64 = 1.0 / 32.0;
 
@@ -98,7 +102,8 @@ fn join_of(window: &[&Segment], all: &[Segment], weigh: impl Fn(usize, TokenRang
     let replaced = inputs.values().filter(|input| input.is_replaced).count();
     let copied: f64 = inputs.values().filter(|input| !input.is_replaced).map(|input| input.fullness).sum();
     let total: f64 = inputs.values().map(|input| input.fullness).sum();
-    let is_worthwhile = RUNS_MIN <= replaced && copied <= COPIED_PER_RUN * replaced as f64 && total <= OUTPUT_MAX;
+    let runs_min = if total < SMALL && TINY * (replaced as f64) < total { GROWING_RUNS_MIN } else { RUNS_MIN };
+    let is_worthwhile = runs_min <= replaced && copied <= COPIED_PER_RUN * replaced as f64 && total <= OUTPUT_MAX;
     // Each run that a merge reads at the same token needs buffers of its own.
     let depth_at = |token| merged.iter().filter(|segment| segment.area.tokens.contains(token)).count();
     if !is_worthwhile || window.iter().any(|segment| INPUTS_MAX < depth_at(segment.area.tokens.first)) {
@@ -120,5 +125,31 @@ fn last_position(segments: &[&Segment]) -> u32 {
             Some(higher) if last < higher => last = higher,
             Some(_) | None => return last,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// True if neighbours of these sizes are joined. The unit is a thousandth of the largest run.
+    fn are_joined(sizes: &[u16]) -> bool {
+        let segment = |(run, size): (usize, &u16)| Segment {
+            area: Area { first: 1, last: 1, tokens: TokenRange::new(run as u128, run as u128) },
+            run,
+            is_remainder: false,
+            lacks_filter: false,
+            awaits_encryption: false,
+            awaits_compression: false,
+            fullness: f64::from(*size) / 1000.0,
+        };
+        let segments: Vec<Segment> = sizes.iter().enumerate().map(segment).collect();
+        due_join(&segments, |run, _| Weight { live: sizes[run].into(), dead: 0 }).is_some()
+    }
+
+    #[test]
+    fn a_growing_run_waits_for_many_pieces_unless_all_are_tiny_or_it_becomes_large() {
+        assert_eq!([&[100, 10, 10, 10][..], &[5; 31]].map(are_joined), [false; 2]);
+        assert_eq!([&[5; 32][..], &[1; 4], &[220, 10, 10, 20]].map(are_joined), [true; 3]);
     }
 }
