@@ -136,7 +136,8 @@ impl StandbyFollower {
         let lease = self.lease();
         let as_of = self.progress(now.instant).as_of;
         let StandbyFollower { own, link, shards, contacts, clock, coverage, copiers, window, actions, .. } = self;
-        window.step(copiers.values().map(RangeCopier::unstored_bytes).sum(), now.instant);
+        let unstored = copiers.values().map(RangeCopier::unstored_bytes);
+        window.step(unstored.fold((0, 0), |sum, more| (sum.0 + more.0, sum.1 + more.1)), now.instant);
         match contacts.primary_mut().filter(|_| may_pass) {
             Some(primary) => {
                 let cx = &mut PassContext {

@@ -41,11 +41,13 @@ pub const SINGLE_COPIES_FOR: Duration = Duration::from_secs(60);
 pub const BATCHES_QUEUED_MAX: usize = 3 * COPIES_MAX;
 pub const BATCH_MERGES_MAX: usize = 2048;
 /// The fewest objects, or else bytes, that a replica writes past its log. For fewer, a file of their own costs more.
-pub const IMPORT_OBJECTS_MIN: usize = 256;
-pub const IMPORT_BYTES_MIN: usize = 256 * 1024;
+pub const IMPORT_OBJECTS_MIN: usize = 512;
+pub const IMPORT_BYTES_MIN: usize = 1024 * 1024;
+/// The bytes of consecutive objects that a pass of the first copy sends together.
+pub const PIECE_BYTES_WANTED: usize = 5 * 1024 * 1024;
 /// Batches of the first copy wait for their neighbours for this time, or until that many bytes wait.
 pub const IMPORT_GATHERED_FOR: Duration = Duration::from_millis(100);
-pub const IMPORT_GATHERED_BYTES: usize = 8 * 1024 * 1024;
+pub const IMPORT_GATHERED_BYTES: usize = 12 * 1024 * 1024;
 
 /// The copiers of one member, and of all members together unless there are more members. Each leaves two ranges in a
 /// checkpoint, and asks every shard of the primary in each pass.

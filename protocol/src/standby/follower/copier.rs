@@ -104,9 +104,9 @@ impl RangeCopier {
         }
     }
 
-    /// The bytes of the received objects that the standby's replicas have not stored yet.
-    pub(super) fn unstored_bytes(&self) -> usize {
-        self.pass.as_ref().map_or(0, |pass| pass.copies.bytes())
+    /// The bytes of the received objects that are not stored yet, and of those of them that wait only for the replicas.
+    pub(super) fn unstored_bytes(&self) -> (usize, usize) {
+        self.pass.as_ref().map_or((0, 0), |pass| (pass.copies.bytes(), pass.copies.released_bytes()))
     }
 
     pub(super) fn has_request(&self, id: u64) -> bool {

@@ -39,7 +39,9 @@ use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::ring::{Token, TokenRange, VNode};
-use crate::standby::limits::{CLOCK_WAIT_MAX, KNOWN_MARKS_MAX, PULL_ITEMS_MAX, UNDATED_COPY_MILLIS};
+use crate::standby::limits::{
+    CLOCK_WAIT_MAX, KNOWN_MARKS_MAX, PIECE_BYTES_WANTED, PULL_ITEMS_MAX, UNDATED_COPY_MILLIS,
+};
 use crate::standby::{ObjectMark, PullPosition, RingCoverage, StandbyCursor, StandbyReply};
 use crate::topology::site::{PrimaryLink, SiteRole};
 use crate::topology::{Member, Topology};
@@ -191,6 +193,14 @@ impl Pass {
     pub(super) fn step(&mut self, memory: &PassMemory, cx: &mut PassContext<'_>) {
         self.drop_failed(cx);
         self.take_pages(cx);
+        let (share, _) = cx.window.share();
+        // A pass whose share is full can gather no more.
+        let bytes_min = if share <= self.copies.bytes() - self.copies.released_bytes() {
+            0
+        } else {
+            probe::small(PIECE_BYTES_WANTED).min(share / 3)
+        };
+        self.copies.release(self.frontier(), bytes_min, (cx.own.vnode_bits, cx.shards), cx.now.instant);
         self.copies.defer(cx.lease.max(cx.now.wall).plus(CLOCK_WAIT_MAX));
         self.copies.send(self.own_epoch, cx.lease, cx.actions, cx.now.instant);
         self.resolve_marks(memory);
@@ -251,8 +261,10 @@ impl Pass {
                     source.marks.extend(page.marks.iter().filter(|mark| !self.known.contains(mark)));
                 }
                 page.objects.retain(|keyed| self.known.insert(ObjectMark::of(keyed)));
-                let is_first_copy = span.is_some() && !self.base.is_copied();
-                self.copies.add((page.objects, is_first_copy), (cx.own.vnode_bits, cx.shards), cx.now.instant);
+                match span.is_some() && !self.base.is_copied() {
+                    true => self.copies.gather(page.objects),
+                    false => self.copies.add((page.objects, false), (cx.own.vnode_bits, cx.shards), cx.now.instant),
+                }
             }
         }
     }

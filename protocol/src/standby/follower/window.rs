@@ -60,11 +60,12 @@ impl CopyWindow {
         }
     }
 
-    /// Takes the bytes that all passes hold, and charges the time since the last step to what the copy has waited for.
-    pub(super) fn step(&mut self, unstored: usize, now: Instant) {
+    /// Takes the bytes that all passes hold, and those of them that wait for the replicas. Charges the time since the last
+    /// step to what the copy waits for.
+    pub(super) fn step(&mut self, (unstored, released): (usize, usize), now: Instant) {
         let bound = if now < self.paid_until {
             Some(CopyBound::RateLimit)
-        } else if self.requested < self.unstored {
+        } else if self.requested < released {
             Some(CopyBound::Standby)
         } else if self.round_trip.saturating_mul(2) < self.reply_time {
             Some(CopyBound::PrimaryOrLink)
@@ -151,7 +152,7 @@ mod tests {
                 window.on_reply(id, PAGE_BYTES, now);
                 (bytes, time) = (bytes + PAGE_BYTES as u64, now - asked_at);
             }
-            window.step(0, now);
+            window.step((0, 0), now);
             while window.is_open(now) && window.has_room() {
                 id += 1;
                 window.on_pull(id, PAGE_BYTES, now);

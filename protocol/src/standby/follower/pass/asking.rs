@@ -39,7 +39,9 @@ impl Pass {
         while let Some(Reverse((start, index))) = due.pop().filter(|_| pulls < pulls_max && cx.window.is_open(now)) {
             // The first pages are sized to fit together, and a member counts only when all its shards have sent one.
             let is_first = self.sources[index].first.is_none();
-            if !is_first && (share <= bytes || !cx.window.has_room()) {
+            // Gathered objects wait for the lowest read, so they must not keep it from being sent.
+            let is_awaited = pulls == 0 && self.copies.released_bytes() == 0;
+            if !is_first && !is_awaited && (share <= bytes || !cx.window.has_room()) {
                 continue;
             }
             bytes += self.send_read(index, (start, ahead.reach), memory, cx);

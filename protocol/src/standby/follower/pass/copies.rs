@@ -5,6 +5,9 @@
 //!    ▲                                               │
 //!    ╰───────after a pause, with the rest───────refused
 //! ```
+//! The pages of the first copy are *gathered* first, until they have all objects of some megabytes of consecutive tokens.
+//! The replicas can then write those as one file.
+//!
 //! An object from the far future would make the whole pass wait for its time. It is *deferred* instead: the pass drops
 //! it and sets no further cursor. Later passes go on by their log positions, which are only in memory. When the time
 //! has come or the primary has a new epoch, the copier returns to the cursor, and so finds the object again.
@@ -26,6 +29,9 @@ use crate::wire::reply::Refusal;
 #[derive(Debug, Default)]
 pub(in crate::standby::follower) struct PendingCopies {
     batches: Vec<PendingBatch>,
+    /// The objects of each gathered page, and the bytes of all. No page is empty.
+    gathered: Vec<Vec<KeyedObject>>,
+    gathered_bytes: usize,
     pub(super) deferred: Option<Deferred>,
 }
 
@@ -53,6 +59,33 @@ struct PendingBatch {
 }
 
 impl PendingCopies {
+    pub(super) fn gather(&mut self, page: Vec<KeyedObject>) {
+        self.gathered_bytes += page.iter().map(KeyedObject::bytes).sum::<usize>();
+        self.gathered.extend((!page.is_empty()).then_some(page));
+    }
+
+    /// Lets the gathered objects before `frontier` be sent, if they have about `bytes_min`. `None` stands for the end.
+    pub(super) fn release(
+        &mut self,
+        frontier: Option<Token>,
+        bytes_min: usize,
+        owners: (VNodeBits, NonZeroU16),
+        now: Instant,
+    ) {
+        let ready =
+            |page: &Vec<KeyedObject>| page.partition_point(|keyed| frontier.is_none_or(|end| keyed.key.token() < end));
+        let [count, all] = [self.gathered.iter().map(ready).sum::<usize>(), self.gathered.iter().map(Vec::len).sum()];
+        if count == 0 || frontier.is_some() && self.gathered_bytes / all * count < bytes_min {
+            return;
+        }
+        let mut objects = Vec::with_capacity(count);
+        self.gathered.iter_mut().for_each(|page| objects.extend(page.drain(..ready(page))));
+        self.gathered.retain(|page| !page.is_empty());
+        self.gathered_bytes -= objects.iter().map(KeyedObject::bytes).sum::<usize>();
+        objects.sort_by_key(|keyed| keyed.key.token());
+        self.add((objects, true), owners, now);
+    }
+
     /// Divides the objects of a page among the shards of this node. `is_first` is that of their [`CopyTask`].
     pub(super) fn add(
         &mut self,
@@ -131,12 +164,18 @@ impl PendingCopies {
     }
 
     pub(in crate::standby::follower) fn bytes(&self) -> usize {
+        self.gathered_bytes + self.released_bytes()
+    }
+
+    /// The bytes of the objects that wait for nothing but the standby's replicas.
+    pub(in crate::standby::follower) fn released_bytes(&self) -> usize {
         self.batches.iter().map(|batch| batch.bytes).sum()
     }
 
     /// The first token that is not copied yet.
     pub(super) fn first(&self) -> Option<Token> {
-        self.batches.iter().map(|batch| batch.first).min()
+        let gathered = self.gathered.iter().map(|page| page[0].key.token());
+        self.batches.iter().map(|batch| batch.first).chain(gathered).min()
     }
 
     pub(in crate::standby::follower) fn problem(&self, now: Instant) -> Option<LinkProblem> {
