@@ -243,7 +243,10 @@ impl Bug {
             return sites::run_calm(seed, story);
         }
         if self == Bug::Protocol(ProtocolBug::CopyHasNoWindow) {
-            return sites::run_backlog(seed, trace);
+            return sites::run_backlog(3 * seed, trace);
+        }
+        if self == Bug::Protocol(ProtocolBug::CursorOutlivesCopy) {
+            return sites::run_backlog(3 * seed + 2, trace);
         }
         if self.needs_two_sites() {
             return sites::run(seed, trace);
@@ -264,9 +267,7 @@ impl Bug {
     fn site_story(self) -> Option<SiteStory> {
         match self {
             Bug::Protocol(ProtocolBug::ExpiredStandbyFollows) => Some(SiteStory::LongOutage),
-            Bug::Protocol(ProtocolBug::CopyStaysHidden | ProtocolBug::CursorOutlivesCopy) => {
-                Some(SiteStory::InterruptedCopy)
-            }
+            Bug::Protocol(ProtocolBug::CopyStaysHidden) => Some(SiteStory::InterruptedCopy),
             Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored) => Some(SiteStory::UnseenRenewal),
             Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
             Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),

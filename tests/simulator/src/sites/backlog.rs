@@ -1,15 +1,17 @@
 //! The checker `progress` for two sites: bounds the round trips of a first copy, and of catching up after a cut.
 //!
-//! The round trip is so long that nothing else counts. Even seeds have many shards with small virtual nodes, and odd ones
-//! few shards with large ones.
+//! The round trip is so long that nothing else counts. The seeds take turns: many shards with small virtual nodes, few
+//! shards with large ones, and a member of the standby that misses the first copy.
 
 use core::time::Duration;
 
+use rondo_protocol::limits::FEED_OVERLAP;
 use rondo_protocol::now::Instant;
 
 use super::link::Outage;
-use super::{MILLI, Sites, SitesPlan, TURNS_PER_LOOK, claims};
+use super::{HEAL_TIME_MAX, MILLI, Sites, SitesPlan, TURNS_PER_LOOK, claims};
 use crate::checkers::Violation;
+use crate::fault::Fault;
 use crate::plan::Plan;
 use crate::profile::Profile;
 use crate::random::Permille;
@@ -28,34 +30,63 @@ const ROUND_TRIPS_OF_PASS: u32 = 2;
 const ROUND_TRIPS_AFTER_CUT: u32 = 3;
 
 pub fn run_backlog(seed: u64, readable: bool) -> Report {
-    let shapes = if seed.is_multiple_of(2) { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
+    let shapes = if seed.is_multiple_of(3) { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
     let mut plan = SitesPlan::default();
     for (site, (shards, vnode_bits)) in shapes.into_iter().enumerate() {
         let profile =
             Profile { site: Some(site as u64 + 1), vnode_bits, has_costs: true, ..Profile::calm(NODES, shards) };
         plan.sites[site] = Plan { profile, steps: Vec::new() };
     }
-    super::perform(&plan, (seed, readable), Sites::copy_backlogs)
+    super::perform(
+        &plan,
+        (seed, readable),
+        if seed % 3 == 2 { Sites::copy_without_member } else { Sites::copy_backlogs },
+    )
 }
 
 impl Sites {
-    fn copy_backlogs(&mut self) -> Result<(), Violation> {
+    fn calm_down(&mut self) {
         self.worlds.iter_mut().for_each(|world| world.faults_on = false);
         self.link.heal();
         self.link.latency = (ROUND_TRIP / 2, ROUND_TRIP / 2);
         self.writes.rate = Permille(0);
         self.operator.end_script();
-        self.load()?;
+    }
+
+    fn copy_backlogs(&mut self) -> Result<(), Violation> {
+        self.calm_down();
+        self.load(KEYS)?;
         self.copy("the first copy", 0)?;
         self.link.outages.push(Outage { from: self.now(), until: Instant(u64::MAX), nodes: u64::MAX });
-        self.load()?;
+        self.load(KEYS)?;
         self.link.heal();
         self.copy("catching up", ROUND_TRIPS_AFTER_CUT)
     }
 
-    fn load(&mut self) -> Result<(), Violation> {
+    /// The member must get the imported objects by repair, although they have no log records.
+    fn copy_without_member(&mut self) -> Result<(), Violation> {
+        self.calm_down();
+        self.load(KEYS / 2)?;
+        // No later pass returns to writes of this age.
+        self.pass(4 * FEED_OVERLAP)?;
+        self.link.first_pull = None;
+        self.run(HEAL_TIME_MAX, |sites| sites.link.first_pull.is_some())?;
+        let (now, (left, right)) = (self.now(), self.worlds[1].cluster.seats().partition(|seat| seat.0 == 0));
+        self.worlds[1].plan_fault(now, Fault::Partition { left, right });
+        self.run(HEAL_TIME_MAX, |sites| !sites.worlds[1].cluster.latest().site.is_copying())?;
+        if self.worlds[1].shards().all(|shard| shard.core().stats().standby_objects_imported == 0) {
+            return Err(Violation::new("progress", "the whole first copy has gone through the logs".to_owned()));
+        }
+        let now = self.now();
+        self.worlds[1].plan_fault(now, Fault::Mend);
+        self.reach("standby", "a member does not get the first copy", |sites| {
+            claims::difference(sites).or_else(|| claims::lagging_replica(sites)).map_or(Ok(()), Err)
+        })
+    }
+
+    fn load(&mut self, keys: usize) -> Result<(), Violation> {
         self.pass(MILLI * 1000)?;
-        let (mut due, deadline): (Vec<usize>, _) = ((0..KEYS).collect(), self.now() + super::HEAL_TIME_MAX);
+        let (mut due, deadline): (Vec<usize>, _) = ((0..keys).collect(), self.now() + HEAL_TIME_MAX);
         while !due.is_empty() && self.now() < deadline {
             let (first, keys) = (self.writes.all.len(), due.split_off(due.len().saturating_sub(PUTS_AT_ONCE)));
             keys.iter().for_each(|key| self.writes.put(&format!("large{key}"), VALUE_BYTES, 0, &mut self.worlds[0]));
@@ -80,8 +111,7 @@ impl Sites {
         let (began, round_trips_max) = (self.now(), of_bytes + ROUND_TRIPS_OF_PASS + extra_round_trips);
         self.link.first_pull = None;
         while claims::claimed(self).is_none_or(|claimed| claimed < began) {
-            let limit =
-                self.link.first_pull.map_or(began + super::HEAL_TIME_MAX, |at| at + ROUND_TRIP * round_trips_max);
+            let limit = self.link.first_pull.map_or(began + HEAL_TIME_MAX, |at| at + ROUND_TRIP * round_trips_max);
             if limit < self.now() {
                 let what = format!("{work} takes more than {round_trips_max} round trips: {}", self.describe());
                 return Err(Violation::new("progress", what));
