@@ -4,6 +4,9 @@
 //! oldest from the source address with the most pending connections. So a flood from one address evicts only
 //! connections from that address.
 //!
+//! An IPv6 host can choose the second half of its address, but the first half may be that of a whole data centre. So both
+//! count: the most crowded network is evicted from first, and a network leaves a small part of the rate to the others.
+//!
 //! This module is pure: the caller closes connections, and reports when one has identified itself or is gone.
 
 use core::net::IpAddr;
@@ -47,6 +50,7 @@ pub struct PendingConnections {
     arrived: u32,
     /// The number of new connections in the current second, by source address. Limited by [`PendingLimits::rate`].
     arrived_from: BTreeMap<Source, u32>,
+    arrived_from_network: BTreeMap<u128, u32>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,16 +59,20 @@ struct PendingConnection {
     since: Instant,
 }
 
-/// The source of a connection for rate limiting: the whole IPv4 address, or the /64 prefix of an IPv6 address, because
-/// a host can choose the rest.
+/// The source of a connection. The network is the whole IPv4 address, or the /64 prefix of an IPv6 address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Source(u128);
+struct Source {
+    network: u128,
+    host: u64,
+}
 
 impl Source {
     fn of(address: IpAddr) -> Source {
         match address.to_canonical() {
-            IpAddr::V4(address) => Source(u128::from(u32::from(address))),
-            IpAddr::V6(address) => Source(u128::from(address) >> 64 << 64),
+            IpAddr::V4(address) => Source { network: u128::from(u32::from(address)), host: 0 },
+            IpAddr::V6(address) => {
+                Source { network: u128::from(address) >> 64 << 64, host: u128::from(address) as u64 }
+            }
         }
     }
 }
@@ -72,7 +80,7 @@ impl Source {
 impl PendingConnections {
     pub fn new(limits: PendingLimits) -> PendingConnections {
         let (here, arrived_from) = (Slab::default(), BTreeMap::new());
-        PendingConnections { limits, here, second: 0, arrived: 0, arrived_from }
+        PendingConnections { limits, here, second: 0, arrived: 0, arrived_from, arrived_from_network: BTreeMap::new() }
     }
 
     /// Decides whether to admit a new connection from `address`.
@@ -105,17 +113,21 @@ impl PendingConnections {
         if second != self.second {
             (self.second, self.arrived) = (second, 0);
             self.arrived_from.clear();
+            self.arrived_from_network.clear();
         }
         let from_there = self.arrived_from.get(&source).copied().unwrap_or(0);
-        if self.limits.rate <= self.arrived || self.limits.rate / 2 <= from_there {
+        let (from_network, rate) =
+            (self.arrived_from_network.get(&source.network).copied().unwrap_or(0), self.limits.rate);
+        if rate <= self.arrived || rate / 2 <= from_there || rate - rate / 8 <= from_network {
             return false;
         }
         self.arrived += 1;
         self.arrived_from.insert(source, from_there + 1);
+        self.arrived_from_network.insert(source.network, from_network + 1);
         true
     }
 
-    /// Evicts the oldest pending connection of the source address that has the most pending connections.
+    /// Evicts the oldest pending connection of the most crowded address in the most crowded network.
     fn evict(&mut self) -> Option<Ticket> {
         let mut crowds: BTreeMap<Source, (u32, Instant, Ticket)> = BTreeMap::new();
         for (pending, PendingConnection { source, since }) in self.here.iter_mut() {
@@ -125,7 +137,11 @@ impl PendingConnections {
                 (crowd.1, crowd.2) = (*since, pending);
             }
         }
-        let (_, _, oldest) = crowds.into_values().max_by_key(|(count, ..)| *count)?;
+        let mut networks: BTreeMap<u128, u32> = BTreeMap::new();
+        crowds.iter().for_each(|(source, (count, ..))| *networks.entry(source.network).or_default() += count);
+        let (_, (.., oldest)) = crowds.into_iter().max_by_key(|(source, (count, since, _))| {
+            (networks[&source.network], *count, core::cmp::Reverse(*since))
+        })?;
         self.here.remove(oldest);
         Some(oldest)
     }
@@ -168,6 +184,17 @@ mod tests {
         admitted(&mut pending_connections, "2001:db8::2", at(2));
         admitted(&mut pending_connections, "2001:db8:0:1::1", at(3));
         assert_eq!(admitted(&mut pending_connections, "10.0.0.9", at(4)).1, Some(first));
+    }
+
+    #[test]
+    fn a_busy_ipv6_host_leaves_its_neighbours_half_of_the_rate_and_their_pending_connections() {
+        let mut pending_connections = PendingConnections::new(LIMITS);
+        let (calm, _) = admitted(&mut pending_connections, "fd00::1", at(0));
+        assert!((0..10).all(|_| admitted(&mut pending_connections, "fd00::2", at(1)).1 != Some(calm)));
+        let mut arrive = |address: String| pending_connections.arrive(address.parse().expect("an address"), at(2));
+        assert_eq!(arrive("fd00::2".to_owned()), Admission::TooFast);
+        let neighbours = (3..30).filter(|host| arrive(format!("fd00::{host}")) != Admission::TooFast).count();
+        assert!(neighbours == 7 && arrive("fd00:1::1".to_owned()) != Admission::TooFast, "{neighbours}");
     }
 
     #[test]
