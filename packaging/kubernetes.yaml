@@ -120,13 +120,13 @@ spec:
             - --name=$(POD)
             - --rack=$(ZONE)
             - --join=rondo-0.rondo:7601,rondo-1.rondo:7601,rondo-2.rondo:7601
-            - --peer-listen=0.0.0.0:7601
+            - --peer-listen=[::]:7601
             - --peer-advertise=$(POD).rondo:7601
-            - --listen=0.0.0.0:7600
+            - --listen=[::]:7600
             - --advertise=$(POD).rondo.$(NAMESPACE).svc:7600
-            - --admin-listen=0.0.0.0:7602
-            - --http-listen=0.0.0.0:7603
-            - --redis-listen=0.0.0.0:6379
+            - --admin-listen=[::]:7602
+            - --http-listen=[::]:7603
+            - --redis-listen=[::]:6379
             # By which names HTTP is asked: the services and this pod, each as short and as long as Kubernetes resolves it. Where the cluster has
             # another domain than cluster.local, write that.
             - --http-hosts=rondo-client,rondo-client.$(NAMESPACE),rondo-client.$(NAMESPACE).svc,rondo-client.$(NAMESPACE).svc.cluster.local

@@ -30,6 +30,7 @@ pub mod status;
 
 pub use config::{CacheSizing, NodeConfig, RedisPort, Tuning};
 pub use join::FoundingCommand;
+pub use net::bind::bind_listener;
 pub use net::{TlsSession, notice_vanished_peers};
 pub use node::activity::ShardPast;
 pub use node::call_queue::IncomingCall;

@@ -4,7 +4,7 @@
 //! the running node holds them. The settings are read by name, because a later version may have further ones.
 
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use rondo_command_line::{expand_home, look_up};
@@ -73,7 +73,7 @@ fn check_listeners(current: &Table, next: &Table) -> Result<(), String> {
         if optional_port.is_some_and(|port| address == SocketAddr::from((Ipv4Addr::LOCALHOST, port))) {
             continue;
         }
-        match TcpListener::bind(address) {
+        match rondo_shards::bind_listener(address) {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::AddrInUse && own.iter().any(|own| overlap(*own, address)) => {}
             Err(error) => return Err(format!("it could not listen on {address}: {error}; correct `{name}`")),
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_port_must_be_free_unless_this_node_has_it() {
-        let [own, foreign] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let [own, foreign] = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
         let [own, foreign] = [&own, &foreign].map(|listener| listener.local_addr().expect("it is bound"));
         let settings = |name: &str, address: &str| format!("{name} = '{address}'").parse::<Table>().expect("valid");
         let check =

@@ -19,6 +19,7 @@ use rondo_protocol::wire::peer_hello::PEER_HELLO_BODY_BYTES_MAX;
 use rondo_protocol::wire::{Frame, Opcode, PeerReject, RejectReason, next_frame};
 
 use super::arrivals::{Arrival, PendingSocket};
+use super::bind::canonical;
 use super::greeting::encoded;
 use super::reader::{Next, Source};
 use super::{Channel, ListenerKind, Socket};
@@ -32,7 +33,7 @@ impl Reactor {
     /// at once.
     pub(super) fn arrive(&mut self, kind: ListenerKind, stream: Stream) -> Option<Source> {
         // If the socket's addresses cannot be read, the connection is already closed.
-        let (from, own) = (stream.peer_addr().ok()?, stream.local_addr().ok()?.ip());
+        let (from, own) = (canonical(stream.peer_addr().ok()?), canonical(stream.local_addr().ok()?).ip());
         let address = from.ip();
         let Admission::Admitted { pending, evicted } =
             self.arrivals.pending_connections(kind).arrive(address, self.now.instant)

@@ -12,6 +12,7 @@
 //! An "arrival" is a connection that is still in its handshake.
 
 mod arrivals;
+pub(crate) mod bind;
 mod channel;
 mod clients;
 mod greeting;

@@ -9,6 +9,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::topology::{NOBODY, TopologyChange};
 use rondo_protocol::view::Keyspace;
 
+use super::bind::canonical;
 use super::reader::Source;
 use super::{Channel, Socket};
 use crate::node::first_uses::FirstUse;
@@ -24,7 +25,7 @@ impl Reactor {
     /// for which the caller must spawn a read task. Otherwise hands the connection over to the chosen shard.
     pub(super) fn arrive_redis(&mut self, stream: Stream) -> Option<Source> {
         // If the socket's addresses cannot be read, the connection is already closed.
-        let (from, to) = (stream.peer_addr().ok()?, stream.local_addr().ok()?);
+        let (from, to) = (canonical(stream.peer_addr().ok()?), canonical(stream.local_addr().ok()?));
         let greeting = RedisGreeting::new(from, to, &self.driver.view().access, self.local.is_open);
         let connected = (!greeting.needs_login).then(|| self.local.anonymous_clients.connect(from.ip(), CLIENT_NAME));
         let channel = Channel::Undecided(self.local.certificate.config_at(to.ip()));

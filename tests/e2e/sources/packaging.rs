@@ -128,7 +128,7 @@ fn the_node_understands_the_flags_that_the_manifests_give_it() {
         let output = command.env("RONDO_CLUSTER_KEY_FILE", &key).output().expect("it starts");
         assert!(output.status.success(), "{output:?}");
         let said = String::from_utf8_lossy(&output.stdout);
-        for setting in [format!("advertise = \"{advertised}\""), "http-listen = \"0.0.0.0:7603\"".to_owned()] {
+        for setting in [format!("advertise = \"{advertised}\""), "http-listen = \"[::]:7603\"".to_owned()] {
             assert!(said.contains(&setting), "no {setting} in {said}");
         }
     }

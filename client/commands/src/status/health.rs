@@ -70,7 +70,8 @@ fn flags_of_node(pid: u32) -> Option<ServeFlags> {
 /// Returns the address for connecting to a local listener: a wildcard IP is replaced with loopback.
 fn reachable(mut listener: SocketAddr) -> SocketAddr {
     if listener.ip().is_unspecified() {
-        let is_v4 = listener.is_ipv4();
+        // A listener on `[::]` serves both families, and a container may have no IPv6 address.
+        let is_v4 = listener.is_ipv4() || std::net::UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_err();
         listener.set_ip(if is_v4 { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
     }
     listener
