@@ -87,6 +87,13 @@ pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 /// File descriptors that a node needs in addition to client connections and peer links: for io_uring instances, logs,
 /// stores and listeners.
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
+/// The same for each shard, if that is more in all. A node of 64 shards has 1,051.
+pub const DESCRIPTORS_OF_SHARD: u64 = 18;
+/// The threads of a shard, its further ones without io_uring, and those that the node starts after its preflight check. A
+/// node of 64 shards has 667, or 1,116 without io_uring.
+pub const THREADS_OF_SHARD: usize = 10;
+pub const READER_THREADS_OF_SHARD: usize = 7;
+pub const THREADS_BESIDE_SHARDS: usize = 20;
 /// Number of file descriptors that each shard reserves for its sorted files (SSTables), one per file. This is enough
 /// for 1.3 TB of data, or for half as much while a backup is running.
 pub const RUN_DESCRIPTORS: u64 = 4096;

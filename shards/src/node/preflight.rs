@@ -4,16 +4,23 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::thread;
 
-use rondo_storage::may_pass;
+use rondo_storage::{WalLimits, may_pass};
+use rustix::fs::statvfs;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::NodeConfig;
-use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, PENDING, RUN_DESCRIPTORS};
+use crate::limits::{
+    DESCRIPTORS_BESIDE_CONNECTIONS, DESCRIPTORS_OF_SHARD, PENDING, READER_THREADS_OF_SHARD, RUN_DESCRIPTORS,
+    THREADS_BESIDE_SHARDS, THREADS_OF_SHARD,
+};
 use crate::node::boot::bind_patiently;
+use crate::runtime::io_uring_probe::is_io_uring_available;
 
 /// The node refuses to start unless its file descriptor limit allows at least this many client connections per shard.
 const CONNECTIONS_AT_LEAST: u64 = 128;
+const TRIAL_STACK_BYTES: usize = 128 * 1024;
 /// How many directory levels below the data directory are searched when its runs are counted.
 const DATA_DEPTH_MAX: usize = 5;
 
@@ -25,6 +32,12 @@ pub enum PreflightError {
          in the systemd unit"
     )]
     Descriptors { found: u64, needed: u64 },
+    #[error(
+        "{shards} shards need {needed} more threads, but only {found} can be started ({error}): raise the limit of the \
+         container (pids.max, or podPidsLimit of the kubelet), TasksMax in the systemd unit, or ulimit -u; or set fewer \
+         shards"
+    )]
+    Threads { shards: u16, needed: usize, found: usize, error: std::io::Error },
     /// A port is taken, or an address does not belong to this machine.
     #[error(
         "cannot listen for {purpose} on {address}: {error}. Is another node running? Stop that node, or choose another \
@@ -38,17 +51,55 @@ impl PreflightError {
     pub(crate) fn may_pass(&self) -> bool {
         match self {
             PreflightError::Port { error, .. } => may_pass(error),
-            PreflightError::Descriptors { .. } => false,
+            PreflightError::Descriptors { .. } | PreflightError::Threads { .. } => false,
         }
     }
 }
 
-/// Checks that the node's ports are free. Also raises the limit on locked memory, because the queues of io_uring count
+/// Checks that the node's ports are free, and that its shards get their threads and disk space. Also raises the limit on locked memory, because the queues of io_uring count
 /// against that limit.
 pub fn preflight(config: &NodeConfig) -> Result<(), PreflightError> {
     raise(Resource::Memlock, u64::MAX);
+    check_threads(config.shards.get())?;
+    warn_of_small_disk(config);
     check_port("clients", config.listen)?;
     check_port("peers", config.peer_listen)
+}
+
+/// Starts as many threads as the node will, and ends them. Several limits count threads, some of them together with those
+/// of other processes, so only a trial is reliable.
+fn check_threads(shards: u16) -> Result<(), PreflightError> {
+    raise(Resource::Nproc, u64::MAX);
+    let readers = if is_io_uring_available() { 0 } else { READER_THREADS_OF_SHARD };
+    let needed = THREADS_BESIDE_SHARDS + usize::from(shards) * (THREADS_OF_SHARD + readers);
+    let (end, ended) = flume::bounded::<()>(0);
+    let start = || {
+        let ended = ended.clone();
+        thread::Builder::new().name("trial".to_owned()).stack_size(TRIAL_STACK_BYTES).spawn(move || ended.recv())
+    };
+    let mut started = Vec::new();
+    let outcome = (0..needed).try_for_each(|_| start().map(|thread| started.push(thread)));
+    let found = started.len();
+    drop(end);
+    started.into_iter().for_each(|thread| drop(thread.join()));
+    outcome.map_err(|error| PreflightError::Threads { shards, needed, found, error })
+}
+
+/// Warns if the logs of the shards leave the file system no space for data. It is no error, because deletes still work.
+fn warn_of_small_disk(config: &NodeConfig) {
+    let Some(space) = config.data.ancestors().find_map(|directory| statvfs(directory).ok()) else { return };
+    let WalLimits { segment_bytes, reserve_bytes } = WalLimits::default();
+    let (found, of_shard) = (space.f_blocks.saturating_mul(space.f_frsize), segment_bytes + reserve_bytes);
+    let needed = u64::from(config.shards.get()) * of_shard;
+    if found != 0 && found < needed {
+        tracing::warn!(
+            "the disk has {} MiB, but the logs of {} shards take {} MiB before any data: set fewer `shards`, or use a \
+             larger disk",
+            found >> 20,
+            config.shards,
+            needed >> 20
+        );
+    }
 }
 
 /// Returns how many client connections each shard may have within the file descriptor limit.
@@ -94,7 +145,8 @@ impl DescriptorNeeds {
         let shards = u64::from(config.shards.get());
         // Each shard has one connection to every other node, assuming that all nodes have the same number of shards.
         let links = members.saturating_sub(1) as u64 * shards;
-        let others = DESCRIPTORS_BESIDE_CONNECTIONS + 2 * PENDING.room as u64 + links;
+        let own = DESCRIPTORS_BESIDE_CONNECTIONS.max(DESCRIPTORS_OF_SHARD * shards);
+        let others = own + 2 * PENDING.room as u64 + links;
         let runs = count_runs(&config.data, DATA_DEPTH_MAX);
         DescriptorNeeds { shards, connections: config.connections_max as u64, runs, others }
     }

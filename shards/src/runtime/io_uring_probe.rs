@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use io_uring::{IoUring, Probe, opcode};
 
 /// True if this process may use io_uring. The first call probes the kernel, and logs a refusal.
-pub(super) fn is_io_uring_available() -> bool {
+pub(crate) fn is_io_uring_available() -> bool {
     static IS_AVAILABLE: LazyLock<bool> = LazyLock::new(|| {
         let Err(error) = probe() else { return true };
         tracing::warn!(

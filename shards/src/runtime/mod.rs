@@ -9,7 +9,7 @@ mod device_reader;
 mod device_times;
 mod event_loop;
 mod executor;
-mod io_uring_probe;
+pub(crate) mod io_uring_probe;
 mod listener;
 mod notify;
 mod page_buffer;
