@@ -27,3 +27,11 @@ pub(crate) fn start_purging() -> io::Result<PeriodicThread> {
         ControlFlow::Continue(())
     })
 }
+
+/// Keeps transparent huge pages from the whole process, also where they are the default. A single touched byte could
+/// otherwise take 2 MiB, or 512 MiB on ARM with pages of 64 KiB, and the node would exceed its bound of memory.
+pub(crate) fn refuse_huge_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(%error, "cannot turn off transparent huge pages; the node may exceed its bound of memory");
+    }
+}

@@ -60,6 +60,7 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     if let Some(parent) = flags.stop_with_parent {
         stop_with_parent(parent)?;
     }
+    crate::allocator::refuse_huge_pages();
     let _purging = crate::allocator::start_purging().map_err(failed("cannot start the allocator's thread"))?;
     let live = Arc::new(LiveSettings::new(flags.clone(), settings.clone(), log_levels.clone()));
     let lifecycle = Arc::new(Lifecycle::starting());
@@ -252,7 +253,7 @@ fn reload(lifecycle: &Lifecycle, live: &LiveSettings, insight: &Insight) {
 fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpListener>, Failure> {
     let mut listeners = Vec::new();
     for address in std::iter::once(first).chain(beside) {
-        match TcpListener::bind(address) {
+        match rondo_shards::bind_listener(*address) {
             Ok(listener) => listeners.push(listener),
             Err(error) if address != first => {
                 tracing::warn!(%address, %error, "cannot listen on this address; continuing without it")

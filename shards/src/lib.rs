@@ -42,6 +42,7 @@ pub use node::machine_memory::memory_of_machine;
 pub use node::memory::{HTTP_BYTES_MAX, MemoryBound};
 pub use node::memory_budget::MemorySettings;
 pub use node::preflight::{PreflightError, preflight};
+pub use node::processors::{Processor, Processors};
 pub use node::repair::RepairView;
 pub use node::start_error::{ShardFailure, StartError};
 pub use node::start_topology::{has_left, stored_access};

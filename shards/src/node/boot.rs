@@ -12,16 +12,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::repair::RepairLimits;
 use rondo_storage::{NodeDir, RecoverOptions, Recovered, StoreConfig, StoreThread, WalLimits};
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::Socket;
 
 use crate::config::{NodeConfig, RedisPort};
 use crate::limits::{PORT_FREE_WITHIN, PORT_LOOK_INTERVAL};
+use crate::net::bind::{BACKLOG, bind_socket};
 use crate::net::notice_vanished_peers;
+use crate::node::processors::Processors;
 use crate::node::start_error::StartError;
 use crate::shard::maintenance::Maintenance;
-
-/// The listen backlog: connections that the kernel queues until they are accepted.
-const BACKLOG: i32 = 1024;
 
 /// A shard that has been recovered from disk, and whose background storage thread is running.
 #[derive(Debug)]
@@ -41,14 +40,16 @@ pub(crate) fn open_shards(
     directory: &NodeDir,
     lacks_nothing: bool,
 ) -> Result<Vec<OpenShard>, StartError> {
+    let processors = Processors::of_thread();
     thread::scope(|scope| {
         let open = |index| {
             let (path, shard) = (directory.shard_path(index), ShardIndex(index));
-            scope.spawn(move || open_shard(config, &path, shard, lacks_nothing))
+            let open = move || open_shard(config, &path, shard, lacks_nothing);
+            processors.beside(core_of(config, index.into()), || thread::Builder::new().spawn_scoped(scope, open))
         };
         let opening: Vec<_> = (0..config.shards.get()).map(open).collect();
         let joined = opening.into_iter().zip(0..).map(|(thread, index)| {
-            thread.join().unwrap_or_else(|_| {
+            thread.map_err(StartError::Thread)?.join().unwrap_or_else(|_| {
                 let reason = "opening it panicked; its files may be damaged: see the message above".to_owned();
                 Err(StartError::Store { shard: ShardIndex(index), reason, may_pass: true })
             })
@@ -161,9 +162,7 @@ pub(crate) fn bind_patiently(address: SocketAddr) -> io::Result<Socket> {
 }
 
 fn bind(address: SocketAddr) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
+    let socket = bind_socket(address)?;
     notice_vanished_peers(&socket)?;
     // Call `listen` here, because only it reveals that another process is already listening on the address.
     socket.listen(BACKLOG)?;

@@ -11,6 +11,7 @@ use rondo_protocol::node::ShardIndex;
 
 use super::Node;
 use super::boot::OpenShard;
+use super::processors::Processors;
 use super::start_error::{ShardFailure, StartError};
 use crate::net::Port;
 use crate::runtime::{Executor, ThreadDisk};
@@ -29,7 +30,7 @@ impl Node {
         mut listeners: Vec<(Port, TcpListener)>,
         failed: &flume::Sender<ShardFailure>,
     ) -> Result<(), StartError> {
-        let (ready, readies) = flume::unbounded();
+        let ((ready, readies), processors) = (flume::unbounded(), Processors::of_thread());
         for ((open, inbox), index) in open.into_iter().zip(inboxes).zip(0..) {
             let shard = ShardIndex(index);
             let directory = self.directory.shard_path(index);
@@ -37,7 +38,9 @@ impl Node {
                 ThreadDisk::start(&directory, self.keyring().clone(), &format!("{role}-{index}"))
                     .map_err(StartError::Thread)
             };
-            let (disk, housekeeping_disk) = (start_disk("disk")?, start_disk("manifest")?);
+            let core = self.cores[usize::from(index)];
+            let [disk, housekeeping_disk] = processors.beside(core, || ["disk", "manifest"].map(start_disk));
+            let (disk, housekeeping_disk) = (disk?, housekeeping_disk?);
             let reactor = ReactorParts {
                 index: shard,
                 log_times: disk.times(),

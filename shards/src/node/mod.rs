@@ -17,6 +17,7 @@ mod membership;
 pub(crate) mod memory;
 pub(crate) mod memory_budget;
 pub(crate) mod preflight;
+pub(crate) mod processors;
 pub(crate) mod repair;
 pub(crate) mod scripts;
 mod standby;

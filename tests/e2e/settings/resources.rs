@@ -27,6 +27,50 @@ fn shards_are_as_many_as_set_and_run_on_their_cores() {
     assert_eq!(cores_of(node), [last, first]);
 }
 
+#[test]
+fn a_node_with_a_share_of_the_machine_is_not_pinned_and_takes_no_huge_pages() {
+    let cluster = started(1, "shards = 1\n");
+    let node = &cluster.nodes()[0];
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("it runs");
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+    let allowed = sched_getaffinity(None).expect("Linux knows it");
+    let siblings =
+        |core| std::fs::read(format!("/sys/devices/system/cpu/cpu{core}/topology/thread_siblings_list")).ok();
+    let physical: std::collections::BTreeSet<_> =
+        (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).map(siblings).collect();
+    if physical.len() < 2 {
+        return skip("this process may use one physical core");
+    }
+    assert!(node.log().contains("cores=[]"), "{}", node.log());
+}
+
+#[test]
+fn a_node_that_may_not_have_its_threads_names_the_limit() {
+    let directory = tempfile::TempDir::new().expect("a directory");
+    let (program, settings) = (directory.path().join("rondo"), directory.path().join("rondo.toml"));
+    if !rustix::process::geteuid().is_root() {
+        return skip("only root can become a user without other threads");
+    }
+    std::fs::copy(env!("CARGO_BIN_EXE_rondo"), &program).expect("it is copied");
+    let ports =
+        ["", "peer-", "admin-", "http-", "redis-"].map(|port| format!("{port}listen = \"127.0.0.1:0\"\n")).concat();
+    std::fs::write(&settings, format!("shards = 8\nshare-cores = true\nmemtable-mib = 1\n{ports}"))
+        .expect("it is written");
+    std::os::unix::fs::chown(directory.path(), Some(7611), Some(7611)).expect("root may do that");
+    let mut command = std::process::Command::new("prlimit");
+    command.args([
+        "--nproc=60".as_ref(),
+        program.as_os_str(),
+        "serve".as_ref(),
+        "--config".as_ref(),
+        settings.as_os_str(),
+    ]);
+    std::os::unix::process::CommandExt::uid(command.arg("--data").arg(directory.path().join("data")), 7611);
+    let output = command.output().expect("it starts");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(78) && said.contains("8 shards need") && said.contains("ulimit -u"), "{said}");
+}
+
 /// Settings: `share-cores`
 #[test]
 fn several_shards_run_on_one_core_if_they_may_share_it() {

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use rondo_command_line::{TextFileError, read_text_file};
 use rondo_shards::NodeConfig;
-use rustix::thread::{CpuSet, sched_getaffinity};
 
 use crate::exit::{Exit, Failure};
 use crate::limits::SETTINGS_BYTES_MAX;
@@ -70,7 +69,7 @@ impl Settings {
             Failure::new(Exit::BadInput, format!("--config: cannot read {file}: {error}\n  remedy: {remedy}"))
         })?;
         let machine = resolve::Machine {
-            cores: usable_cores(),
+            cores: rondo_shards::Processors::of_thread(),
             quota: rondo_shards::cores_of_quota(),
             memory: rondo_shards::memory_of_machine(),
         };
@@ -78,8 +77,7 @@ impl Settings {
     }
 }
 
-/// The cores in the process's affinity mask, ascending; only core 0 if the mask is unavailable.
+/// The cores that the process may use, in the order in which shards take them.
 pub fn usable_cores() -> Vec<usize> {
-    sched_getaffinity(None)
-        .map_or_else(|_| vec![0], |mask| (0..CpuSet::MAX_CPU).filter(|&core| mask.is_set(core)).collect())
+    rondo_shards::Processors::of_thread().numbers()
 }

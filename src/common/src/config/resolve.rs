@@ -15,6 +15,7 @@ use rondo_command_line::expand_home;
 use rondo_protocol::limits::NODE_FILL_BYTES_A_SECOND;
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::VNodeBits;
+use rondo_shards::Processors;
 use rondo_shards::{
     CacheSizing, CertificateFiles, Engine, MemoryBound, MemorySettings, NodeConfig, RedisPort, RedisRules,
     ServerCertificate, UnknownEngine,
@@ -35,7 +36,7 @@ use crate::text::counted;
 /// The resources of the machine that the process may use.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    pub cores: Vec<usize>,
+    pub cores: Processors,
     /// The number of cores that the CPU quota allows, if there is a quota.
     pub quota: Option<usize>,
     /// Bytes of memory, if the system reports them.
@@ -263,7 +264,7 @@ fn resolve_cluster_keys(keys: &Keys, problems: &mut Problems) -> Option<ClusterK
 
 /// Determines the number of shards, and the cores that they are pinned to.
 fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (NonZeroU16, Vec<usize>) {
-    let usable = &machine.cores;
+    let usable = machine.cores.numbers();
     let mut cores = Vec::new();
     for &core in keys.cores.iter().flatten() {
         match usize::try_from(core).ok().filter(|core| usable.contains(core)) {
@@ -355,11 +356,14 @@ fn check_http_hosts(keys: &Keys, problems: &mut Problems) {
 }
 
 /// Divides the node's memory among its caches and filters. On a machine with little memory, also reduces the default
-/// number of shards, unless the user has configured shards or memory.
+/// number of shards, unless the user has configured shards or memory. That number decides whether they are pinned.
 fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
     let settings = [keys.memory_mib, keys.cache_mib, keys.filter_mib].map(|mib| Some((mib? as usize) << 20));
     if let (Some(memory), [None, None, None], None, None) = (machine.memory, settings, keys.shards, &keys.cores) {
         node.fit_shards(memory, Identity::read(&node.data).ok().map(|identity| identity.shards));
+    }
+    if keys.cores.is_none() && machine.cores.is_share(node.shards.get().into()) {
+        node.cores.clear();
     }
     let [total, cache, filter] = settings;
     node.divide_memory(MemorySettings { total, cache, filter }, machine.memory);
@@ -405,20 +409,21 @@ mod tests {
 
     #[test]
     fn a_cpu_quota_counts_unless_shards_or_cores_are_named() {
-        let machine = Machine { cores: vec![0, 1, 2, 3], quota: Some(2), memory: None };
+        let machine = Machine { cores: Processors::uniform(0..4), quota: Some(2), memory: None };
         let shards = |text: &str| {
             let text = format!("data = \"d\"\n{text}");
             let settings = resolve(&ServeFlags::default(), "rondo.toml".into(), text, &machine).expect("is valid");
             (settings.node.shards.get(), settings.node.cores)
         };
-        assert_eq!(shards(""), (2, vec![0, 1]));
+        assert_eq!(shards(""), (2, Vec::new()), "another node may have the rest of the machine");
+        assert_eq!(shards("cores = [0]\n"), (1, vec![0]));
         assert_eq!(shards("shards = 3\n"), (3, vec![0, 1, 2]));
         assert_eq!(shards("cores = [1, 2, 3]\n"), (3, vec![1, 2, 3]));
     }
 
     #[test]
     fn shards_share_cores_only_if_that_is_allowed() {
-        let machine = Machine { cores: vec![2, 3], quota: None, memory: None };
+        let machine = Machine { cores: Processors::uniform([2, 3]), quota: None, memory: None };
         let cores = |text: &str| {
             let text = format!("data = \"d\"\n{text}");
             resolve(&ServeFlags::default(), "rondo.toml".into(), text, &machine).ok().map(|all| all.node.cores)
@@ -432,7 +437,7 @@ mod tests {
 
     /// Cache, filters and bound in MiB of a node of `shards` shards, on a machine with `machine_mib`.
     fn memory(shards: usize, machine_mib: u64, text: &str) -> Option<(usize, CacheSizing, usize, u64)> {
-        let machine = Machine { cores: (0..shards).collect(), quota: None, memory: Some(machine_mib << 20) };
+        let machine = Machine { cores: Processors::uniform(0..shards), quota: None, memory: Some(machine_mib << 20) };
         let text = format!("data = \"d\"\n{text}");
         let node = resolve(&ServeFlags::default(), "rondo.toml".into(), text, &machine).ok()?.node;
         let bound = MemoryBound::of(&node).total().div_ceil(1 << 20);
@@ -479,7 +484,7 @@ mod tests {
     #[test]
     fn a_small_machine_gets_fewer_shards_unless_its_data_directory_can_stay() {
         let settings = |machine_mib: u64, text: &str| {
-            let machine = Machine { cores: (0..4).collect(), quota: None, memory: Some(machine_mib << 20) };
+            let machine = Machine { cores: Processors::uniform(0..4), quota: None, memory: Some(machine_mib << 20) };
             resolve(&ServeFlags::default(), "rondo.toml".into(), format!("data = \"d\"\n{text}"), &machine)
         };
         let shards = |machine_mib, text| settings(machine_mib, text).ok().map(|settings| settings.node.cores.len());
