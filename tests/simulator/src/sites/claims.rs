@@ -155,6 +155,15 @@ pub(super) fn difference(sites: &mut Sites) -> Option<String> {
             .reduce(|one, other| one.merge(&other, history.policy, &mut BytesMut::new()));
         let [of_primary, of_standby, of_both] =
             [&primary, &standby, &both].map(|object| values(object.as_ref(), kept_from, &worlds[0]));
+        let is_undropped = |site: usize, shown: &[usize], other: &[usize]| {
+            let is_own = |number: &usize| writes.all[*number].site == site && losses.may_be_undropped(site, *number);
+            shown.iter().any(|number| is_own(number) && !other.contains(number))
+        };
+        if is_undropped(operator.primary(), &of_primary, &of_standby)
+            || is_undropped(operator.standby(), &of_standby, &of_primary)
+        {
+            return None;
+        }
         // After a switch only new writes go back, so the former primary does not regain a version that it has lost.
         let reign = operator.reign();
         let is_inherited = primary.as_ref().is_some_and(|object| object.latest() <= reign.writes_from);

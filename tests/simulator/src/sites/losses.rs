@@ -24,6 +24,9 @@ pub(super) struct SiteLosses {
     /// The standby's latest link.
     link: Option<u64>,
     is_declared: bool,
+    /// For each site, the number of writes before it last dropped its keys to follow, and the same at its last rollback.
+    dropped_before: [usize; 2],
+    undropped_before: [usize; 2],
 }
 
 impl Unaffected {
@@ -39,13 +42,19 @@ impl SiteLosses {
             if self.link.replace(link.since) != Some(link.since) {
                 self.of_standby = Unaffected::default();
                 self.is_declared = false;
+                if link.coverage.as_of().0 == 0 {
+                    self.dropped_before[standby] = sent;
+                }
             }
             self.is_declared |= has_declared_loss(&worlds[standby], link.since);
         }
         for (site, world) in worlds.iter_mut().enumerate() {
             let unaffected = if site == standby { &mut self.of_standby } else { &mut self.of_primary };
             match world.majority_loss.take() {
-                Some(MajorityLoss::Rollback) => unaffected.held_from = sent,
+                Some(MajorityLoss::Rollback) => {
+                    unaffected.held_from = sent;
+                    self.undropped_before[site] = self.dropped_before[site];
+                }
                 Some(MajorityLoss::Overlapping) => *unaffected = Unaffected { held_from: sent, kept_from: sent },
                 None => {}
             }
@@ -53,7 +62,14 @@ impl SiteLosses {
     }
 
     pub(super) fn on_takeover(&mut self) {
-        *self = SiteLosses { of_primary: self.of_primary.by_both(self.of_standby), ..SiteLosses::default() };
+        let of_primary = self.of_primary.by_both(self.of_standby);
+        *self = SiteLosses { of_primary, of_standby: Unaffected::default(), link: None, is_declared: false, ..*self };
+    }
+
+    /// True if a rolled-back directory of `site` may show its write `number` again, which the site had dropped. Claim M8
+    /// does not cover such a directory.
+    pub(super) fn may_be_undropped(&self, site: usize, number: usize) -> bool {
+        number < self.undropped_before[site]
     }
 
     pub(super) fn of_standby(&self) -> Unaffected {
