@@ -20,8 +20,8 @@ pub struct SlowLink {
     pub is_cut: AtomicBool,
     /// The longest chain of requests of which each was sent after the reply to the previous one.
     pub round_trips: AtomicU64,
-    /// Half of the round trip.
-    one_way: Duration,
+    /// Half of the round trip, in microseconds.
+    one_way: AtomicU64,
     /// The bytes a second of both directions together, and the time at which the link has sent all that it has read.
     rate: Option<(u64, Mutex<Instant>)>,
 }
@@ -34,7 +34,13 @@ enum Direction {
 
 impl SlowLink {
     pub fn with_round_trip(round_trip: Duration) -> SlowLink {
-        SlowLink { one_way: round_trip / 2, ..SlowLink::default() }
+        let link = SlowLink::default();
+        link.set_round_trip(round_trip);
+        link
+    }
+
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.one_way.store(round_trip.as_micros() as u64 / 2, Ordering::Relaxed);
     }
 
     /// The bytes that wait for the link stay in the buffers of the sockets.
@@ -73,6 +79,7 @@ impl SlowLink {
             let mut piece = vec![0; bytes];
             while let Ok(read @ 1..) = from.read(&mut piece) {
                 link.wait_for_turn(read);
+                let one_way = Duration::from_micros(link.one_way.load(Ordering::Relaxed));
                 let replied = match direction {
                     Direction::Request => {
                         depth.store(link.round_trips.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
@@ -81,7 +88,7 @@ impl SlowLink {
                     Direction::Reply => depth.load(Ordering::Relaxed),
                 };
                 if link.is_cut.load(Ordering::Relaxed)
-                    || sender.send((Instant::now() + link.one_way, replied, piece[..read].to_vec())).is_err()
+                    || sender.send((Instant::now() + one_way, replied, piece[..read].to_vec())).is_err()
                 {
                     break;
                 }

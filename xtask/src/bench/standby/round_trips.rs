@@ -1,17 +1,14 @@
 //! Counts the round trips and bytes of the commands that read or write all keys, on clusters of 3, 48 and 192 shards.
 
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::sites::{Sites, cluster_of};
-use crate::bench::harness::slow_link::SlowLink;
+use super::sites::Sites;
 use crate::bench::harness::table::Row;
 use crate::bench::harness::{Harness, say};
 use crate::bench::report::Report;
 use crate::proc::output;
-use crate::servers::{ClusterOptions, PeerRoute};
 
 /// It is long, so that the requests of one round overlap also on a busy machine.
 const ROUND_TRIP: Duration = Duration::from_millis(60);
@@ -24,13 +21,9 @@ pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
 
 fn measure_at(harness: &Harness, shards: u16, report: &mut Report) -> Result<(), String> {
     say(&format!("the round trips of {} shards", 3 * shards));
-    let link = Arc::new(SlowLink::with_round_trip(ROUND_TRIP));
-    let routed = Arc::clone(&link);
-    let client_route: Option<PeerRoute> = Some(Box::new(move |address| routed.lead_to(address)));
-    let primary = cluster_of(harness, (3, shards), ClusterOptions { client_route, ..ClusterOptions::default() })?;
-    let standby = cluster_of(harness, (1, 1), ClusterOptions::default())?;
-    let sites = Sites { harness, primary, standby, link };
+    let sites = Sites::start_hidden(harness, (3, shards))?;
     harness.load_generator(&sites.primary, KEYS).with_value_bytes(VALUE_BYTES).load()?;
+    sites.link.set_round_trip(ROUND_TRIP);
     let (address, admin) = (sites.addresses_through_link(&sites.primary)?, sites.primary.admin());
     let backups = sites.primary.directory.path().join("backups").display().to_string();
     let rondo = |line: &str| {

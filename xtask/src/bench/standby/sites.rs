@@ -13,7 +13,7 @@ use crate::bench::harness::load_generator::number;
 use crate::bench::harness::process::{Usage, settle};
 use crate::bench::harness::slow_link::SlowLink;
 use crate::proc::output;
-use crate::servers::{Cluster, ClusterOptions, http_get, wait_within};
+use crate::servers::{Cluster, ClusterOptions, PeerRoute, http_get, wait_within};
 
 const WAIT_MAX: Duration = Duration::from_secs(600);
 const QUIET_FOR: Duration = Duration::from_secs(2);
@@ -38,11 +38,7 @@ pub(super) struct Puts {
 }
 
 /// Starts `nodes` nodes of `shards` shards each.
-pub(super) fn cluster_of(
-    harness: &Harness,
-    (nodes, shards): (usize, u16),
-    options: ClusterOptions,
-) -> Result<Cluster, String> {
+fn cluster_of(harness: &Harness, (nodes, shards): (usize, u16), options: ClusterOptions) -> Result<Cluster, String> {
     let settings = NamedTempFile::new().map_err(|error| error.to_string())?;
     std::fs::write(settings.path(), MANY_SHARDS).map_err(|error| error.to_string())?;
     let many = [format!("--shards={shards}"), format!("--config={}", settings.path().display())];
@@ -60,6 +56,16 @@ impl Sites<'_> {
         let [primary, standby] = shapes.map(|shape| cluster_of(harness, shape, ClusterOptions::default()));
         let link = Arc::new(SlowLink::with_round_trip(round_trip));
         Ok(Sites { harness, primary: primary?, standby: standby?, link })
+    }
+
+    /// Starts a standby of one shard, and a primary that advertises its addresses behind the link, so that no client goes
+    /// around it. The link has no delay yet.
+    pub(super) fn start_hidden(harness: &Harness, primary: (usize, u16)) -> Result<Sites<'_>, String> {
+        let link = Arc::new(SlowLink::default());
+        let routed = Arc::clone(&link);
+        let client_route: Option<PeerRoute> = Some(Box::new(move |address| routed.lead_to(address)));
+        let primary = cluster_of(harness, primary, ClusterOptions { client_route, ..ClusterOptions::default() })?;
+        Ok(Sites { harness, primary, standby: cluster_of(harness, (1, 1), ClusterOptions::default())?, link })
     }
 
     pub(super) fn follow(&self) -> Result<(), String> {
