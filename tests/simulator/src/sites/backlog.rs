@@ -72,6 +72,7 @@ impl Sites {
         self.link.first_pull = None;
         self.run(HEAL_TIME_MAX, |sites| sites.link.first_pull.is_some())?;
         let (now, (left, right)) = (self.now(), self.worlds[1].cluster.seats().partition(|seat| seat.0 == 0));
+        self.worlds[1].faults_on = true;
         self.worlds[1].plan_fault(now, Fault::Partition { left, right });
         self.run(HEAL_TIME_MAX, |sites| !sites.worlds[1].cluster.latest().site.is_copying())?;
         if self.worlds[1].shards().all(|shard| shard.core().stats().standby_objects_imported == 0) {
@@ -80,7 +81,7 @@ impl Sites {
         let now = self.now();
         self.worlds[1].plan_fault(now, Fault::Mend);
         self.reach("standby", "a member does not get the first copy", |sites| {
-            claims::difference(sites).or_else(|| claims::lagging_replica(sites)).map_or(Ok(()), Err)
+            claims::lagging_replica(sites).or_else(|| claims::difference(sites)).map_or(Ok(()), Err)
         })
     }
 
