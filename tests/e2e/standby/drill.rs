@@ -134,7 +134,8 @@ fn closed_cluster(shards: usize, settings: &str) -> TestCluster {
 fn a_shop_survives_a_drill_a_switch_the_loss_of_a_site_and_the_way_back() {
     let commands = commands();
     let (set_up, rest) = commands.split_at(5);
-    let [verify, allow, switch, forget, detach, end_drill, promote, rejoin, chown, import, import_file] = rest else {
+    let [verify, allow, switch, forget, detach, end_drill, promote, rejoin, chown, import, import_file, limit] = rest
+    else {
         panic!("each command of the page must be run: {rest:#?}")
     };
     let (mut a, mut b) = (closed_cluster(1, REGISTERS), closed_cluster(2, ""));
@@ -200,7 +201,7 @@ fn a_shop_survives_a_drill_a_switch_the_loss_of_a_site_and_the_way_back() {
     shell.expect("@rondo get only --keyspace late && @rondo get stale", 1, "1");
     shell.expect(import_file, 0, "had been applied already");
 
-    [status, verify, allow, switch].into_iter().for_each(|command| drop(shell.run(command)));
+    [limit, status, verify, allow, switch].into_iter().for_each(|command| drop(shell.run(command)));
     let client = connect(&b);
     for Purchase { number, .. } in &purchases {
         assert!(
