@@ -1,5 +1,6 @@
-//! Bulk changes to the on-disk store that bypass the log and the memtable: fills of empty token ranges, and drops of
-//! virtual nodes that have moved away. The store makes one bulk change at a time.
+//! Bulk changes to the on-disk store that bypass the log and the memtable: fills of empty token ranges, imports
+//! of a standby's first copy (`standby::receive`), and drops of virtual nodes that have moved away. The store makes one
+//! bulk change at a time.
 //!
 //! ```text
 //! pull: pages of stored records ──► the slot's piece ──full, or no neighbour follows──► placed ──► the same pull again
@@ -45,14 +46,16 @@ use super::cursors::{Naming, PullPosition, ReplicaCursor};
 use super::messages::{CursorBase, RepairCursor, StoredRecords};
 use super::record_check::RecordChunk;
 use super::scheduler::PullTask;
-use super::{copy_import, hints, pull};
-use crate::effect::Effect;
+use super::{hints, pull};
+use crate::effect::{Effect, ObjectImport};
 use crate::event::Imported;
 use crate::limits::FILL_SLOTS;
 use crate::now::Instant;
+use crate::object::KeyedObject;
 use crate::operations::in_flight::InFlight;
+use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::ring::VNode;
+use crate::ring::{ReplicaGroup, VNode};
 use crate::shard_state::context::Context;
 use crate::ticket::Lsn;
 use crate::watch::feed;
@@ -202,6 +205,43 @@ pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     debug_assert!(before.is_none(), "one bulk change at a time");
 }
 
+/// True if a standby's objects of `group` may bypass the log now. Fills, drops and wounds come first.
+pub(crate) fn may_import_copy(group: ReplicaGroup, cx: &Context<'_>) -> bool {
+    let (view, repair) = (cx.members.view(), &cx.state.repair);
+    view.site.is_copying()
+        && view.is_present(group)
+        && !cx.state.is_stopping
+        && cx.state.durability.check_append(false).is_ok()
+        && repair.ingest.is_idle()
+        && !repair.ingest.is_under_way()
+        && !repair.wounds.touch(group.vnode)
+}
+
+/// Asks the store to place one piece with the ascending `pages`, for whose groups that [`may_import_copy`].
+pub(crate) fn import_copy(pages: Vec<(ReplicaGroup, Vec<KeyedObject>)>, cx: &mut Context<'_>) {
+    probe::reach(Probe::StandbyImportBegun);
+    // The store rejects the objects beyond the clock's bound. Their merge then reports the wrong time.
+    let latest = pages.iter().flat_map(|(_, objects)| objects).map(|keyed| keyed.object.latest()).max();
+    let _is_credible = cx.observe(latest.unwrap_or_default());
+    cx.raise_bound();
+    let changed = pages.iter().map(|(group, _)| group.vnode).collect();
+    let write =
+        cx.state.repair.ingest.under_way.insert(BulkWrite { changed, kind: BulkKind::Copy, is_outdated: false });
+    write.changed.clone().into_iter().for_each(|vnode| end_history(vnode, cx));
+    let time_max = cx.state.clock.bound_appended();
+    cx.effects.push(Effect::ImportObjects(Box::new(ObjectImport { pages, time_max })));
+}
+
+/// Invalidates all that says that the objects of `vnode` have log records, or came from a fill.
+fn end_history(vnode: VNode, cx: &mut Context<'_>) {
+    if !is_planted(Planted::CursorOutlivesCopy) {
+        let repair = &mut cx.state.repair;
+        repair.history.draw_lineage(vnode);
+        repair.history.forget_bases(vnode);
+        repair.ingest.distrust(vnode);
+    }
+}
+
 /// Handles the end of a bulk write. `is_whole` is false if it has failed. Returns true if the stored keys may have changed.
 pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     cx.state.clock.pass(imported.latest);
@@ -227,7 +267,7 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
         }
         BulkKind::Copy => {
             // A fill or a new ring may have set a base meanwhile.
-            changed.iter().for_each(|vnode| copy_import::end_history(*vnode, cx));
+            changed.iter().for_each(|vnode| end_history(*vnode, cx));
             feed::serve::filled(&changed.iter().copied().collect::<Vec<_>>(), operations, cx);
         }
         BulkKind::Drop => {

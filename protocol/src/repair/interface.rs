@@ -71,6 +71,19 @@ impl Context<'_> {
     pub(crate) fn on_hint_stored(&mut self, group: ReplicaGroup, grown: u64, lsn: Lsn) {
         self.state.repair.hints.take(group, grown, lsn);
     }
+
+    /// Charges a scan for a standby like a page of a fill. Returns the time until which its pull must pause.
+    pub(crate) fn spend_on_standby(&mut self, bytes: u64) -> Option<Instant> {
+        let (rate_limiter, now) = (&mut self.state.repair.rate_limiter, self.now.instant);
+        rate_limiter.spend(RepairTraffic::Records, bytes, now);
+        rate_limiter.rests_until(RepairTraffic::Records, now)
+    }
+
+    /// The largest page for a standby. Requests wait while a page is compressed.
+    pub(crate) fn standby_page_bytes(&self) -> usize {
+        let is_limited = self.state.repair.rate_limiter.is_limited(self.now.instant);
+        if is_limited { FILL_PAGE_BYTES_SERVING } else { OBJECTS_ANSWER_BYTES }
+    }
 }
 
 /// Writes.
@@ -182,17 +195,6 @@ impl RepairState {
         (self.is_whole() && self.scheduler.has_heard_all() || is_planted(Planted::FillSpansSweeps))
             && (self.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
             && !self.begun_before.iter().copied().any(is_running)
-    }
-
-    /// Charges a scan for a standby like a page of a fill. Returns the time until which its pull must pause.
-    pub(crate) fn spend_on_standby(&mut self, bytes: u64, now: Instant) -> Option<Instant> {
-        self.rate_limiter.spend(RepairTraffic::Records, bytes, now);
-        self.rate_limiter.rests_until(RepairTraffic::Records, now)
-    }
-
-    /// The largest page for a standby. Requests wait while a page is compressed.
-    pub(crate) fn standby_page_bytes(&self, now: Instant) -> usize {
-        if self.rate_limiter.is_limited(now) { FILL_PAGE_BYTES_SERVING } else { OBJECTS_ANSWER_BYTES }
     }
 
     pub(crate) fn foreign_keys(&self) -> Option<super::ForeignKeys> {

@@ -76,7 +76,6 @@ mod change_scan;
 pub(crate) mod claims;
 mod command;
 mod complete;
-pub(crate) mod copy_import;
 mod cursors;
 mod digest_sums;
 mod disk_space;
@@ -125,7 +124,7 @@ use store_scan::operation::Task;
 use view_change::ViewChange;
 
 pub(crate) use dropped_keyspaces::state::DroppedKeyspaces;
-pub(crate) use ingest::ingested;
+pub(crate) use ingest::{import_copy, ingested, may_import_copy};
 pub(crate) use local_replica::LocalReplica;
 pub use messages::CursorBase;
 pub use record_check::{RecordCheck, RecordChunk, RecordVerdict};

@@ -30,7 +30,7 @@ use crate::object::{EncodedObject, KeyedObject};
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::repair::copy_import;
+use crate::repair;
 use crate::replica;
 use crate::ring::{ReplicaGroup, TokenRange};
 use crate::shard_state::context::Context;
@@ -138,7 +138,7 @@ fn import_or_merge(batches: Vec<GatheredBatch>, operations: &mut InFlight, cx: &
         batches.iter().fold((0, 0), |(count, bytes), batch| (count + batch.count, bytes + batch.bytes));
     let is_large = probe::small(IMPORT_OBJECTS_MIN) <= count || IMPORT_BYTES_MIN <= bytes;
     let tickets = batches.iter().map(|batch| batch.ticket);
-    if !is_large || !batches.iter().all(|batch| copy_import::is_possible(batch.group, cx)) {
+    if !is_large || !batches.iter().all(|batch| repair::may_import_copy(batch.group, cx)) {
         return cx.state.standby.to_merge.extend(tickets);
     }
     let mut pages = Vec::new();
@@ -148,7 +148,7 @@ fn import_or_merge(batches: Vec<GatheredBatch>, operations: &mut InFlight, cx: &
         pages.push((batch.group, batch.objects.iter().cloned().collect()));
         cx.state.standby.importing.push(ticket);
     }
-    copy_import::begin(pages, cx);
+    repair::import_copy(pages, cx);
 }
 
 /// Handles the end of the store's bulk write, if that is an import of batches. `is_whole` is false if it has failed.

@@ -116,7 +116,7 @@ fn start(origin: Origin, mut query: Box<PullQuery>, operations: &mut InFlight, c
         marks: Vec::new(),
         objects: Vec::new(),
     };
-    query.bytes_max = query.bytes_max.min(cx.state.repair.standby_page_bytes(cx.now.instant) as u32);
+    query.bytes_max = query.bytes_max.min(cx.standby_page_bytes() as u32);
     let scanned = query.tokens;
     let ends_at = cx.now.instant + PULL_SCAN_TIME_MAX;
     let read = PageRead {
@@ -168,7 +168,7 @@ fn take_scan(ticket: Ticket, read: &mut PageRead, found: ScannedPage, cx: &mut C
     read.is_full = left_out.is_some();
     read.page.next = left_out.or((last < read.query.tokens.last).then(|| Token(last.0 + 1)));
     let is_paced = probe::small(PULL_PACED_FROM_BYTES as usize) as u64 <= found.bytes;
-    match is_paced.then(|| cx.state.repair.spend_on_standby(found.bytes, cx.now.instant)).flatten() {
+    match is_paced.then(|| cx.spend_on_standby(found.bytes)).flatten() {
         Some(until) => {
             probe::reach(Probe::StandbyPullRests);
             read.is_resting = true;

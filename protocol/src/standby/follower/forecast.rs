@@ -14,7 +14,7 @@ use crate::standby::RingCoverage;
 use crate::standby::limits::{FORECAST_FROM_LAG, FORECAST_TIMES, REPORT_INTERVAL};
 
 numbered! {
-    /// What a copy mostly waits for.
+    /// The limit that delays a copy most.
     CopyBound: u8 {
         /// The operator's limit.
         RateLimit = 1,

@@ -122,7 +122,7 @@ impl CopyWindow {
         }
     }
 
-    /// What the copy has mostly waited for in the last seconds.
+    /// The limit that has delayed the copy most in the last seconds.
     pub(super) fn bound(&self) -> CopyBound {
         CopyBound::ALL.into_iter().max_by_key(|bound| self.waits[*bound as usize - 1]).unwrap_or(CopyBound::RoundTrip)
     }
