@@ -176,7 +176,7 @@ fn main() -> ExitCode {
             trace,
         ),
         Command::Sites { seeds, from, trace } => each_seed(sites::run, from..from + seeds, trace),
-        Command::Backlog { seeds, trace } => each_seed(sites::run_backlog, 0..seeds, trace),
+        Command::Backlog { seeds, trace } => each_seed(sites::backlog::run, 0..seeds, trace),
         Command::Size { seeds, from, trace } => each_seed(size::run, from..from + seeds, trace),
         Command::Retiming { seeds, from, trace } => each_seed(retiming::run, from..from + seeds, trace),
         Command::Gossip { members, seed } => gossip(&members, seed),

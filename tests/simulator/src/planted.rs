@@ -243,10 +243,10 @@ impl Bug {
             return sites::run_calm(seed, story);
         }
         if self == Bug::Protocol(ProtocolBug::CopyHasNoWindow) {
-            return sites::run_backlog(3 * seed, trace);
+            return sites::backlog::run(3 * seed, trace);
         }
         if self == Bug::Protocol(ProtocolBug::CursorOutlivesCopy) {
-            return sites::run_backlog(3 * seed + 2, trace);
+            return sites::backlog::run(3 * seed + 2, trace);
         }
         if self.needs_two_sites() {
             return sites::run(seed, trace);

@@ -29,7 +29,7 @@ const ROUND_TRIPS_OF_PASS: u32 = 2;
 /// A description of the primary, and the probes of its members.
 const ROUND_TRIPS_AFTER_CUT: u32 = 3;
 
-pub fn run_backlog(seed: u64, readable: bool) -> Report {
+pub fn run(seed: u64, readable: bool) -> Report {
     let shapes = if seed.is_multiple_of(3) { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
     let mut plan = SitesPlan::default();
     for (site, (shards, vnode_bits)) in shapes.into_iter().enumerate() {

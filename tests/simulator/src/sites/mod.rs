@@ -4,7 +4,7 @@
 //! `programs` follow the primary. `claims`, `rejoin` and `trims` check what the clusters claim, and `losses` has the
 //! conditions of those claims. `backlog` counts the round trips of a large copy. The worlds advance in turns of `QUANTUM`.
 
-mod backlog;
+pub mod backlog;
 mod claims;
 mod link;
 mod losses;
@@ -27,7 +27,6 @@ use crate::plan::Plan;
 use crate::random::{Permille, Random};
 use crate::simulation::{self, Report};
 use crate::world::{SiteMail, World};
-pub use backlog::run_backlog;
 use link::SiteLink;
 use losses::SiteLosses;
 use operator::Operator;
