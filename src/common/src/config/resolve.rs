@@ -362,7 +362,7 @@ fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
     if let (Some(memory), [None, None, None], None, None) = (machine.memory, settings, keys.shards, &keys.cores) {
         node.fit_shards(memory, Identity::read(&node.data).ok().map(|identity| identity.shards));
     }
-    if keys.cores.is_none() && machine.cores.is_share(node.shards.get().into()) {
+    if keys.cores.as_ref().is_none_or(Vec::is_empty) && machine.cores.is_share(node.shards.get().into()) {
         node.cores.clear();
     }
     let [total, cache, filter] = settings;
@@ -487,7 +487,7 @@ mod tests {
             let machine = Machine { cores: Processors::uniform(0..4), quota: None, memory: Some(machine_mib << 20) };
             resolve(&ServeFlags::default(), "rondo.toml".into(), format!("data = \"d\"\n{text}"), &machine)
         };
-        let shards = |machine_mib, text| settings(machine_mib, text).ok().map(|settings| settings.node.cores.len());
+        let shards = |machine_mib, text| settings(machine_mib, text).ok().map(|settings| settings.node.shards.get());
         assert_eq!([shards(1024, ""), shards(2100, ""), shards(4096, "")], [Some(1), Some(3), Some(4)]);
         assert_eq!(shards(1024, "shards = 4"), None);
         let mut node = settings(4096, "").expect("it fits").node;
