@@ -118,9 +118,10 @@ fn the_node_understands_the_flags_that_the_manifests_give_it() {
     let compose = read("grafana/compose.yaml").replace("$$HOSTNAME", "n1");
     let (_, compose) = compose.split_once("exec rondo serve").expect("it starts nodes");
     let compose = compose.split("\n\n").next().expect("their flags").split_whitespace();
-    for (flags, advertised) in
-        [(kubernetes.collect::<Vec<_>>(), "rondo-1.rondo.shop.svc:7600"), (compose.collect(), "n1:7600")]
-    {
+    for (flags, advertised, any) in [
+        (kubernetes.collect::<Vec<_>>(), "rondo-1.rondo.shop.svc:7600", "[::]"),
+        (compose.collect(), "n1:7600", "0.0.0.0"),
+    ] {
         // Beyond loopback a node needs the cluster key, which both give in the environment.
         let mut command = Command::new(env!("CARGO_BIN_EXE_rondo"));
         command.args(["serve", "--print-config"]).args(flags);
@@ -128,7 +129,7 @@ fn the_node_understands_the_flags_that_the_manifests_give_it() {
         let output = command.env("RONDO_CLUSTER_KEY_FILE", &key).output().expect("it starts");
         assert!(output.status.success(), "{output:?}");
         let said = String::from_utf8_lossy(&output.stdout);
-        for setting in [format!("advertise = \"{advertised}\""), "http-listen = \"[::]:7603\"".to_owned()] {
+        for setting in [format!("advertise = \"{advertised}\""), format!("http-listen = \"{any}:7603\"")] {
             assert!(said.contains(&setting), "no {setting} in {said}");
         }
     }
