@@ -19,6 +19,9 @@ pub const BATCH_BYTES_WANTED: usize = 1024 * 1024;
 pub const BATCH_BYTES_MAX: usize = BATCH_BYTES_SOFT + OBJECT_BYTES_MAX + ROUTED_BYTES_MAX + PAGE_BYTES;
 /// Default size of a log segment, in bytes.
 pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
+/// The largest size of the first log segment after a start, in bytes. It holds a thousand small batches, so a shard that
+/// is nearly idle needs no other.
+pub const FIRST_SEGMENT_BYTES: u64 = 4 * 1024 * 1024;
 /// The file for the next log segment is prepared when `1 / SPARE_WANTED_PART` of the open one is left: four batches of
 /// the usual maximum size. Until then a checkpoint may still provide an old segment, whose syncs are cheaper.
 pub const SPARE_WANTED_PART: u64 = 16;

@@ -1,7 +1,7 @@
 //! Recycled log segments: the old content after the last batch must never be replayed.
 
-use rondo_storage::limits::PAGE_BYTES;
-use rondo_storage::{MemorySortedStore, StorageError};
+use rondo_storage::limits::{FIRST_SEGMENT_BYTES, PAGE_BYTES};
+use rondo_storage::{MemorySortedStore, RecoverOptions, StorageError, StoreLimits, WalLimits};
 use std::io::ErrorKind;
 
 use crate::support::traced::TracedDisk;
@@ -95,5 +95,34 @@ fn a_segment_that_gave_trouble_is_never_reused() -> Result<(), StorageError> {
     shard.put(2, object(2))?;
     shard.checkpoint(&mut sorted)?;
     assert!(!disk.paths().contains(&"wal/spare".to_owned()), "{:?}", disk.paths());
+    Ok(())
+}
+
+#[test]
+fn the_first_segment_after_each_start_is_short_and_never_reused() -> Result<(), StorageError> {
+    const STANDARD_BYTES: u64 = 2 * FIRST_SEGMENT_BYTES;
+    let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
+    let options = || {
+        let store = StoreLimits { memtable_bytes_max: 16 << 20, log_bytes_max: 64 << 20, ..small_options().store };
+        RecoverOptions { store, wal: WalLimits { segment_bytes: STANDARD_BYTES, reserve_bytes: 0 }, ..small_options() }
+    };
+    let sizes = || -> Vec<u64> {
+        let files = disk.paths().into_iter().filter(|path| path.starts_with("wal/"));
+        files.map(|path| disk.content(&path).len() as u64).collect()
+    };
+    let (mut shard, large) = (Shard::open(&disk, &mut sorted, options())?, |key: u64| object(key).repeat(1000));
+    shard.put(0, large(0))?;
+    assert_eq!(sizes(), [FIRST_SEGMENT_BYTES]);
+    (1..16).try_for_each(|key| shard.put(key, large(key)).map(drop))?;
+    assert_eq!(sizes(), [FIRST_SEGMENT_BYTES, STANDARD_BYTES]);
+    shard.checkpoint(&mut sorted)?;
+    assert_eq!(sizes(), [STANDARD_BYTES]);
+    shard.put(16, large(16))?;
+    drop(shard);
+
+    let mut shard = Shard::open(&disk, &mut sorted, options())?;
+    shard.put(17, large(17))?;
+    assert_eq!(sizes(), [STANDARD_BYTES, FIRST_SEGMENT_BYTES]);
+    assert!((0..18).all(|key| shard.get(&sorted, key) == Some(large(key))));
     Ok(())
 }

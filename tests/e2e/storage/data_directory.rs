@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::support::account::{Account, Load, patient};
-use crate::support::{Mount, TestCluster, TestNode, rondo, skip};
+use crate::support::{Mount, TestCluster, TestNode, eventually, rondo, skip};
 
 const BAD_INPUT: i32 = 2;
 const UNAVAILABLE: i32 = 69;
@@ -162,7 +162,11 @@ fn a_move_to_another_number_of_shards_needs_little_room_and_without_any_changes_
     cluster.node(0).set("--shards", "2");
     refused(cluster.node(0), &data, &["cannot change the number of shards from 1 to 2", "--shards 1"]);
     fs::write(place.join("filler"), vec![7; free.saturating_sub(3 << 20) as usize]).expect("it fits");
-    cluster.node(0).restart();
+    cluster.node(0).launch();
+    assert!(eventually(|| cluster.nodes()[0].log().contains("moved all vnodes")), "{}", cluster.nodes()[0].log());
+    // The log of the second shard needs more room than the move.
+    fs::remove_file(place.join("filler")).expect("it is there");
+    cluster.node(0).wait_until_ready();
     assert_eq!(cluster.rondo(&["get", "key"]).stdout, b"value");
     assert_eq!(show(&data)["shards"].as_array().map(Vec::len), Some(2));
 }

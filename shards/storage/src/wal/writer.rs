@@ -10,9 +10,11 @@
 //! stale batches in it by their different checksum salt, and a page of zeros marks the end of the new batches. In a new
 //! file, zeros are written ahead of small batches, so that one metadata update serves many syncs.
 //!
-//! Each startup begins a new segment, so data logged before a restart is never overwritten. After a failed write or
-//! sync the content of the file is uncertain, and a later successful sync would prove nothing. The file is therefore
-//! never written again, and the next segment's header says that it replaces the uncertain tail.
+//! Each startup begins a new segment, so data logged before a restart is never overwritten. That segment is short,
+//! because a node may have hundreds of idle shards.
+//!
+//! After a failed write or sync the content of the file is uncertain, and a later successful sync would prove nothing.
+//! The file is therefore never written again, and the next segment's header says that it replaces the uncertain tail.
 
 use super::batch::Batch;
 use super::format::{DATA_AT, SegmentHeader};
@@ -22,7 +24,10 @@ use super::reserve::{create_anew, make_reserve};
 use super::{NEW_PATH, RESERVE_PATH, SPARE_PATH, SegmentId, WAL_DIR};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError};
-use crate::limits::{AHEAD_BATCH_BYTES_MAX, AHEAD_BYTES, PAGE_BYTES, RESERVE_KEPT_PART, SPARE_WANTED_PART, WalLimits};
+use crate::limits::{
+    AHEAD_BATCH_BYTES_MAX, AHEAD_BYTES, FIRST_SEGMENT_BYTES, PAGE_BYTES, RESERVE_KEPT_PART, SPARE_WANTED_PART,
+    WalLimits,
+};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 
@@ -90,6 +95,8 @@ pub struct WalWriter<D: Disk> {
     reserve_bytes: u64,
     files: SharedLogFiles,
     open: Option<OpenSegment<D::File>>,
+    /// The size of the next segment, unless a batch needs more.
+    segment_bytes: u64,
     /// True if the writer has abandoned a segment after an error. The records of the next segment then supersede any
     /// records with the same LSNs at the end of the abandoned one.
     replaces: bool,
@@ -103,7 +110,8 @@ impl<D: Disk> WalWriter<D> {
     pub fn resume(disk: D, position: WalPosition, limits: WalLimits) -> WalWriter<D> {
         let WalPosition { shard, salt, next_lsn, segments, reserve_bytes } = position;
         let (files, open, replaces, is_writing) = (SharedLogFiles::new(segments, next_lsn), None, false, false);
-        WalWriter { disk, limits, shard, salt, reserve_bytes, files, open, replaces, is_writing }
+        let segment_bytes = limits.segment_bytes.min(FIRST_SEGMENT_BYTES);
+        WalWriter { disk, limits, shard, salt, reserve_bytes, files, open, segment_bytes, replaces, is_writing }
     }
 
     /// Creates the housekeeper of this log, which may work at the same time as the writer. `disk` is a handle on the
@@ -188,13 +196,14 @@ impl<D: Disk> WalWriter<D> {
         if let Some(full) = self.open.take() {
             // The segment is already durable, so an error of the close does not matter.
             let _ = full.file.close().await;
+            self.segment_bytes = self.limits.segment_bytes;
             if full.bytes == self.limits.segment_bytes {
                 let files = &mut *self.files.lock();
                 files.filled.extend(files.segments.last());
             }
         }
         let needed = bytes + DATA_AT as u64;
-        let wanted = self.limits.segment_bytes.max(needed);
+        let wanted = self.segment_bytes.max(needed);
         match self.make_segment(wanted).await {
             Err(error) if may_use_reserve && error.trouble() == DiskTrouble::NoSpace => {
                 if self.reserve_bytes < needed {
