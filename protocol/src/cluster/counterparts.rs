@@ -8,7 +8,7 @@ use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use crate::node::{NodeId, PeerShard, ShardIndex};
-use crate::ring::{Copies, ReplicaGroup};
+use crate::ring::{Copies, ReplicaGroup, VNodeBits};
 use crate::view::ClusterView;
 
 /// Returns the shards of other nodes that are responsible for some of the same virtual nodes as the local shard `own`.
@@ -41,6 +41,13 @@ pub(super) fn counterparts(
         }
     }
     all
+}
+
+/// The most links between a node of `own` shards and one of `theirs`: one for each pair of shards that own the same
+/// virtual node.
+pub fn links_between(bits: VNodeBits, own: NonZeroU16, theirs: NonZeroU16) -> usize {
+    let of_shard = theirs.get() / greatest_common_divisor(own.get(), theirs.get());
+    (usize::from(own.get()) * usize::from(of_shard)).min(bits.unsplit().count())
 }
 
 fn greatest_common_divisor(a: u16, b: u16) -> u16 {
@@ -79,6 +86,15 @@ mod tests {
         assert_eq!(counts(2, 16, 12), (48, 48));
         assert_eq!(counts(2, 2, 1), (2, 2));
         assert_eq!(counts(2, 3, 4), (12, 12));
+    }
+
+    #[test]
+    fn the_links_between_two_nodes_are_the_pairs_of_shards_that_own_a_virtual_node() {
+        let bits = VNodeBits::new(6).and_then(|bits| bits.split_by(2)).expect("a valid ring");
+        for (own, theirs) in (1..=20).flat_map(|own| (1..=20).map(move |theirs| (shards(own), shards(theirs)))) {
+            let pairs = bits.vnodes().map(|vnode| (bits.shard_of(vnode, own), bits.shard_of(vnode, theirs)));
+            assert_eq!(links_between(bits, own, theirs), pairs.collect::<std::collections::BTreeSet<_>>().len());
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ pub mod pending_connections;
 mod phi;
 
 pub use addresses::KnownAddresses;
+pub use counterparts::links_between;
 pub use gossip::Gossip;
 pub use links::{LinkAction, LinkState, Links, Words};
 pub use pending_connections::{Admission, PendingConnections, PendingLimits};

@@ -18,9 +18,9 @@ use rondo_protocol::wire::AdminPort;
 use crate::clock::Clock;
 use crate::config::{NodeConfig, Tuning};
 use crate::node::call_queue::CallQueue;
+use crate::node::descriptors::DescriptorBudget;
 use crate::node::first_uses::FirstUses;
 use crate::node::link_requests::LinkRequests;
-use crate::node::preflight::connections_max;
 use crate::node::start_error::{StartError, contradiction};
 use crate::security::anonymous_clients::AnonymousClients;
 use crate::security::certificate::ServerCertificate;
@@ -53,7 +53,8 @@ pub(crate) struct LocalNode {
     pub(crate) first_uses: FirstUses,
     pub(crate) link_requests: LinkRequests,
     pub(crate) admin: Option<AdminPort>,
-    pub(crate) connections_max: usize,
+    /// As of the start.
+    pub(crate) descriptors: DescriptorBudget,
     pub(crate) rewinds_clock: bool,
     /// The settings that can change, as they were at the start.
     pub(crate) tuning: Tuning,
@@ -94,7 +95,6 @@ impl LocalNode {
             master_names,
             process_id: std::process::id(),
             started_at: Hlc(self.life).millis(),
-            clients_max: self.connections_max * usize::from(self.shards.get()),
             rules: self.redis_rules,
             ..NodeFacts::default()
         }
@@ -108,6 +108,7 @@ impl LocalNode {
         own: &Member,
         (listen, peer_listen, redis_listen): (SocketAddr, SocketAddr, Option<SocketAddr>),
         tls: Arc<NodeTls>,
+        descriptors: DescriptorBudget,
     ) -> LocalNode {
         let advertised = config.advertise.clone().unwrap_or_else(|| listen.to_string());
         let peer_addr = config.peer_addr.clone().unwrap_or_else(|| peer_listen.to_string());
@@ -141,7 +142,7 @@ impl LocalNode {
             first_uses: FirstUses::default(),
             link_requests: LinkRequests::default(),
             admin: config.admin_listen.map(admin),
-            connections_max: connections_max(config, topology.members.len()),
+            descriptors,
             rewinds_clock: config.rewinds_clock,
             tuning: Tuning::of(config),
             clock,

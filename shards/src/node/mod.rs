@@ -5,6 +5,7 @@ pub(crate) mod boot;
 pub(crate) mod call_queue;
 pub(crate) mod calls;
 pub(crate) mod control_group;
+pub(crate) mod descriptors;
 pub(crate) mod directory;
 mod executors;
 pub(crate) mod first_uses;

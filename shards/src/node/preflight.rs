@@ -1,9 +1,6 @@
 //! Checks the machine's ports and resource limits before a start changes anything.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 use std::thread;
 
 use rondo_storage::{WalLimits, may_pass};
@@ -11,18 +8,11 @@ use rustix::fs::statvfs;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::NodeConfig;
-use crate::limits::{
-    DESCRIPTORS_BESIDE_CONNECTIONS, DESCRIPTORS_OF_SHARD, PENDING, READER_THREADS_OF_SHARD, RUN_DESCRIPTORS,
-    THREADS_BESIDE_SHARDS, THREADS_OF_SHARD,
-};
+use crate::limits::{READER_THREADS_OF_SHARD, THREADS_BESIDE_SHARDS, THREADS_OF_SHARD};
 use crate::node::boot::bind_patiently;
 use crate::runtime::io_uring_probe::is_io_uring_available;
 
-/// The node refuses to start unless its file descriptor limit allows at least this many client connections per shard.
-const CONNECTIONS_AT_LEAST: u64 = 128;
 const TRIAL_STACK_BYTES: usize = 128 * 1024;
-/// How many directory levels below the data directory are searched when its runs are counted.
-const DATA_DEPTH_MAX: usize = 5;
 
 /// A failed startup check of ports or resource limits. Nothing was changed; the message names the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -56,8 +46,8 @@ impl PreflightError {
     }
 }
 
-/// Checks that the node's ports are free, and that its shards get their threads and disk space. Also raises the limit on locked memory, because the queues of io_uring count
-/// against that limit.
+/// Checks that the node's ports are free, and that its shards get their threads and disk space. Also raises the limit on
+/// locked memory, because the queues of io_uring count against that limit.
 pub fn preflight(config: &NodeConfig) -> Result<(), PreflightError> {
     raise(Resource::Memlock, u64::MAX);
     check_threads(config.shards.get())?;
@@ -93,7 +83,7 @@ fn warn_of_small_disk(config: &NodeConfig) {
     let needed = u64::from(config.shards.get()) * of_shard;
     if found != 0 && found < needed {
         tracing::warn!(
-            "the disk has {} MiB, but the logs of {} shards take {} MiB before any data: set fewer `shards`, or use a \
+            "the disk has {} MiB, but the logs of {} shards grow to {} MiB or more: set fewer `shards`, or use a \
              larger disk",
             found >> 20,
             config.shards,
@@ -102,96 +92,8 @@ fn warn_of_small_disk(config: &NodeConfig) {
     }
 }
 
-/// Returns how many client connections each shard may have within the file descriptor limit.
-pub(crate) fn connections_max(config: &NodeConfig, members: usize) -> usize {
-    DescriptorNeeds::of(config, members).connections_max(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
-}
-
-/// Raises the soft limit on file descriptors to the hard limit, and checks that it is enough for a node in a cluster of
-/// `members` nodes.
-pub(crate) fn check_descriptors(config: &NodeConfig, members: usize) -> Result<(), PreflightError> {
-    let needs = DescriptorNeeds::of(config, members);
-    let (found, needed, wanted) = (raise(Resource::Nofile, u64::MAX), needs.least(), needs.wanted());
-    if found < needed {
-        return Err(PreflightError::Descriptors { found, needed });
-    }
-    if found < wanted {
-        let (connections_max, runs) = (needs.connections_max(found), needs.for_runs(found));
-        tracing::info!(
-            found,
-            wanted,
-            connections_max,
-            runs,
-            "the open file limit is low, which limits the number of connections and data files; raise it with ulimit -n"
-        );
-    }
-    Ok(())
-}
-
-/// The numbers of file descriptors that a node needs, by purpose.
-struct DescriptorNeeds {
-    shards: u64,
-    /// The configured maximum number of client connections per shard.
-    connections: u64,
-    /// The number of sorted files (SSTables) in the data directory, each of which needs a descriptor.
-    runs: u64,
-    /// The number of file descriptors for everything else: connections still in their handshake on the client and peer
-    /// ports, peer links, logs and listeners.
-    others: u64,
-}
-
-impl DescriptorNeeds {
-    fn of(config: &NodeConfig, members: usize) -> DescriptorNeeds {
-        let shards = u64::from(config.shards.get());
-        // Each shard has one connection to every other node, assuming that all nodes have the same number of shards.
-        let links = members.saturating_sub(1) as u64 * shards;
-        let own = DESCRIPTORS_BESIDE_CONNECTIONS.max(DESCRIPTORS_OF_SHARD * shards);
-        let others = own + 2 * PENDING.room as u64 + links;
-        let runs = count_runs(&config.data, DATA_DEPTH_MAX);
-        DescriptorNeeds { shards, connections: config.connections_max as u64, runs, others }
-    }
-
-    /// The minimum descriptor limit with which the node starts.
-    fn least(&self) -> u64 {
-        self.others + self.runs + self.shards * self.connections.min(CONNECTIONS_AT_LEAST)
-    }
-
-    /// Returns the ideal file descriptor limit: enough for all configured connections and the full reserve for sorted
-    /// files (SSTables).
-    fn wanted(&self) -> u64 {
-        self.others + self.runs + self.shards * (RUN_DESCRIPTORS + self.connections)
-    }
-
-    /// Returns how many of the `limit` file descriptors are reserved for sorted files (SSTables), and thus unavailable
-    /// to clients.
-    ///
-    /// Each existing file gets one. Future files get the larger of two amounts:
-    /// - a quarter of the descriptors above the node's minimum, capped at `RUN_DESCRIPTORS` per shard;
-    /// - all descriptors left over after the configured client connections and the node's other needs.
-    fn for_runs(&self, limit: u64) -> u64 {
-        let quarter = limit.saturating_sub(self.least()) / 4;
-        let unused = limit.saturating_sub(self.others + self.runs + self.shards * self.connections);
-        self.runs + quarter.min(self.shards * RUN_DESCRIPTORS).max(unused)
-    }
-
-    fn connections_max(&self, limit: u64) -> usize {
-        (limit.saturating_sub(self.others + self.for_runs(limit)) / self.shards).min(self.connections) as usize
-    }
-}
-
-/// Counts the sorted files (SSTables) under `directory`. An unreadable directory counts as empty; the error surfaces
-/// later, when the store is opened.
-fn count_runs(directory: &Path, depth: usize) -> u64 {
-    let count = |entry: fs::DirEntry| match entry.file_name().as_bytes().starts_with(b"run-") {
-        true => 1,
-        false if depth != 0 => count_runs(&entry.path(), depth - 1),
-        false => 0,
-    };
-    fs::read_dir(directory).into_iter().flatten().flatten().map(count).sum()
-}
-
 /// Raises the soft limit towards `wanted`, bounded by the hard limit, and returns the result.
-fn raise(resource: Resource, wanted: u64) -> u64 {
+pub(super) fn raise(resource: Resource, wanted: u64) -> u64 {
     let limits = getrlimit(resource);
     let current = limits.current.unwrap_or(u64::MAX);
     let reachable = wanted.min(limits.maximum.unwrap_or(u64::MAX));
@@ -208,32 +110,4 @@ fn check_port(purpose: &'static str, address: SocketAddr) -> Result<(), Prefligh
     // Bind without `SO_REUSEPORT`, so that the check fails if another node is using the port.
     let probe = bind_patiently(address).map(drop);
     probe.map_err(|error| PreflightError::Port { purpose, address, error })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn clients_never_get_the_descriptors_of_runs() {
-        let needs = DescriptorNeeds { shards: 16, connections: 10_000, runs: 5000, others: 3000 };
-        let divided = |limit| (needs.for_runs(limit), needs.connections_max(limit));
-        assert_eq!(divided(needs.least()), (5000, 128));
-        assert_eq!(divided(65_536), (18_872, 2729));
-        assert_eq!(divided(needs.wanted()), (5000 + 16 * RUN_DESCRIPTORS, 10_000));
-        assert_eq!(divided(u64::MAX).1, 10_000);
-    }
-
-    #[test]
-    fn the_runs_of_all_shards_are_counted() -> std::io::Result<()> {
-        let data = tempfile::tempdir()?;
-        for shard in ["layout/shard-000/store", "layout/shard-001/store"] {
-            let store = data.path().join(shard);
-            fs::create_dir_all(&store)?;
-            ["run-1", "run-2", "filter-1"].iter().try_for_each(|name| fs::write(store.join(name), ""))?;
-        }
-        assert_eq!(count_runs(data.path(), DATA_DEPTH_MAX), 4);
-        assert_eq!(count_runs(&data.path().join("absent"), DATA_DEPTH_MAX), 0);
-        Ok(())
-    }
 }

@@ -8,11 +8,12 @@ use std::thread;
 
 use rondo_storage::write_topology;
 
+use super::descriptors::DescriptorBudget;
 use super::directory::{self, OnStep, StartStep};
 use super::local_node::{self, LocalNode};
 use super::machine_memory::MemoryWatch;
 use super::memory::MemoryBound;
-use super::preflight::{check_descriptors, preflight};
+use super::preflight::preflight;
 use super::scripts::ScriptThread;
 use super::start_error::{StartError, contradiction};
 use super::start_topology::{self, StartTopology};
@@ -47,7 +48,7 @@ impl Node {
         let StartTopology { durable_state, is_founding, command, tls } =
             start_topology::find(&mut config, on_step, commands)?;
         let (topology, members) = (&durable_state.topology, durable_state.topology.members.len());
-        check_descriptors(&config, members)?;
+        let descriptors = DescriptorBudget::check(&config, members)?;
         let mut directory = directory::open(&config, topology.cluster_id, on_step)?;
         let own = start_topology::own_entry(&durable_state, &config.name)?;
         if own.rack != config.rack {
@@ -76,7 +77,8 @@ impl Node {
         let (peers, peer_listen) = boot::listen_on_each(config.peer_listen, &config.peer_listen_beside)?;
         let redis = config.redis.as_ref().map(boot::listen_for_redis).transpose()?.flatten();
         let (redis, redis_listen) = redis.unzip();
-        let local = Arc::new(LocalNode::new(&config, topology, own, (listen, peer_listen, redis_listen), tls));
+        let local =
+            Arc::new(LocalNode::new(&config, topology, own, (listen, peer_listen, redis_listen), tls, descriptors));
         let shards = open.len();
         let (mesh, inboxes) = Mesh::new(shards);
         let watch = |shard| SpaceWatch::start(shard, directory.shard_path(shard as u16), config.disk_free_min_bytes);

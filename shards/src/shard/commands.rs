@@ -53,11 +53,9 @@ impl Reactor {
     pub(crate) fn tune(&mut self, tuning: Tuning) {
         self.seconds.set_slow_after(tuning.slow_after);
         self.clients.set_slow_after(tuning.slow_after);
-        let connections_max = tuning.connections_max.min(self.local.connections_max);
-        self.clients.set_connections_max(connections_max);
+        self.connection_limit.configure(tuning.connections_max, &mut self.clients);
         let facts = self.clients.node_facts();
         facts.rules = RedisRules { is_cluster: facts.rules.is_cluster, ..tuning.redis_rules };
-        facts.clients_max = connections_max * usize::from(self.local.shards.get());
         let RepairLimits { repair_bytes_a_second: repair, fill_bytes_a_second: fill, .. } = tuning.repair;
         self.deliver(Event::Ordered { order: RepairCommand::SetRates { repair, fill } });
     }

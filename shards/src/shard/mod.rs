@@ -2,6 +2,7 @@
 
 pub(crate) mod cache_limit;
 mod commands;
+mod connection_limit;
 mod device_reads;
 pub(crate) mod executor;
 pub(crate) mod free_space;

@@ -39,6 +39,7 @@ use crate::node::scripts::{RefusedScript, ScriptThread};
 use crate::node::topology::TopologyTask;
 use crate::runtime::{DeviceReader, DeviceTimes};
 use crate::shard::cache_limit::CacheLimit;
+use crate::shard::connection_limit::ConnectionLimit;
 use crate::shard::free_space::FreeSpace;
 use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
@@ -85,6 +86,7 @@ pub(crate) struct Reactor {
     /// The protocol state of the client connections; `client_sockets` holds their sockets.
     pub(crate) clients: Clients,
     pub(crate) client_sockets: ClientSockets,
+    pub(super) connection_limit: ConnectionLimit,
     pub(crate) peers: Peers,
 
     pub(super) scripts: ScriptThread,
@@ -172,8 +174,9 @@ impl Reactor {
         maintenance: Maintenance,
     ) -> SharedReactor {
         driver.await_sites();
-        let mut clients = Clients::new(parts.index, parts.local.connections_max);
+        let mut clients = Clients::new(parts.index, parts.local.descriptors.connections_max());
         *clients.node_facts() = parts.local.redis_facts();
+        let connection_limit = ConnectionLimit::new(parts.index, &parts.local, &mut clients);
         clients.set_keyspaces(&driver.view().keyspaces, parts.local.clock.instant());
         clients.set_layout(driver.view().ring.bits(), parts.local.shards);
         clients.set_users(driver.view(), parts.local.clock.instant());
@@ -209,6 +212,7 @@ impl Reactor {
             ticks: Ticks::new(watch, parts.space, parts.cache_limit),
             wake_timer: WakeTimer::default(),
             counters: IoCounters::default(),
+            connection_limit,
             seconds: Seconds::new(parts.index, parts.log_times, parts.local.tuning.slow_after),
             reporter: Reporter::new(parts.index, parts.local, parts.watches),
         })))

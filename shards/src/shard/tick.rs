@@ -159,6 +159,7 @@ impl Reactor {
                 self.driver.set_load(busy_percent);
                 self.peers.note_load(busy_percent);
             }
+            self.connection_limit.set_links(self.driver.links().of_node_max(), &mut self.clients);
             self.ticks.cache_limit.update(&self.driver.store().stats());
             self.report();
         }

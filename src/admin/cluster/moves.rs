@@ -5,6 +5,7 @@ use rondo_common::admin_api::cluster::{FaultTolerance, MemberShares, MovePlan, P
 use rondo_common::quorums::{can_lose, refused_default};
 use std::collections::BTreeMap;
 
+use rondo_protocol::cluster::links_between;
 use rondo_protocol::ring::{Ring, RingShare};
 use rondo_protocol::topology::{Availability, Goal, RefusedDefault, Topology, TopologyChange};
 use rondo_protocol::view::Keyspace;
@@ -59,7 +60,8 @@ pub(super) fn move_plan(space: &ClusterSpace<'_>, goal: &Goal, status: &NodeStat
     let moves = topology.moves(goal).map_err(conflict)?;
     // Only the wanted shares are needed, and planning from the last ring is quick.
     let last = Topology { owners: goal.steps.last().unwrap_or(&topology.owners).clone(), ..topology.clone() };
-    let plan = last.plan(goal, &member_shards(topology, status));
+    let shards = member_shards(topology, status);
+    let plan = last.plan(goal, &shards);
     let name = |place: u16| topology.members[usize::from(place)].name.clone();
     let (now, then) = (shares(topology, &topology.standing())?, shares(topology, goal)?);
 
@@ -110,10 +112,28 @@ pub(super) fn move_plan(space: &ClusterSpace<'_>, goal: &Goal, status: &NodeStat
         moves: flows.iter().map(planned_move).collect(),
         members: members.collect(),
         uneven_racks: plan.uneven_racks.iter().map(|rack| rack.rack.clone()).collect(),
+        unequal_shards: unequal_shards(topology, &shards),
         waits_for: waits_for(topology, goal, status)?,
         can_lose: None,
         space: Vec::new(),
     })
+}
+
+/// Describes the member to which the unequal numbers of `shards` add the most links, if they add any.
+fn unequal_shards(topology: &Topology, shards: &[NonZeroU16]) -> Option<String> {
+    let links = |own: NonZeroU16, theirs: &NonZeroU16| links_between(topology.vnode_bits, own, *theirs);
+    let counts = topology.members.iter().zip(shards).map(|(member, &own)| {
+        let all = shards.iter().map(|theirs| links(own, theirs)).sum::<usize>() - links(own, &own);
+        (&member.name, own, all, (shards.len() - 1) * links(own, &own))
+    });
+    let (name, own, all, if_equal) =
+        counts.filter(|(.., all, if_equal)| if_equal < all).max_by_key(|(.., all, if_equal)| all - if_equal)?;
+    let (fewest, most) = (shards.iter().min()?, shards.iter().max()?);
+    Some(format!(
+        "The members have {fewest} to {most} shards. So {name}, with {own}, has up to {all} connections to the others \
+         instead of {if_equal}. Each takes an open file, and requests cost more CPU because they travel in smaller \
+         batches. To avoid that, give all members the same `shards`."
+    ))
 }
 
 /// Computes the availability of all keys under the proposed topology `then`, given the nodes that are currently

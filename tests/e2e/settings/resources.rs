@@ -71,6 +71,22 @@ fn a_node_that_may_not_have_its_threads_names_the_limit() {
     assert!(output.status.code() == Some(78) && said.contains("8 shards need") && said.contains("ulimit -u"), "{said}");
 }
 
+#[test]
+fn members_with_unequal_shards_count_their_further_links_and_a_plan_names_them() {
+    let mut cluster = TestCluster::lay_out(2, 4);
+    cluster.configure("share-cores = true\n");
+    cluster.node(1).set("--shards", "3");
+    // This is just enough for four links.
+    cluster.node(0).launch_under(&["prlimit", "--nofile=3076"]);
+    cluster.node(1).launch();
+    cluster.init();
+    cluster.wait_until_in_sync();
+    let warning = "up to 12 connections to other members, and the open file limit is 3076, but 3084 are needed";
+    assert!(eventually(|| cluster.nodes()[0].log().contains(warning)), "{}", cluster.nodes()[0].log());
+    let plan = "The members have 3 to 4 shards. So n1, with 3, has up to 12 connections to the others instead of 3.";
+    crate::support::shell::Shell::beside(&cluster).wait_for("rondo cluster rebalance", 0, plan);
+}
+
 /// Settings: `share-cores`
 #[test]
 fn several_shards_run_on_one_core_if_they_may_share_it() {

@@ -264,6 +264,7 @@ fn print_status(out: &mut dyn Write, cluster: &ClusterReport) -> io::Result<()> 
 /// Prints the data movements that a cluster command causes. `plan` is the node's response. If it has an `epoch`, the
 /// movements have started; otherwise this is only a preview.
 fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
+    plan.unequal_shards.iter().try_for_each(|text| writeln!(out, "{text}"))?;
     match (plan.steps, plan.steps_in_progress) {
         (0, 0) => return writeln!(out, "Nothing to do: the keys are already distributed according to the weights."),
         (0, left) => {

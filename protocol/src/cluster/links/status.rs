@@ -4,6 +4,7 @@ use core::num::NonZeroU16;
 
 use super::Links;
 use super::route::Route;
+use crate::cluster::links_between;
 use crate::deadline::RemoteClock;
 use crate::limits::LINK_FAILURES_LONG;
 use crate::node::{NodeId, PeerShard, ShardIndex};
@@ -35,6 +36,11 @@ impl Links {
     pub fn told_by(&self, node: NodeId) -> Option<(NonZeroU16, Option<&str>)> {
         let node = self.nodes.get(&node).filter(|node| node.life.is_some())?;
         Some((node.shards, node.client_addr.as_deref()))
+    }
+
+    /// The most links that all shards of this node have together, by the numbers of shards that the peers have reported.
+    pub fn of_node_max(&self) -> usize {
+        self.nodes.values().map(|node| links_between(self.view.ring.bits(), self.shards, node.shards)).sum()
     }
 
     /// The protocol version that `node` had at its latest handshake with this shard.

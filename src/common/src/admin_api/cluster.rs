@@ -229,6 +229,9 @@ pub struct MovePlan {
     pub moves: Vec<PlannedMove>,
     pub members: Vec<MemberShares>,
     pub uneven_racks: Vec<String>,
+    /// Says what it costs that the members differ in their numbers of shards, if they do. Nodes up to 0.5.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unequal_shards: Option<String>,
     /// Names the unreachable members without which the move cannot end, and the remedy. Nodes up to 0.4.0 omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
