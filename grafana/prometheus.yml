@@ -13,5 +13,7 @@ scrape_configs:
     scheme: https
     tls_config: { ca_file: /run/rondo/ca.pem }
     basic_auth: { username: prometheus, password_file: /run/rondo/prometheus.password }
+    # For nodes with many shards: docs/metrics.md, "Many shards".
+    # params: { shards: [sum] }
     static_configs:
       - targets: [n1:7602, n2:7602, n3:7602]

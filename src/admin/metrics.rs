@@ -1,14 +1,20 @@
 //! Serves the node's metrics at `/metrics`, in the format that the request's `Accept` header prefers.
 
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
-use axum::response::Response;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
 
 use super::context::Admin;
-use crate::metrics::{Format, Scrape};
+use super::refusals::refusal;
+use crate::metrics::{Format, Scrape, ShardSeries};
 
 /// Handles `GET /metrics`: returns the node's metrics in the Prometheus or OpenMetrics text format.
-pub(super) async fn metrics(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+pub(super) async fn metrics(State(admin): State<Admin>, uri: Uri, headers: HeaderMap) -> Response {
+    let series = match uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("shards=")) {
+        None | Some("each") => ShardSeries::Each,
+        Some("sum") => ShardSeries::Sum,
+        Some(_) => return refusal(StatusCode::BAD_REQUEST, "`shards` must be `each` or `sum`").into_response(),
+    };
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let format = accept.map_or(Format::Text, wanted);
     let kind = match format {
@@ -20,7 +26,7 @@ pub(super) async fn metrics(State(admin): State<Admin>, headers: HeaderMap) -> R
         let status = node.status();
         let site = admin.standby.report(&status);
         let scrape = Scrape::new((status, site), admin.jobs.totals(), &admin.rest, evicted, admin.started);
-        ([(header::CONTENT_TYPE, kind)], scrape.render(format))
+        ([(header::CONTENT_TYPE, kind)], scrape.render(format, series))
     })
 }
 

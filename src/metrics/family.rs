@@ -5,6 +5,7 @@ use std::fmt::{Display, Write};
 use rondo_shards::{Histogram, ShardStatus};
 
 use super::Scrape;
+use super::shard_sums::write_sums;
 
 /// A metric family: one entry of the [catalogue](super::catalogue).
 pub(crate) struct Family {
@@ -59,6 +60,13 @@ pub(crate) enum Format {
     OpenMetrics,
 }
 
+/// Whether counters and histograms have a series for each shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ShardSeries {
+    Each,
+    Sum,
+}
+
 /// A writer for the samples of one Prometheus metric family.
 pub(super) struct Samples<'a> {
     text: &'a mut String,
@@ -80,16 +88,27 @@ impl Family {
     }
 
     /// Writes the family's `HELP` and `TYPE` lines, and its samples.
-    pub(super) fn write(&self, scrape: &Scrape<'_>, format: Format, text: &mut String) {
-        let Family { name, kind, help, read } = self;
+    pub(super) fn write(&self, scrape: &Scrape<'_>, (format, series): (Format, ShardSeries), text: &mut String) {
+        let Family { name, kind, help, .. } = self;
         // In OpenMetrics, a counter family is named without the `_total` suffix that its samples carry.
         let suffix = if format == Format::OpenMetrics && *kind == Kind::Counter { "_total" } else { "" };
         let headed = name.strip_suffix(suffix).unwrap_or(name);
         put(text, format_args!("# HELP {headed} {help}\n# TYPE {headed} {}\n", kind.word()));
         let labels: Vec<_> = self.labels().into_iter().map(|(label, _)| label).collect();
-        let samples = &mut Samples { text, name, labels: &labels };
+        // A sum of gauges may mean nothing, and the CPU of each shard shows a hot one.
+        let is_summed = *kind != Kind::Gauge && labels.first() == Some(&"shard") && !name.starts_with("rondo_shard_");
+        if series == ShardSeries::Sum && is_summed {
+            let mut each = String::new();
+            self.write_samples(scrape, &mut Samples { text: &mut each, name, labels: &labels });
+            write_sums(&each, text);
+        } else {
+            self.write_samples(scrape, &mut Samples { text, name, labels: &labels });
+        }
+    }
+
+    fn write_samples(&self, scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
         let shards = &scrape.status.shards;
-        match read {
+        match &self.read {
             Read::Shard(read) => shards.iter().for_each(|shard| samples.add(&[&shard.shard.0], read(shard))),
             Read::Words(_, words) => {
                 for shard in shards {

@@ -7,6 +7,7 @@ mod family;
 mod page;
 mod process;
 mod readings;
+mod shard_sums;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,7 +17,7 @@ use rondo_shards::NodeStatus;
 use crate::api::RestTotals;
 use crate::jobs::Totals;
 use catalogue::AREAS;
-pub(crate) use family::Format;
+pub(crate) use family::{Format, ShardSeries};
 pub use page::page;
 use process::Process;
 pub(crate) use process::{ShardThread, shard_threads};
@@ -48,9 +49,12 @@ impl<'a> Scrape<'a> {
         Scrape { status, site, process: Process::look(), jobs, rest, evicted, started_at }
     }
 
-    pub(crate) fn render(&self, format: Format) -> String {
+    pub(crate) fn render(&self, format: Format, series: ShardSeries) -> String {
         let mut text = String::new();
-        AREAS.iter().flat_map(|(_, families)| *families).for_each(|family| family.write(self, format, &mut text));
+        AREAS
+            .iter()
+            .flat_map(|(_, families)| *families)
+            .for_each(|family| family.write(self, (format, series), &mut text));
         if format == Format::OpenMetrics {
             text.push_str("# EOF\n");
         }

@@ -33,6 +33,21 @@ fn busy_node() -> TestCluster {
 }
 
 #[test]
+fn a_scrape_may_sum_the_counters_and_histograms_of_all_shards() {
+    let mut cluster = busy_node();
+    let admin = cluster.node(0).admin;
+    let (each, (status, summed)) = (scrape(admin), http_get(admin, "/metrics?shards=sum").expect("an answer"));
+    assert_eq!(status, 200, "{summed}");
+    for name in ["rondo_requests_total", "rondo_request_latency_seconds_bucket", "rondo_request_latency_seconds_count"]
+    {
+        assert_eq!(metric_in(&summed, name), metric_in(&each, name), "{name}");
+    }
+    let of_shard = |text: &str| text.matches(r#"{shard="1""#).count();
+    assert!(0 < of_shard(&summed) && 6 * of_shard(&summed) < of_shard(&each), "{summed}");
+    assert_eq!(http_get(admin, "/metrics?shards=all").expect("an answer").0, 400);
+}
+
+#[test]
 #[ignore = "second tier: needs Prometheus"]
 fn promtool_finds_nothing_to_complain_about() {
     let Ok(mut promtool) = Command::new("promtool")
