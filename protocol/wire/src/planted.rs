@@ -343,6 +343,8 @@ pub enum Planted {
     CopyStaysHidden,
     /// Planted bug: repair cursors stay valid when objects of a standby's first copy bypass the log.
     CursorOutlivesCopy,
+    /// Planted bug: a standby saves no cursors until its first copy has ended.
+    FirstCopyUnsaved,
     /// Planted bug: a standby asks only the shard of the primary that is furthest behind, and for one page at a time.
     CopyHasNoWindow,
     /// Planted bug: a standby continues although its primary has purged tombstones that it has not seen.

@@ -90,10 +90,10 @@ enum Command {
         #[arg(long)]
         trace: bool,
     },
-    /// Copy 72 MB to a standby over a long link, and bound the round trips. Three seeds cover all its stories.
+    /// Copy 72 MB to a standby over a long link, and bound the round trips. Four seeds cover all its stories.
     Backlog {
         /// The number of seeds.
-        #[arg(long, default_value_t = 3)]
+        #[arg(long, default_value_t = 4)]
         seeds: u64,
         /// On a violation, show the trace.
         #[arg(long)]

@@ -14,6 +14,7 @@ use crate::checkers::Violation;
 use crate::objective::{self, Scale};
 use crate::scenario::Scenario;
 use crate::simulation::{self, Report};
+use crate::sites::backlog::CopyStory;
 use crate::sites::{self, SiteStory};
 
 /// Seeds tried before a bug counts as escaped.
@@ -38,7 +39,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 173] = [
+    pub const ALL: [Bug; 174] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -195,6 +196,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::FailedCopyCounts),
         Bug::Protocol(ProtocolBug::CopyStaysHidden),
         Bug::Protocol(ProtocolBug::CursorOutlivesCopy),
+        Bug::Protocol(ProtocolBug::FirstCopyUnsaved),
         Bug::Protocol(ProtocolBug::CopyHasNoWindow),
         Bug::Protocol(ProtocolBug::ExpiredStandbyFollows),
         Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored),
@@ -242,11 +244,8 @@ impl Bug {
         if let Some(story) = self.site_story() {
             return sites::run_calm(seed, story);
         }
-        if self == Bug::Protocol(ProtocolBug::CopyHasNoWindow) {
-            return sites::backlog::run(3 * seed, trace);
-        }
-        if self == Bug::Protocol(ProtocolBug::CursorOutlivesCopy) {
-            return sites::backlog::run(3 * seed + 2, trace);
+        if let Some(story) = self.copy_story() {
+            return story.run(seed, trace);
         }
         if self.needs_two_sites() {
             return sites::run(seed, trace);
@@ -279,6 +278,15 @@ impl Bug {
             Bug::Protocol(ProtocolBug::DeferredObjectForgotten) => Some(SiteStory::FutureWrites),
             Bug::Protocol(ProtocolBug::ExpiredValuesKept) => Some(SiteStory::ExpiringValues),
             Bug::Protocol(ProtocolBug::TrimTrustsOneMoment) => Some(SiteStory::JumpBesideExpiry),
+            _ => None,
+        }
+    }
+
+    fn copy_story(self) -> Option<CopyStory> {
+        match self {
+            Bug::Protocol(ProtocolBug::CopyHasNoWindow) => Some(CopyStory::ManyShards),
+            Bug::Protocol(ProtocolBug::CursorOutlivesCopy) => Some(CopyStory::AbsentMember),
+            Bug::Protocol(ProtocolBug::FirstCopyUnsaved) => Some(CopyStory::Restarts),
             _ => None,
         }
     }

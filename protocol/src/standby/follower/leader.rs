@@ -81,6 +81,7 @@ impl Leader {
         let ends_first_copy = link.coverage.as_of() == Hlc(0) && coverage.as_of() != Hlc(0);
         // A new epoch aborts the passes, which would delay a switch.
         let is_due = self.saved_at + CHECKPOINT_INTERVAL <= cx.now.instant && link.stage == LinkStage::Following;
+        let is_due = is_due && !(is_planted(Planted::FirstCopyUnsaved) && coverage.as_of() == Hlc(0));
         if !(unblocks_sweep || ends_first_copy || is_due) {
             return None;
         }

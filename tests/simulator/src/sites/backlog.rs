@@ -1,12 +1,12 @@
 //! The checker `progress` for two sites: bounds the round trips of a first copy, and of catching up after a cut.
 //!
-//! The round trip is so long that nothing else counts. The seeds take turns: many shards with small virtual nodes, few
-//! shards with large ones, and a member of the standby that misses the first copy.
+//! The round trip is so long that nothing else counts.
 
 use core::time::Duration;
 
 use rondo_protocol::limits::FEED_OVERLAP;
 use rondo_protocol::now::Instant;
+use rondo_protocol::standby::limits::CHECKPOINT_INTERVAL;
 
 use super::link::Outage;
 use super::{HEAL_TIME_MAX, MILLI, Sites, SitesPlan, TURNS_PER_LOOK, claims};
@@ -28,20 +28,42 @@ const BYTES_A_ROUND_TRIP: usize = 3_900_000;
 const ROUND_TRIPS_OF_PASS: u32 = 2;
 /// A description of the primary, and the probes of its members.
 const ROUND_TRIPS_AFTER_CUT: u32 = 3;
+/// Comparing all keys takes long, so a story that waits for repair does so once in this time.
+const COMPARED_EVERY: Duration = Duration::from_secs(10);
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CopyStory {
+    /// The primary has many shards with small virtual nodes. In the other stories it has few shards with large ones.
+    ManyShards,
+    LargeVnodes,
+    /// A member of the standby misses the first copy.
+    AbsentMember,
+    /// All nodes of both sites lose their power during the first copy.
+    Restarts,
+}
+
+/// Runs the stories in turn.
 pub fn run(seed: u64, readable: bool) -> Report {
-    let shapes = if seed.is_multiple_of(3) { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
-    let mut plan = SitesPlan::default();
-    for (site, (shards, vnode_bits)) in shapes.into_iter().enumerate() {
-        let profile =
-            Profile { site: Some(site as u64 + 1), vnode_bits, has_costs: true, ..Profile::calm(NODES, shards) };
-        plan.sites[site] = Plan { profile, steps: Vec::new() };
+    let stories = [CopyStory::ManyShards, CopyStory::LargeVnodes, CopyStory::AbsentMember, CopyStory::Restarts];
+    stories[seed as usize % stories.len()].run(seed, readable)
+}
+
+impl CopyStory {
+    pub fn run(self, seed: u64, readable: bool) -> Report {
+        let shapes = if self == CopyStory::ManyShards { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
+        let mut plan = SitesPlan::default();
+        for (site, (shards, vnode_bits)) in shapes.into_iter().enumerate() {
+            let profile =
+                Profile { site: Some(site as u64 + 1), vnode_bits, has_costs: true, ..Profile::calm(NODES, shards) };
+            plan.sites[site] = Plan { profile, steps: Vec::new() };
+        }
+        let act = match self {
+            CopyStory::ManyShards | CopyStory::LargeVnodes => Sites::copy_backlogs,
+            CopyStory::AbsentMember => Sites::copy_without_member,
+            CopyStory::Restarts => Sites::copy_through_restarts,
+        };
+        super::perform(&plan, (seed, readable), act)
     }
-    super::perform(
-        &plan,
-        (seed, readable),
-        if seed % 3 == 2 { Sites::copy_without_member } else { Sites::copy_backlogs },
-    )
 }
 
 impl Sites {
@@ -57,7 +79,7 @@ impl Sites {
         self.calm_down();
         self.load(KEYS)?;
         self.copy("the first copy", 0)?;
-        self.link.outages.push(Outage { from: self.now(), until: Instant(u64::MAX), nodes: u64::MAX });
+        self.cut();
         self.load(KEYS)?;
         self.link.heal();
         self.copy("catching up", ROUND_TRIPS_AFTER_CUT)
@@ -80,9 +102,61 @@ impl Sites {
         }
         let now = self.now();
         self.worlds[1].plan_fault(now, Fault::Mend);
-        self.reach("standby", "a member does not get the first copy", |sites| {
-            claims::lagging_replica(sites).or_else(|| claims::difference(sites)).map_or(Ok(()), Err)
-        })
+        self.await_equal("a member does not get the first copy")
+    }
+
+    /// After the restarts the primary must not send the part again that the standby had copied a checkpoint earlier.
+    fn copy_through_restarts(&mut self) -> Result<(), Violation> {
+        self.calm_down();
+        self.load(KEYS)?;
+        self.pass(4 * FEED_OVERLAP)?;
+        self.run(HEAL_TIME_MAX, |sites| 200 <= sites.copied_permille())?;
+        self.cut();
+        self.pass(CHECKPOINT_INTERVAL + COMPARED_EVERY)?;
+        let copied = self.copied_permille();
+        if !(200..900).contains(&copied) {
+            return Err(Violation::new("story", format!("the cut has met a copy of {copied} permille")));
+        }
+        for world in &mut self.worlds {
+            let (now, nodes) = (world.now(), world.cluster.members());
+            world.faults_on = true;
+            world.plan_fault(now, Fault::Crash { nodes: nodes.clone() });
+            world.plan_fault(now + MILLI * 1000, Fault::Start { nodes });
+        }
+        self.pass(COMPARED_EVERY)?;
+        self.link.heal();
+        self.run(HEAL_TIME_MAX, |sites| claims::claimed(sites).is_some())?;
+        let sent: u64 = self.worlds[0].shards().map(|shard| shard.core().stats().standby_objects_sent).sum();
+        // The tokens of the keys are not quite evenly spread.
+        let sent_max = KEYS * (1100 - copied) / 1000;
+        if sent_max < sent as usize {
+            let what =
+                format!("{sent} of {KEYS} objects are sent after a restart at {copied} permille of the first copy");
+            return Err(Violation::new("progress", what));
+        }
+        self.await_equal("the first copy does not end after a restart")
+    }
+
+    fn copied_permille(&self) -> usize {
+        self.link.progress(&self.worlds, 1).iter().map(|known| known.copied_permille.into()).max().unwrap_or(0)
+    }
+
+    fn cut(&mut self) {
+        self.link.outages.push(Outage { from: self.now(), until: Instant(u64::MAX), nodes: u64::MAX });
+    }
+
+    /// Runs until all replicas of the standby have the values of the primary.
+    fn await_equal(&mut self, failure: &str) -> Result<(), Violation> {
+        let deadline = self.now() + HEAL_TIME_MAX;
+        while let Some(what) = claims::lagging_replica(self).or_else(|| claims::difference(self)) {
+            if deadline <= self.now() {
+                // The description has whole values.
+                let what: String = what.chars().take(300).collect();
+                return Err(Violation::new("standby", format!("{failure}: {what}")));
+            }
+            self.pass(COMPARED_EVERY)?;
+        }
+        claims::check(self)
     }
 
     fn load(&mut self, keys: usize) -> Result<(), Violation> {
