@@ -81,6 +81,46 @@ fn a_limited_copy_says_when_it_ends_and_goes_on_after_restarts_of_both_sites() {
 }
 
 #[test]
+fn a_backup_of_the_standby_has_the_keys_that_have_bypassed_its_log() {
+    // Only large batches bypass the log, so each virtual node needs many of the keys.
+    let [primary, standby, restored] = [(); 3].map(|()| TestCluster::start_with(1, 1, "vnode-bits = 2\n"));
+    let mut shell = shell_of(&primary, &standby);
+    shell.define("@C", restored.nodes()[0].client);
+    load(&primary);
+    shell.run("rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    assert!(eventually(|| 0.0 < sum(&standby, "rondo_standby_objects_imported_total")));
+    shell.wait_for("rondo backup create --cluster --to $PWD/backups --addr @B", 0, "");
+    shell.run("rondo backup restore $PWD/backups latest --addr @C");
+    assert_eq!(
+        shell.run("rondo keys default --all --addr @C").lines().filter(|key| key.starts_with('k')).count(),
+        KEYS
+    );
+}
+
+#[test]
+fn keys_that_are_deleted_or_overwritten_during_the_initial_copy_do_not_keep_their_old_values() {
+    let (primary, standby) = (TestCluster::start(1, 2), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
+    load(&primary);
+    shell.run("rondo standby limit --rate 100kB --addr @B && rondo standby follow @A --addr @B");
+    assert!(eventually(|| 0.0 < sum(&primary, "rondo_standby_objects_sent_total")));
+    let change = |key: usize| match key % 20 {
+        0 => Operation::delete(format!("k{key}")),
+        _ => Operation::put(format!("k{key}"), "new"),
+    };
+    let changes = (0..KEYS).step_by(10).map(change).collect();
+    assert!(primary.connect().batch(changes, &patient()).iter().all(Result::is_ok));
+    shell.expect("rondo standby status --addr @B", 6, "first copy");
+    shell.run("rondo standby limit --rate none --addr @B");
+    await_copy(&shell);
+    shell.wait_for("rondo standby verify --addr @B", 0, "The clusters agree.");
+    let listed =
+        || shell.try_run("rondo keys default --all --addr @B").1.lines().filter(|key| key.starts_with('k')).count();
+    assert!(eventually(|| listed() == KEYS - KEYS / 20), "{}", listed());
+}
+
+#[test]
 #[ignore = "second tier: needs a released program"]
 fn released_primaries_standbys_and_members_of_a_standby_take_part_in_a_copy() {
     for commit in ["ed1d7901", "75cc1762"] {
