@@ -10,9 +10,9 @@ use crate::bench::harness::{Harness, say};
 use crate::bench::report::Report;
 use crate::proc::output;
 
-/// It is long, so that the requests of one round overlap also on a busy machine.
-const ROUND_TRIP: Duration = Duration::from_millis(60);
-const KEYS: u64 = 100_000;
+/// It must be long compared with the work of a node. Otherwise concurrent requests drift apart, and count as a chain.
+const ROUND_TRIP: Duration = Duration::from_millis(300);
+const KEYS: u64 = 30_000;
 const VALUE_BYTES: usize = 100;
 
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
