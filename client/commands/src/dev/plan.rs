@@ -314,7 +314,7 @@ pub(super) fn shell_word(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rondo_common::config::{ServeFlags, resolve};
+    use rondo_common::config::{ServeFlags, machine, resolve};
 
     fn plan(nodes: u16, shards: u16, base_port: u16) -> Result<Plan, Failure> {
         let data = PathBuf::from("/nowhere/rondo dev");
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn a_node_takes_the_configuration_that_is_written_for_it() {
         let plan = plan(3, 2, 7600).expect("fits");
-        let machine = resolve::Machine { cores: rondo_shards::Processors::uniform(0..2), quota: None, memory: None };
+        let machine = machine::Machine { cores: rondo_shards::Processors::uniform(0..2), quota: None, memory: None };
         let (flags, text) = (ServeFlags::default(), plan.config_of(&plan.nodes[1]));
         let settings = resolve::resolve(&flags, "n2.toml".into(), text, &machine).expect("is valid");
         assert_eq!(settings.node.name, "n2");

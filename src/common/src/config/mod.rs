@@ -4,9 +4,11 @@
 //! are consistent, and [`Settings`] holds the result. Resources such as ports and file descriptors are checked later,
 //! when the node starts.
 
+mod addresses;
 pub mod flags;
 pub mod keys;
 pub mod keyspaces;
+pub mod machine;
 mod names;
 mod problem;
 pub mod resolve;
@@ -68,7 +70,7 @@ impl Settings {
             let file = file.display();
             Failure::new(Exit::BadInput, format!("--config: cannot read {file}: {error}\n  remedy: {remedy}"))
         })?;
-        let machine = resolve::Machine {
+        let machine = machine::Machine {
             cores: rondo_shards::Processors::of_thread(),
             quota: rondo_shards::cores_of_quota(),
             memory: rondo_shards::memory_of_machine(),
