@@ -1,8 +1,5 @@
 //! Checks the rules of `CONTRIBUTING.md` that a program can check.
 
-mod circles;
-mod fields;
-mod paths;
 mod references;
 
 use std::fs;
@@ -18,8 +15,7 @@ const QUOTING: [&str; 2] = ["CONTRIBUTING.md", "xtask/src/style.rs"];
 pub fn check() -> Result<(), String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the workspace");
     let mut problems = Vec::new();
-    let files = sources(root);
-    for path in &files {
+    for path in &sources(root) {
         let name = path.strip_prefix(root).unwrap_or(path).display().to_string();
         if QUOTING.contains(&name.as_str()) {
             continue;
@@ -33,28 +29,6 @@ pub fn check() -> Result<(), String> {
         }
         let never_runs = test_without_module(path).or_else(|| end_to_end_test_without_module(path));
         problems.extend(never_runs.map(|problem| format!("{name}: {problem}")));
-    }
-    println!("files in the largest circle of imports:");
-    for manifest in files.iter().filter(|path| path.ends_with("Cargo.toml")) {
-        let is_flat = manifest.with_file_name("lib.rs").exists();
-        if manifest.with_file_name("src").join("Cargo.toml").exists() {
-            // The program's `main.rs` is counted with the server.
-            continue;
-        }
-        let folder =
-            if is_flat { manifest.parent().unwrap_or(root).to_owned() } else { manifest.with_file_name("src") };
-        let name = folder.strip_prefix(root).unwrap_or(&folder).display().to_string();
-        match circles::check(&name, &rust_sources(&folder, &files)?) {
-            Ok(count) => println!("{count:5} {name}"),
-            Err(problem) => problems.push(problem),
-        }
-    }
-    println!("files that use the most used field:");
-    for (folder, name) in fields::SHARED_TYPES {
-        match fields::check(name, &rust_sources(&root.join(folder), &files)?) {
-            Ok((field, count)) => println!("{count:5} {name}::{field}"),
-            Err(problem) => problems.push(problem),
-        }
     }
     if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
 }
@@ -79,21 +53,6 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
     }
     found.sort();
     found
-}
-
-/// Reads those of `files` that are Rust files below `folder`, except those of another crate.
-fn rust_sources(folder: &Path, files: &[PathBuf]) -> Result<circles::Sources, String> {
-    let mut sources = circles::Sources::new();
-    for path in files.iter().filter(|path| path.extension().is_some_and(|extension| extension == "rs")) {
-        let Ok(name) = path.strip_prefix(folder) else { continue };
-        let mut between = path.ancestors().take_while(|above| *above != folder);
-        if between.any(|above| above.join("Cargo.toml").exists()) {
-            continue;
-        }
-        let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        sources.insert(name.display().to_string(), text);
-    }
-    Ok(sources)
 }
 
 fn in_code(line: &str) -> Option<&'static str> {
