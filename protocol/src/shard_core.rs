@@ -3,62 +3,54 @@
 //!
 //! Each kind of operation has its own module. All of them share the `Context`.
 
+mod messages;
+mod queries;
+
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 
-use crate::causality::{ActorId, Hlc};
 use crate::coordinator::flow::state::Flow;
 use crate::coordinator::late_replicas::LateReplicas;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::shedding::Shedding;
 use crate::coordinator::{flow, forward, key_inspection, key_list, register, write_back};
-use crate::effect::{Effect, Effects};
+use crate::effect::Effects;
 use crate::event::{ClientRequest, Event, LoadResult, OwnCopy};
 use crate::hot_keys::HotKeys;
-use crate::key_list::messages::KeyAnswer;
-use crate::key_list::replica as held_keys;
-use crate::key_list::scan::KeyAsker;
-use crate::limits::{COMPARE_PARTS_MAX, FILL_DICTIONARIES_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX};
 use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::operations::{answers, wake};
-use crate::planted::{Planted, is_planted};
-use crate::register::voting::{Ask, Asker};
-use crate::register::{Registers, acceptor};
+use crate::register::Registers;
 use crate::repair::future_keys::state::FutureSearches;
 use crate::repair::read_repair::state::ReadRepairs;
 use crate::repair::state::RepairState;
 use crate::repair::trims::state::Trims;
 use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
-use crate::repair::{DroppedKeyspaces, Wounded, read_repair, self_checks, store_scan};
-use crate::replica::peer_request::PeerRequest;
-use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
+use crate::repair::{DroppedKeyspaces, self_checks, store_scan};
+use crate::ring::{ObjectKey, Token, TokenRange};
 use crate::shard_state::clock_skew::ClockSkew;
 use crate::shard_state::context::{Context, CoreState};
 use crate::shard_state::durability::Durability;
 use crate::shard_state::first_contact::FirstContact;
 use crate::shard_state::shard_clock::ShardClock;
 use crate::shard_state::stop_notice::StopNotice;
-use crate::standby::operation::BatchSender;
 use crate::standby::state::StandbyState;
-use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, Stats, WriteCounters};
+use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, WriteCounters};
 use crate::ticket::Ticket;
-use crate::trouble::Troubles;
 use crate::view::ClusterView;
 use crate::watch::feed::feeds::Feeds;
 use crate::watch::feed::serve as feed;
 use crate::watch::serve as watch;
 use crate::watch::watches::Watches;
-use crate::wire::ClockReport;
 use crate::wire::peer::{PeerMessage, Stamp};
-use crate::wire::reply::Refusal;
-use crate::{coordinator, repair, replica, standby};
+use crate::{coordinator, repair, standby};
+use messages::on_message;
 
 pub use crate::boot::Boot;
 pub use crate::coordinator::counted_cover::CountedCover;
@@ -320,36 +312,6 @@ impl ShardCore {
         finish_event(&mut self.operations, cx);
     }
 
-    /// Returns the shard's counters since startup, and the current values of its gauges.
-    pub fn stats(&self) -> Stats {
-        let mut stats = self.state.repair.stats();
-        stats.copies_unanswered = self.state.flow.windows.copies() as u64;
-        self.state.request_counters.add_stats(&mut stats);
-        self.state.read_counters.add_stats(&mut stats);
-        self.state.write_counters.add_stats(&mut stats);
-        self.state.replica_counters.add_stats(&mut stats);
-        self.state.standby.add_stats(&mut stats);
-        self.state.read_repairs.add_stats(&mut stats);
-        self.state.watches.add_stats(&mut stats);
-        self.state.feeds.add_stats(&mut stats);
-        stats
-    }
-
-    /// Why this shard is not in sync. It has no meaning while the shard is in sync.
-    pub fn behind_cause(&self) -> repair::BehindCause {
-        self.state.repair.behind_cause()
-    }
-
-    /// One of the pulls that make no progress, if there is any.
-    pub fn stall(&self, now: Instant) -> Option<repair::Stall> {
-        self.state.repair.stalls(now).next()
-    }
-
-    /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart.
-    pub fn saved_cursors(&self) -> Vec<u8> {
-        self.state.repair.save(self.view(), self.state.durability.durable(), self.state.feeds.save())
-    }
-
     /// Lowers the number of recent writes that the shard keeps for watches and feeds. A simulation has too few writes
     /// to reach the usual limits.
     pub fn limit_tails(&mut self, writes: usize) {
@@ -367,137 +329,14 @@ impl ShardCore {
         self.state.repair.take_ended_pulls()
     }
 
-    pub fn repair_claims(&self) -> repair::RepairClaims<'_> {
-        repair::RepairClaims { repair: &self.state.repair, view: self.view() }
-    }
-
     /// Advances the repair cursors for the replica group of `key` soon. A simulation is too short for the periodic pulls.
     pub fn pull_early(&mut self, key: &ObjectKey, now: Instant) {
         self.members.group(key).into_iter().for_each(|group| self.state.repair.pull_early(group, now));
     }
 
-    /// A time that is not before any object that this shard has logged.
-    pub fn latest_time(&self) -> Hlc {
-        self.state.clock.latest()
-    }
-
-    /// How far each link with another cluster is, by the ID of that cluster.
-    pub fn site_progress(&self) -> Vec<(u64, Hlc)> {
-        self.state.standby.progress().filter(|(other, _)| self.view().site.is_linked_with(*other)).collect()
-    }
-
-    /// The keys that clients request most often.
-    pub fn hot_keys(&self) -> &HotKeys {
-        &self.state.hot_keys
-    }
-
-    /// Returns the wounded virtual nodes in ascending order: those that lack data which other replicas may have.
-    pub fn wounded_vnodes(&self) -> impl ExactSizeIterator<Item = VNode> {
-        self.state.repair.wounded_vnodes()
-    }
-
     /// Sets the ranges in which the store has recorded a loss. Call it whenever they change, before the next event.
     pub fn set_recorded_losses(&mut self, ranges: Vec<TokenRange>) {
         self.state.repair.set_recorded_losses(ranges);
-    }
-
-    /// The number of virtual nodes for which this shard still lacks data that it must hold after the ring change. A
-    /// virtual node is counted once for each distinct replication factor among the keyspaces.
-    pub fn incomplete(&self) -> usize {
-        self.state.repair.incomplete_groups(self.view(), self.state.durability.is_full())
-    }
-
-    /// The number of dropped keyspaces whose keys this shard has removed since its start.
-    pub fn keyspaces_removed(&self) -> u64 {
-        self.state.dropped_keyspaces.removed()
-    }
-
-    /// True if this shard is ready for the next round of tombstone garbage collection. It must be fully repaired, and
-    /// hold no hints and no keys of dropped keyspaces. All operations started before the last topology change must have
-    /// ended.
-    pub fn is_settled(&self) -> bool {
-        self.state.repair.is_settled(|ticket| self.operations.has(ticket))
-            && self.state.dropped_keyspaces.are_gone()
-            && !self.state.future_keys.has_unretimed(self.view())
-    }
-
-    /// Returns the wounded virtual nodes, each with the replicas from which it must still be repaired.
-    pub fn wounded(&self) -> impl Iterator<Item = Wounded> {
-        self.state.repair.wounded()
-    }
-
-    /// True if this shard has no unrepaired data loss, and none of its Paxos voting is suspended.
-    pub fn is_whole(&self) -> bool {
-        self.state.repair.is_whole()
-    }
-
-    /// Returns the ranges that may still lack writes after repair, because the source replica had lost data too. Covers
-    /// the repairs since startup.
-    pub fn healed_uncertainly(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
-        self.state.repair.uncertain_ranges()
-    }
-
-    /// A range that spans the failed self-checks since the last clean recheck, if there are any.
-    pub fn suspected(&self) -> Option<TokenRange> {
-        self.state.repair.suspected()
-    }
-
-    /// True if the node may reuse its actor ID after a restart. The actor ID identifies this node as the writer in the
-    /// versions that it creates.
-    pub fn may_keep_actor(&self) -> bool {
-        self.state.clock.may_keep_actor()
-    }
-
-    /// The actor ID in the dots that this shard creates. It changes after a data loss.
-    pub fn actor(&self) -> ActorId {
-        self.state.clock.actor()
-    }
-
-    /// How far this node's wall clock is ahead of most others, in milliseconds.
-    pub fn clock_ahead_millis(&self, now: Now) -> i32 {
-        let ahead = self.state.clock_skew.ahead_millis(now);
-        i32::try_from(ahead).unwrap_or(if ahead < 0 { i32::MIN } else { i32::MAX })
-    }
-
-    /// The facts that explain a trouble with this shard's clock.
-    pub fn clock_report(&self, now: Now) -> ClockReport {
-        let used_ahead_seconds = now.wall.seconds_until(self.state.clock.last());
-        let of_node = self.view().sweeps.clock_report(self.clock_ahead_millis(now), now.wall);
-        ClockReport { used_ahead_seconds, ..of_node }
-    }
-
-    /// The latest time that the wall clocks of most nodes have reached, or `None` if no peer was heard recently. No
-    /// single wrong clock can advance it, so it may become a time that other nodes keep.
-    pub fn majority_time(&self, now: Now) -> Option<Hlc> {
-        self.state.clock_skew.majority_time(now)
-    }
-
-    /// The reasons for which this shard refuses or delays requests.
-    pub fn troubles(&self, now: Now) -> Troubles {
-        self.state.troubles(&self.members, now)
-    }
-
-    pub fn view(&self) -> &Arc<ClusterView> {
-        self.members.view()
-    }
-
-    pub fn epoch(&self) -> u64 {
-        self.members.epoch()
-    }
-
-    /// The number of client requests that have not been answered yet.
-    pub fn in_flight(&self) -> usize {
-        usize::try_from(self.state.request_counters.in_flight).expect("as many as there are places")
-    }
-
-    /// True if the operation identified by `ticket` is still waiting for a load or scan from the store.
-    pub fn awaits(&self, ticket: Ticket) -> bool {
-        self.operations.has(ticket)
-    }
-
-    /// The number of operations in progress for clients and peers, excluding repair. All of them end soon.
-    pub fn under_way(&self) -> usize {
-        self.operations.requests() + self.state.first_contact.reads_held()
     }
 
     /// Starts refusing new client requests with `Stopping`. Requests in progress continue, but watches stop waiting for
@@ -519,11 +358,6 @@ impl ShardCore {
         cx.state.stop_notice.on_sent(peers, now.instant);
     }
 
-    /// True if the links may close: the peers have stopped forwarding writes, and have the replies to earlier ones.
-    pub fn has_released_peers(&self, now: Instant) -> bool {
-        self.state.stop_notice.is_over(now) && !self.operations.has_forwarded_writes()
-    }
-
     /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the CPU core
     /// is busy.
     pub fn set_load(&mut self, busy_percent: u8) {
@@ -533,26 +367,6 @@ impl ShardCore {
     /// Sets whether the free disk space is below the reserve, at which a move pauses.
     pub fn set_below_reserve(&mut self, is_below: bool) {
         self.state.repair.set_below_reserve(is_below);
-    }
-
-    /// The keys that this shard stores without being their replica. `None` until they are counted after a start.
-    pub fn foreign_keys(&self) -> Option<repair::ForeignKeys> {
-        self.state.repair.foreign_keys()
-    }
-
-    /// The times in the future that this shard has stored.
-    pub fn future(&self, now: Now) -> repair::ShardFuture {
-        self.state.future(self.view(), now)
-    }
-
-    /// True if [`ShardCore::handle_deadline`] would begin a search for such times. A step of the wall clock has no deadline.
-    pub fn is_future_search_due(&self, now: Now) -> bool {
-        self.state.due_future_search(self.view(), self.state.clock_skew.credible(now)).is_some()
-    }
-
-    /// True if the ring change waits for disk space on this shard.
-    pub fn is_move_paused(&self) -> bool {
-        self.state.repair.is_move_paused(self.view())
     }
 
     /// Returns the bytes that repair has scanned and received since the last call. The caller charges them to the
@@ -590,145 +404,5 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(failed) = cx.take_failed_check() {
         self_checks::on_failed(failed, operations, cx);
         finish_event(operations, cx);
-    }
-}
-
-fn on_message(
-    (from, stamp): (PeerShard, Stamp),
-    message: PeerMessage,
-    known: Option<LoadResult>,
-    operations: &mut InFlight,
-    cx: &mut Context<'_>,
-) {
-    if let PeerMessage::Alive { echo: Some(echo) } = message {
-        cx.state.clock_skew.on_round_trip(from.node, (echo, stamp.wall), cx.now.instant);
-    }
-    if stamp.epoch != cx.members.epoch() && refuse_by_epoch((from, stamp.epoch), &message, cx) {
-        return;
-    }
-    if cx.state.first_contact.is_awaited() && stamp.epoch == cx.members.epoch() {
-        coordinator::trust_topology(operations, cx);
-    }
-    if is_valid(from, &message, cx) {
-        cx.state.late.on_received(from, &message, cx.now.instant);
-        cx.state.flow.windows.on_received(from, &message, cx.now.instant);
-        deliver(from, stamp.epoch, (message, known), operations, cx);
-    }
-}
-
-/// Refuses a message of another epoch if it names virtual nodes by number, which a split changes. Returns true if so.
-#[cold]
-fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &mut Context<'_>) -> bool {
-    let refusal = Refusal::EpochTooOld;
-    let answer = match *message {
-        _ if is_planted(Planted::OldEpochServedAfterSplit) => return false,
-        PeerMessage::Compare { ticket, .. }
-        | PeerMessage::Want { ticket, .. }
-        | PeerMessage::WantChanges { ticket, .. }
-        | PeerMessage::WantRecords { ticket, .. }
-        | PeerMessage::WantStart { ticket, .. }
-        | PeerMessage::WantScanStatus { ticket, .. }
-        | PeerMessage::WantPage { ticket, .. } => PeerMessage::PullRefused { ticket, refusal },
-        PeerMessage::CopyBatch { ticket, .. } => PeerMessage::Replicated { ticket, outcome: Err(refusal) },
-        PeerMessage::ListKeys { ticket, .. } => PeerMessage::KeysListed { ticket, answer: KeyAnswer::Refused(refusal) },
-        // The holder offers its hints again.
-        PeerMessage::HintsHeld { .. } | PeerMessage::HintsTaken { .. } => return true,
-        _ => return false,
-    };
-    cx.state.replica_counters.epoch_refused += u64::from(epoch < cx.members.epoch());
-    cx.state.late.on_received(from, message, cx.now.instant);
-    cx.send_back(from, answer);
-    true
-}
-
-/// Checks that a peer's message concerns this shard's virtual nodes and is within the protocol's limits. If not,
-/// disconnects the peer and returns false.
-fn is_valid(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> bool {
-    let ring = &cx.members.view().ring;
-    let vnode = message.vnode(ring);
-    let exists = vnode.is_none_or(|vnode| usize::from(vnode.0) < ring.bits().count());
-    let is_sound = exists && is_within_limits(message, ring.bits());
-    // A sound message reaches the wrong shard if its sender has assumed another number of shards.
-    let is_valid = is_sound && vnode.is_none_or(|vnode| cx.members.owns_vnode(vnode));
-    if !is_valid {
-        cx.state.replica_counters.invalid_messages += u64::from(!is_sound);
-        cx.effects.push(Effect::Disconnect { peer: from });
-    }
-    is_valid
-}
-
-/// True if a repair request is within the protocol's limits, which bound the memory of its answer.
-fn is_within_limits(message: &PeerMessage, bits: VNodeBits) -> bool {
-    let is_part_of = |vnode: VNode, TokenRange { first, last }| {
-        first <= last && bits.vnode(first) == vnode && bits.vnode(last) == vnode
-    };
-    match message {
-        PeerMessage::WantChanges { group, ask, .. } => {
-            is_part_of(group.vnode, ask.tokens) && ask.known.len() <= NAMED_CHANGES
-        }
-        PeerMessage::WantRecords { group, tokens, .. } => is_part_of(group.vnode, *tokens),
-        PeerMessage::WantPage { group, ask, .. } => {
-            is_part_of(group.vnode, ask.tokens) && ask.dictionaries.len() <= FILL_DICTIONARIES_MAX
-        }
-        PeerMessage::Compare { parts, .. } => parts.len() <= COMPARE_PARTS_MAX,
-        PeerMessage::Want { wanted, .. } => {
-            let known: usize = wanted.iter().map(|wanted| wanted.known.len()).sum();
-            wanted.len() <= WANTED_PARTS_MAX && known <= LIST_ITEMS_MAX
-        }
-        _ => true,
-    }
-}
-
-fn deliver(
-    peer: PeerShard,
-    epoch: u64,
-    (message, known): (PeerMessage, Option<LoadResult>),
-    operations: &mut InFlight,
-    cx: &mut Context<'_>,
-) {
-    let question = |ticket| PeerRequest { peer, ticket, epoch };
-    match message {
-        PeerMessage::Replicate { ticket, key, object } => {
-            replica::replicate(question(ticket), key, (object, known), operations, cx);
-        }
-        PeerMessage::CopyBatch { ticket, group, is_first, objects } => {
-            standby::receive::begin(BatchSender::Peer(question(ticket)), (group, is_first), objects, operations, cx);
-        }
-        // The driver answers a fetch whose cursor covers the key unless it is checked, and removes any other cursor.
-        PeerMessage::Fetch { ticket, key, digest_only, cover } => {
-            let is_covered = cover.is_some_and(|cover| cover.is_checked);
-            replica::fetch(question(ticket), &key, (digest_only, is_covered), operations, cx);
-        }
-        PeerMessage::Forward { ticket, request } => {
-            coordinator::forwarded_request(question(ticket), *request, operations, cx);
-        }
-        PeerMessage::Replicated { ticket, outcome } => {
-            answers::replicated(ticket, (peer, epoch), outcome, operations, cx)
-        }
-        PeerMessage::Fetched { ticket, answer } => answers::fetched(ticket, (peer, epoch), answer, operations, cx),
-        PeerMessage::Forwarded { ticket, reply } => forward::answered(ticket, peer, reply, operations, cx),
-        PeerMessage::Stopping => {
-            cx.state.late.on_stopping(peer, cx.now.instant);
-            cx.send_back(peer, PeerMessage::StoppingNoted);
-        }
-        PeerMessage::StoppingNoted => cx.state.stop_notice.forget(peer),
-        PeerMessage::RegRead { ticket, key, is_whole } => {
-            acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Read { is_whole }, operations, cx);
-        }
-        PeerMessage::RegPrepare { ticket, key, ballot } => {
-            acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Prepare(ballot), operations, cx);
-        }
-        PeerMessage::RegAccept { ticket, key, record } => {
-            acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Accept(record), operations, cx);
-        }
-        PeerMessage::RegVote { ticket, vote } => register::on_answer(ticket, (peer.node, epoch), vote, operations, cx),
-        PeerMessage::ListKeys { ticket, ask } => {
-            held_keys::begin(KeyAsker::Peer(question(ticket)), *ask, operations, cx);
-        }
-        PeerMessage::KeysListed { ticket, answer } => {
-            key_list::on_answer(ticket, (peer, epoch), answer, operations, cx)
-        }
-        PeerMessage::Stale { key, holder } => read_repair::on_stale(key, (holder, epoch), operations, cx),
-        message => repair::peer_messages::deliver(peer, epoch, message, operations, cx),
     }
 }
