@@ -15,6 +15,7 @@
 
 use super::Topology;
 use super::site::{Enrolment, Release, Site, SiteError, SiteRole};
+use crate::causality::Hlc;
 use crate::standby::limits::STANDBYS_MAX;
 
 /// The bits of [`Enrolment::confirmed`] below those of the release. An epoch needs them all only after 16,384
@@ -60,6 +61,12 @@ impl Site {
 }
 
 impl Topology {
+    /// A standby that has delayed the next sweep for longer than its hold, at `time`.
+    pub fn overdue_standby(&self, time: Hlc) -> Option<&Enrolment> {
+        let latest = self.sweeps.latest;
+        self.site.unconfirmed(latest.epoch).find(|standby| latest.time.plus(self.options.hold_of(standby)) < time)
+    }
+
     /// Adds a standby, or records that it has copied a later epoch.
     pub(super) fn enrol(&mut self, enrolment: &Enrolment) -> Result<(), SiteError> {
         if enrolment.cluster_id == self.cluster_id {

@@ -12,15 +12,26 @@
 //! A new keyspace gets the primary's replication factor and compression. Both are the standby's own from then on
 //! (`own_settings.rs`). A standby that admits no clients without a login stays closed.
 
-use super::site::{LinkStage, PrimaryLink, Site, SiteError, SiteRole};
-use super::{ChangeError, Sweeps, Topology};
+use super::site::{LinkStage, PrimaryLink, Release, Site, SiteError, SiteRole};
+use super::{ChangeError, Sweeps, Topology, TopologyOptions};
 use crate::causality::Hlc;
 use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
-use crate::view::Keyspace;
+use crate::view::{Keyspace, KeyspaceOptions};
 use crate::wire::request::Level;
 
 impl Topology {
+    /// The topology as another site receives it: without the login of a link, and without options. The other site may
+    /// run version 0.4.0. A lost standby does not find its entry, so it enrols again.
+    #[must_use]
+    pub fn for_other_site(&self) -> Topology {
+        let mut topology =
+            Topology { site: self.site.without_login(), options: TopologyOptions::default(), ..self.clone() };
+        topology.site.standbys.retain(|standby| standby.release() != Some(Release::Lost));
+        topology.keyspaces.iter_mut().for_each(|keyspace| keyspace.options = KeyspaceOptions::default());
+        topology
+    }
+
     /// Checks that this cluster may become a standby of `primary`.
     ///
     /// # Errors
