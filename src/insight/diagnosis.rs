@@ -9,11 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
-use rondo_common::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, share};
+use rondo_common::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, UnansweredCause, share};
 use rondo_common::text::counted;
 
 use super::evidence::{CoreEvidence, Evidence};
-use super::questions::UNREACHABLE;
 use crate::calls::Period;
 
 /// A shard that is running or ready to run for this share of the time is saturated.
@@ -173,13 +172,12 @@ impl Findings<'_> {
 }
 
 fn silent_member(findings: &Findings<'_>) -> Option<LikeliestCause> {
-    // A member of an earlier version answers, if only with a refusal.
-    findings.unanswered.iter().find(|one| one.why != UNREACHABLE && !one.why.contains("upgrade")).map(missing)
+    findings.unanswered.iter().find(|one| one.cause() == UnansweredCause::Failed).map(missing)
 }
 
 /// No request waits for a member that is known to be down, so it is a cause only through the load that it leaves behind.
 fn unreachable_member(findings: &Findings<'_>) -> Option<LikeliestCause> {
-    findings.unanswered.iter().find(|one| one.why == UNREACHABLE).map(missing)
+    findings.unanswered.iter().find(|one| one.cause() == UnansweredCause::Unreachable).map(missing)
 }
 
 fn missing(Unanswered { node, why }: &Unanswered) -> LikeliestCause {

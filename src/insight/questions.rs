@@ -24,8 +24,6 @@ pub(super) struct Answers<A> {
 /// The reason for an answer that is missing because of a shard.
 pub(super) const SILENT_SHARD: &str = "a shard is not responding";
 
-pub(super) const UNREACHABLE: &str = "it is unreachable";
-
 impl Insight {
     /// Answers the call of another member.
     pub(crate) fn answer_call(&self, node: &Node, question: &Value) -> Result<Value, String> {
@@ -85,7 +83,7 @@ impl Insight {
         let (own, others) = ask_meanwhile(node, (CallKind::Insight, within), (&members, &json_of(question)), own);
         let others =
             up.iter().zip(others).map(|(peer, answer)| (&peer.name, answer.map_err(|error| error.to_string())));
-        let down = down.iter().map(|peer| (&peer.name, Err(UNREACHABLE.to_owned())));
+        let down = down.iter().map(|peer| (&peer.name, Err(Unanswered::UNREACHABLE.to_owned())));
         let mut all: Vec<_> = own.into_iter().chain(others).chain(down).collect();
         all.sort_by_key(|(name, _)| *name);
         let mut answers = Answers { of: Vec::new(), unanswered: Vec::new() };

@@ -123,7 +123,10 @@ fn a_member_that_hangs_is_named_first_and_one_that_is_known_to_be_down_last() {
         let period = Period { ago: 0, seconds: 10, objective_micros: 10_000 };
         diagnose(&Findings { nodes: &nodes, unanswered: &unanswered, period }).0.kind
     };
-    assert_eq!([kind("no answer", 0.95), kind(UNREACHABLE, 0.95), kind(UNREACHABLE, 0.1)], ["node", "user", "node"]);
+    assert_eq!(
+        [kind("no answer", 0.95), kind(Unanswered::UNREACHABLE, 0.95), kind(Unanswered::UNREACHABLE, 0.1)],
+        ["node", "user", "node"]
+    );
 }
 
 #[test]

@@ -181,7 +181,7 @@ impl ModelCluster {
             let [is_call_lost, is_answer_lost] = [(); 2].map(|()| self.is_lossy && self.draws.one_in(150));
             match (!is_call_lost).then(|| self.answer(index, call)).flatten().filter(|_| !is_answer_lost) {
                 Some(readiness) => state.members.push(readiness),
-                None => state.unanswered.push(Unanswered { node, why: "it is unreachable".to_owned() }),
+                None => state.unanswered.push(Unanswered { node, why: Unanswered::UNREACHABLE.to_owned() }),
             }
         }
         state

@@ -37,6 +37,30 @@ pub struct Unanswered {
     pub why: String,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UnansweredCause {
+    /// The member was not asked, because it is known to be down.
+    Unreachable,
+    /// The member has answered that it does not know the question.
+    EarlierVersion,
+    /// The member or one of its shards has not answered in time, or its answer was an error.
+    Failed,
+}
+
+impl Unanswered {
+    pub const UNREACHABLE: &str = "it is unreachable";
+
+    /// Released members state the cause only in their text, so it is read from there, and only here.
+    pub fn cause(&self) -> UnansweredCause {
+        match self.why.as_str() {
+            Unanswered::UNREACHABLE => UnansweredCause::Unreachable,
+            // Each release ends its refusal of an unknown call with this advice.
+            why if why.contains("upgrade it") => UnansweredCause::EarlierVersion,
+            _ => UnansweredCause::Failed,
+        }
+    }
+}
+
 /// A key, as far as the caller may read it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ShownKey {
