@@ -16,6 +16,7 @@ use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::standby::compare::lacks;
 use rondo_protocol::standby::limits::REPORT_INTERVAL;
 use rondo_protocol::topology::site::SiteError;
+use rondo_protocol::view::ConflictPolicy;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -60,6 +61,13 @@ struct DifferingKey {
     key: Vec<u8>,
     /// The site that lacks a write.
     lacking: String,
+}
+
+/// The objects of some tokens, in the order in which they were read.
+struct Readings<'a> {
+    primary_before: &'a HeldObjects,
+    standby: &'a HeldObjects,
+    primary_after: &'a HeldObjects,
 }
 
 pub(super) fn verify(arguments: &VerifyArguments, target: &AdminTarget) -> Outcome {
@@ -151,17 +159,36 @@ impl KeyJudge for Verification {
     async fn judge(&self, tokens: TokenRange, prefixes: &[u64]) -> Result<Token, String> {
         let before = self.primary.objects(tokens, prefixes).await?;
         let held = self.standby.objects(TokenRange { last: before.upto, ..tokens }, prefixes).await?;
-        if self.differences([&before, &held, &before], held.upto).is_empty() {
+        // Most keys are not being written, so one reading of the primary is enough.
+        let first = Readings { primary_before: &before, standby: &held, primary_after: &before };
+        if self.differences(&first, held.upto).is_empty() {
             return Ok(held.upto);
         }
         self.await_copy_of(before.wall).await?;
         let held = self.standby.objects(TokenRange { last: held.upto, ..tokens }, prefixes).await?;
         let after = self.primary.objects(TokenRange { last: held.upto, ..tokens }, prefixes).await?;
-        let differences = self.differences([&before, &held, &after], after.upto);
+        let second = Readings { primary_before: &before, standby: &held, primary_after: &after };
+        let differences = self.differences(&second, after.upto);
         let found = &mut *self.found();
         found.count += differences.len() as u64;
         found.shown.extend(differences.into_iter().take(DIFFERENCES_SHOWN_MAX - found.shown.len()));
         Ok(after.upto)
+    }
+}
+
+impl Readings<'_> {
+    /// The site that lacks a write of `key`, if any.
+    fn lacking_site(&self, key: &ObjectKey, policy: ConflictPolicy) -> Option<&'static str> {
+        let Readings { primary_before, standby, primary_after } = *self;
+        let now = primary_after.wall.max(standby.wall);
+        let is_behind = |one: &HeldObjects, other: &HeldObjects| {
+            other.objects.get(key).is_some_and(|other| lacks(one.objects.get(key), other, policy, now))
+        };
+        if is_behind(standby, primary_before) && is_behind(standby, primary_after) {
+            Some("standby")
+        } else {
+            is_behind(primary_after, standby).then_some("primary")
+        }
     }
 }
 
@@ -170,20 +197,14 @@ impl Verification {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn differences(&self, [before, held, after]: [&HeldObjects; 3], upto: Token) -> Vec<DifferingKey> {
-        let (layout, now) = (self.primary.layout(), after.wall.max(held.wall));
-        let keys: BTreeSet<&ObjectKey> = before.objects.keys().chain(held.objects.keys()).collect();
-        let lacking_site = |key: &ObjectKey| {
-            let policy = layout.topology.keyspace(&String::from_utf8_lossy(key.keyspace()))?.policy;
-            let lacks = |one: &HeldObjects, other: &HeldObjects| {
-                other.objects.get(key).is_some_and(|other| lacks(one.objects.get(key), other, policy, now))
-            };
-            let standby = (lacks(held, before) && lacks(held, after)).then_some("standby");
-            standby.or(lacks(after, held).then_some("primary"))
-        };
+    fn differences(&self, readings: &Readings<'_>, upto: Token) -> Vec<DifferingKey> {
+        let layout = self.primary.layout();
+        let keys: BTreeSet<&ObjectKey> =
+            readings.primary_before.objects.keys().chain(readings.standby.objects.keys()).collect();
         let differing = |key: &ObjectKey| {
-            let (lacking, keyspace) = (lacking_site(key)?.to_owned(), String::from_utf8_lossy(key.keyspace()).into());
-            Some(DifferingKey { keyspace, key: key.key().to_vec(), lacking })
+            let keyspace = String::from_utf8_lossy(key.keyspace());
+            let lacking = readings.lacking_site(key, layout.topology.keyspace(&keyspace)?.policy)?;
+            Some(DifferingKey { keyspace: keyspace.into(), key: key.key().to_vec(), lacking: lacking.to_owned() })
         };
         keys.into_iter().filter(|key| key.token() <= upto).filter_map(differing).collect()
     }
