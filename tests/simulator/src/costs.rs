@@ -48,7 +48,7 @@ pub struct Hardware {
     reported_at: Instant,
 }
 
-/// A time in which reads, log operations or both are slow. All of them go on at its end.
+/// A time in which reads, log operations or both are slow. All of them continue at its end.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskStall {
     pub read_delay: Duration,

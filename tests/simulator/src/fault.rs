@@ -32,7 +32,7 @@ pub enum Fault {
         to: Seat,
     },
     /// Removes all partitions.
-    Mend,
+    Reconnect,
     /// Cuts the power of these nodes. Each unsynced piece is lost, kept or garbled.
     Crash { nodes: Vec<Seat> },
     /// Cuts the power of a node and replaces its data directory with an empty one.
@@ -71,7 +71,7 @@ pub enum Fault {
         times: u32,
     },
     /// Sets the fault mode of the node's disks, if the node is serving.
-    Disk { node: Seat, mood: Mood },
+    Disk { node: Seat, mode: DiskMode },
     /// The node's wall clock jumps by this many milliseconds, either way.
     ClockJump { node: Seat, millis: i64 },
     /// Pauses one core of the node for a while.
@@ -117,7 +117,7 @@ pub enum Fault {
     /// For this time, no shard of the node completes a hand-over of this kind.
     Lag { node: Seat, handover: Handover, time: Duration },
     /// Sets the fault mode of the disk that has the node's runs.
-    Runs { node: Seat, mood: RunsMood },
+    Runs { node: Seat, mode: RunsMode },
     /// A client asks the node for the latest keys with R = 1.
     ReadOne { node: Seat },
     /// Waits until a node reaches the probe. Each reaction follows after its time. It is the text of a fault, in which
@@ -126,9 +126,9 @@ pub enum Fault {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
-pub enum RunsMood {
+pub enum RunsMode {
     #[default]
-    Well,
+    Healthy,
     /// Each operation takes a hundred times as long.
     Slow,
     /// No file can grow.
@@ -139,9 +139,9 @@ pub enum RunsMood {
     Denied,
 }
 
-impl RunsMood {
+impl RunsMode {
     pub fn fails_reads(self) -> bool {
-        matches!(self, RunsMood::Unreadable | RunsMood::Denied)
+        matches!(self, RunsMode::Unreadable | RunsMode::Denied)
     }
 }
 
@@ -154,9 +154,9 @@ pub enum StoredFile {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Mood {
+pub enum DiskMode {
     #[default]
-    Well,
+    Healthy,
     /// Half of all writes, syncs and directory changes fail. Later syncs do not make the data of a failed sync durable.
     Failing,
     /// The free space is below the reserve, and above the limit for puts.
@@ -170,9 +170,16 @@ pub enum Mood {
     Hung,
 }
 
-impl Mood {
-    pub const ALL: [Mood; 7] =
-        [Mood::Well, Mood::Failing, Mood::Tight, Mood::NearlyFull, Mood::Full, Mood::FullUnseen, Mood::Hung];
+impl DiskMode {
+    pub const ALL: [DiskMode; 7] = [
+        DiskMode::Healthy,
+        DiskMode::Failing,
+        DiskMode::Tight,
+        DiskMode::NearlyFull,
+        DiskMode::Full,
+        DiskMode::FullUnseen,
+        DiskMode::Hung,
+    ];
 }
 
 /// The kinds of fault whose effects the coverage check counts.

@@ -14,7 +14,7 @@ use rondo_simulator::availability::{self, NodeFault};
 use rondo_simulator::coverage::SizeCoverage;
 use rondo_simulator::gossip::GossipReport;
 use rondo_simulator::objective::{self, Event, Figures, Scale};
-use rondo_simulator::planted::{Bug, Hunt, SEEDS_MAX};
+use rondo_simulator::planted::{Bug, Detection, SEEDS_MAX};
 use rondo_simulator::replay::Replay;
 use rondo_simulator::simulation::Report;
 use rondo_simulator::{retiming, sites, size};
@@ -49,11 +49,11 @@ enum Command {
         /// Seeds to try before a bug counts as escaped.
         #[arg(long, default_value_t = SEEDS_MAX)]
         seeds: u64,
-        /// The number of threads that hunt bugs in parallel.
+        /// The number of threads that search for bugs in parallel.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
     },
-    /// Measure latency and failures beside faults, and check them against the objective.
+    /// Measure latency and failures during faults, and check them against the objective.
     Objective {
         /// The events to play; all by default.
         events: Vec<Event>,
@@ -90,7 +90,7 @@ enum Command {
         #[arg(long)]
         trace: bool,
     },
-    /// Copy 72 MB to a standby over a long link, and bound the round trips. Four seeds cover all its stories.
+    /// Copy 72 MB to a standby over a long link, and bound the round trips. Four seeds cover all its scenarios.
     Backlog {
         /// The number of seeds.
         #[arg(long, default_value_t = 4)]
@@ -198,14 +198,14 @@ fn planted(only: Option<&str>, replay: Option<u64>, seeds: u64, jobs: usize) -> 
         return each_seed(|seed, trace| wanted[0].run(seed, trace), seed..seed + 1, true);
     }
     let (next, all_caught) = (AtomicUsize::new(0), AtomicBool::new(true));
-    // A bug is planted for one thread, so the hunts do not disturb each other.
+    // A bug is planted for one thread, so the searches do not disturb each other.
     std::thread::scope(|scope| {
         for _ in 0..jobs {
             scope.spawn(|| {
                 while let Some(bug) = wanted.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let hunt = bug.hunt(seeds);
-                    all_caught.fetch_and(matches!(hunt, Hunt::Caught { .. }), Ordering::Relaxed);
-                    println!("{:<22} {}", bug.name(), describe(&hunt, only.is_some()));
+                    let detection = bug.detect(seeds);
+                    all_caught.fetch_and(matches!(detection, Detection::Caught { .. }), Ordering::Relaxed);
+                    println!("{:<22} {}", bug.name(), describe(&detection, only.is_some()));
                 }
             });
         }
@@ -213,15 +213,15 @@ fn planted(only: Option<&str>, replay: Option<u64>, seeds: u64, jobs: usize) -> 
     if all_caught.into_inner() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Describes the outcome of a hunt. The violation of a caught bug is cut to its first line unless `in_full` is set.
-fn describe(hunt: &Hunt, in_full: bool) -> String {
-    match hunt {
-        Hunt::Caught { seeds, violation } => {
+/// Describes the outcome of a search. The violation of a caught bug is cut to its first line unless `in_full` is set.
+fn describe(detection: &Detection, in_full: bool) -> String {
+    match detection {
+        Detection::Caught { seeds, violation } => {
             let what = if in_full { &violation.what } else { violation.what.lines().next().unwrap_or_default() };
             format!("caught by {:<13} after {seeds:>2} seeds: {what}", violation.checker)
         }
-        Hunt::Escaped { seeds } => format!("ESCAPED in {seeds} seeds"),
-        Hunt::FalseAlarm { seed, violation } => format!("FALSE ALARM without the bug, seed {seed}: {violation}"),
+        Detection::Escaped { seeds } => format!("ESCAPED in {seeds} seeds"),
+        Detection::FalseAlarm { seed, violation } => format!("FALSE ALARM without the bug, seed {seed}: {violation}"),
     }
 }
 
@@ -258,7 +258,7 @@ fn single_faults(faults: &[NodeFault], seeds: core::ops::Range<u64>, trace: bool
     if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Prints latency and failures beside each event. Fails if an event misses the objective.
+/// Prints latency and failures during each event. Fails if an event misses the objective.
 fn objective(events: &[Event], scale: Scale, seed: u64) -> ExitCode {
     println!("{}", Figures::HEAD);
     let mut code = ExitCode::SUCCESS;
@@ -325,7 +325,7 @@ fn scenarios(files: &[PathBuf], seed: Option<u64>, tail: Option<usize>) -> ExitC
                 print_failure(&report, tail);
                 code = ExitCode::FAILURE;
             }
-            None => print!("{}: as told\n{size}", file.display()),
+            None => print!("{}: passed\n{size}", file.display()),
         }
     }
     code

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use rondo_protocol::now::Instant;
 
-use crate::fault::{Fault, FaultKind, Mood, Seat, StoredFile};
+use crate::fault::{DiskMode, Fault, FaultKind, Seat, StoredFile};
 use crate::plan::Step;
 use crate::profile::{Profile, StepWeights};
 use crate::random::{Permille, Random};
@@ -87,12 +87,12 @@ fn draw_step(profile: &Profile, kinds: &StepWeights, random: &mut Random, at: In
             add(at, Fault::Partition { left, right });
             // Some partitions last long enough for links to time out.
             let long = at + random.time(MILLI * 1000, MILLI * 6000);
-            add(if random.happens(Permille(250)) { long } else { recovery }, Fault::Mend);
+            add(if random.happens(Permille(250)) { long } else { recovery }, Fault::Reconnect);
         }
         Some(FaultKind::OneWay) => {
             let to = Seat((node.0 + 1 + random.index(nodes - 1)) % nodes);
             add(at, Fault::OneWay { from: node, to });
-            add(recovery, Fault::Mend);
+            add(recovery, Fault::Reconnect);
         }
         Some(FaultKind::Crash) => {
             add(at, Fault::Crash { nodes: vec![node] });
@@ -119,17 +119,17 @@ fn draw_step(profile: &Profile, kinds: &StepWeights, random: &mut Random, at: In
             add(recovery, Fault::SlowDisk { node, times: 1 });
         }
         Some(FaultKind::FailedWrite) => {
-            add(at, Fault::Disk { node, mood: Mood::Failing });
-            add(recovery, Fault::Disk { node, mood: Mood::Well });
+            add(at, Fault::Disk { node, mode: DiskMode::Failing });
+            add(recovery, Fault::Disk { node, mode: DiskMode::Healthy });
         }
         Some(FaultKind::FullDisk) => {
-            add(at, Fault::Disk { node, mood: *random.pick(&[Mood::Full, Mood::FullUnseen]) });
-            add(at + random.time(MILLI * 100, MILLI * 4000), Fault::Disk { node, mood: Mood::Well });
+            add(at, Fault::Disk { node, mode: *random.pick(&[DiskMode::Full, DiskMode::FullUnseen]) });
+            add(at + random.time(MILLI * 100, MILLI * 4000), Fault::Disk { node, mode: DiskMode::Healthy });
         }
         Some(FaultKind::HungDisk) => {
-            add(at, Fault::Disk { node, mood: Mood::Hung });
+            add(at, Fault::Disk { node, mode: DiskMode::Hung });
             // Some hang for so long that their shard counts as stalled.
-            add(at + random.time(MILLI * 100, MILLI * 3000), Fault::Disk { node, mood: Mood::Well });
+            add(at + random.time(MILLI * 100, MILLI * 3000), Fault::Disk { node, mode: DiskMode::Healthy });
         }
         Some(FaultKind::ClockJump) => {
             let reach = profile.clock_jump.as_millis() as u64;
@@ -307,10 +307,10 @@ fn draw_shortages(profile: &Profile, random: &mut Random, script: &mut Vec<Step>
     for start in script.iter().filter(grows_data).map(|step| step.at).collect::<Vec<_>>() {
         if random.happens(Permille(500)) {
             let (node, at) = (Seat(random.index(profile.shards.len())), start + random.time(MILLI, MILLI * 200));
-            let mood = *random.pick(&[Mood::Tight, Mood::Tight, Mood::NearlyFull]);
-            script.push(Step { at, fault: Fault::Disk { node, mood } });
+            let mode = *random.pick(&[DiskMode::Tight, DiskMode::Tight, DiskMode::NearlyFull]);
+            script.push(Step { at, fault: Fault::Disk { node, mode } });
             let at = at + random.time(MILLI * 100, MILLI * 4000);
-            script.push(Step { at, fault: Fault::Disk { node, mood: Mood::Well } });
+            script.push(Step { at, fault: Fault::Disk { node, mode: DiskMode::Healthy } });
         }
     }
 }

@@ -107,14 +107,14 @@ impl Network {
     }
 
     /// Removes all partitions.
-    pub fn mend(&mut self) {
+    pub fn reconnect(&mut self) {
         self.closed.fill(false);
         self.lossy = None;
     }
 
     /// Ends all network faults. Only the base latency remains.
     pub fn calm_down(&mut self) {
-        self.mend();
+        self.reconnect();
         self.stop_random_faults();
         self.bytes_a_second = None;
     }

@@ -1,10 +1,10 @@
-//! Proof that the checkers bite: known bugs are planted one by one, and each must be found.
+//! Tests the checkers: known bugs are planted one by one, and each must be found.
 //!
-//! Each bug comes with a mix that gives it room to do harm. The same seeds of the same mix are run without the bug too,
-//! and must pass: a checker that barks at everything guards nothing.
+//! Each bug has a mix of faults that can trigger it. The same seeds also run without the bug and must pass, because a
+//! checker that always fails proves nothing.
 
 mod profiles;
-mod stories;
+mod scenarios;
 
 use rondo_protocol::planted::{self as protocol, Planted as ProtocolBug};
 use rondo_storage::planted::{self as storage, StorageBug};
@@ -14,8 +14,8 @@ use crate::checkers::Violation;
 use crate::objective::{self, Scale};
 use crate::scenario::Scenario;
 use crate::simulation::{self, Report};
-use crate::sites::backlog::CopyStory;
-use crate::sites::{self, SiteStory};
+use crate::sites::backlog::CopyScenario;
+use crate::sites::{self, SiteScenario};
 
 /// Seeds tried before a bug counts as escaped.
 pub const SEEDS_MAX: u64 = 300;
@@ -27,14 +27,14 @@ pub enum Bug {
     Storage(StorageBug),
 }
 
-/// What came of looking for a planted bug.
+/// The result of a search for a planted bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Hunt {
-    /// A checker found it in the last of so many seeds.
+pub enum Detection {
+    /// A checker has found it in the last of these seeds.
     Caught { seeds: u64, violation: Violation },
     /// No checker did.
     Escaped { seeds: u64 },
-    /// A checker complained without the bug.
+    /// A checker has failed without the bug.
     FalseAlarm { seed: u64, violation: Violation },
 }
 
@@ -216,7 +216,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::TrimTrustsOneMoment),
     ];
 
-    /// The bugs without a hunt. A file in `failures` or a test of repair shows each.
+    /// The bugs that no seed searches for. A file in `failures` or a test of repair shows each.
     const OF_SCENARIO_FILES: [Bug; 6] = [
         Bug::Protocol(ProtocolBug::OutdatedPageCached),
         Bug::Protocol(ProtocolBug::OldPieceCredited),
@@ -241,11 +241,11 @@ impl Bug {
         if let Some(fault) = self.node_fault() {
             return availability::run(Some(fault), seed, trace);
         }
-        if let Some(story) = self.site_story() {
-            return sites::run_calm(seed, story);
+        if let Some(scenario) = self.site_scenario() {
+            return sites::run_calm(seed, scenario);
         }
-        if let Some(story) = self.copy_story() {
-            return story.run(seed, trace);
+        if let Some(scenario) = self.copy_scenario() {
+            return scenario.run(seed, trace);
         }
         if self.needs_two_sites() {
             return sites::run(seed, trace);
@@ -256,37 +256,37 @@ impl Bug {
         {
             return crate::retiming::run(seed, trace);
         }
-        match self.story().map(Scenario::parse) {
-            Some(Ok(story)) => story.play(seed, trace),
+        match self.scenario().map(Scenario::parse) {
+            Some(Ok(scenario)) => scenario.play(seed, trace),
             Some(Err(what)) => panic!("{}: {what}", self.name()),
             None => simulation::run(self.profile(seed), seed, trace),
         }
     }
 
-    fn site_story(self) -> Option<SiteStory> {
+    fn site_scenario(self) -> Option<SiteScenario> {
         match self {
-            Bug::Protocol(ProtocolBug::ExpiredStandbyFollows) => Some(SiteStory::LongOutage),
-            Bug::Protocol(ProtocolBug::CopyStaysHidden) => Some(SiteStory::InterruptedCopy),
-            Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored) => Some(SiteStory::UnseenRenewal),
-            Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteStory::LostCopies),
-            Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteStory::RemovedUser),
-            Bug::Protocol(ProtocolBug::CopyNeedsNoLease) => Some(SiteStory::UnheardPromotion),
+            Bug::Protocol(ProtocolBug::ExpiredStandbyFollows) => Some(SiteScenario::LongOutage),
+            Bug::Protocol(ProtocolBug::CopyStaysHidden) => Some(SiteScenario::InterruptedCopy),
+            Bug::Protocol(ProtocolBug::KeyspaceIdsIgnored) => Some(SiteScenario::UnseenRenewal),
+            Bug::Protocol(ProtocolBug::RecoveredStandbyFollows) => Some(SiteScenario::LostCopies),
+            Bug::Protocol(ProtocolBug::StandbyKeepsUsers) => Some(SiteScenario::RemovedUser),
+            Bug::Protocol(ProtocolBug::CopyNeedsNoLease) => Some(SiteScenario::UnheardPromotion),
             Bug::Protocol(
                 ProtocolBug::ReplacedPrimaryWrites | ProtocolBug::RejoinTrustsAbsence | ProtocolBug::TermUnreported,
-            ) => Some(SiteStory::ReturningPrimary),
-            Bug::Protocol(ProtocolBug::WrongClockDelaysTerm) => Some(SiteStory::WrongKeeperClock),
-            Bug::Protocol(ProtocolBug::DeferredObjectForgotten) => Some(SiteStory::FutureWrites),
-            Bug::Protocol(ProtocolBug::ExpiredValuesKept) => Some(SiteStory::ExpiringValues),
-            Bug::Protocol(ProtocolBug::TrimTrustsOneMoment) => Some(SiteStory::JumpBesideExpiry),
+            ) => Some(SiteScenario::ReturningPrimary),
+            Bug::Protocol(ProtocolBug::WrongClockDelaysTerm) => Some(SiteScenario::WrongKeeperClock),
+            Bug::Protocol(ProtocolBug::DeferredObjectForgotten) => Some(SiteScenario::FutureWrites),
+            Bug::Protocol(ProtocolBug::ExpiredValuesKept) => Some(SiteScenario::ExpiringValues),
+            Bug::Protocol(ProtocolBug::TrimTrustsOneMoment) => Some(SiteScenario::JumpBesideExpiry),
             _ => None,
         }
     }
 
-    fn copy_story(self) -> Option<CopyStory> {
+    fn copy_scenario(self) -> Option<CopyScenario> {
         match self {
-            Bug::Protocol(ProtocolBug::CopyHasNoWindow) => Some(CopyStory::ManyShards),
-            Bug::Protocol(ProtocolBug::CursorOutlivesCopy) => Some(CopyStory::AbsentMember),
-            Bug::Protocol(ProtocolBug::FirstCopyUnsaved) => Some(CopyStory::Restarts),
+            Bug::Protocol(ProtocolBug::CopyHasNoWindow) => Some(CopyScenario::ManyShards),
+            Bug::Protocol(ProtocolBug::CursorOutlivesCopy) => Some(CopyScenario::AbsentMember),
+            Bug::Protocol(ProtocolBug::FirstCopyUnsaved) => Some(CopyScenario::Restarts),
             _ => None,
         }
     }
@@ -308,22 +308,22 @@ impl Bug {
     }
 
     /// Looks for the bug in one seed after another.
-    pub fn hunt(self, seeds_max: u64) -> Hunt {
+    pub fn detect(self, seeds_max: u64) -> Detection {
         for seed in 0..seeds_max {
-            let sound = self.run(seed, false);
-            if let Some(violation) = sound.violation {
-                return Hunt::FalseAlarm { seed, violation };
+            let clean = self.run(seed, false);
+            if let Some(violation) = clean.violation {
+                return Detection::FalseAlarm { seed, violation };
             }
-            let bitten =
+            let found =
                 Bug::with(Some(self), || self.run(seed, false)).violation.filter(|violation| self.is_for(violation));
-            if let Some(violation) = bitten {
-                return Hunt::Caught { seeds: seed + 1, violation };
+            if let Some(violation) = found {
+                return Detection::Caught { seeds: seed + 1, violation };
             }
         }
-        Hunt::Escaped { seeds: seeds_max }
+        Detection::Escaped { seeds: seeds_max }
     }
 
-    /// Was it found by whom it was planted for? Most bugs do harm that several checkers see; who sees it first is chance.
+    /// True if the checker of `violation` counts for this bug. For most bugs any checker does, because several see the harm.
     fn is_for(self, violation: &Violation) -> bool {
         match self {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => violation.checker == "shown",

@@ -52,7 +52,7 @@ pub struct Profile {
     pub clock_jump: Duration,
     /// Whether the nodes start with `rewind-clock`.
     pub rewinds_clocks: bool,
-    /// True if the story retimes versions. A dot then does not identify a write, so the story states each reply.
+    /// True if the scenario retimes versions. A dot then does not identify a write, so the scenario states each reply.
     pub retimes: bool,
     pub steps: StepWeights,
     /// The maximum time between two fault steps.
@@ -188,7 +188,7 @@ impl Profile {
         profile
     }
 
-    /// Makes the choices that only seeds have, and not the hunts for planted bugs. `random` is a stream of their own.
+    /// Makes the choices that only seeds have, and not the searches for planted bugs. `random` is a stream of their own.
     pub fn vary(&mut self, random: &mut Random) {
         // The loss of most keepers takes several disks at once.
         self.survives_losses = random.happens(Permille(750)) && !self.steps.has(&[FaultKind::Recovered]);

@@ -1,7 +1,7 @@
 //! Simulated register clients. Each runs one operation at a time and retries it until it learns the outcome.
 //!
 //! They call the cores directly, without a connection, so any request or reply can be lost, delayed, or arrive while
-//! another node is handling the same request. Each operation is recorded as a [`Told`].
+//! another node is handling the same request. Each operation is recorded as a [`RegisterOperation`].
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ pub enum Outcome {
 
 /// One operation in the history, including all its attempts.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Told {
+pub struct RegisterOperation {
     /// The key, counted from 0.
     pub key: usize,
     pub call: RegisterCall,
@@ -80,7 +80,7 @@ pub struct Registers {
     tries: u64,
     pub epoch: u64,
     /// The operations, in the order in which they started.
-    pub history: Vec<Told>,
+    pub history: Vec<RegisterOperation>,
 }
 
 #[derive(Debug, Default)]
@@ -211,7 +211,8 @@ impl Registers {
     /// Replaces the client's pending change with an equivalent edit.
     fn edit_instead(&mut self, client: usize, key: usize) {
         let Some(asked) = &mut self.clients[client].asked else { return };
-        let Told { call: RegisterCall::Change(condition, action, known), ttl, .. } = self.history[asked.place].clone()
+        let RegisterOperation { call: RegisterCall::Change(condition, action, known), ttl, .. } =
+            self.history[asked.place].clone()
         else {
             return;
         };
@@ -248,7 +249,7 @@ impl Registers {
         } else {
             (RegisterCall::Get, DataRequest::Get { key: object_key(key), options: RequestOptions::default() })
         };
-        self.history.push(Told { key, call, ttl, started: now, ended: None, outcome: Outcome::Unknown });
+        self.history.push(RegisterOperation { key, call, ttl, started: now, ended: None, outcome: Outcome::Unknown });
         self.clients[client].asked = Some(Asked {
             place,
             request,
@@ -328,7 +329,7 @@ impl Registers {
     }
 }
 
-impl Told {
+impl RegisterOperation {
     /// The register version that the client received, if any.
     pub fn version(&self) -> Option<Ballot> {
         match self.outcome {

@@ -15,7 +15,7 @@
 //!
 //! | `plays` | The other lines are |
 //! |---|---|
-//! | `clients` | a [`Plan`], beside random clients |
+//! | `clients` | a [`Plan`], with random clients |
 //! | `sites` | a [`SitesPlan`] |
 //! | `single-fault NAME` | none: see [`availability`] |
 //! | no such line | a [`Scenario`], which has its requests too |
@@ -47,21 +47,21 @@ enum ReplayedRun {
     Sites(Box<SitesPlan>),
     SingleFault(NodeFault),
     /// The text of a scenario. Other lines are empty, so that an error has the right number.
-    Story(String),
+    Scenario(String),
 }
 
 impl Replay {
     /// Parses a file. The error names the line.
     pub fn parse(text: &str) -> Result<Replay, String> {
-        let mut replay = Replay { seed: 0, tries: 1, shows: None, run: ReplayedRun::Story(String::new()) };
+        let mut replay = Replay { seed: 0, tries: 1, shows: None, run: ReplayedRun::Scenario(String::new()) };
         for (number, line) in (1..).zip(text.lines()) {
             replay.read(line).map_err(|what| format!("line {number}: {what}"))?;
-            if let ReplayedRun::Story(story) = &mut replay.run {
-                story.push('\n');
+            if let ReplayedRun::Scenario(text) = &mut replay.run {
+                text.push('\n');
             }
         }
-        if let ReplayedRun::Story(story) = &replay.run {
-            Scenario::parse(story)?;
+        if let ReplayedRun::Scenario(text) = &replay.run {
+            Scenario::parse(text)?;
         }
         Ok(replay)
     }
@@ -82,7 +82,7 @@ impl Replay {
             (words, ReplayedRun::Clients(plan)) => plan.read(words)?,
             (words, ReplayedRun::Sites(plan)) => plan.read(words)?,
             (_, ReplayedRun::SingleFault(_)) => return Err("a single fault has no further lines".into()),
-            (_, ReplayedRun::Story(story)) => story.push_str(line),
+            (_, ReplayedRun::Scenario(text)) => text.push_str(line),
         }
         Ok(())
     }
@@ -97,7 +97,7 @@ impl Replay {
             ReplayedRun::Clients(plan) => simulation::play(plan, seed, readable),
             ReplayedRun::Sites(plan) => sites::play(plan, seed, readable),
             ReplayedRun::SingleFault(fault) => availability::run(Some(*fault), seed, readable),
-            ReplayedRun::Story(text) => Scenario::parse(text).expect("it was parsed before").play(seed, readable),
+            ReplayedRun::Scenario(text) => Scenario::parse(text).expect("it was parsed before").play(seed, readable),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Runs in which all clocks are ahead for a while, and an operator then retimes the keys.
 //!
 //! A seed gives the text of a scenario. Its requests follow one another, so a map of the values says what each must
-//! return. A member may miss any part of the story, and return before or after real time has reached the wrong times.
+//! return. A member may miss any part of the scenario, and return before or after real time has reached the wrong times.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ const JUMP_MILLIS: [u64; 3] = [100_000, 86_400_000, 31_536_000_000];
 
 /// Plays the scenario of a seed.
 pub fn run(seed: u64, readable: bool) -> Report {
-    let script = Story::new(seed).tell();
+    let script = ScriptWriter::new(seed).script();
     let scenario = Scenario::parse(&script.join("\n")).expect("the script has only known steps");
     Report { script, ..scenario.play(seed, readable) }
 }
 
-struct Story {
+struct ScriptWriter {
     random: Random,
     lines: Vec<String>,
     millis: u64,
@@ -32,11 +32,11 @@ struct Story {
     sums: BTreeMap<u64, u64>,
 }
 
-impl Story {
-    fn new(seed: u64) -> Story {
+impl ScriptWriter {
+    fn new(seed: u64) -> ScriptWriter {
         let mut random = Random::from_seed(seed ^ 0x7e71_3e00);
         let nodes = random.between(3, 4);
-        Story {
+        ScriptWriter {
             random,
             lines: Vec::new(),
             millis: 500,
@@ -47,7 +47,7 @@ impl Story {
         }
     }
 
-    fn tell(mut self) -> Vec<String> {
+    fn script(mut self) -> Vec<String> {
         let jump = *self.random.pick(&JUMP_MILLIS);
         let (shards, sweeps) = (self.random.between(1, 2), *self.random.pick(&[3, 3, 40]));
         let settings = format!("nodes {}\nshards {shards}\nsweeps {sweeps}s\nclock-jump {jump}ms", self.nodes);
@@ -85,7 +85,7 @@ impl Story {
         self.lines
     }
 
-    /// Adds a step, after which the story waits for `millis`.
+    /// Adds a step, after which the scenario waits for `millis`.
     fn add(&mut self, millis: u64, step: String) {
         self.lines.push(format!("at {}ms {step}", self.millis));
         self.millis += millis;

@@ -1,7 +1,7 @@
 //! Scenarios in text files: timed faults, client requests and the expected replies.
 //!
 //! ```text
-//! # Lines that begin with # say what the story teaches.
+//! # Lines that begin with # say what the scenario teaches.
 //! nodes 3
 //! shards 2
 //! at 10ms   c1 put siblings/k0 apple via n1 w=all -> done
@@ -16,7 +16,7 @@
 //! The step `status` checks the verdict of `rondo status`; leave it a few seconds before the next step.
 //! `paused n4` checks that the node reports a paused move and has fetched nothing; `moved`, that no move is under way.
 //! `retimed` checks that no correction of the time is in force, and that no stored version is in the future.
-//! `swept 10s` checks that three sweeps have begun after that time of the story.
+//! `swept 10s` checks that three sweeps have begun after that time of the scenario.
 //! `reached MergeOvertaken` checks that the run has taken that [rare branch](Probe), in a build that has probes.
 //!
 //! `load lww 600 50 via n1` puts the first 600 keys with values of 50 bytes. It and [`ProgressStep`] take as long as
@@ -418,7 +418,7 @@ fn compare(line: usize, expected: &[String], mut told: Vec<String>) -> Result<()
     expected.sort();
     match expected.is_empty() || told == expected {
         true => Ok(()),
-        false => Err(broken(line, &format!("expected {expected:?} and was told {told:?}"))),
+        false => Err(broken(line, &format!("expected {expected:?} and got {told:?}"))),
     }
 }
 

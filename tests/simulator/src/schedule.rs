@@ -1,6 +1,6 @@
 //! The event queue of the simulation, ordered by time and sequence number.
 //!
-//! Time stands still while an event is handled and then jumps to the next event. Events with the same time run in the
+//! Time does not advance while an event is handled and then jumps to the next event. Events with the same time run in the
 //! order in which they were scheduled, so the order is deterministic.
 
 use core::time::Duration;

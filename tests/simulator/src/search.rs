@@ -1,4 +1,4 @@
-//! Plays seeds of the ordinary mix on several threads, goes on after a failure, and groups the failures by their cause.
+//! Plays seeds of the ordinary mix on several threads, continues after a failure, and groups the failures by their cause.
 
 use core::ops::Range;
 use core::time::Duration;

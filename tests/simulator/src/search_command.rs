@@ -175,7 +175,7 @@ pub fn print_failure(report: &Report, tail: Option<usize>) {
     if let Some(tail) = tail {
         println!("faults:");
         report.script.iter().for_each(|line| println!("  {line}"));
-        println!("diary:");
+        println!("trace:");
         let skipped = report.tail.len().saturating_sub(tail);
         report.tail[skipped..].iter().for_each(|line| println!("  {line}"));
     }

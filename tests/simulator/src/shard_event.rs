@@ -34,7 +34,7 @@ pub(crate) enum ShardEvent {
     /// The answer to it.
     QuotaShares(Box<rondo_driver::QuotaShares>),
     /// The dialled node answers that the caller is not a member any more.
-    Told(NodeId, Box<PeerAdmitted>),
+    PeerAdmitted(NodeId, Box<PeerAdmitted>),
     /// A disk operation has ended.
     Disk(u64),
     Redis(RedisEvent),

@@ -1,4 +1,4 @@
-//! One run, from its seed to its verdict: first safety under faults, then healing, then liveness, then the promises.
+//! One run, from its seed to its verdict: safety under faults, then recovery, liveness and the final checks.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -25,28 +25,28 @@ use crate::nemesis;
 use crate::plan::Plan;
 use crate::profile::Profile;
 use crate::random::{Permille, Random};
-use crate::registers::{self, Outcome, Told};
+use crate::registers::{self, Outcome, RegisterOperation};
 use crate::shard::SimShard;
 use crate::world::World;
 use crate::{sites, size};
 
-/// Time under faults, at most; runs end earlier when their operations are done.
+/// The longest time under faults. A run ends it earlier when its operations are done.
 const FAULT_TIME_MAX: Duration = Duration::from_secs(40);
-/// Time in which whatever was asked is answered, given up or forgotten.
+/// The time within which each request is answered or times out.
 const SETTLE_TIME: Duration = Duration::from_secs(8);
-/// Within which each shard has counted its files anew.
+/// The time within which each shard recounts its files.
 const COUNTED_WITHIN: Duration = Duration::from_secs(1);
-/// Everything is compared, filled again and handed over within this time.
+/// The time within which all repairs, fills and deliveries of hints end.
 const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
-/// Within which a replica that did not take a write hears of it: no request runs longer.
+/// The time within which a replica is notified of a write that it has missed. No request runs longer.
 const MISSED_TIME: Duration = Duration::from_secs(3);
-/// A keyspace goes or comes within this time, if nothing is in its way; and whoever asks for its keys is answered.
+/// The time within which a keyspace is dropped or created without faults, and requests for its keys are answered.
 const KEYSPACE_TIME: Duration = Duration::from_millis(500);
-/// Clients of registers ask on so long at most, if the others are done.
+/// The longest time for which the clients of registers continue after the others are done.
 const REGISTER_TIME_MAX: Duration = Duration::from_secs(5);
 /// Operations on registers after all faults.
 const REGISTER_LAST_OPERATIONS: usize = 10;
-/// How often a request is asked again that met a new epoch, and after what time.
+/// The retries of a request that has met a new epoch, and the pause before each.
 const EPOCH_TRIES_MAX: usize = 5;
 const EPOCH_TRY_GAP: Duration = Duration::from_millis(50);
 /// One of this many seeds also plays the fault of a single node.
@@ -61,15 +61,15 @@ const LAGS: Permille = Permille(400);
 /// Answered writes and reads that a single run must have.
 const RUN_ANSWERS_MIN: u64 = 3;
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Report {
     pub coverage: Coverage,
-    /// The broken promise, if any.
+    /// The violated guarantee, if any.
     pub violation: Option<Violation>,
-    /// A number for everything that happened.
+    /// A hash of all events.
     pub hash: u64,
-    /// The diary's last lines, if it was to be readable.
+    /// The last lines of the trace, if a readable one was requested.
     pub tail: Vec<String>,
     /// The lines of a scenario that repeats the run: see [`crate::replay`].
     pub script: Vec<String>,
@@ -132,7 +132,7 @@ pub fn play(plan: &Plan, seed: u64, readable: bool) -> Report {
     report(world, verdict, ["plays clients".to_owned()].into_iter().chain(plan.lines()).collect())
 }
 
-/// Turns a panic into a violation, so that a search goes on and the run can be shrunk.
+/// Turns a panic into a violation, so that a search continues and the run can be shrunk.
 pub(crate) fn guarded(act: impl FnOnce() -> Result<(), Violation>) -> Result<(), Violation> {
     catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
@@ -186,19 +186,19 @@ fn act(world: &mut World) -> Result<(), Violation> {
         let are_done = world.registers.are_done() || REGISTER_TIME_MAX <= world.now() - Instant(0);
         world.workload.operations_left() == 0 && is_idle && are_done
     })?;
-    let is_told = |told: &&Told| !matches!(told.outcome, Outcome::Unknown | Outcome::Nothing);
+    let is_told = |told: &&RegisterOperation| !matches!(told.outcome, Outcome::Unknown | Outcome::Nothing);
     world.coverage.registers_told += world.registers.history.iter().filter(is_told).count() as u64;
     conclude(world)?;
     check_not_empty(world)
 }
 
-/// Heals the world and holds it against every promise.
+/// Ends all faults, and checks every guarantee.
 pub fn conclude(world: &mut World) -> Result<(), Violation> {
     if world.profile.checks_status {
         status::check(world)?;
     }
     world.heal();
-    // A clock that was ahead gave times from the future; its peers believe them when the future has come.
+    // A clock that was ahead has issued future timestamps, which its peers accept once that time has come.
     // The cluster must recover from a step of hours without that.
     let settle = SETTLE_TIME + SETTLE_TIME.min(world.profile.clock_jump * 2);
     world.run(settle, |_| false)?;
@@ -232,7 +232,7 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Replicas get what they lack by themselves, and say so truthfully.
+/// Checks that replicas repair themselves, and report "in sync" only when that is true.
 fn check_in_sync(world: &mut World) -> Result<(), Violation> {
     world.run(MISSED_TIME, |_| false)?;
     wait_for_all(world, "in sync", SimShard::is_in_sync)?;
@@ -287,7 +287,7 @@ fn end_ring_change(world: &mut World) -> Result<(), Violation> {
     Err(Violation::new("topology", format!("the ring still changes, long after all faults: {latest:?}; {epochs:?}")))
 }
 
-/// A keyspace goes, and the next one of its name has none of its keys.
+/// Drops a keyspace, and checks that a new one of the same name has none of its keys.
 fn renew_keyspace(world: &mut World) -> Result<(), Violation> {
     if !world.profile.steps.has(&[FaultKind::NewKeyspace]) {
         return Ok(());
@@ -308,7 +308,7 @@ fn renew_keyspace(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Whatever has rotted is found.
+/// Scrubs all nodes, so that they find all corrupt records.
 fn scrub_all(world: &mut World) {
     let registers = (0..world.profile.registers.keys).map(registers::object_key);
     let keys: Vec<_> = world.history.keys().into_iter().map(Key::object_key).chain(registers).collect();
@@ -317,7 +317,7 @@ fn scrub_all(world: &mut World) {
     }
 }
 
-/// All replicas compare what they hold, as an operator can ask them to, and hand over what they keep for others.
+/// Makes all replicas compare their data, as `rondo repair` does, and deliver their hints.
 fn compare_all(world: &mut World) -> Result<(), Violation> {
     world.cluster.seats().for_each(|seat| world.compare(seat));
     let is_healed = |shard: &SimShard| {
@@ -327,7 +327,7 @@ fn compare_all(world: &mut World) -> Result<(), Violation> {
     wait_for_all(world, "healed", is_healed)
 }
 
-/// Each shard comes to this by itself.
+/// Runs until `is_so` holds for every shard.
 fn wait_for_all(world: &mut World, what: &str, is_so: fn(&SimShard) -> bool) -> Result<(), Violation> {
     world.run(HEAL_TIME_MAX, |world| world.shards().all(is_so))?;
     let Some(shard) = world.shards().find(|shard| !is_so(shard)) else { return Ok(()) };
@@ -336,14 +336,14 @@ fn wait_for_all(world: &mut World, what: &str, is_so: fn(&SimShard) -> bool) -> 
     Err(Violation::new("liveness", format!("{place:?} is not {what}, long after all faults: {wounds:?}; {stats:?}")))
 }
 
-/// Whatever is deleted goes. False where sweeps are rare.
+/// Runs until all tombstones are purged. Returns false if the profile has too few sweeps for that.
 fn sweep(world: &mut World) -> Result<bool, Violation> {
     // The count of dead objects includes retimed tombstones until their files are merged.
     if SWEEP_INTERVAL <= world.profile.sweep_interval || world.profile.retimes {
         return Ok(false);
     }
     let has_dead = |shard: &SimShard| 0 < shard.driver.dead_objects();
-    // Files are counted now and then: for a moment nobody counts what has just gone there from memory.
+    // Files are counted periodically, so objects that were just flushed are missing from the count for a moment.
     let none_since = Cell::new(None);
     world.run(HEAL_TIME_MAX, |world| {
         let has_some = world.shards().any(has_dead);
@@ -362,7 +362,7 @@ fn sweep(world: &mut World) -> Result<bool, Violation> {
     }
 }
 
-/// Every key is read from all its replicas, through some node.
+/// Reads every key from all its replicas, through some node.
 fn read_all(world: &mut World) -> Result<(), Violation> {
     for key in world.history.keys() {
         let seat = *world.random.pick(&world.cluster.members());
@@ -371,7 +371,7 @@ fn read_all(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// In a whole cluster every client of registers is answered; and what all were told is in order.
+/// Checks that a healthy cluster answers every client of registers, and that the history is linearizable.
 fn check_registers(world: &mut World) -> Result<(), Violation> {
     if world.registers.are_done() {
         check_register_copies(world)?;
@@ -384,7 +384,7 @@ fn check_registers(world: &mut World) -> Result<(), Violation> {
         return Err(Violation::new("liveness", format!("{last:?} is not answered, long after all faults")));
     }
     world.coverage.register_operations += world.registers.history.len() as u64;
-    // With a majority of replicas goes what they had agreed on.
+    // The loss of most replicas may lose the values that they had agreed on.
     // A retimed register changes its version without a write.
     if world.has_lost_majority || world.profile.retimes {
         return Ok(());
@@ -434,7 +434,7 @@ pub(crate) fn held(world: &mut World, node: Seat, key: &ObjectKey) -> (bool, Opt
 fn must(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<(), Violation> {
     let mut id = liveness::ask(world, seat, key, kind, Level::All)?;
     let is_outdated = |world: &World, id| match world.history.operation(id).outcome {
-        // A last sweep is being told to all shards: clients ask again.
+        // The epoch of a last sweep has not reached all shards, so clients retry.
         history::Outcome::Refused(Some(Refusal::EpochTooOld)) => true,
         // This read has met a damaged record of its key, which is being repaired.
         history::Outcome::Refused(Some(Refusal::NotEnoughReplicas)) => {

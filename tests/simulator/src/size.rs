@@ -36,7 +36,7 @@ fn script(seed: u64) -> Vec<String> {
         }
     };
     let mut lines = vec!["vnode-bits 2".into(), format!("pages {page}")];
-    lines.extend(story(kind, &mut random).lines().map(|line| line.trim().replace("DATA", data)));
+    lines.extend(scenario(kind, &mut random).lines().map(|line| line.trim().replace("DATA", data)));
     // The replicas have pulled from each other since the load, and it is in their runs.
     lines.extend(["n1", "n2", "n3"].map(|node| format!("at 16s pull {node}")));
     lines.push("at 19s checkpoint n1 n2 n3".into());
@@ -50,7 +50,7 @@ fn script(seed: u64) -> Vec<String> {
 }
 
 /// The steps that load `DATA`, and cause work of this kind at 31 s.
-fn story(kind: WorkKind, random: &mut Random) -> String {
+fn scenario(kind: WorkKind, random: &mut Random) -> String {
     // With four virtual nodes, each of three nodes is the only replica of some keys of the small keyspace.
     let beside_small = "at 1s replicas siblings 1\nat 8s load lww DATA via n1";
     let loaded = "at 8s load lww DATA via n1";

@@ -163,7 +163,7 @@ impl SharedStore {
         state.backups = BackupChain::default();
     }
 
-    /// Whether some records are damaged or cannot be read. It reads no file that has rotted, so that the store still has to
+    /// Whether some records are damaged or cannot be read. It reads no file that is corrupt, so that the store still has to
     /// find that by itself.
     pub fn is_damaged(&self) -> bool {
         let state = &mut *self.state();

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_story_has_the_same_hash() {
+    fn the_same_scenario_has_the_same_hash() {
         assert_eq!(check(&[("send", 1), ("drop", 2)]), check(&[("send", 1), ("drop", 2)]));
     }
 
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_readable_diary_asks_for_lines() {
+    fn only_a_readable_trace_asks_for_lines() {
         let mut silent = Trace::new(false);
         silent.note(Instant(0), "send", &[], || unreachable!("nobody reads this"));
         let mut readable = Trace::new(true);

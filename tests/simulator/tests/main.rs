@@ -5,5 +5,5 @@ extern crate rondo_time_limit;
 
 mod failures;
 mod objective;
+mod scenarios;
 mod seeds;
-mod stories;

@@ -18,7 +18,7 @@ impl World {
             Step::Lose { at } => with_health(at, &[Health::Well, Health::CutOff, Health::WithoutKeepers], Health::Lost),
             Step::CutOff { at } => with_health(at, &[Health::Well], Health::CutOff),
             Step::LoseKeepers { at } => with_health(at, &[Health::Well], Health::WithoutKeepers),
-            Step::Mend { at } => with_health(at, &[Health::CutOff, Health::WithoutKeepers], Health::Well),
+            Step::Reconnect { at } => with_health(at, &[Health::CutOff, Health::WithoutKeepers], Health::Well),
             Step::Restart { at } => started(at, self.sites[at].clone()),
             Step::RebuildEmpty { at } if !self.sites[at].topology.site.is_used() => None,
             Step::RebuildEmpty { at } => started(at, Site::empty(self.new_number(), self.now)),

@@ -47,7 +47,7 @@ pub enum Step {
         at: usize,
     },
     /// The links and the keepers are back.
-    Mend {
+    Reconnect {
         at: usize,
     },
     /// All nodes start, also after a loss.
@@ -95,7 +95,7 @@ impl Step {
                 even_if_alive,
                 even_if_incomplete,
             });
-            let events = [Step::Lose { at }, Step::CutOff { at }, Step::LoseKeepers { at }, Step::Mend { at }];
+            let events = [Step::Lose { at }, Step::CutOff { at }, Step::LoseKeepers { at }, Step::Reconnect { at }];
             let starts = [Step::Restart { at }, Step::RebuildEmpty { at }, Step::Restore { at }];
             with_other.chain(promotions).chain([Step::Switch { at }, Step::Detach { at }]).chain(events).chain(starts)
         })

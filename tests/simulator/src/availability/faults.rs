@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use crate::costs::DiskStall;
-use crate::fault::{Fault, Mood, Seat};
+use crate::fault::{DiskMode, Fault, Seat};
 use crate::world::World;
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -62,7 +62,7 @@ impl NodeFault {
             world.hardware[node.0].stall = DiskStall { read_delay, log_delay, until: now + time };
             (Vec::new(), None)
         };
-        let mood = |mood| (vec![Fault::Disk { node, mood }], Some(Fault::Disk { node, mood: Mood::Well }));
+        let mode = |mode| (vec![Fault::Disk { node, mode }], Some(Fault::Disk { node, mode: DiskMode::Healthy }));
         let (faults, recovery) = match self {
             NodeFault::Restart => (vec![Fault::Stop { nodes: nodes.clone() }], Some(Fault::Start { nodes })),
             NodeFault::Kill => (vec![Fault::Crash { nodes: nodes.clone() }], Some(Fault::Start { nodes })),
@@ -70,25 +70,25 @@ impl NodeFault {
                 let shards = 0..world.cluster.shards(node).get();
                 (shards.map(|shard| Fault::Stall { node, shard, time }).collect(), None)
             }
-            NodeFault::CutOff => (vec![Fault::Partition { left: nodes, right: peers }], Some(Fault::Mend)),
+            NodeFault::CutOff => (vec![Fault::Partition { left: nodes, right: peers }], Some(Fault::Reconnect)),
             NodeFault::NotHeard => {
-                (peers.into_iter().map(|to| Fault::OneWay { from: node, to }).collect(), Some(Fault::Mend))
+                (peers.into_iter().map(|to| Fault::OneWay { from: node, to }).collect(), Some(Fault::Reconnect))
             }
             NodeFault::NotHearing => {
-                (peers.into_iter().map(|from| Fault::OneWay { from, to: node }).collect(), Some(Fault::Mend))
+                (peers.into_iter().map(|from| Fault::OneWay { from, to: node }).collect(), Some(Fault::Reconnect))
             }
             NodeFault::LossyLinks => {
                 world.network.lossy = Some(node);
-                (Vec::new(), Some(Fault::Mend))
+                (Vec::new(), Some(Fault::Reconnect))
             }
             NodeFault::SlowReads => stall(slow, Duration::ZERO),
             NodeFault::SlowSyncs => stall(Duration::ZERO, slow),
             NodeFault::SlowDisk => stall(slow, slow),
             NodeFault::HungReads => stall(time, Duration::ZERO),
             NodeFault::HungSyncs => stall(Duration::ZERO, time),
-            NodeFault::HungDisk => mood(Mood::Hung),
-            NodeFault::FailingDisk => mood(Mood::Failing),
-            NodeFault::FullDisk => mood(*world.random.pick(&[Mood::Full, Mood::FullUnseen])),
+            NodeFault::HungDisk => mode(DiskMode::Hung),
+            NodeFault::FailingDisk => mode(DiskMode::Failing),
+            NodeFault::FullDisk => mode(*world.random.pick(&[DiskMode::Full, DiskMode::FullUnseen])),
             NodeFault::ClockAhead | NodeFault::ClockBehind => {
                 let step = *world.random.pick(&[MILLI * 2000, MILLI * 60_000, CLOCK_STEP_MAX]);
                 let millis = step.as_millis() as i64 * if self == NodeFault::ClockAhead { 1 } else { -1 };

@@ -2,7 +2,7 @@
 //! nothing stays refused.
 //!
 //! The other seeds cannot check this. Their faults overlap, so any request may fail, and their clients do not follow the
-//! rules of the real one. Here one node of three to seven has one fault, beside programs that use the default levels.
+//! rules of the real one. Here one node of three to seven has one fault, with programs that use the default levels.
 //! Half of them ask the replicas of each key, and half only one healthy node, which forwards their writes.
 
 mod faults;

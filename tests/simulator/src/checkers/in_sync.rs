@@ -9,7 +9,7 @@ use rondo_protocol::causality::Ballot;
 use super::{Copy, Evidence, Violation, acknowledged};
 use crate::fault::Seat;
 use crate::history::{Key, Outcome};
-use crate::registers::Told;
+use crate::registers::RegisterOperation;
 
 /// One replica's copy of a register.
 #[derive(Clone, Copy, Debug)]
@@ -57,13 +57,13 @@ fn check_key(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
 /// A late retry of an applied change is accepted under a new ballot and changes nothing. If it reaches only one
 /// replica, repair may spread it to a majority although it was never acknowledged. A copy with the same version as the
 /// majority is therefore up to date.
-pub fn check_register(key: usize, history: &[Told], copies: &[RegisterCopy]) -> Result<(), Violation> {
+pub fn check_register(key: usize, history: &[RegisterOperation], copies: &[RegisterCopy]) -> Result<(), Violation> {
     let Some(latest) = copies.iter().max_by_key(|copy| copy.accepted).filter(|copy| !copy.may_be_removed) else {
         return Ok(());
     };
     let is_of_majority =
         |ballot: &Ballot| copies.len() / 2 < copies.iter().filter(|copy| copy.accepted == *ballot).count();
-    let told = history.iter().filter(|told| told.key == key).filter_map(Told::version);
+    let told = history.iter().filter(|told| told.key == key).filter_map(RegisterOperation::version);
     let agreed = copies.iter().map(|copy| copy.accepted).filter(is_of_majority);
     let Some(known) = told.chain(agreed).filter(|ballot| *ballot <= latest.accepted).max() else { return Ok(()) };
     let written = copies.iter().find(|copy| copy.accepted == known && is_of_majority(&known)).map(|copy| copy.written);

@@ -13,7 +13,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::wire::request::{Action, Condition};
 
 use super::Violation;
-use crate::registers::{Outcome, RegisterCall, Told};
+use crate::registers::{Outcome, RegisterCall, RegisterOperation};
 
 /// The maximum number of operations per key that the search can handle.
 const OPERATIONS_MAX: usize = 512;
@@ -32,7 +32,7 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Version {
     /// A version that was returned to the client that wrote it.
-    Told(Ballot),
+    Known(Ballot),
     /// The unknown version written by the operation at this index; its client did not receive it.
     Of(usize),
 }
@@ -41,16 +41,17 @@ enum Version {
 ///
 /// A value must expire when its TTL has passed, within a tolerance of `clock_difference`. An expired value never
 /// reappears.
-pub fn check(history: &[Told], clock_difference: Duration) -> Result<usize, Violation> {
+pub fn check(history: &[RegisterOperation], clock_difference: Duration) -> Result<usize, Violation> {
     let mut undecided = 0;
     for key in 0..=history.iter().map(|told| told.key).max().unwrap_or_default() {
-        let operations: Vec<Told> = history.iter().filter(|told| told.key == key).flat_map(parts).collect();
+        let operations: Vec<RegisterOperation> =
+            history.iter().filter(|told| told.key == key).flat_map(parts).collect();
         match Search::new(&operations, clock_difference).run() {
             Some(true) => {}
             None => undecided += 1,
             Some(false) => {
                 let lines: Vec<String> = operations.iter().map(line).collect();
-                let what = format!("no order explains what was told of register {key}:\n  {}", lines.join("\n  "));
+                let what = format!("no order explains the history of register {key}:\n  {}", lines.join("\n  "));
                 return Err(Violation::new("linearizable", what));
             }
         }
@@ -60,12 +61,13 @@ pub fn check(history: &[Told], clock_difference: Duration) -> Result<usize, Viol
 
 /// Converts an operation into the steps to linearize. A conflict may return a state later than the one it compared
 /// with, so it also counts as a separate read.
-fn parts(told: &Told) -> Vec<Told> {
+fn parts(told: &RegisterOperation) -> Vec<RegisterOperation> {
     match told.outcome {
         _ if told.call == RegisterCall::Look => Vec::new(),
         Outcome::Nothing => Vec::new(),
         Outcome::Conflict(value, version) => {
-            let read = Told { call: RegisterCall::Get, outcome: Outcome::Holds(value, version), ..told.clone() };
+            let read =
+                RegisterOperation { call: RegisterCall::Get, outcome: Outcome::Holds(value, version), ..told.clone() };
             vec![told.clone(), read]
         }
         Outcome::Unknown if told.call == RegisterCall::Get => Vec::new(),
@@ -75,7 +77,7 @@ fn parts(told: &Told) -> Vec<Told> {
     }
 }
 
-fn line(told: &Told) -> String {
+fn line(told: &RegisterOperation) -> String {
     let millis = |at: Instant| at.0 as f64 / 1e6;
     let ended = told.ended.filter(|_| told.outcome != Outcome::Unknown).map_or(f64::INFINITY, millis);
     let ttl = told.ttl.map_or_else(String::new, |ttl| format!(" for {ttl:?}"));
@@ -98,7 +100,7 @@ impl Places {
 }
 
 struct Search<'a> {
-    operations: &'a [Told],
+    operations: &'a [RegisterOperation],
     /// The versions that were returned to their writers.
     told: HashSet<Ballot>,
     clock_difference: Duration,
@@ -106,7 +108,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn new(operations: &[Told], clock_difference: Duration) -> Search<'_> {
+    fn new(operations: &[RegisterOperation], clock_difference: Duration) -> Search<'_> {
         let told = operations.iter().filter_map(|told| match told.outcome {
             Outcome::Changed(version, _) => Some(version),
             _ => None,
@@ -122,7 +124,7 @@ impl Search<'_> {
         }
         let places = 0..self.operations.len();
         let must = |place: &usize| self.operations[*place].outcome != Outcome::Unknown;
-        let nothing = State { value: None, version: Version::Told(Ballot::default()), expires_by: None };
+        let nothing = State { value: None, version: Version::Known(Ballot::default()), expires_by: None };
         let mut open = vec![(Places::default(), nothing)];
         while let Some((done, state)) = open.pop() {
             if STEPS_MAX < self.been.len() {
@@ -156,16 +158,16 @@ impl Search<'_> {
         let (met, written) = (&self.operations[place], &self.operations[writer]);
         let ttl = written.ttl.unwrap_or_default();
         // An operation with an unknown outcome may take effect at any later time.
-        let ended = |told: &Told| told.ended.filter(|_| told.outcome != Outcome::Unknown);
+        let ended = |told: &RegisterOperation| told.ended.filter(|_| told.outcome != Outcome::Unknown);
         let may_be_there = ended(written).is_none_or(|end| met.started <= end + ttl + self.clock_difference);
         let may_be_gone = ended(met).is_none_or(|end| written.started + ttl <= end + self.clock_difference);
-        let gone = State { value: None, version: Version::Told(Ballot::default()), expires_by: None };
+        let gone = State { value: None, version: Version::Known(Ballot::default()), expires_by: None };
         [Some(state).filter(|_| may_be_there), Some(gone).filter(|_| may_be_gone)]
     }
 
     /// The state after applying the operation. `None` if that contradicts the reply that its client received.
     fn apply(&self, place: usize, state: State) -> Option<State> {
-        let Told { call, outcome, ttl, .. } = &self.operations[place];
+        let RegisterOperation { call, outcome, ttl, .. } = &self.operations[place];
         let (condition, action, known) = match (call, outcome) {
             (RegisterCall::Get, Outcome::Holds(value, version)) => {
                 let is_shown = *value == state.value && self.is_version(state, *version).unwrap_or(true);
@@ -186,7 +188,7 @@ impl Search<'_> {
             Action::Add(more) => Some(state.value.unwrap_or(0) + more),
         };
         // An empty register has the default version.
-        let of = |version| if value.is_some() { version } else { Version::Told(Ballot::default()) };
+        let of = |version| if value.is_some() { version } else { Version::Known(Ballot::default()) };
         let expires_by = match action {
             Action::Add(_) if state.value.is_some() => state.expires_by,
             Action::Put(_) | Action::Add(_) => ttl.map(|_| place),
@@ -195,7 +197,7 @@ impl Search<'_> {
         match outcome {
             Outcome::Changed(version, sum) => {
                 let is_right = holds != Some(false) && (sum.is_none() || *sum == value);
-                is_right.then_some(State { value, version: of(Version::Told(*version)), expires_by })
+                is_right.then_some(State { value, version: of(Version::Known(*version)), expires_by })
             }
             Outcome::Edited(sum) => {
                 let is_right = holds != Some(false) && (sum.is_none() || *sum == value);
@@ -213,7 +215,7 @@ impl Search<'_> {
     /// Whether the register has this version. `None` if that is unknown.
     fn is_version(&self, state: State, version: Ballot) -> Option<bool> {
         match state.version {
-            Version::Told(told) => Some(told == version),
+            Version::Known(told) => Some(told == version),
             Version::Of(_) if self.told.contains(&version) => Some(false),
             Version::Of(_) => None,
         }
@@ -229,8 +231,8 @@ mod tests {
         Ballot { epoch: 1, dot: Dot { hlc: Hlc(number), actor: ActorId::default() } }
     }
 
-    fn told(started: u64, ended: u64, call: RegisterCall, outcome: Outcome) -> Told {
-        Told { key: 0, call, ttl: None, started: Instant(started), ended: Some(Instant(ended)), outcome }
+    fn told(started: u64, ended: u64, call: RegisterCall, outcome: Outcome) -> RegisterOperation {
+        RegisterOperation { key: 0, call, ttl: None, started: Instant(started), ended: Some(Instant(ended)), outcome }
     }
 
     fn put(value: &'static str) -> RegisterCall {
@@ -245,11 +247,11 @@ mod tests {
         Outcome::Holds(Some(value), version(of))
     }
 
-    fn check(operations: &[Told]) -> Result<usize, Violation> {
+    fn check(operations: &[RegisterOperation]) -> Result<usize, Violation> {
         super::check(operations, Duration::from_nanos(2))
     }
 
-    fn check_all(operations: &[Told]) -> bool {
+    fn check_all(operations: &[RegisterOperation]) -> bool {
         check(operations).expect_err("not one").what.contains("no order")
     }
 
@@ -283,8 +285,10 @@ mod tests {
     #[test]
     fn a_value_goes_when_its_time_is_over_and_does_not_come_back() {
         // It expires between 30 and 40; clocks differ by 2.
-        let put =
-            Told { ttl: Some(Duration::from_nanos(30)), ..told(0, 10, put("5"), Outcome::Changed(version(1), None)) };
+        let put = RegisterOperation {
+            ttl: Some(Duration::from_nanos(30)),
+            ..told(0, 10, put("5"), Outcome::Changed(version(1), None))
+        };
         let (there, gone) = (holds(5, 1), Outcome::Holds(None, Ballot::default()));
         for (reads, is_right) in [
             (vec![(11, 27, &there), (41, 42, &there), (43, 44, &gone)], true),
@@ -295,7 +299,7 @@ mod tests {
         ] {
             let reads =
                 reads.into_iter().map(|(started, ended, held)| told(started, ended, RegisterCall::Get, held.clone()));
-            let history: Vec<Told> = core::iter::once(put.clone()).chain(reads).collect();
+            let history: Vec<RegisterOperation> = core::iter::once(put.clone()).chain(reads).collect();
             assert_eq!(check(&history).is_ok(), is_right, "{history:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Checks that a piece of background work ends beside steady writes, and costs no more than what it concerns.
+//! Checks that a piece of background work ends during steady writes, and costs no more than what it concerns.
 //!
 //! The checker runs the world from the command or the start of a node until the cluster is at rest. Meanwhile a client
 //! writes, and a brief fault may recur. `budget` derives the limits from what the replicas lack. The checker fails if:
@@ -7,7 +7,7 @@
 //! 2. The cluster is at rest, and a replica still lacks an object.
 //! 3. A node takes its clock for wrong, or suspects a peer, without such a fault.
 //! 4. Fewer than half of the writes are acknowledged.
-//! 5. A fill ends because a node pauses briefly. It goes on at its token, but its group must then be compared.
+//! 5. A fill ends because a node pauses briefly. It continues at its token, but its group must then be compared.
 
 mod budget;
 
@@ -186,7 +186,7 @@ impl ProgressStep {
         *last = world.now();
         world.coverage.size.interruptions += 1;
         world.plan_fault(*last, fault.clone());
-        world.plan_fault(*last + PARTITION_TIME, Fault::Mend);
+        world.plan_fault(*last + PARTITION_TIME, Fault::Reconnect);
     }
 
     fn check_health(&self, world: &World, suspected: u64) -> Result<(), Violation> {

@@ -30,7 +30,7 @@ const HEALED: Instant = Instant(100);
 
 /// Builds a history: the operations and their outcomes, the dots and the final copies.
 #[derive(Default)]
-struct Told {
+struct HistoryBuilder {
     history: History,
     dots: Dots,
     copies: Vec<Copy>,
@@ -42,7 +42,7 @@ struct Told {
     time: u64,
 }
 
-impl Told {
+impl HistoryBuilder {
     fn begin(&mut self, key: Key, kind: Kind, required: u8, context: VersionVector) -> OpId {
         self.time += 1;
         self.history.begin(Operation {
@@ -149,7 +149,7 @@ fn nothing() -> VersionVector {
 #[test]
 fn a_quorum_read_that_misses_a_quorum_write_is_a_loss() {
     for key in [LWW, SIBLINGS] {
-        let mut told = Told::default();
+        let mut told = HistoryBuilder::default();
         let object = told.put(key, QUORUM, 5, None, nothing());
         told.copies(key, [Some(&object); 3]);
         told.read(key, QUORUM, &[0], object.seen());
@@ -163,7 +163,7 @@ fn a_quorum_read_that_misses_a_quorum_write_is_a_loss() {
 
 #[test]
 fn a_read_of_healed_replicas_that_misses_any_write_is_a_loss() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let object = told.put(LWW, 1, 5, None, nothing());
     told.copies(LWW, [Some(&object); 3]);
     told.time = HEALED.0;
@@ -174,8 +174,8 @@ fn a_read_of_healed_replicas_that_misses_any_write_is_a_loss() {
 }
 
 /// A write of [`LWW`] that `required` nodes have acknowledged, and that a read after healing misses.
-fn missed_write(required: u8) -> (Told, VersionVector) {
-    let mut told = Told::default();
+fn missed_write(required: u8) -> (HistoryBuilder, VersionVector) {
+    let mut told = HistoryBuilder::default();
     let object = told.put(LWW, required, 5, None, nothing());
     told.time = HEALED.0;
     told.read(LWW, ALL, &[], nothing());
@@ -219,7 +219,7 @@ fn a_loss_is_survivable_if_a_majority_has_acknowledged_each_write_or_another_rep
 
 #[test]
 fn a_reply_with_fewer_answers_than_were_required_is_a_lie() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let object = told.put(LWW, 1, 5, None, nothing());
     told.copies(LWW, [Some(&object); 3]);
     let id = told.begin(LWW, Kind::Get, QUORUM, nothing());
@@ -229,7 +229,7 @@ fn a_reply_with_fewer_answers_than_were_required_is_a_lie() {
 
 #[test]
 fn a_sibling_that_nobody_replaced_must_be_shown() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let apple = told.put(SIBLINGS, ALL, 5, None, nothing());
     let both = told.put(SIBLINGS, ALL, 6, Some(&apple), nothing());
     told.copies(SIBLINGS, [Some(&both), Some(&both), Some(&both)]);
@@ -241,7 +241,7 @@ fn a_sibling_that_nobody_replaced_must_be_shown() {
 
 #[test]
 fn a_sibling_that_was_replaced_must_not_be_shown() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let apple = told.put(SIBLINGS, ALL, 5, None, nothing());
     let pear = told.put(SIBLINGS, ALL, 6, Some(&apple), apple.seen());
     told.copies(SIBLINGS, [Some(&pear), Some(&pear), Some(&pear)]);
@@ -253,7 +253,7 @@ fn a_sibling_that_was_replaced_must_not_be_shown() {
 
 #[test]
 fn a_last_write_that_shows_another_value_than_its_dots_is_caught() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let first = told.put(LWW, ALL, 5, None, nothing());
     let second = told.put(LWW, ALL, 6, Some(&first), nothing());
     told.copies(LWW, [Some(&second), Some(&second), Some(&second)]);
@@ -266,7 +266,7 @@ fn a_last_write_that_shows_another_value_than_its_dots_is_caught() {
 #[test]
 fn only_a_write_that_replicas_alone_have_taken_must_win_over_what_all_of_them_had() {
     for is_strict in [true, false] {
-        let mut told = Told::default();
+        let mut told = HistoryBuilder::default();
         let [first, second] = [(6, true), (5, is_strict)].map(|(millis, strict)| {
             told.is_sloppy = !strict;
             let id = told.begin(LWW, Kind::Put { value_bytes: 16 }, ALL, nothing());
@@ -286,7 +286,7 @@ fn only_a_write_that_replicas_alone_have_taken_must_win_over_what_all_of_them_ha
 
 #[test]
 fn replicas_that_end_below_an_acknowledged_write_are_caught() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let first = told.put(LWW, 1, 5, None, nothing());
     let _second = told.put(LWW, 1, 6, Some(&first), nothing());
     told.copies(LWW, [Some(&first), Some(&first), Some(&first)]);
@@ -296,7 +296,7 @@ fn replicas_that_end_below_an_acknowledged_write_are_caught() {
 #[test]
 fn a_replica_that_still_lacks_something_after_healing_is_caught() {
     for key in [LWW, SIBLINGS] {
-        let mut told = Told::default();
+        let mut told = HistoryBuilder::default();
         let object = told.put(key, 1, 5, None, nothing());
         told.copies(key, [Some(&object), Some(&object), None]);
         told.is_caught_by("convergence");
@@ -305,7 +305,7 @@ fn a_replica_that_still_lacks_something_after_healing_is_caught() {
 
 #[test]
 fn a_hint_that_stays_after_healing_is_caught() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let object = told.put(LWW, 1, 5, None, nothing());
     told.copies(LWW, [Some(&object); 3]);
     let fallback = Copy { node: Seat(3), is_replica: false, is_in_sync: true, key: LWW, object: None };
@@ -317,7 +317,7 @@ fn a_hint_that_stays_after_healing_is_caught() {
 
 #[test]
 fn copies_that_differ_after_healing_are_caught() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let apple = told.put(SIBLINGS, ALL, 5, None, nothing());
     let pear = told.put(SIBLINGS, ALL, 6, Some(&apple), apple.seen());
     let kept = object(SIBLINGS, 6, Some(&apple), &nothing(), &History::value_of(OpId(1), 16));
@@ -340,7 +340,7 @@ fn a_value_that_goes_early_or_stays_too_long_is_caught() {
             (2_000_033, true, Some("expiry")),
             (2_000_033, false, None),
         ] {
-            let mut told = Told { ttl: Some(Duration::from_nanos(30)), ..Told::default() };
+            let mut told = HistoryBuilder { ttl: Some(Duration::from_nanos(30)), ..HistoryBuilder::default() };
             let object = told.put(key, ALL, 5, None, nothing());
             (told.time, told.ttl) = (asked_at, None);
             told.read(key, QUORUM, if is_shown { &[0] } else { &[] }, object.seen());
@@ -353,7 +353,7 @@ fn a_value_that_goes_early_or_stays_too_long_is_caught() {
 
 #[test]
 fn a_dot_given_again_is_caught_at_once() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     told.put(LWW, ALL, 5, None, nothing());
     let other = told.begin(LWW, Kind::Put { value_bytes: 16 }, ALL, nothing());
     for (millis, lesson) in [(5, "again"), (4, "backwards")] {
@@ -365,7 +365,7 @@ fn a_dot_given_again_is_caught_at_once() {
 
 #[test]
 fn a_value_that_nobody_put_is_caught_at_once() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let object = object(LWW, 5, None, &nothing(), b"from nowhere at all");
     let verdict = told.dots.observe(&told.history, Instant(told.time), PLACE, &[ACTOR], LWW, &object);
     assert!(verdict.is_err_and(|violation| violation.checker == "dots"));
@@ -374,7 +374,7 @@ fn a_value_that_nobody_put_is_caught_at_once() {
 #[test]
 fn a_version_made_after_its_client_has_given_up_is_caught_at_once() {
     let made_at = |made: Instant| {
-        let mut told = Told::default();
+        let mut told = HistoryBuilder::default();
         let id = told.begin(LWW, Kind::Put { value_bytes: 16 }, ALL, nothing());
         let object = object(LWW, 5, None, &nothing(), &History::value_of(id, 16));
         let verdict = told.dots.observe(&told.history, made, PLACE, &[ACTOR], LWW, &object);

@@ -14,7 +14,7 @@ use rondo_protocol::wire::DataAnswer;
 
 use super::Violation;
 use crate::history::{History, Key, Kind, Outcome};
-use crate::registers::{self, Told};
+use crate::registers::{self, RegisterOperation};
 
 /// A watched key of the workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -111,7 +111,7 @@ impl KeyView {
     pub fn check_current(
         &self,
         Range { start, end: time }: Range<Instant>,
-        (history, changes): (&History, &[Told]),
+        (history, changes): (&History, &[RegisterOperation]),
         excuses: Excuses,
     ) -> Result<(), Violation> {
         self.verdict(self.values.is_some(), || format!("had no event before Current({time:?})"))?;

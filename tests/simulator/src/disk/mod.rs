@@ -1,6 +1,6 @@
 //! A simulated disk with latency, which loses unsynced data in a power cut.
 //!
-//! It can also fail, be full or hang ([`SimDisk::set_mood`]).
+//! It can also fail, be full or hang ([`SimDisk::set_mode`]).
 //!
 //! Each shard has one. An operation starts at the first poll of its future and ends when the world completes it
 //! ([`SimDisk::complete`]). [`contents`] models the effects of a crash.
@@ -21,7 +21,7 @@ use rondo_driver::DiskLook;
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::{Disk, DiskFile, Room};
 
-use crate::fault::Mood;
+use crate::fault::DiskMode;
 use crate::profile::DiskMix;
 use crate::random::{Permille, Random};
 pub use contents::CrashDamage;
@@ -46,7 +46,7 @@ struct State {
     mix: DiskMix,
     random: Random,
     times: u32,
-    mood: Mood,
+    mode: DiskMode,
     /// Operations that became due while the disk was hung.
     held: Vec<u64>,
     trouble: Trouble,
@@ -92,7 +92,7 @@ impl SimDisk {
             mix,
             random,
             times: 1,
-            mood: Mood::Well,
+            mode: DiskMode::Healthy,
             held: Vec::new(),
             trouble: Trouble::default(),
             next_operation: 0,
@@ -126,7 +126,7 @@ impl SimDisk {
     pub fn complete(&self, operation: u64) -> bool {
         let state = &mut *self.state.borrow_mut();
         let Some(done) = state.under_way.get_mut(&operation) else { return false };
-        if state.mood == Mood::Hung {
+        if state.mode == DiskMode::Hung {
             state.held.push(operation);
             state.trouble.hung += 1;
             return false;
@@ -137,27 +137,29 @@ impl SimDisk {
 
     /// Sets the fault mode. When a hang ends, [`SimDisk::take_begun`] returns the held operations with a duration of
     /// zero.
-    pub fn set_mood(&self, mood: Mood) {
+    pub fn set_mode(&self, mode: DiskMode) {
         let state = &mut *self.state.borrow_mut();
-        state.mood = mood;
-        if mood != Mood::Hung {
+        state.mode = mode;
+        if mode != DiskMode::Hung {
             state.begun.extend(state.held.drain(..).map(|operation| (operation, Duration::ZERO)));
         }
     }
 
     /// The free space that the disk reports.
     pub fn look(&self) -> DiskLook {
-        let room = match self.state.borrow().mood {
-            Mood::Tight => Room::Enough { free_bytes: PUTS_LIMIT_BYTES * 3 / 2 },
-            Mood::NearlyFull => Room::Little { free_bytes: PUTS_LIMIT_BYTES * 3 / 4 },
-            Mood::Full => Room::Little { free_bytes: 0 },
-            Mood::Well | Mood::Failing | Mood::FullUnseen | Mood::Hung => Room::Enough { free_bytes: 1 << 40 },
+        let room = match self.state.borrow().mode {
+            DiskMode::Tight => Room::Enough { free_bytes: PUTS_LIMIT_BYTES * 3 / 2 },
+            DiskMode::NearlyFull => Room::Little { free_bytes: PUTS_LIMIT_BYTES * 3 / 4 },
+            DiskMode::Full => Room::Little { free_bytes: 0 },
+            DiskMode::Healthy | DiskMode::Failing | DiskMode::FullUnseen | DiskMode::Hung => {
+                Room::Enough { free_bytes: 1 << 40 }
+            }
         };
         DiskLook { room, reserve_bytes: 2 * PUTS_LIMIT_BYTES, looking_for: None }
     }
 
     pub fn is_hung(&self) -> bool {
-        self.state.borrow().mood == Mood::Hung
+        self.state.borrow().mode == DiskMode::Hung
     }
 
     pub fn trouble(&self) -> Trouble {
@@ -229,21 +231,21 @@ impl State {
 
     /// Decides whether an operation succeeds under the current fault mode.
     fn judge(&mut self, want: Want) -> io::Result<()> {
-        match (self.mood, want) {
-            (Mood::Failing, Want::Write | Want::Room) if self.random.happens(FAILING) => {
+        match (self.mode, want) {
+            (DiskMode::Failing, Want::Write | Want::Room) if self.random.happens(FAILING) => {
                 self.trouble.writes_failed += 1;
                 Err(io::Error::other("the simulated disk fails"))
             }
-            (Mood::Failing, Want::Sync) if self.random.happens(FAILING) => {
+            (DiskMode::Failing, Want::Sync) if self.random.happens(FAILING) => {
                 self.trouble.syncs_failed += 1;
                 Err(io::Error::other("the simulated disk fails to sync"))
             }
-            (Mood::Full | Mood::FullUnseen, Want::Room) => {
+            (DiskMode::Full | DiskMode::FullUnseen, Want::Room) => {
                 self.trouble.refused += 1;
                 Err(io::ErrorKind::StorageFull.into())
             }
-            (Mood::Well | Mood::Tight | Mood::NearlyFull, _)
-            | (Mood::Failing | Mood::Full | Mood::FullUnseen | Mood::Hung, _) => Ok(()),
+            (DiskMode::Healthy | DiskMode::Tight | DiskMode::NearlyFull, _)
+            | (DiskMode::Failing | DiskMode::Full | DiskMode::FullUnseen | DiskMode::Hung, _) => Ok(()),
         }
     }
 }
@@ -317,7 +319,7 @@ impl DiskFile for SimFile {
         assert!(buffer.len().is_multiple_of(PAGE_BYTES), "a write of {} bytes is not aligned", buffer.len());
         assert!(offset.is_multiple_of(PAGE_BYTES as u64), "a write at {offset} is not aligned");
         let grows = self.state.borrow().contents.len(self.file) < offset + buffer.len() as u64;
-        let is_full = matches!(self.state.borrow().mood, Mood::Full | Mood::FullUnseen);
+        let is_full = matches!(self.state.borrow().mode, DiskMode::Full | DiskMode::FullUnseen);
         if grows && is_full {
             return wait(&self.state, Want::Room).await;
         }

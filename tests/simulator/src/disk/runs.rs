@@ -8,7 +8,7 @@ use rondo_storage::{Disk, DiskFile, DiskSpace};
 use rustix::io::Errno;
 
 use super::contents::{Contents, CrashDamage, FileId};
-use crate::fault::RunsMood;
+use crate::fault::RunsMode;
 use crate::profile::DiskMix;
 use crate::random::{Permille, Random};
 
@@ -35,7 +35,7 @@ struct State {
     failing: Option<Random>,
     /// True while the free space is below the reserve.
     is_tight: bool,
-    mood: RunsMood,
+    mode: RunsMode,
     /// The files whose reads fail.
     unreadable: Vec<FileId>,
     /// True once a read has failed since the last power cut.
@@ -64,22 +64,22 @@ impl RunDirectory {
 
     /// Makes a change that needs space.
     fn grow<T>(&self, change: impl FnOnce(&mut Contents) -> io::Result<T>) -> io::Result<T> {
-        if self.state().mood == RunsMood::Full {
+        if self.state().mode == RunsMode::Full {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.change(change)
     }
 
-    pub fn set_mood(&self, mood: RunsMood) {
+    pub fn set_mode(&self, mode: RunsMode) {
         let state = &mut *self.state();
         let names = state.contents.list("").unwrap_or_default().into_iter();
-        let runs = names.filter(|name| mood.fails_reads() && name.starts_with("run-"));
-        (state.mood, state.unreadable) = (mood, runs.filter_map(|name| state.contents.open(&name).ok()).collect());
+        let runs = names.filter(|name| mode.fails_reads() && name.starts_with("run-"));
+        (state.mode, state.unreadable) = (mode, runs.filter_map(|name| state.contents.open(&name).ok()).collect());
     }
 
     /// The factor by which operations take longer than usual.
     pub fn slowness(&self) -> u32 {
-        if self.state().mood == RunsMood::Slow { SLOWNESS } else { 1 }
+        if self.state().mode == RunsMode::Slow { SLOWNESS } else { 1 }
     }
 
     pub fn has_unreadable_files(&self) -> bool {
@@ -129,7 +129,7 @@ impl RunDirectory {
     }
 
     pub fn crash(&self, mix: &DiskMix, random: &mut Random) -> CrashDamage {
-        self.set_mood(RunsMood::Well);
+        self.set_mode(RunsMode::Healthy);
         let state = &mut *self.state();
         (state.changes_left, state.failing, state.has_failed_read) = (None, None, false);
         state.contents.crash(mix, random)
@@ -219,7 +219,7 @@ impl DiskFile for RunFile {
         if state.unreadable.contains(&self.file) {
             // The store may mark the block, which changes its content.
             (state.has_failed_read, state.version) = (true, state.version + 1);
-            return Err(if state.mood == RunsMood::Denied { Errno::ACCESS } else { Errno::IO }.into());
+            return Err(if state.mode == RunsMode::Denied { Errno::ACCESS } else { Errno::IO }.into());
         }
         Ok(state.contents.read(self.file, offset, bytes))
     }

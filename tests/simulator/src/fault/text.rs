@@ -1,23 +1,24 @@
 //! Writes and reads the text form of faults.
 
-use clap::ValueEnum;
-
-use super::{Fault, Mood, RunsMood, Seat, StoredFile};
-use crate::handover::Handover;
-use crate::store_cost::StoreCost;
 use core::fmt;
 use core::time::Duration;
 
-impl Mood {
+use clap::ValueEnum;
+
+use super::{DiskMode, Fault, RunsMode, Seat, StoredFile};
+use crate::handover::Handover;
+use crate::store_cost::StoreCost;
+
+impl DiskMode {
     fn word(self) -> &'static str {
         match self {
-            Mood::Well => "well",
-            Mood::Failing => "fails",
-            Mood::Tight => "tight",
-            Mood::NearlyFull => "nearly-full",
-            Mood::Full => "full",
-            Mood::FullUnseen => "full-unseen",
-            Mood::Hung => "hangs",
+            DiskMode::Healthy => "healthy",
+            DiskMode::Failing => "fails",
+            DiskMode::Tight => "tight",
+            DiskMode::NearlyFull => "nearly-full",
+            DiskMode::Full => "full",
+            DiskMode::FullUnseen => "full-unseen",
+            DiskMode::Hung => "hangs",
         }
     }
 }
@@ -42,7 +43,7 @@ impl fmt::Display for Fault {
         match self {
             Fault::Partition { left, right } => write!(f, "partition {} | {}", names(left), names(right)),
             Fault::OneWay { from, to } => write!(f, "partition {from} > {to}"),
-            Fault::Mend => write!(f, "mend"),
+            Fault::Reconnect => write!(f, "reconnect"),
             Fault::Crash { nodes } => write!(f, "crash {}", names(nodes)),
             Fault::LoseDisk { node } => write!(f, "lose-disk {node}"),
             Fault::LoseFile { node, file } => write!(f, "lose-file {node} {file}"),
@@ -59,7 +60,7 @@ impl fmt::Display for Fault {
             Fault::Start { nodes } => write!(f, "start {}", names(nodes)),
             Fault::Move { nodes } => write!(f, "move {}", names(nodes)),
             Fault::SlowDisk { node, times } => write!(f, "slow-disk {node} {times}x"),
-            Fault::Disk { node, mood } => write!(f, "disk {node} {}", mood.word()),
+            Fault::Disk { node, mode } => write!(f, "disk {node} {}", mode.word()),
             Fault::ClockJump { node, millis } => write!(f, "clock {node} {millis:+}ms"),
             Fault::Stall { node, shard, time } => write!(f, "stall {node} {shard} {}", time_text(*time)),
             Fault::NewView => write!(f, "new-view"),
@@ -86,7 +87,7 @@ impl fmt::Display for Fault {
             Fault::Detour { node } => write!(f, "detour {node}"),
             Fault::Disconnect { node } => write!(f, "disconnect {node}"),
             Fault::Lag { node, handover, time } => write!(f, "lag {node} {handover} {}", time_text(*time)),
-            Fault::Runs { node, mood } => write!(f, "runs {node} {}", format!("{mood:?}").to_lowercase()),
+            Fault::Runs { node, mode } => write!(f, "runs {node} {}", format!("{mode:?}").to_lowercase()),
             Fault::ReadOne { node } => write!(f, "read-one {node}"),
             Fault::When { probe, reactions } => {
                 let reactions = reactions.iter().map(|(after, fault)| format!("after {} {fault}", time_text(*after)));
@@ -106,7 +107,7 @@ impl Fault {
                 let bar = groups.iter().position(|word| *word == "|").ok_or("partition wants: A… | B…, or A > B")?;
                 Ok(Fault::Partition { left: seats(&groups[..bar])?, right: seats(&groups[bar + 1..])? })
             }
-            ("mend", []) => Ok(Fault::Mend),
+            ("reconnect", []) => Ok(Fault::Reconnect),
             ("crash", nodes) => Ok(Fault::Crash { nodes: seats(nodes)? }),
             ("lose-disk", [node]) => Ok(Fault::LoseDisk { node: seat(node)? }),
             ("lose-file", [node, file @ ..]) => Ok(Fault::LoseFile { node: seat(node)?, file: stored_file(file)? }),
@@ -126,8 +127,8 @@ impl Fault {
                 Ok(Fault::SlowDisk { node: seat(node)?, times: number(times.strip_suffix('x').unwrap_or(times))? })
             }
             ("disk", [node, word]) => {
-                let mood = Mood::ALL.into_iter().find(|mood| mood.word() == *word);
-                Ok(Fault::Disk { node: seat(node)?, mood: mood.ok_or_else(|| format!("no disk is {word}"))? })
+                let mode = DiskMode::ALL.into_iter().find(|mode| mode.word() == *word);
+                Ok(Fault::Disk { node: seat(node)?, mode: mode.ok_or_else(|| format!("no disk is {word}"))? })
             }
             ("clock", [node, jump]) => {
                 Ok(Fault::ClockJump { node: seat(node)?, millis: number(jump.trim_end_matches("ms"))? })
@@ -163,7 +164,7 @@ impl Fault {
             ("lag", [node, handover, wait]) => {
                 Ok(Fault::Lag { node: seat(node)?, handover: Handover::from_str(handover, false)?, time: time(wait)? })
             }
-            ("runs", [node, mood]) => Ok(Fault::Runs { node: seat(node)?, mood: RunsMood::from_str(mood, false)? }),
+            ("runs", [node, mode]) => Ok(Fault::Runs { node: seat(node)?, mode: RunsMode::from_str(mode, false)? }),
             ("read-one", [node]) => Ok(Fault::ReadOne { node: seat(node)? }),
             ("when", [probe, "after", reactions @ ..]) => {
                 let reactions = reactions.split(|word| *word == "after").map(reaction).collect::<Result<_, _>>()?;
@@ -246,7 +247,7 @@ mod tests {
         for line in [
             "partition n1 | n2 n3",
             "partition n1 > n2",
-            "mend",
+            "reconnect",
             "crash n1 n2",
             "lose-disk n3",
             "lose-file n3 run 2",
@@ -266,7 +267,7 @@ mod tests {
             "disk n2 full",
             "disk n2 full-unseen",
             "disk n2 hangs",
-            "disk n2 well",
+            "disk n2 healthy",
             "clock n1 -300ms",
             "clock n1 +300ms",
             "stall n2 1 250ms",

@@ -10,7 +10,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::probe::Probe;
 
 use super::churn::draw_move;
-use crate::fault::{Fault, FaultKind, RunsMood, Seat, time_text};
+use crate::fault::{Fault, FaultKind, RunsMode, Seat, time_text};
 use crate::handover::Handover;
 use crate::plan::Step;
 use crate::profile::Profile;
@@ -42,7 +42,7 @@ pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script:
     let handovers = random.subset(Handover::value_variants());
     let mut probes = random.subset(&Probe::WINDOWS);
     probes.extend([*random.pick(Probe::ALL), *random.pick(Probe::ALL)]);
-    let (mut reactions, moods) = (random.subset(&Reaction::allowed(profile)), random.subset(&runs_moods(profile)));
+    let (mut reactions, modes) = (random.subset(&Reaction::allowed(profile)), random.subset(&runs_modes(profile)));
     // Half of the seeds spend all their traps on one window and one reaction.
     if random.happens(Permille(500)) {
         (probes, reactions) = (vec![*random.pick(&Probe::WINDOWS)], vec![*random.pick(&reactions)]);
@@ -59,8 +59,8 @@ pub(super) fn draw(profile: &Profile, random: &mut Random, end: Instant, script:
         let (handover, time) = (*random.pick(&handovers), draw_lag(random));
         let fault = match random.below(10) {
             0 => {
-                script.push(Step { at: at + time, fault: Fault::Runs { node, mood: RunsMood::Well } });
-                Fault::Runs { node, mood: *random.pick(&moods) }
+                script.push(Step { at: at + time, fault: Fault::Runs { node, mode: RunsMode::Healthy } });
+                Fault::Runs { node, mode: *random.pick(&modes) }
             }
             1 | 2 => Fault::Lag { node, handover, time },
             _ => {
@@ -94,9 +94,9 @@ fn draw_lag(random: &mut Random) -> Duration {
     random.millis(longest / 4, longest)
 }
 
-fn runs_moods(profile: &Profile) -> Vec<RunsMood> {
-    let moods = [RunsMood::Slow, RunsMood::Full, RunsMood::Unreadable, RunsMood::Denied].into_iter();
-    moods.filter(|mood| !mood.fails_reads() || profile.steps.has(&[FaultKind::Rot])).collect()
+fn runs_modes(profile: &Profile) -> Vec<RunsMode> {
+    let modes = [RunsMode::Slow, RunsMode::Full, RunsMode::Unreadable, RunsMode::Denied].into_iter();
+    modes.filter(|mode| !mode.fails_reads() || profile.steps.has(&[FaultKind::Rot])).collect()
 }
 
 impl Reaction {

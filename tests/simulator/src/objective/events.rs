@@ -1,4 +1,4 @@
-//! The events beside which the objective must hold, and the faults that make each.
+//! The events during which the objective must hold, and the faults that make each.
 
 use core::time::Duration;
 
@@ -20,7 +20,7 @@ pub enum Event {
     SlowDisk,
     /// The same, for a program that always asks the first replica and never hedges, like a Redis client.
     SlowDiskPlainClient,
-    /// One node hangs, and goes on.
+    /// One node hangs, and continues.
     Hang,
     /// One node loses its power, and starts again.
     Kill,
@@ -38,7 +38,7 @@ pub enum Event {
     CutOff,
     /// A second program has 3,000 gets in progress, on three nodes.
     Flood,
-    /// The same over 48 connections, beside a program that takes a fifth of the highest rate.
+    /// The same over 48 connections, with a program that takes a fifth of the highest rate.
     WideFlood,
     /// The same with puts of new keys.
     PutFlood,
@@ -85,7 +85,7 @@ impl Event {
 
 impl Run {
     /// Lets `event` happen, and runs the world for `time`. A fault that ends does so after two thirds of it.
-    pub(super) fn suffer(&mut self, event: Event, time: Duration) -> Result<(), Violation> {
+    pub(super) fn inject(&mut self, event: Event, time: Duration) -> Result<(), Violation> {
         let (world, nodes) = (&mut self.world, vec![FAULTY]);
         let (now, lasts) = (world.now(), time * 2 / 3);
         let mut faults = Vec::new();
@@ -131,7 +131,7 @@ impl Run {
             }
             Event::CutOff => {
                 let right = world.cluster.seats().filter(|seat| *seat != FAULTY).collect();
-                faults.extend([(Duration::ZERO, Fault::Partition { left: nodes, right }), (lasts, Fault::Mend)]);
+                faults.extend([(Duration::ZERO, Fault::Partition { left: nodes, right }), (lasts, Fault::Reconnect)]);
             }
             Event::BulkLoad => world.hardware[FAULTY.0].core_times = 3,
             Event::SickReplica => world.hardware[FAULTY.0].disk_delay = MILLI * 200,

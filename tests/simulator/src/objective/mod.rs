@@ -1,4 +1,4 @@
-//! Checks the latency objective: P99 below 10 ms and no failed request, beside each [`Event`].
+//! Checks the latency objective: P99 below 10 ms and no failed request, during each [`Event`].
 //!
 //! Shards with the same index share their keys with no other shards. So 15 nodes of one shard stand for a cluster of
 //! 15 nodes with 16 shards each, and 62,500 requests a second for its million. Cores and disks take time
@@ -94,7 +94,7 @@ impl Run {
         self.world.run(WARM_UP, |_| false)
     }
 
-    /// Runs nine gets to one put beside `event`.
+    /// Runs nine gets to one put during `event`.
     fn serve_mix(&mut self, event: Event, scale: Scale) -> Result<(), Violation> {
         let load =
             Load { is_plain: event == Event::SlowDiskPlainClient, ..Load::new(Pace::Rate(scale.rate), Permille(100)) };
@@ -129,7 +129,7 @@ impl Run {
         self.require(self.figures.get_p99.max(self.figures.put_p99) < P99_MAX, "a P99 is 10 ms or more")
     }
 
-    /// Writes new keys beside a replica that is slower than the others.
+    /// Writes new keys with a replica that is slower than the others.
     fn load_keys(&mut self, event: Event) -> Result<(), Violation> {
         let pace = if event == Event::BulkLoad { Pace::Depth(512) } else { Pace::Rate(10_000) };
         let time = MILLI * 1500;
@@ -214,7 +214,7 @@ impl Run {
     /// Lets `event` happen for `time`, and takes the figures of the requests that `program` begins from now on.
     fn measure(&mut self, program: usize, event: Event, time: Duration) -> Result<(), Violation> {
         let from = self.world.now();
-        self.suffer(event, time)?;
+        self.inject(event, time)?;
         self.world.run(TIMEOUT, |_| false)?;
         let noticed: Option<Instant> = event.unnoticed_for().map(|time| from + time);
         let is_lost = |put: &Sample| put.node == Some(FAULTY) && noticed.is_some_and(|noticed| put.begun < noticed);

@@ -66,7 +66,7 @@ fn phases(event: Event) -> Vec<Phase> {
             ("one link broken", Some(Fault::Partition { left: faulty(), right: vec![Seat(0)] })),
             // The node that is cut off answers nothing. It spends a quota of its own on requests that then fail.
             ("one node cut off", Some(Fault::Partition { left: faulty(), right: others() })),
-            ("after the partition", Some(Fault::Mend)),
+            ("after the partition", Some(Fault::Reconnect)),
         ],
     }
 }

@@ -14,7 +14,7 @@ use crate::random::{Permille, Random};
 const MILLI: Duration = Duration::from_millis(1);
 
 impl Bug {
-    /// The mix of a seed, with room for this bug to do harm.
+    /// The mix of a seed, which can trigger this bug.
     pub(super) fn profile(self, seed: u64) -> Profile {
         let mut profile = Profile::draw(&mut Random::from_seed(seed));
         profile.network.drop = Permille(0);
@@ -119,7 +119,7 @@ impl Bug {
                 profile.steps =
                     StepWeights::of([(FaultKind::LostDisk, 1), (FaultKind::Rot, 3), (FaultKind::Partition, 2)]);
                 profile.workload.default_level = Permille(1000);
-                // Only what was written to the sorted store can rot.
+                // Only what was written to the sorted store can become corrupt.
                 profile.workload.value_bytes_max = 9000;
                 profile.workload.keys = 6;
             }
@@ -280,7 +280,7 @@ impl Bug {
             }
             Bug::Protocol(ProtocolBug::FilledBeforeStored) => profile.fill_often([(FaultKind::LostDisk, 4)]),
             Bug::Storage(StorageBug::OmissionUnreported) => profile.fill_often([(FaultKind::Rot, 6)]),
-            // They have stories, or are planted elsewhere.
+            // They have scenarios, or are planted elsewhere.
             Bug::Protocol(_) | Bug::Storage(_) => {}
         }
         profile

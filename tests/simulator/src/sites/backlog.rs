@@ -28,12 +28,12 @@ const BYTES_A_ROUND_TRIP: usize = 3_900_000;
 const ROUND_TRIPS_OF_PASS: u32 = 2;
 /// A description of the primary, and the probes of its members.
 const ROUND_TRIPS_AFTER_CUT: u32 = 3;
-/// Comparing all keys takes long, so a story that waits for repair does so once in this time.
+/// Comparing all keys takes long, so a scenario that waits for repair does so once in this time.
 const COMPARED_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CopyStory {
-    /// The primary has many shards with small virtual nodes. In the other stories it has few shards with large ones.
+pub enum CopyScenario {
+    /// The primary has many shards with small virtual nodes. In the other scenarios it has few shards with large ones.
     ManyShards,
     LargeVnodes,
     /// A member of the standby misses the first copy.
@@ -42,15 +42,16 @@ pub enum CopyStory {
     Restarts,
 }
 
-/// Runs the stories in turn.
+/// Runs the scenarios in turn.
 pub fn run(seed: u64, readable: bool) -> Report {
-    let stories = [CopyStory::ManyShards, CopyStory::LargeVnodes, CopyStory::AbsentMember, CopyStory::Restarts];
-    stories[seed as usize % stories.len()].run(seed, readable)
+    let scenarios =
+        [CopyScenario::ManyShards, CopyScenario::LargeVnodes, CopyScenario::AbsentMember, CopyScenario::Restarts];
+    scenarios[seed as usize % scenarios.len()].run(seed, readable)
 }
 
-impl CopyStory {
+impl CopyScenario {
     pub fn run(self, seed: u64, readable: bool) -> Report {
-        let shapes = if self == CopyStory::ManyShards { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
+        let shapes = if self == CopyScenario::ManyShards { [(16, 8), (4, 6)] } else { [(1, 2), (2, 4)] };
         let mut plan = SitesPlan::default();
         for (site, (shards, vnode_bits)) in shapes.into_iter().enumerate() {
             let profile =
@@ -58,9 +59,9 @@ impl CopyStory {
             plan.sites[site] = Plan { profile, steps: Vec::new() };
         }
         let act = match self {
-            CopyStory::ManyShards | CopyStory::LargeVnodes => Sites::copy_backlogs,
-            CopyStory::AbsentMember => Sites::copy_without_member,
-            CopyStory::Restarts => Sites::copy_through_restarts,
+            CopyScenario::ManyShards | CopyScenario::LargeVnodes => Sites::copy_backlogs,
+            CopyScenario::AbsentMember => Sites::copy_without_member,
+            CopyScenario::Restarts => Sites::copy_through_restarts,
         };
         super::perform(&plan, (seed, readable), act)
     }
@@ -101,7 +102,7 @@ impl Sites {
             return Err(Violation::new("progress", "the whole first copy has gone through the logs".to_owned()));
         }
         let now = self.now();
-        self.worlds[1].plan_fault(now, Fault::Mend);
+        self.worlds[1].plan_fault(now, Fault::Reconnect);
         self.await_equal("a member does not get the first copy")
     }
 
@@ -115,7 +116,7 @@ impl Sites {
         self.pass(CHECKPOINT_INTERVAL + COMPARED_EVERY)?;
         let copied = self.copied_permille();
         if !(200..900).contains(&copied) {
-            return Err(Violation::new("story", format!("the cut has met a copy of {copied} permille")));
+            return Err(Violation::new("scenario", format!("the cut has met a copy of {copied} permille")));
         }
         for world in &mut self.worlds {
             let (now, nodes) = (world.now(), world.cluster.members());

@@ -12,7 +12,7 @@ mod operator;
 mod plan;
 mod programs;
 mod rejoin;
-mod story;
+mod scenario;
 mod trims;
 mod writes;
 
@@ -31,17 +31,17 @@ use link::SiteLink;
 use losses::SiteLosses;
 use operator::Operator;
 use plan::{FAULT_TIME, MILLI, OperatorCommand};
-pub use plan::{SiteStory, SitesPlan};
+pub use plan::{SiteScenario, SitesPlan};
 use programs::Programs;
-use story::ClockStep;
+use scenario::ClockStep;
 
 use writes::Writes;
 
 const QUANTUM: Duration = Duration::from_millis(4);
 /// The operator acts, and the claims are checked, once in this many turns.
 const TURNS_PER_LOOK: u64 = 25;
-/// Each story is told in one of this many seeds.
-const STORY_CHANCES: usize = 20;
+/// Each scenario runs in one of this many seeds.
+const SCENARIO_CHANCES: usize = 20;
 /// After the faults, each goal is reached within this time.
 const HEAL_TIME_MAX: Duration = Duration::from_secs(90);
 
@@ -55,29 +55,29 @@ pub(crate) struct Sites {
     random: Random,
     /// The most that a clock of either site has been ahead.
     clocks_ahead: Duration,
-    /// The most that a story puts all clocks of the primary ahead for a whole sweep interval: the condition of claim Y7.
+    /// The most that a scenario puts all clocks of the primary ahead for a whole sweep interval: the condition of claim Y7.
     lasting_jump: Duration,
-    /// The steps of wall clocks that a story still has to make, latest first.
+    /// The steps of wall clocks that a scenario still has to make, latest first.
     clock_steps: Vec<ClockStep>,
-    /// True until a story has interrupted the first copy.
+    /// True until a scenario has interrupted the first copy.
     interrupts_copy: bool,
     turns: u64,
 }
 
 /// Runs two clusters with the faults and the commands of `seed`.
 pub fn run(seed: u64, readable: bool) -> Report {
-    let story = SiteStory::ALL.get(Random::from_seed(seed).index(STORY_CHANCES));
-    play(&SitesPlan::draw(seed, story.copied(), true), seed, readable)
+    let scenario = SiteScenario::ALL.get(Random::from_seed(seed).index(SCENARIO_CHANCES));
+    play(&SitesPlan::draw(seed, scenario.copied(), true), seed, readable)
 }
 
-/// Runs a story without other faults.
-pub fn run_calm(seed: u64, story: SiteStory) -> Report {
-    play(&SitesPlan::draw(seed, Some(story), false), seed, false)
+/// Runs a scenario without other faults.
+pub fn run_calm(seed: u64, scenario: SiteScenario) -> Report {
+    play(&SitesPlan::draw(seed, Some(scenario), false), seed, false)
 }
 
 /// Plays a plan. The seed draws the requests, the link's outages, and all latencies.
 pub fn play(plan: &SitesPlan, seed: u64, readable: bool) -> Report {
-    let must_trim = plan.story == Some(SiteStory::ExpiringValues) && plan.is_calm;
+    let must_trim = plan.scenario == Some(SiteScenario::ExpiringValues) && plan.is_calm;
     perform(plan, (seed, readable), |sites| sites.act(must_trim))
 }
 
@@ -111,9 +111,9 @@ fn perform(
         interrupts_copy: false,
         turns: 0,
     };
-    // A primary of 0.4.0 does not ask its standbys, and goes on writing.
-    sites.link.asks_standbys = plan.story.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
-    plan.story.into_iter().for_each(|story| story.arrange(&mut sites));
+    // A primary of 0.4.0 does not ask its standbys, and continues writing.
+    sites.link.asks_standbys = plan.scenario.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
+    plan.scenario.into_iter().for_each(|scenario| scenario.arrange(&mut sites));
     let verdict = simulation::guarded(|| act(&mut sites));
     let [one, other] = sites.worlds.map(|world| simulation::report(world, Ok(()), Vec::new()));
     let of_site = |site: usize, tail: Vec<String>| tail.into_iter().map(move |line| format!("site {site} {line}"));
@@ -248,7 +248,7 @@ impl Sites {
                 .run(QUANTUM, |_| false)
                 .map_err(|Violation { checker, what }| Violation::new(checker, format!("site {site}: {what}")))?;
             let ahead = world.nodes.iter().map(|node| node.clock_off_millis.max(0) as u64).max();
-            // The steps of a story excuse no claim, because the other site's clocks are right meanwhile.
+            // The steps of a scenario excuse no claim, because the other site's clocks are right meanwhile.
             let ahead = ahead.filter(|_| self.clock_steps.len().is_multiple_of(2));
             self.clocks_ahead = self.clocks_ahead.max(Duration::from_millis(ahead.unwrap_or_default()));
         }
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_time_in_the_future_pauses_no_primary_and_a_rewind_allows_the_switch() {
-        let violation = |seed| run_calm(seed, SiteStory::LoneStartInFuture).violation;
+        let violation = |seed| run_calm(seed, SiteScenario::LoneStartInFuture).violation;
         plant(Some(Planted::PauseIgnoresFutureTime));
         // Half of the seeds end with a switch. In a few the lone node takes a write, which then needs `cluster retime`.
         let is_caught = |seed: &u64| violation(*seed).is_some_and(|found| found.what.contains("writes pause"));

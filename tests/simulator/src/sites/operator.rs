@@ -50,7 +50,7 @@ pub(super) struct Operator {
     pub(super) before_link: Instant,
     /// When the link was last looked at.
     noted_at: Instant,
-    /// Until this time a cluster that should follow is left alone, and its programs go on writing.
+    /// Until this time a cluster that should follow is left alone, and its programs continue writing.
     pub(super) follow_at: Instant,
     pub(super) hold_seconds: u32,
     random: Random,
@@ -236,7 +236,7 @@ impl Operator {
                 let Some(halt) = own.site.link().map(PrimaryLink::halt) else { return };
                 let (left, right): (Vec<Seat>, Vec<Seat>) = standby.cluster.seats().partition(|seat| seat.0 == cut_off);
                 standby.plan_fault(now, Fault::Partition { left, right: right.clone() });
-                standby.plan_fault(now + MILLI * 3000, Fault::Mend);
+                standby.plan_fault(now + MILLI * 3000, Fault::Reconnect);
                 standby.propose_at(*self.random.pick(&right), TopologyChange::Site(halt));
             }
             OperatorCommand::RenewKeyspace => {

@@ -1,12 +1,12 @@
 //! The plan of a run with two sites, as data and as text.
 //!
 //! ```text
-//! story LongOutage
+//! scenario LongOutage
 //! at 4200ms switch
 //! site 1
 //! at 120ms crash n2
 //! ```
-//! The story and the operator's commands come first. The lines after `site 1` and `site 2` are those of a [`Plan`].
+//! The scenario and the operator's commands come first. The lines after `site 1` and `site 2` are those of a [`Plan`].
 
 use core::time::Duration;
 
@@ -28,8 +28,8 @@ pub(super) const KEYS_MAX: usize = 24;
 
 #[derive(Clone, Debug, Default)]
 pub struct SitesPlan {
-    pub(super) story: Option<SiteStory>,
-    /// True if the story has no other faults.
+    pub(super) scenario: Option<SiteScenario>,
+    /// True if the scenario has no other faults.
     pub(super) is_calm: bool,
     pub(super) commands: Vec<(Instant, OperatorCommand)>,
     pub(super) sites: [Plan; 2],
@@ -38,7 +38,7 @@ pub struct SitesPlan {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SiteStory {
+pub enum SiteScenario {
     /// The link is down for longer than the hold, and deletes are purged meanwhile.
     LongOutage,
     /// A keyspace is dropped and created again while the link is down.
@@ -73,26 +73,26 @@ pub(super) enum OperatorCommand {
     RenewKeyspace,
 }
 
-impl SiteStory {
-    /// The stories that seeds combine with other faults.
-    pub(super) const ALL: [SiteStory; 9] = [
-        SiteStory::LongOutage,
-        SiteStory::UnseenRenewal,
-        SiteStory::UnheardPromotion,
-        SiteStory::LostCopies,
-        SiteStory::RemovedUser,
-        SiteStory::ExpiringValues,
-        SiteStory::WrongKeeperClock,
-        SiteStory::FutureWrites,
-        SiteStory::InterruptedCopy,
+impl SiteScenario {
+    /// The scenarios that seeds combine with other faults.
+    pub(super) const ALL: [SiteScenario; 9] = [
+        SiteScenario::LongOutage,
+        SiteScenario::UnseenRenewal,
+        SiteScenario::UnheardPromotion,
+        SiteScenario::LostCopies,
+        SiteScenario::RemovedUser,
+        SiteScenario::ExpiringValues,
+        SiteScenario::WrongKeeperClock,
+        SiteScenario::FutureWrites,
+        SiteScenario::InterruptedCopy,
     ];
 }
 
 impl SitesPlan {
-    pub(super) fn draw(seed: u64, story: Option<SiteStory>, has_faults: bool) -> SitesPlan {
+    pub(super) fn draw(seed: u64, scenario: Option<SiteScenario>, has_faults: bool) -> SitesPlan {
         let mut random = Random::from_seed(seed ^ 0x5173_57e2);
         let sites = [0, 1].map(|site| {
-            let mut profile = profile_of(site, story, &mut random);
+            let mut profile = profile_of(site, scenario, &mut random);
             profile.has_old_peers &= has_faults;
             profile.has_lags = has_faults && random.happens(Permille(300));
             let mut steps = nemesis::draw(&profile, &mut random, Instant(0) + FAULT_TIME);
@@ -102,12 +102,12 @@ impl SitesPlan {
             }
             Plan { profile, steps }
         });
-        SitesPlan { story, is_calm: !has_faults, commands: draw_commands(&mut random), sites, reading: None }
+        SitesPlan { scenario, is_calm: !has_faults, commands: draw_commands(&mut random), sites, reading: None }
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = vec!["plays sites".to_owned()];
-        lines.extend(self.story.map(|story| format!("story {story:?}")));
+        lines.extend(self.scenario.map(|scenario| format!("scenario {scenario:?}")));
         lines.extend(self.commands.iter().map(|(at, command)| {
             let words = match command {
                 OperatorCommand::Switch => "switch".to_owned(),
@@ -129,9 +129,9 @@ impl SitesPlan {
             (["site", "1"], _) => self.reading = Some(0),
             (["site", "2"], _) => self.reading = Some(1),
             (_, Some(site)) => self.sites[site].read(words)?,
-            (["story", name], None) => {
-                let story = SiteStory::ALL.into_iter().find(|story| format!("{story:?}") == *name);
-                self.story = Some(story.ok_or_else(|| format!("not a story: {name}"))?);
+            (["scenario", name], None) => {
+                let scenario = SiteScenario::ALL.into_iter().find(|scenario| format!("{scenario:?}") == *name);
+                self.scenario = Some(scenario.ok_or_else(|| format!("not a scenario: {name}"))?);
             }
             (["at", at, command @ ..], None) => {
                 let command = match command {
@@ -142,13 +142,13 @@ impl SitesPlan {
                 };
                 self.commands.push((Instant(0) + fault::time(at)?, command));
             }
-            _ => return Err(format!("neither `story`, `at` nor `site`: {}", words.join(" "))),
+            _ => return Err(format!("neither `scenario`, `at` nor `site`: {}", words.join(" "))),
         }
         Ok(())
     }
 }
 
-fn profile_of(site: u64, story: Option<SiteStory>, random: &mut Random) -> Profile {
+fn profile_of(site: u64, scenario: Option<SiteScenario>, random: &mut Random) -> Profile {
     let mut profile = Profile::draw(random);
     // The operator renews a keyspace whose writes have a history.
     profile.steps.set(FaultKind::NewKeyspace, 0);
@@ -157,15 +157,15 @@ fn profile_of(site: u64, story: Option<SiteStory>, random: &mut Random) -> Profi
     // A switch needs some moments in which all members of the primary answer.
     profile.step_gap = profile.step_gap.max(MILLI * 200) * random.between(1, 5) as u32;
     profile.sweep_interval = *random.pick(&[SWEEP_INTERVAL, MILLI * 300, MILLI * 1000]);
-    match story {
-        Some(SiteStory::LongOutage) => profile.sweep_interval = MILLI * 100,
-        Some(SiteStory::ExpiringValues | SiteStory::JumpBesideExpiry) => profile.sweep_interval = MILLI * 1000,
-        Some(SiteStory::LostCopies) => {
+    match scenario {
+        Some(SiteScenario::LongOutage) => profile.sweep_interval = MILLI * 100,
+        Some(SiteScenario::ExpiringValues | SiteScenario::JumpBesideExpiry) => profile.sweep_interval = MILLI * 1000,
+        Some(SiteScenario::LostCopies) => {
             // The keepers are lost only while all members know the latest epoch.
             profile.sweep_interval = SWEEP_INTERVAL;
             profile.lose_keepers();
         }
-        Some(SiteStory::InterruptedCopy) => profile.small_limits = Some(SmallLimits::draw(random)),
+        Some(SiteScenario::InterruptedCopy) => profile.small_limits = Some(SmallLimits::draw(random)),
         Some(_) | None => {}
     }
     if random.happens(Permille(100)) {

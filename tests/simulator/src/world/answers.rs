@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use rondo_client::session::Answer;
-use rondo_client::{Error, Outcome as Told};
+use rondo_client::{Error, Outcome as ClientOutcome};
 
 use super::World;
 use crate::client::{Target, Waiting};
@@ -60,11 +60,11 @@ impl World {
         self.pause(client);
     }
 
-    fn settle(&mut self, client: usize, id: OpId, answer: Result<Told, Error>) {
+    fn settle(&mut self, client: usize, id: OpId, answer: Result<ClientOutcome, Error>) {
         let operation = self.history.operation(id);
         let (key, is_write) = (operation.key, operation.is_write());
         let outcome = match answer {
-            Ok(Told::Get(get)) if !is_write => {
+            Ok(ClientOutcome::Get(get)) if !is_write => {
                 let writers: Option<Vec<OpId>> =
                     get.values.iter().map(|value| self.history.writer_of(key, value)).collect();
                 let seen = self.clients[client].remember(key, get.context.as_bytes());
@@ -77,7 +77,7 @@ impl World {
                     (_, None) => return self.broken("wire", format!("{id} on {key} came with a context that is none")),
                 }
             }
-            Ok(Told::Written(written)) if is_write => {
+            Ok(ClientOutcome::Written(written)) if is_write => {
                 let context = written.context.as_bytes();
                 // A put's context can cover siblings that the client has not read. In the siblings keyspace, keep only
                 // the contexts of gets.

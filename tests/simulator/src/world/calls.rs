@@ -159,7 +159,7 @@ impl World {
         });
         if let (Some(told), Some((caller, _))) = (farewell, self.network.holder(end.other())) {
             let from = self.cluster.id(of.seat);
-            return self.at_shard(caller, ShardEvent::Told(from, Box::new(told)));
+            return self.at_shard(caller, ShardEvent::PeerAdmitted(from, Box::new(told)));
         }
         let (link, welcome) = match answer {
             Ok(accepted) => accepted,

@@ -10,7 +10,7 @@ use rondo_storage::{Wound, Wounds};
 use super::{MajorityLoss, World};
 use crate::cluster::original;
 use crate::disk::Work;
-use crate::fault::{FaultKind, Mood, Seat};
+use crate::fault::{DiskMode, FaultKind, Seat};
 
 impl World {
     /// Cuts the power of these machines, and replaces their data directories with copies.
@@ -58,7 +58,7 @@ impl World {
         let newest = newest.filter(|topology| topology.member(self.cluster.id(seat)).is_some());
         let topology = newest.unwrap_or(&stored.topology).clone();
         if stored.topology.sweeps.are_outdated_by(topology.sweeps) {
-            self.nodes[seat.0].disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
+            self.nodes[seat.0].disks.iter().for_each(|disk| disk.set_mode(DiskMode::Healthy));
             let wound = |disk| -> Work<_> {
                 Box::pin(async move { Wounds::add_stopped(&disk, Wound::of_new_directory(0)).await })
             };

@@ -108,7 +108,7 @@ impl World {
         self.coverage.checked_fills += 1;
         let swept = self.cluster.latest().sweeps.horizon.time;
         for (key, object) in objects {
-            // The receiver's copy may have rotted without its notice.
+            // The receiver's copy may be corrupt without its knowledge.
             if self.has_rotten_copy(receiver, key) {
                 continue;
             }

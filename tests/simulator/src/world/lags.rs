@@ -8,7 +8,7 @@ use rondo_protocol::wire::request::Level;
 
 use super::World;
 use crate::client::PlannedRequest;
-use crate::fault::{Fault, FaultKind, RunsMood, Seat};
+use crate::fault::{Fault, FaultKind, RunsMode, Seat};
 use crate::handover::Handover;
 use crate::history::Kind;
 
@@ -34,14 +34,14 @@ impl World {
     }
 
     /// A start resets the mode, so it applies only to a node that serves.
-    pub(super) fn set_runs_mood(&mut self, seat: Seat, mood: RunsMood) {
-        if mood != RunsMood::Well {
-            if self.nodes[seat.0].serving().is_none() || mood.fails_reads() && self.endanger_runs(seat).is_none() {
+    pub(super) fn set_runs_mode(&mut self, seat: Seat, mode: RunsMode) {
+        if mode != RunsMode::Healthy {
+            if self.nodes[seat.0].serving().is_none() || mode.fails_reads() && self.endanger_runs(seat).is_none() {
                 return;
             }
             self.coverage.met(FaultKind::RunsDisk);
         }
-        self.nodes[seat.0].sorted.iter().for_each(|sorted| sorted.directory().set_mood(mood));
+        self.nodes[seat.0].sorted.iter().for_each(|sorted| sorted.directory().set_mode(mode));
     }
 
     /// Injects the first fault that waits for each probe which `seat` has just reached.

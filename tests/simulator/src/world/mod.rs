@@ -181,7 +181,7 @@ pub(crate) enum Occurrence {
     Redis(RedisOccurrence),
     /// A step of the program with this index.
     Load(usize, LoadStep),
-    /// A worker of this node begins a piece of background work, which goes on until this time.
+    /// A worker of this node begins a piece of background work, which continues until this time.
     Background(Seat, Instant),
     /// An event for the watcher with this index.
     Watch(usize, WatchOccurrence),
@@ -295,7 +295,7 @@ impl World {
     /// The input of the checkers, for replicas that were healed at `healed_at`.
     pub(crate) fn evidence<'a>(&'a self, copies: &'a [Copy], is_swept: bool, healed_at: Instant) -> Evidence<'a> {
         let (profile, steps) = (&self.profile, &self.profile.steps);
-        // After a restart a node's clock goes on from the bound that it had stored, which is ahead.
+        // After a restart a node's clock continues from the bound that it had stored, which is ahead.
         let disturbs_clocks = [
             FaultKind::ClockJump,
             FaultKind::Crash,
@@ -338,7 +338,7 @@ impl World {
 
     fn happen(&mut self, occurrence: Occurrence) {
         match occurrence {
-            Occurrence::Fault(fault) => self.suffer(&fault),
+            Occurrence::Fault(fault) => self.inject(&fault),
             Occurrence::Drained(seat, life) => self.stop_if_drained(seat, life),
             Occurrence::ToServer { connection, seat, life, bytes } => {
                 self.arrive_at_server(connection, seat, life, &bytes)

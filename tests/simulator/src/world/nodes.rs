@@ -16,7 +16,7 @@ use super::{Occurrence, ShardLife, World};
 use crate::catalogue;
 use crate::cluster;
 use crate::disk::poll;
-use crate::fault::{Fault, FaultKind, Mood, RunsMood, Seat};
+use crate::fault::{DiskMode, Fault, FaultKind, RunsMode, Seat};
 use crate::node::{NodeState, Recovery};
 use crate::profile::Profile;
 use crate::random::{Permille, Random};
@@ -78,8 +78,8 @@ impl World {
             if node.is_down() {
                 self.start(seat);
             }
-            self.set_mood(seat, Mood::Well);
-            self.set_runs_mood(seat, RunsMood::Well);
+            self.set_mode(seat, DiskMode::Healthy);
+            self.set_runs_mode(seat, RunsMode::Healthy);
         }
         let now = self.now();
         self.trace.note(now, "heal", &[], || "everything is whole again".into());
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// Applies one fault step.
-    pub(super) fn suffer(&mut self, fault: &Fault) {
+    pub(super) fn inject(&mut self, fault: &Fault) {
         if !self.faults_on {
             return;
         }
@@ -107,7 +107,7 @@ impl World {
                 }
             }
             Fault::OneWay { from, to } => self.network.set_closed(*from, *to, true),
-            Fault::Mend => self.network.mend(),
+            Fault::Reconnect => self.network.reconnect(),
             Fault::Crash { nodes } => self.crash(nodes),
             // Skip the fault if the remaining keepers would not be a majority.
             Fault::LoseDisk { node } if !self.has_keepers_without(Some(*node)) => {}
@@ -135,7 +135,7 @@ impl World {
             Fault::SlowDisk { node, times } => {
                 self.nodes[node.0].disks.iter().for_each(|disk| disk.set_speed(*times));
             }
-            Fault::Disk { node, mood } => self.set_mood(*node, *mood),
+            Fault::Disk { node, mode } => self.set_mode(*node, *mode),
             Fault::ClockJump { node, millis } => {
                 let reach = self.profile.clock_jump.max(self.profile.clock_skew).as_millis() as i64;
                 let node = &mut self.nodes[node.0];
@@ -182,7 +182,7 @@ impl World {
                 self.coverage.met_times(FaultKind::Disconnect, broken);
             }
             Fault::Lag { node, handover, time } => self.lag(*node, *handover, *time),
-            Fault::Runs { node, mood } => self.set_runs_mood(*node, *mood),
+            Fault::Runs { node, mode } => self.set_runs_mode(*node, *mode),
             Fault::ReadOne { node } => self.read_one(*node),
             Fault::When { probe, reactions } => self.traps.push((*probe, reactions.clone())),
         }
@@ -197,15 +197,15 @@ impl World {
     }
 
     /// Sets the fault mode of a machine's disks. A start resets it, so disks fail only while the node is serving.
-    fn set_mood(&mut self, seat: Seat, mood: Mood) {
+    fn set_mode(&mut self, seat: Seat, mode: DiskMode) {
         let node = &self.nodes[seat.0];
-        if mood != Mood::Well && node.serving().is_none() {
+        if mode != DiskMode::Healthy && node.serving().is_none() {
             return;
         }
-        node.disks.iter().for_each(|disk| disk.set_mood(mood));
+        node.disks.iter().for_each(|disk| disk.set_mode(mode));
         for sorted in &node.sorted {
-            sorted.directory().set_failing((mood == Mood::Failing).then(|| self.random.fork()));
-            sorted.directory().set_tight(matches!(mood, Mood::Tight | Mood::NearlyFull));
+            sorted.directory().set_failing((mode == DiskMode::Failing).then(|| self.random.fork()));
+            sorted.directory().set_tight(matches!(mode, DiskMode::Tight | DiskMode::NearlyFull));
         }
         let now = self.now();
         for of in self.lives(seat) {
@@ -253,10 +253,10 @@ impl World {
         } else if self.profile.has_old_peers && !self.has_split {
             node.peer_version = *self.version_random.pick(&PEER_VERSIONS);
         }
-        node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
+        node.disks.iter().for_each(|disk| disk.set_mode(DiskMode::Healthy));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_tight(false));
-        node.sorted.iter().for_each(|sorted| sorted.directory().set_mood(RunsMood::Well));
+        node.sorted.iter().for_each(|sorted| sorted.directory().set_mode(RunsMode::Healthy));
         let actor = node.begin_life(instant);
         let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains(&seat);
         let recover = |shard: u16| {

@@ -18,7 +18,7 @@ use crate::shard_event::ShardEvent;
 /// A fake shard index that marks replies to register clients, which have no connection.
 const HOME: ShardIndex = ShardIndex(u16::MAX);
 /// The timeout of a request in a scripted scenario.
-const STORY_PATIENCE: Duration = Duration::from_secs(2);
+const SCENARIO_PATIENCE: Duration = Duration::from_secs(2);
 
 impl World {
     /// Schedules the first turn of each register client.
@@ -56,7 +56,7 @@ impl World {
         let (now, place) = (self.now(), self.registers.history.len());
         self.registers.request(client, key, change, None, now);
         if let Some(Try { number, request, .. }) = self.registers.take_turn(client, now) {
-            self.register_turn_in(client, STORY_PATIENCE, STORY_PATIENCE);
+            self.register_turn_in(client, SCENARIO_PATIENCE, SCENARIO_PATIENCE);
             self.send_register(number, request, via);
         }
         place

@@ -83,7 +83,7 @@ impl World {
             }
             ShardEvent::Redis(event) => self.serve_redis(of, event),
             ShardEvent::StateDurable => self.on_state_durable(of),
-            ShardEvent::Told(from, told) => {
+            ShardEvent::PeerAdmitted(from, told) => {
                 self.drive(of, "told", |driver, now, out| driver.on_topology(now, from, *told, out));
             }
             ShardEvent::Part(from, part) => {

@@ -1,13 +1,13 @@
-//! Courses of events that chance seldom produces. Each replaces the operator's commands and the link's outages.
+//! Scenarios that random faults seldom produce. Each replaces the operator's commands and the link's outages.
 
 use core::time::Duration;
 
 use rondo_protocol::now::Instant;
 
 use super::link::Outage;
-use super::plan::{OperatorCommand, SiteStory};
+use super::plan::{OperatorCommand, SiteScenario};
 use super::{FAULT_TIME, Sites};
-use crate::fault::{Fault, Mood, Seat};
+use crate::fault::{DiskMode, Fault, Seat};
 use crate::random::Permille;
 
 /// A step of the wall clocks of the first `nodes` nodes of a site.
@@ -19,41 +19,43 @@ pub(super) struct ClockStep {
     pub(super) millis: i64,
 }
 
-impl SiteStory {
+impl SiteScenario {
     pub(super) fn arrange(self, sites: &mut Sites) {
         let at = |seconds| Instant(0) + Duration::from_secs(seconds);
         let (hold_seconds, down_from, script) = match self {
-            SiteStory::LongOutage => (1, Some(4), Vec::new()),
-            SiteStory::UnseenRenewal => {
+            SiteScenario::LongOutage => (1, Some(4), Vec::new()),
+            SiteScenario::UnseenRenewal => {
                 (3600, Some(9), [13, 10, 2].map(|time| (at(time), OperatorCommand::RenewKeyspace)).into())
             }
-            SiteStory::UnheardPromotion => (3600, None, vec![(at(7), OperatorCommand::Promote(sites.random.index(3)))]),
-            SiteStory::LostCopies => {
+            SiteScenario::UnheardPromotion => {
+                (3600, None, vec![(at(7), OperatorCommand::Promote(sites.random.index(3)))])
+            }
+            SiteScenario::LostCopies => {
                 let standby = &mut sites.worlds[1];
                 let keepers = standby.cluster.founded().keepers();
                 let most = &keepers[..=keepers.len() / 2];
                 for node in standby.cluster.seats() {
                     if !most.contains(&standby.cluster.id(node)) {
-                        standby.plan_fault(at(5), Fault::Disk { node, mood: Mood::Full });
+                        standby.plan_fault(at(5), Fault::Disk { node, mode: DiskMode::Full });
                     }
                 }
                 standby.plan_fault(at(11), Fault::LoseKeepers);
                 (3600, None, Vec::new())
             }
-            SiteStory::RemovedUser => {
+            SiteScenario::RemovedUser => {
                 sites.worlds[0].plan_fault(at(3), Fault::ChangeUsers);
                 sites.worlds[0].plan_fault(at(11), Fault::ChangeUsers);
                 (3600, Some(10), Vec::new())
             }
-            SiteStory::ReturningPrimary => {
+            SiteScenario::ReturningPrimary => {
                 sites.link.asks_standbys = true;
                 (3600, Some(5), vec![(at(8), OperatorCommand::Promote(usize::MAX))])
             }
-            SiteStory::WrongKeeperClock => {
+            SiteScenario::WrongKeeperClock => {
                 sites.clock_steps = ClockStep::there_and_back((at(4), at(5)), (1, 1), 86_400_000);
                 (3600, None, vec![(at(9), OperatorCommand::Promote(usize::MAX))])
             }
-            SiteStory::FutureWrites => {
+            SiteScenario::FutureWrites => {
                 let (from, until, millis) = (at(5), at(8), 30_000);
                 sites.clock_steps = ClockStep::there_and_back((from, until), (0, usize::MAX), millis);
                 if sites.worlds[0].profile.sweep_interval <= until - from {
@@ -61,7 +63,7 @@ impl SiteStory {
                 }
                 (3600, None, Vec::new())
             }
-            SiteStory::LoneStartInFuture => {
+            SiteScenario::LoneStartInFuture => {
                 sites.clock_steps = ClockStep::there_and_back((at(5), at(12)), (0, 1), 86_400_000);
                 let primary = &mut sites.worlds[0];
                 let members = primary.cluster.members();
@@ -71,10 +73,10 @@ impl SiteStory {
                 primary.plan_fault(at(13), Fault::Start { nodes: members });
                 (3600, None, Vec::new())
             }
-            SiteStory::InterruptedCopy => (3600, None, Vec::new()),
-            SiteStory::ExpiringValues | SiteStory::JumpBesideExpiry => {
+            SiteScenario::InterruptedCopy => (3600, None, Vec::new()),
+            SiteScenario::ExpiringValues | SiteScenario::JumpBesideExpiry => {
                 sites.writes.expiring = Permille(700);
-                if self == SiteStory::JumpBesideExpiry {
+                if self == SiteScenario::JumpBesideExpiry {
                     let times = (at(9), at(9) + Duration::from_millis(800));
                     sites.clock_steps = ClockStep::there_and_back(times, (0, usize::MAX), 10_000);
                 }
@@ -87,14 +89,14 @@ impl SiteStory {
         (operator.script, operator.hold_seconds, operator.follow_at) = (script, hold_seconds, Instant(0));
         // A later write of a key would hide what is wrong with it.
         sites.writes.rate = Permille(40);
-        if self == SiteStory::InterruptedCopy {
+        if self == SiteScenario::InterruptedCopy {
             (sites.operator.follow_at, sites.writes.rate, sites.interrupts_copy) = (at(6), Permille(300), true);
         }
     }
 }
 
 impl Sites {
-    /// Plans the faults of [`SiteStory::InterruptedCopy`] once the copy has begun.
+    /// Plans the faults of [`SiteScenario::InterruptedCopy`] once the copy has begun.
     pub(super) fn interrupt_copy(&mut self) {
         let Some(now) = self.link.first_pull.filter(|_| self.interrupts_copy) else { return };
         self.interrupts_copy = false;
@@ -106,7 +108,7 @@ impl Sites {
         let standby = &mut self.worlds[1];
         let (left, right) = standby.cluster.seats().partition(|seat| seat.0 == 0);
         standby.plan_fault(standby.now(), Fault::Partition { left, right });
-        standby.plan_fault(now + Duration::from_secs(4), Fault::Mend);
+        standby.plan_fault(now + Duration::from_secs(4), Fault::Reconnect);
         self.writes.rate = Permille(60);
     }
 }
