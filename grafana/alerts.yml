@@ -84,7 +84,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the error budget is burning fast ({{ $labels.slo }})"
           description: "The budget for {{ $labels.slo }} is burning at {{ $value | humanize }} times the sustainable rate."
-          runbook: docs/alerts.md#the-budget-burns
+          runbook: docs/alerts.md#the-error-budget-is-burning
 
       - alert: RondoBudgetBurnsSlowly
         expr: rondo:budget_burn:3d > 1 and rondo:budget_burn:6h > 1
@@ -93,7 +93,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the error budget will run out early ({{ $labels.slo }})"
           description: "Over the last three days the budget burned at {{ $value | humanize }} times the sustainable rate."
-          runbook: docs/alerts.md#the-budget-burns
+          runbook: docs/alerts.md#the-error-budget-is-burning
 
       - alert: RondoNoQuorum
         expr: max by (job, namespace) (rondo_vnodes_below_quorum) > 0 or max by (job, namespace) (rondo_trouble{trouble="no-quorum"}) > 0
@@ -136,7 +136,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: core {{ $labels.shard }} is stalled or stalled recently"
           description: "The core did not run for {{ $value | humanizeDuration }}; other replicas had to serve its keys."
-          runbook: docs/alerts.md#a-core-stands-still
+          runbook: docs/alerts.md#a-core-is-stalled
 
       - alert: RondoNotWhole
         expr: rondo_in_sync == 0 or sum by (job, namespace, instance) (rondo_wounds) > 0
@@ -145,7 +145,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has been out of sync for 30 minutes"
           description: "The node is not in sync with the other replicas, or has lost data that repair has not restored."
-          runbook: docs/alerts.md#a-node-does-not-become-whole
+          runbook: docs/alerts.md#a-node-stays-out-of-sync
 
       - alert: RondoHintsGrow
         expr: >-
@@ -165,7 +165,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.node }} has blocked tombstone purging for a day"
           description: "Cause: {{ or $labels.cause \"unreachable or repair\" }}. The disk space of deleted keys and expired values is not reclaimed."
-          runbook: docs/alerts.md#deleted-keys-stay
+          runbook: docs/alerts.md#tombstones-are-not-purged
 
       - alert: RondoDiskFills
         expr: predict_linear(rondo_disk_free_bytes[6h], 24 * 3600) < 0 or rondo_disk_free_bytes < 2 * 1024 ^ 3
@@ -174,7 +174,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk of core {{ $labels.shard }} will be full soon"
           description: "Less than 2 GiB is free, or the free space will run out within a day."
-          runbook: docs/alerts.md#a-disk-fills
+          runbook: docs/alerts.md#a-disk-is-filling-up
 
       - alert: RondoCompactionBacklog
         expr: rondo_trouble{trouble="merge-backlog"} == 1
@@ -192,7 +192,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk of core {{ $labels.shard }} refuses writes"
           description: "The disk is {{ $labels.condition }}."
-          runbook: docs/alerts.md#a-disk-fills
+          runbook: docs/alerts.md#a-disk-is-filling-up
 
       - alert: RondoClockSkew
         expr: abs(rondo_clock_ahead_seconds) > 0.25

@@ -37,7 +37,7 @@ pub(super) const STANDBYS: &[Family] = &[
     ),
     counter(
         "rondo_standby_objects_imported_total",
-        "Objects of the initial copy that this node has written to data files without the log",
+        "Objects of the first copy that this node has written to data files without the log",
         Shard(|s| s.stats.standby_objects_imported),
     ),
     counter(

@@ -1,4 +1,4 @@
-//! The initial copy between sites of different shapes, its limit, and its forecast.
+//! The first copy between sites of different shapes, its limit, and its forecast.
 
 use rondo_client::Operation;
 use serde_json::Value;
@@ -43,7 +43,7 @@ fn expect_equal(shell: &Shell) {
 }
 
 #[test]
-fn the_initial_copy_bypasses_the_log_between_sites_of_other_shapes_and_outlasts_a_crash() {
+fn the_first_copy_bypasses_the_log_between_sites_of_other_shapes_and_outlasts_a_crash() {
     let primary = TestCluster::start_with(1, 2, "vnode-bits = 4\n");
     let mut standby = TestCluster::start_with(3, 1, "vnode-bits = 3\n");
     let shell = shell_of(&primary, &standby);
@@ -99,7 +99,7 @@ fn a_backup_of_the_standby_has_the_keys_that_have_bypassed_its_log() {
 }
 
 #[test]
-fn keys_that_are_deleted_or_overwritten_during_the_initial_copy_do_not_keep_their_old_values() {
+fn keys_that_are_deleted_or_overwritten_during_the_first_copy_do_not_keep_their_old_values() {
     let (primary, standby) = (TestCluster::start(1, 2), TestCluster::start(1, 1));
     let shell = shell_of(&primary, &standby);
     load(&primary);

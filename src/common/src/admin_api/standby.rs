@@ -177,7 +177,7 @@ pub struct LinkReport {
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct CatchUpReport {
-    /// The time until the initial copy ends, or the lag is made up. `None` if the backlog does not shrink.
+    /// The time until the first copy ends, or the lag is made up. `None` if the backlog does not shrink.
     #[serde(deserialize_with = "nullable")]
     pub seconds_left: Option<u64>,
     /// `rate_limit`, `standby`, `primary_or_link` or `round_trip`.
