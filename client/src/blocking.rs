@@ -295,6 +295,11 @@ impl Client {
         self.client.set_rack(rack);
     }
 
+    /// Sets the bound of the connections for requests; see [`crate::Client::set_max_connections`].
+    pub fn set_max_connections(&self, connections: usize) {
+        self.client.set_max_connections(connections);
+    }
+
     /// Sets the limits of the cache for gets with [`Options::max_staleness`]; see [`crate::Client::bound_cache`].
     pub fn bound_cache(&self, bounds: CacheBounds) {
         self.client.bound_cache(bounds);

@@ -3,7 +3,7 @@
 //! A request is sent to the shard (core) that owns its key. If that node is unreachable, the client tries the next one
 //! on the key's preference list, then any node: every node serves every request, at the cost of an extra hop.
 //! A get that a node answers late is also sent to the next one, and all requests avoid a node that is overdue.
-//! Connections are opened on demand, one per shard, and shared by all clones of a client.
+//! Connections are opened on demand, one per shard up to a bound, and shared by all clones of a client.
 //!
 //! ```
 //! use rondo_client::{Client, Error, Options};
@@ -206,6 +206,26 @@ impl Client {
     /// ```
     pub fn set_rack(&self, rack: impl AsRef<str>) {
         self.pool.set_rack(rack.as_ref());
+    }
+
+    /// Sets the bound of the connections for requests. Each node gets a share by its number of shards, and at least
+    /// one. A request for a shard without a connection goes to another shard of that node, which forwards it.
+    ///
+    /// 0 restores the default: at most 1,024, and a quarter of the limit of open files for all clients of the process
+    /// together. No bound lets them take more than three quarters. It applies to all clones, and closes no connection,
+    /// so set it before the first request. Watches and feeds add one connection for each shard that they follow.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), rondo_client::Error> {
+    /// # let server = rondo_fake_server::FakeServer::start();
+    /// let client = rondo_client::Client::connect(&[server.address()]).await?;
+    /// client.set_max_connections(64);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn set_max_connections(&self, connections: usize) {
+        self.pool.sockets.set_bound(connections);
     }
 
     /// Reads a key (1 B to 4 KiB). A missing key is not an error.

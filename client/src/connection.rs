@@ -23,17 +23,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use crate::channel::Channel;
-use crate::dial::{first_success, look_up};
+use crate::dial::{SharedLookUp, first_success};
 use crate::error::{Error, NotOpened, wrong_kind};
 use crate::limits::{
-    ANSWER_GRACE, CONNECT_TIMEOUT, IN_FLIGHT_MAX, QUEUED_BYTES_PER_CONNECTION_MAX, QUEUED_PER_CONNECTION_MAX,
-    SILENCE_MAX, SMALL_REQUEST_BYTES_MAX, WRITE_BYTES_MAX,
+    ANSWER_GRACE, CONNECT_TIMEOUT, IN_FLIGHT_MAX, POLL_CONNECTION_IDLE_MAX, QUEUED_BYTES_PER_CONNECTION_MAX,
+    QUEUED_PER_CONNECTION_MAX, SILENCE_MAX, SMALL_REQUEST_BYTES_MAX, WRITE_BYTES_MAX,
 };
 use crate::login::Login;
 use crate::metrics::{ClientMetrics, OpenConnection};
 use crate::node_health::{NodeHealth, Outstanding};
 use crate::routing::{Routing, Target};
 use crate::session::{Answer, AnyAnswer, NotEncoded, Session, SessionError, WatchReply};
+use crate::sockets::{SocketPermit, SocketPurpose, is_shortage};
 use crate::tls::{self, ClientTls};
 pub(crate) use ask::Ask;
 
@@ -74,19 +75,21 @@ impl Connection {
         cluster: Option<u64>,
         metrics: &ClientMetrics,
         health: Arc<NodeHealth>,
+        permit: SocketPermit,
     ) -> Result<(Connection, Routing), Error> {
         let address = target.address.clone();
-        let (opened, routing) = Opening::with_target(target, login, cluster).await?;
+        let (opened, routing) = Opening::with_target(target, login, cluster, &health.look_up).await?;
         let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
-        tokio::spawn(Task::new(opened, address.clone(), queue, health, metrics.count_connection()).run());
+        tokio::spawn(Task::new(opened, address.clone(), queue, health, metrics.count_connection(), permit).run());
         let queue_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_PER_CONNECTION_MAX));
         Ok((Connection { address, version, commands, queue_bytes }, routing))
     }
 
     /// Returns the topology from a handshake with the node at `address`, whichever cluster it belongs to.
     pub(crate) async fn probe(address: &Arc<str>, login: &Login) -> Result<Routing, Error> {
-        Ok(Opening::with_target(&Target { address: address.clone(), shard: None }, login, None).await?.1)
+        let target = Target { address: address.clone(), shard: None };
+        Ok(Opening::with_target(&target, login, None, &SharedLookUp::default()).await?.1)
     }
 
     /// Sends a request and waits for its reply. Waits slightly longer than `deadline` (by `ANSWER_GRACE`), so that the
@@ -178,9 +181,14 @@ struct Opening {
 }
 
 impl Opening {
-    async fn with_target(target: &Target, login: &Login, cluster: Option<u64>) -> Result<(Opening, Routing), Error> {
+    async fn with_target(
+        target: &Target,
+        login: &Login,
+        cluster: Option<u64>,
+        look_up: &SharedLookUp,
+    ) -> Result<(Opening, Routing), Error> {
         let address = &target.address;
-        let (peers, login) = look_up(address, login).await.map_err(|error| unreachable(address, error))?;
+        let (peers, login) = look_up.run(address, login).await?;
         let opened = Opening::with_any(&peers, target, &login, cluster).await?;
         let routing = opened.session.welcome().cloned();
         Ok((opened, routing.ok_or_else(|| unreachable(address, "the node did not answer the connection handshake"))?))
@@ -213,6 +221,7 @@ impl Opening {
         let address = &target.address;
         let not_reached = |error: io::Error| match tls::explain(&error) {
             Some(reason) => Error::node_refused(address, reason),
+            None if is_shortage(&error) => Error::out_of_sockets(address, error),
             None => unreachable(address, error),
         };
         if login.user().is_some_and(|(user, password)| is_too_long(user, password)) {
@@ -293,8 +302,11 @@ struct Task {
     /// When bytes last arrived from the server.
     heard_at: Instant,
     latest_deadline: Instant,
+    /// When a caller's request was last sent or answered. Pings for the clock do not count.
+    used_at: Instant,
     outstanding: Outstanding,
     _is_counted: OpenConnection,
+    permit: SocketPermit,
 }
 
 impl Task {
@@ -304,9 +316,20 @@ impl Task {
         queue: mpsc::Receiver<Command>,
         health: Arc<NodeHealth>,
         is_counted: OpenConnection,
+        permit: SocketPermit,
     ) -> Task {
         let (now, outstanding) = (Instant::now(), Outstanding::new(health));
-        Task { link, address, queue, heard_at: now, latest_deadline: now, outstanding, _is_counted: is_counted }
+        Task {
+            link,
+            address,
+            queue,
+            heard_at: now,
+            latest_deadline: now,
+            used_at: now,
+            outstanding,
+            _is_counted: is_counted,
+            permit,
+        }
     }
 
     async fn run(mut self) {
@@ -357,6 +380,7 @@ impl Task {
             // The deadlines of answered requests must not postpone the end of a silent connection.
             self.latest_deadline = now;
         }
+        self.used_at = now;
         self.encode(first, now);
         while self.link.session.has_room() && self.link.out.len() < WRITE_BYTES_MAX {
             let Ok(command) = self.queue.try_recv() else { break };
@@ -409,6 +433,7 @@ impl Task {
             match self.link.session.next_answer(now) {
                 Ok(Some((waiter, answer))) => {
                     waiter.awaited.into_iter().for_each(|kind| self.outstanding.on_answer(kind, self.heard_at));
+                    self.used_at = self.heard_at;
                     hand_over(waiter, answer, &self.address);
                 }
                 Ok(None) => return Ok(()),
@@ -449,12 +474,16 @@ impl Task {
         }
     }
 
-    /// Fails the connection if replies are overdue and nothing has arrived for `SILENCE_MAX`. Otherwise refreshes the
-    /// estimate of the server's clock.
+    /// Fails the connection if replies are overdue and nothing has arrived for `SILENCE_MAX`. Ends one for long polls
+    /// that is idle. Otherwise refreshes the estimate of the server's clock.
     fn check_liveness(&mut self) -> Result<(), Error> {
         let silent_since = self.heard_at.max(self.latest_deadline);
         if self.link.session.in_flight() != 0 && silent_since.elapsed() > SILENCE_MAX {
             return Err(lost(&self.address, "the server stopped responding while requests were waiting for an answer"));
+        }
+        let is_idle = self.link.session.in_flight() == 0 && POLL_CONNECTION_IDLE_MAX < self.used_at.elapsed();
+        if is_idle && self.permit.purpose == SocketPurpose::Polls {
+            return Err(lost(&self.address, "this client closed the idle connection"));
         }
         let now = self.link.clock(Instant::now());
         self.link.session.read_clock(now, &mut self.link.out);

@@ -132,6 +132,8 @@ const NODE_REFUSED: &str = "not connected: ";
 const REQUEST_REFUSED: &str = "refused: ";
 /// The prefix of the reason in `Error::Rejected` when a client of several sites has asked one that is not the primary.
 const NO_PRIMARY: &str = "no primary: ";
+/// The prefix of the reason in `Error::Unreachable` when the cause is in this process, and the node may be well.
+const OUT_OF_SOCKETS: &str = "no socket is available: ";
 
 /// Why a connection could not be opened. The variants are in ascending priority: if several nodes fail for different
 /// reasons, the highest is reported.
@@ -186,6 +188,15 @@ impl Error {
     /// Builds the error for a request that was not sent, because the client has moved to another site.
     pub(crate) fn of_former_site(address: &Arc<str>) -> Error {
         Error::no_primary(address, "the client has moved to another site")
+    }
+
+    /// Builds the error for a connection that was not attempted, for lack of open files.
+    pub(crate) fn out_of_sockets(address: &Arc<str>, reason: impl Display) -> Error {
+        Error::Unreachable { address: address.clone(), reason: format!("{OUT_OF_SOCKETS}{reason}").into() }
+    }
+
+    pub(crate) fn is_out_of_sockets(&self) -> bool {
+        matches!(self, Error::Unreachable { reason, .. } if reason.starts_with(OUT_OF_SOCKETS))
     }
 
     /// Builds the error for a call that the client refuses because it cannot work in this keyspace.

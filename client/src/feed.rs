@@ -258,6 +258,9 @@ impl Feed {
             if self.exchange.routing.as_ref().is_some_and(|former| former.cluster_id() != routing.cluster_id()) {
                 return Ok(());
             }
+            if let Err(error) = self.exchange.client.pool().sockets.check_feed(routing.shard_count()) {
+                return Err(self.exchange.fatal.insert(error).clone());
+            }
             match self.follower.route(route, shards_in(&routing)) {
                 Ok(()) => self.exchange.routing = Some(Arc::clone(&routing)),
                 Err(RouteError::Cursor(CursorError::OtherCluster)) if self.has_cursor_of_other_site() => {

@@ -33,6 +33,7 @@
 //! | log in, and use TLS | [`Client::connect_as`], [`Login`] |
 //! | follow a switch to a standby | [`Client::connect_to_sites`], [`Sites`] |
 //! | keep gets in the own zone | [`Client::set_rack`] |
+//! | bound the connections | [`Client::set_max_connections`] |
 //! | know what an error means for a write | [`Error::changed`], [`Error::is_retryable`] |
 //!
 //! Keys are borrowed. Values are moved without a copy (`String`, `Vec<u8>`, [`Bytes`], literals); the `…_slice` methods
@@ -80,6 +81,7 @@ pub mod routing;
 pub mod sent_frames;
 pub mod session;
 pub mod sites;
+mod sockets;
 pub mod tls;
 mod trust;
 pub mod update;

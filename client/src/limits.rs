@@ -49,9 +49,23 @@ pub const BATCH_HEDGE_DELAY_MAX: Duration = Duration::from_millis(250);
 pub const CLOCK_AGE_MAX: Duration = Duration::from_secs(5);
 /// Minimum interval between automatic topology refreshes.
 pub const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Maximum number of connections per client. At this limit, a request for a shard without a connection is sent to a
-/// connected shard of the same node, which forwards the request.
-pub const CONNECTIONS_MAX: usize = 4096;
+/// Default bound of a client's connections for requests, unless a quarter of the process's open files is less. Their
+/// buffers take 64 MiB. Beyond the bound a request goes to a connected shard of the same node, which forwards it.
+pub const CONNECTIONS_MAX: usize = 1024;
+/// Connections that a client may open however many the process has. With them it outlives the failure of a node.
+pub(crate) const CONNECTIONS_GRANTED: usize = 3;
+/// Handshakes with one node at a time, without those for long polls. Hundreds would delay each other until all time
+/// out. Further requests are forwarded meanwhile.
+pub(crate) const HANDSHAKES_PER_NODE_MAX: usize = 8;
+/// The limit of open files where the system states none, as on Windows. It is below the 16,384 ports that Windows has
+/// for outgoing connections.
+pub(crate) const OPEN_FILES_ASSUMED: usize = 10_240;
+/// Time after the system has refused a socket in which a client adds no connection to a node that it has one to.
+pub(crate) const SHORTAGE_PAUSE: Duration = Duration::from_secs(1);
+/// Time without a long poll after which its connection closes, so that an ended watch or feed returns its sockets.
+pub(crate) const POLL_CONNECTION_IDLE_MAX: Duration = Duration::from_secs(10);
+/// Age up to which a look-up in progress serves further connections. So one that hangs does not hold up later ones.
+pub(crate) const LOOK_UP_SHARED_FOR: Duration = Duration::from_secs(1);
 /// Maximum number of pending watch requests on one connection; further ones use another connection. The limit is below
 /// [`IN_FLIGHT_MAX`], because timed-out requests also occupy the connection until the node replies.
 pub const WATCHES_PER_CONNECTION_MAX: usize = IN_FLIGHT_MAX / 8 * 7;

@@ -9,6 +9,7 @@ use rondo_wire::lateness::{Awaited, Lateness};
 use rondo_wire::now;
 use tokio::time::Instant;
 
+use crate::dial::SharedLookUp;
 use crate::error::Error;
 use crate::limits::ADDRESS_SHUNNED;
 use crate::mutex::lock;
@@ -36,6 +37,7 @@ pub(crate) struct NodeHealth {
     /// The zero point of the times in `state`.
     created_at: Instant,
     state: Mutex<HealthState>,
+    pub(crate) look_up: SharedLookUp,
 }
 
 #[derive(Debug, Default)]
@@ -66,7 +68,7 @@ impl Standing {
 
 impl NodeHealth {
     pub(crate) fn new(now: Instant) -> Arc<NodeHealth> {
-        Arc::new(NodeHealth { created_at: now, state: Mutex::default() })
+        Arc::new(NodeHealth { created_at: now, state: Mutex::default(), look_up: SharedLookUp::default() })
     }
 
     pub(crate) fn standing(&self, now: Instant, patience: Patience) -> Standing {

@@ -25,9 +25,34 @@ pub(crate) enum SlotContent {
     Open(Connection),
 }
 
+impl SlotContent {
+    fn is_usable(&self) -> bool {
+        match self {
+            SlotContent::Opening(result) => result.has_changed().is_ok(),
+            SlotContent::Open(connection) => connection.is_open(),
+        }
+    }
+}
+
 impl ConnectionSlot {
     pub(crate) fn holding(connection: Connection) -> Place {
         Arc::new(ConnectionSlot(Mutex::new(Some(SlotContent::Open(connection)))))
+    }
+
+    /// Returns the open connection or the attempt in progress.
+    pub(crate) fn content(&self) -> Option<SlotContent> {
+        lock(&self.0).as_ref().filter(|content| content.is_usable()).cloned()
+    }
+
+    pub(crate) fn connection(&self) -> Option<Connection> {
+        match self.content()? {
+            SlotContent::Open(connection) => Some(connection),
+            SlotContent::Opening(_) => None,
+        }
+    }
+
+    pub(crate) fn is_live(&self) -> bool {
+        lock(&self.0).as_ref().is_some_and(SlotContent::is_usable)
     }
 
     /// Returns the open connection or the attempt in progress. If there is neither, runs the future that `open` returns
@@ -36,12 +61,8 @@ impl ConnectionSlot {
         self: &Place,
         open: impl FnOnce() -> Result<F, Error>,
     ) -> Result<SlotContent, Error> {
-        let is_usable = |content: &&SlotContent| match content {
-            SlotContent::Opening(result) => result.has_changed().is_ok(),
-            SlotContent::Open(connection) => connection.is_open(),
-        };
         let mut content = lock(&self.0);
-        if let Some(content) = content.as_ref().filter(is_usable) {
+        if let Some(content) = content.as_ref().filter(|content| content.is_usable()) {
             return Ok(content.clone());
         }
         let (opening, slot, (sender, result)) = (open()?, Arc::downgrade(self), watch::channel(None));

@@ -1,6 +1,7 @@
 //! The state that all clones of a client share: connection pool, topology, retry budget and gate.
 
 mod following;
+mod slots;
 
 use core::time::Duration;
 use std::collections::hash_map::RandomState;
@@ -21,20 +22,19 @@ use crate::dial::first_success;
 use crate::dispatch::{Attempt, GetTimes};
 use crate::error::Error;
 use crate::gate::Gate;
-use crate::limits::{
-    CONNECT_TIMEOUT, CONNECTIONS_MAX, PRIMARY_RETRY_AFTER, REFRESH_INTERVAL_MIN, WATCH_CONNECTIONS_PER_SHARD_MAX,
-    WATCHES_PER_CONNECTION_MAX,
-};
+use crate::limits::{CONNECT_TIMEOUT, PRIMARY_RETRY_AFTER, REFRESH_INTERVAL_MIN};
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
 use crate::mutex::lock;
 use crate::node_health::{NodeHealth, Outstanding, Patience, Standing};
 use crate::options::RequestClass;
-use crate::place::{ConnectionSlot, Place, SlotContent};
+use crate::place::{Place, SlotContent};
 use crate::retry::{RetryBudget, RetryPolicy, fit_delay, is_refused_by_one_node};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
+use crate::sockets::{SocketBudget, SocketPermit, SocketPurpose};
 use following::FollowedSites;
+use slots::NodeSlots;
 
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -51,12 +51,8 @@ pub(crate) struct Pool {
     neighbour: Option<NodeId>,
     /// The rack in which the program runs.
     rack: RwLock<Option<Box<str>>>,
-    places: Mutex<AHashMap<Target, Place>>,
-    /// The connections of [`RequestClass::Lease`].
-    lease_places: Mutex<AHashMap<Target, Place>>,
-    /// The dedicated connections for long polls (`CHANGES` requests) of watches and feeds, by node and shard. Each
-    /// pending long poll holds a clone of its connection's `Place`, so the reference count shows the load.
-    watch_places: Mutex<AHashMap<Target, Vec<Place>>>,
+    pub(crate) sockets: SocketBudget,
+    slots: Mutex<AHashMap<Arc<str>, NodeSlots>>,
     /// The health of each address that was used.
     health: Mutex<AHashMap<Arc<str>, Arc<NodeHealth>>>,
     pub(crate) get_times: Mutex<GetTimes>,
@@ -84,14 +80,15 @@ impl Pool {
         neighbour: Option<NodeId>,
         policy: RetryPolicy,
     ) -> Result<Pool, Error> {
-        let metrics = ClientMetrics::new();
-        let (target, health, connection, routing) = open_any(&seeds, &login, cluster, &metrics).await?;
+        let (metrics, sockets) = (ClientMetrics::new(), SocketBudget::new());
+        let (target, health, connection, routing) = open_any(&seeds, &login, cluster, &metrics, &sockets).await?;
         Ok(Pool {
             gate: Gate::new(neighbour.is_none() && 1 < policy.attempts_max),
             seeds,
             neighbour,
             health: Mutex::new([(target.address.clone(), health)].into_iter().collect()),
-            places: Mutex::new([(target, ConnectionSlot::holding(connection))].into_iter().collect()),
+            sockets,
+            slots: Mutex::new([(target.address, NodeSlots::of_seed(connection))].into_iter().collect()),
             ..Pool::new(login, policy, metrics, routing)
         })
     }
@@ -109,9 +106,8 @@ impl Pool {
             neighbour: None,
             rack: RwLock::default(),
             health: Mutex::default(),
-            places: Mutex::default(),
-            lease_places: Mutex::default(),
-            watch_places: Mutex::default(),
+            sockets: SocketBudget::new(),
+            slots: Mutex::default(),
             get_times: Mutex::default(),
             routing: RwLock::new(Arc::new(routing)),
             refreshed_at: Mutex::default(),
@@ -172,11 +168,7 @@ impl Pool {
     pub(crate) fn standing(self: &Arc<Pool>, target: &Target, now: Instant, patience: Patience) -> Standing {
         let standing = lock(&self.health).get(&target.address).map(|health| health.standing(now, patience));
         if standing == Some(Standing::Down) && self.health_of(&target.address).take_reconnect(now) {
-            // An idle connection from before the failure proves nothing, so it is replaced.
-            let place = self.place(target);
-            place.discard(|_| true);
-            lock(&self.lease_places).remove(target);
-            let _ = place.get_or_open(|| self.open(target));
+            self.reconnect(target);
         }
         standing.unwrap_or(Standing::TIMELY)
     }
@@ -196,29 +188,40 @@ impl Pool {
         Attempt { answer, address: is_sent.then(|| connection.address().clone()), round_trip: sent_at.elapsed() }
     }
 
-    /// The open connection to `target` for the requests of `class`, or a new one.
+    /// A connection for the requests of `class` to `target`. It may lead to another shard of that node.
     pub(crate) async fn connection_until(
         self: &Arc<Pool>,
         target: &Target,
         class: RequestClass,
         deadline: Instant,
     ) -> Result<Connection, Error> {
-        let place = match class {
-            RequestClass::Ordinary => self.place(target),
-            RequestClass::Lease => lock(&self.lease_places).entry(target.clone()).or_default().clone(),
-        };
-        self.connection_in(&place, target, deadline).await
+        match self.await_opening(self.choose(target, class), target, deadline).await {
+            Err(error) if error.is_out_of_sockets() => self.any_open(target).ok_or(error),
+            opened => opened,
+        }
     }
 
-    /// Returns the connection stored in `place` if it is open. Otherwise waits for a new connection to `target`.
+    /// Returns the connection for long polls in `place` if it is open. Otherwise waits for a new one to `target`.
     pub(crate) async fn connection_in(
         self: &Arc<Pool>,
         place: &Place,
         target: &Target,
         deadline: Instant,
     ) -> Result<Connection, Error> {
+        let refusal = || Error::out_of_sockets(&target.address, self.sockets.refusal());
+        let content =
+            place.get_or_open(|| self.open(target, self.sockets.admit(SocketPurpose::Polls).ok_or_else(refusal)?));
+        self.await_opening(content, target, deadline).await
+    }
+
+    async fn await_opening(
+        &self,
+        content: Result<SlotContent, Error>,
+        target: &Target,
+        deadline: Instant,
+    ) -> Result<Connection, Error> {
         let failure = |error| self.on_failure(&target.address, error);
-        let mut result = match place.get_or_open(|| self.open(target)).map_err(failure)? {
+        let mut result = match content.map_err(failure)? {
             SlotContent::Open(connection) => return Ok(connection),
             SlotContent::Opening(result) => result,
         };
@@ -231,6 +234,7 @@ impl Pool {
     fn open(
         self: &Arc<Pool>,
         target: &Target,
+        permit: SocketPermit,
     ) -> Result<impl Future<Output = Result<Connection, Error>> + Send + use<>, Error> {
         let (pool, target, health) = (Arc::clone(self), target.clone(), self.health_of(&target.address));
         if let Some(rejection) = health.rejection(Instant::now()) {
@@ -242,8 +246,12 @@ impl Pool {
         Ok(async move {
             let _handshake = handshake;
             let cluster = Some(pool.routing().cluster_id());
-            let opened = Connection::open(&target, &pool.login, cluster, &pool.metrics, Arc::clone(&health)).await;
+            let opened =
+                Connection::open(&target, &pool.login, cluster, &pool.metrics, Arc::clone(&health), permit).await;
             let (connection, routing) = opened.inspect_err(|error| {
+                if error.is_out_of_sockets() {
+                    return pool.sockets.on_shortage();
+                }
                 health.on_not_opened(error, Instant::now());
                 pool.is_refresh_wanted.store(true, Ordering::Relaxed);
                 pool.sites.iter().for_each(|sites| sites.want_probes());
@@ -252,36 +260,6 @@ impl Pool {
             pool.learn(routing);
             Ok(connection)
         })
-    }
-
-    pub(crate) fn place(&self, target: &Target) -> Place {
-        let mut places = lock(&self.places);
-        if let Some(place) = places.get(target) {
-            return place.clone();
-        }
-        if places.len() >= CONNECTIONS_MAX {
-            // At the connection limit, reuse a connection to another shard of the same node. That shard forwards the
-            // request.
-            if let Some((_, place)) = places.iter().find(|(known, _)| known.address == target.address) {
-                return place.clone();
-            }
-        }
-        places.entry(target.clone()).or_default().clone()
-    }
-
-    /// Chooses a connection to `target` for a new long poll (`CHANGES` request), and returns its slot. Adds a
-    /// connection if all existing ones are full. If no more may be added, returns the last connection, and the request
-    /// queues there.
-    pub(crate) fn watch_place(&self, target: &Target) -> Place {
-        let mut all = lock(&self.watch_places);
-        let places = all.entry(target.clone()).or_default();
-        if let Some(place) = places.iter().find(|place| Arc::strong_count(place) <= WATCHES_PER_CONNECTION_MAX) {
-            return place.clone();
-        }
-        if places.len() < WATCH_CONNECTIONS_PER_SHARD_MAX {
-            places.push(Place::default());
-        }
-        places[places.len() - 1].clone()
     }
 
     /// The address at which this client reaches `node`, if it knows one.
@@ -297,6 +275,8 @@ impl Pool {
         let mut current = self.routing.write().unwrap_or_else(PoisonError::into_inner);
         if routing.cluster_id() == current.cluster_id() && routing.is_better_than(&current) {
             *current = Arc::new(routing);
+            drop(current);
+            self.drop_former_nodes();
         }
     }
 
@@ -464,10 +444,14 @@ async fn open_any(
     login: &Login,
     cluster: Option<u64>,
     metrics: &ClientMetrics,
+    sockets: &SocketBudget,
 ) -> Result<(Target, Arc<NodeHealth>, Connection, Routing), Error> {
     let open = |address: Arc<str>| async move {
         let (target, health) = (Target { address, shard: None }, NodeHealth::new(Instant::now()));
-        let (connection, routing) = Connection::open(&target, login, cluster, metrics, Arc::clone(&health)).await?;
+        let permit = sockets.admit(SocketPurpose::Node);
+        let permit = permit.ok_or_else(|| Error::out_of_sockets(&target.address, sockets.refusal()))?;
+        let (connection, routing) =
+            Connection::open(&target, login, cluster, metrics, Arc::clone(&health), permit).await?;
         Ok((target, health, connection, routing))
     };
     // After a rejection the next seed would either reject the login too, or succeed and hide that this node is

@@ -137,6 +137,11 @@ impl Routing {
         self.nodes.iter().filter_map(|node| node.client_addr.as_ref())
     }
 
+    /// The number of shards of all members. One whose number is not known counts as one.
+    pub(crate) fn shard_count(&self) -> usize {
+        self.nodes.iter().map(|node| node.shards.map_or(1, |shards| usize::from(shards.get()))).sum()
+    }
+
     /// Returns true if this topology should replace `current`. The higher topology version (epoch) wins. With equal
     /// epochs, this topology wins if its node list differs and is at least as complete. Completeness is the number of
     /// nodes whose address and shard count are known.

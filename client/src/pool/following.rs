@@ -141,9 +141,7 @@ impl Pool {
         *self.routing.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(known.current_routing());
         sites.current.store(known.choice.current(), Ordering::Relaxed);
         // A caller that awaits a reply holds its connection, which therefore stays open until then.
-        lock(&self.places).clear();
-        lock(&self.lease_places).clear();
-        lock(&self.watch_places).clear();
+        lock(&self.slots).clear();
         lock(&self.health).clear();
         self.cache.forget_all();
         sites.moves.send_modify(|moves| *moves += 1);

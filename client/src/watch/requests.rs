@@ -54,6 +54,7 @@ pub(super) fn spawn(
         match &outcome {
             Ok(WatchReply::Changes(reply)) if epoch < reply.epoch => pool.refresh_later_at(target),
             Err(Error::Refused { refusal: Refusal::EpochTooOld, .. }) => pool.refresh_later_at(target),
+            Err(error) if error.is_out_of_sockets() => {}
             Err(_) => pool.refresh_later_at(None),
             Ok(_) => {}
         }
@@ -105,14 +106,17 @@ pub(super) async fn ask(
 
 async fn send(pool: &Arc<Pool>, target: &Target, query: FollowerQuery, deadline: Instant) -> Result<WatchReply, Error> {
     let (place, wait) = match &query {
-        FollowerQuery::Changes(query) => (pool.watch_place(target), query.wait),
-        FollowerQuery::Read(_) => (pool.place(target), Duration::ZERO),
+        FollowerQuery::Changes(query) => (Some(pool.watch_place(target)), query.wait),
+        FollowerQuery::Read(_) => (None, Duration::ZERO),
     };
-    let connection = pool.connection_in(&place, target, deadline).await?;
+    let connection = match &place {
+        Some(place) => pool.connection_in(place, target, deadline).await?,
+        None => pool.connection_until(target, RequestClass::Ordinary, deadline).await?,
+    };
     let outcome = connection.ask_watch(query, deadline + wait).await;
     // Discard the connection if a long poll timed out on it. The connection's own liveness check would never fire,
     // because each new long poll postpones it.
-    if matches!(outcome, Err(Error::NoAnswer { .. })) && !wait.is_zero() {
+    if let Some(place) = place.filter(|_| matches!(outcome, Err(Error::NoAnswer { .. })) && !wait.is_zero()) {
         place.discard(|current| current.is_same(&connection));
     }
     outcome.map_err(|error| pool.on_failure(&target.address, error))
