@@ -33,6 +33,7 @@ type Client struct {
 	topology    atomic.Pointer[topology]
 	limits      atomic.Pointer[nodeLimits]
 	budget      retryBudget
+	sockets     socketBudget
 	gate        gate
 	hedging     hedgePolicy
 	changers    changerPool
@@ -89,6 +90,7 @@ func ConnectSites(ctx context.Context, sites [][]string, options ...ClientOption
 			return nil, err
 		}
 	}
+	c.sockets.files, c.sockets.chosen = openFilesLimit(), int64(c.maxConnections)
 	c.log = slog.New(shieldedHandler{c.log.Handler()})
 	sites, err := checkSites(sites)
 	if err != nil {
@@ -169,8 +171,9 @@ func (c *Client) learn(from *stay, clusterID uint64, t *topology) bool {
 // adopt needs mu.
 func (c *Client) adopt(t *topology) {
 	t.peers, t.routes = make([]*peer, len(t.members)), make([]atomic.Pointer[routes], len(t.owners))
+	t.shards = 0
 	for i, m := range t.members {
-		if m.address == "" {
+		if t.shards += int64(max(m.shards, 1)); m.address == "" {
 			continue
 		}
 		if c.peers[m.address] == nil {

@@ -43,7 +43,12 @@ type conn struct {
 	err               *Error
 	// closeAt is zero unless the node has stopped answering.
 	closeAt time.Time
+	// usedAt is when the last reply other than a pong has arrived.
+	usedAt time.Time
 }
+
+// errIdle ends a connection for long polls that no watch or feed uses.
+var errIdle = errors.New("the connection is idle")
 
 type request struct {
 	op       opcode
@@ -273,6 +278,8 @@ func (c *conn) onFrame(op opcode, id uint32, body []byte) *Error {
 	c.notifyProgress()
 	if op == opPing.reply() {
 		c.clock.update(d.u64(), now)
+	} else {
+		c.usedAt = now
 	}
 	if u.replies != nil {
 		u.replies <- r
@@ -300,6 +307,9 @@ func (c *conn) checkLiveness(now time.Time) error {
 	}
 	if len(c.unanswered) == 0 && c.peer.isRetired.Load() {
 		return errors.New("the address has left the topology")
+	}
+	if len(c.unanswered) == 0 && c.slot.purpose == forPolls && now.Sub(c.usedAt) > pollIdleMax {
+		return errIdle
 	}
 	if now.Sub(c.heardAt) > silenceMax && c.hasStopped(now) {
 		return errors.New("the node has stopped answering")

@@ -60,7 +60,7 @@ func dial(s *slot, shard uint16) (*conn, *Error) {
 		d.credentials, err = d.client.credentialsFor(d.host)
 	}
 	if err != nil {
-		return nil, d.failure(err)
+		return nil, d.failure(shortageOr(err))
 	}
 	return d.first(addresses)
 }
@@ -204,7 +204,7 @@ func (d *dialing) greet(raw net.Conn) (g greeting, err error) {
 		return g, fmt.Errorf("%w to HELLO", errInvalid)
 	}
 	c.version, c.limits, c.heardAt = version, limits, time.Now()
-	c.clock, c.pingedAt = nodeClock{millis: clock, at: c.heardAt}, c.heardAt
+	c.clock, c.pingedAt, c.usedAt = nodeClock{millis: clock, at: c.heardAt}, c.heardAt, c.heardAt
 	return greeting{conn: c, clusterID: clusterID, shards: shards, topology: t}, nil
 }
 
@@ -242,7 +242,9 @@ func (d *dialing) failure(err error) *Error {
 	if d.client.life.Err() != nil {
 		return errClosed()
 	}
-	if !isOwn {
+	if !isOwn && isShortage(err) {
+		own = &Error{Kind: ErrUnreachable, message: "no socket is available", cause: err, isShortage: true}
+	} else if !isOwn {
 		own = &Error{Kind: ErrUnreachable, message: "cannot connect", cause: err}
 	}
 	own.Address = d.slot.peer.address

@@ -78,6 +78,8 @@ type Error struct {
 	// isStranger marks the rejection of a node that belongs to another cluster.
 	isStranger bool
 	isStandby  bool
+	// isShortage marks a connection that has got no socket. Its node may be well.
+	isShortage bool
 	// awaitsPrimary marks the failure of an attempt at a site that is not the primary, by a client that has others.
 	// Nothing has changed, and the retry counts neither as an attempt nor against the budget.
 	awaitsPrimary bool

@@ -1,6 +1,7 @@
 package rondo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -204,6 +205,9 @@ func (r *race) enter(ctx context.Context, index int) {
 
 // send takes a slot whose attempt to connect has ended.
 func (r *race) send(ctx context.Context, s *slot) {
+	if s.err != nil && s.err.isShortage && r.op != opChanges && r.op != opHello {
+		s = cmp.Or(s.peer.anyOpen(), s)
+	}
 	if s.err != nil {
 		r.fail(reply{err: s.err})
 		return

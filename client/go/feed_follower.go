@@ -159,6 +159,10 @@ func (f *feed) turn(now time.Time) *Error {
 	if t.epoch < f.floor.epoch || f.routed != nil && t.epoch < f.routed.epoch {
 		f.restart(true)
 	}
+	if err := f.client.sockets.checkFeed(t.shards); err != nil {
+		f.fatal = err
+		return nil
+	}
 	if f.reroute(t) {
 		f.createStreams()
 	}

@@ -307,7 +307,7 @@ func (f *follower) start(s *stream, r request, onReply func(reply, *Error)) {
 	}
 	go func() {
 		answer, err := f.ask(p, s.shard, name, rank, r)
-		if err != nil && err.Kind != ErrBusy && f.ctx.Err() == nil {
+		if err != nil && err.Kind != ErrBusy && !err.isShortage && f.ctx.Err() == nil {
 			if err.Kind != ErrEpochTooOld {
 				p = nil
 			}

@@ -72,6 +72,13 @@ func (h *health) onLoss(op opcode, probeAt time.Time) (wasUp bool) {
 	return wasUp
 }
 
+// onWithdrawn forgets a request that has never left this process.
+func (h *health) onWithdrawn(op opcode) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.queue(op).head++
+}
+
 // takeProbe returns true once per reconnectInterval while the node is down.
 func (h *health) takeProbe(now time.Time) bool {
 	h.mu.Lock()

@@ -50,6 +50,20 @@ const (
 	refreshInterval = 100 * time.Millisecond
 	// Connections for long polls per shard: enough for all watches that a shard accepts.
 	pollConnectionsMax = 32
+	// Time without a long poll after which its connection closes, so that an ended watch or feed returns its sockets.
+	pollIdleMax = 10 * time.Second
+	// Default bound of the connections for requests, unless a quarter of the open files is less. They take 64 MiB of
+	// buffers, and three goroutines each.
+	connectionsMax = 1024
+	// Connections that a client may open however many the process has. With them it outlives the failure of a node.
+	connectionsGranted = 3
+	// Handshakes with one node at a time, without those for long polls. Hundreds would delay each other until all time
+	// out. Further requests are forwarded meanwhile.
+	handshakesPerNodeMax = 8
+	// The limit of open files where the system states none. Windows has 16,384 ports for outgoing connections.
+	openFilesAssumed = 10240
+	// Time after the system has refused a socket in which a client adds no connection to a node that it has one to.
+	shortagePause = time.Second
 )
 
 // Requests and retries.

@@ -24,6 +24,8 @@ type settings struct {
 	timeout   time.Duration
 	attempts  int
 	rack      string
+	// maxConnections is 0 for the default.
+	maxConnections int
 }
 
 // WithDialer opens connections with dial, which has the form of [net.Dialer.DialContext]. It gets "tcp" and HOST:PORT
@@ -47,6 +49,22 @@ func WithDialer(dial func(ctx context.Context, network, address string) (net.Con
 func WithRack(rack string) ClientOption {
 	return func(s *settings) *Error {
 		s.rack = rack
+		return nil
+	}
+}
+
+// WithMaxConnections sets the bound of the connections for requests. Each node gets a share by its number of shards,
+// and at least one. A request for a shard without a connection goes to another shard of that node, which forwards it.
+//
+// 0 is the default: at most 1,024, and a quarter of the limit of open files for all clients of the process together.
+// No bound lets them take more than three quarters. Watches and feeds add one connection for each shard that they
+// follow.
+func WithMaxConnections(connections int) ClientOption {
+	return func(s *settings) *Error {
+		if connections < 0 {
+			return failure(ErrBadInput, "the bound of connections must be 0 or more, not %d", connections)
+		}
+		s.maxConnections = connections
 		return nil
 	}
 }

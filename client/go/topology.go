@@ -18,6 +18,8 @@ type topology struct {
 	// peers has an entry for each member, nil if its address is unknown.
 	peers []*peer
 	stay  *stay
+	// shards is the sum over all members.
+	shards int64
 	// rack is that of the client, or empty.
 	rack string
 	// routes caches the result of routesOf for each vnode.
