@@ -43,6 +43,7 @@ final class Cluster implements EventLoop.Host {
 
     final HedgePolicy hedging = new HedgePolicy();
     final RetryPolicy retries;
+    final SocketBudget sockets;
     Topology topology;
     /** Null for a client of one site. */
     final Sites sites;
@@ -63,6 +64,7 @@ final class Cluster implements EventLoop.Host {
         this.settings = settings;
         calls = new Calls(settings.memoryBytes());
         retries = new RetryPolicy(settings.attempts(), now());
+        sockets = new SocketBudget(settings.maxConnections(), settings.access().tls() != null);
         sites = addresses.size() > 1 ? new Sites(this, addresses) : null;
         stay = sites == null ? new Stay(addresses.get(0), false) : null;
         reset();
@@ -295,6 +297,7 @@ final class Cluster implements EventLoop.Host {
         calls.close();
         leases.close();
         List.copyOf(connections).forEach(connection -> connection.fail(closed().withOutcomeUnknown(true)));
+        sockets.releaseAll();
         workers.close();
     }
 
@@ -308,6 +311,7 @@ final class Cluster implements EventLoop.Host {
 
     private void reset() {
         gate = new QuotaGate(loop);
+        sockets.releaseAll();
         connections = new HashSet<>();
         changers = new ArrayDeque<>();
         routes = new HashMap<>();

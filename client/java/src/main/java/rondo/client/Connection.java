@@ -33,8 +33,11 @@ final class Connection implements EventLoop.Handler {
     RondoException error;
     /** Null unless this is the connection of a probe that has succeeded. */
     SiteChoice.Report report;
+    /** True if the connection was closed because no long poll has used it. */
+    boolean wasIdle;
 
     private final Cluster cluster;
+    private final SocketBudget.Purpose purpose;
     private final Encoder in = new Encoder();
     private final Encoder out = new Encoder();
     private final Map<Integer, Unanswered<?>> unanswered = new HashMap<>();
@@ -49,6 +52,8 @@ final class Connection implements EventLoop.Handler {
     private int lastId;
     private boolean isFlushDue;
     private long heardAt;
+    /** When the last reply other than a pong has arrived. */
+    private long usedAt;
     /** {@link Long#MAX_VALUE} unless the node has stopped answering. */
     private long closeAt = Long.MAX_VALUE;
     private long pingedAt;
@@ -82,8 +87,9 @@ final class Connection implements EventLoop.Handler {
         }
     }
 
-    Connection(Cluster cluster, Peer peer, int shard) {
+    Connection(Cluster cluster, Peer peer, int shard, SocketBudget.Purpose purpose) {
         this.cluster = cluster;
+        this.purpose = purpose;
         this.peer = peer;
         this.shard = shard;
     }
@@ -107,6 +113,7 @@ final class Connection implements EventLoop.Handler {
         heardAt = now();
         clockAt = heardAt;
         pingedAt = heardAt;
+        usedAt = heardAt;
         cluster.loop.schedule(heardAt + Limits.SILENCE_MAX / 4, this::tick);
         peer.onOpened(hello.shards(), limits);
         try {
@@ -287,6 +294,7 @@ final class Connection implements EventLoop.Handler {
             frame.body().finish();
         }
         unanswered.remove(frame.id());
+        usedAt = request.opcode == Opcode.PING ? usedAt : heardAt;
         peer.health.onAnswer(request.opcode, heardAt);
         request.complete(this, value, failure);
     }
@@ -295,6 +303,9 @@ final class Connection implements EventLoop.Handler {
         long now = now();
         if (isOpen() && peer.isRetired && load() == 0) {
             lose(new IOException("the address has left the topology"));
+        } else if (purpose == SocketBudget.Purpose.POLLS && load() == 0 && now - usedAt > Limits.POLL_IDLE_MAX) {
+            wasIdle = true;
+            lose(new IOException("the connection is idle"));
         } else if (now - heardAt > Limits.SILENCE_MAX && hasStopped(now)) {
             lose(new IOException("the node has stopped answering"));
         } else if (isOpen() && now - pingedAt >= Limits.CLOCK_AGE_MAX) {

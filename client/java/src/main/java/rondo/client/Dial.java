@@ -96,7 +96,7 @@ final class Dial {
         dialing = new Lookup<>(cluster.loop, (socket, thrown) -> {
             dialing = null;
             if (thrown != null) {
-                connection.fail(Handshake.unreachable(peer, thrown));
+                connection.fail(Handshake.unreachable(peer, SocketBudget.shortageOr(thrown)));
             } else {
                 newHandshake(null).start(socket);
             }

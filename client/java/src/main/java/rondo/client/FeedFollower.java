@@ -165,7 +165,8 @@ final class FeedFollower extends Follower {
         if (routed != null && cluster.topology.epoch < routed.epoch) {
             restart(true);
         }
-        if (reroute()) {
+        fatal = fatal != null ? fatal : cluster.sockets.checkFeed(cluster.topology.shards);
+        if (fatal == null && reroute()) {
             createStreams();
         }
         if (fatal != null) {

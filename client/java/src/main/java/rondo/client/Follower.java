@@ -375,7 +375,7 @@ abstract class Follower {
             if (stream.isDropped || stay != cluster.stay) {
                 return;
             }
-            if (reply.error() != null && !reply.error().isRateRefusal()) {
+            if (reply.error() != null && !reply.error().isRateRefusal() && !reply.error().isShortage()) {
                 cluster.refreshSoon(reply.error().kind() == ErrorKind.EPOCH_TOO_OLD ? peer : null);
             }
             onReply.accept(reply);

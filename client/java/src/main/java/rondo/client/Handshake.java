@@ -54,7 +54,7 @@ final class Handshake implements EventLoop.Handler {
 
     void connect(InetSocketAddress to) {
         try {
-            socket = SocketChannel.open();
+            socket = SocketBudget.openSocket();
             socket.configureBlocking(false);
             socket.connect(to);
         } catch (IOException | RuntimeException cause) {

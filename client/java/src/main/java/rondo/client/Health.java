@@ -56,6 +56,11 @@ final class Health {
         return wasUp;
     }
 
+    /** Forgets a request that has never left this process. */
+    void onWithdrawn(Opcode opcode) {
+        queue(opcode).remove();
+    }
+
     /** Returns true once a second while the node is down. */
     boolean takeProbe(long now) {
         if (probeAt == 0 || now < probeAt) {

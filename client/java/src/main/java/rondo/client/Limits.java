@@ -48,6 +48,21 @@ final class Limits {
     static final int UNWRITTEN_BYTES_MAX = 1 << 20;
     /** Bytes per read or write of a socket, and the largest buffer that an idle connection keeps. */
     static final int BUFFER_BYTES = 64 << 10;
+    /** Default bound of the connections for requests, unless a quarter of the open files is less. */
+    static final int CONNECTIONS_MAX = 1024;
+    /** Connections that a client may open however many the process has. With them it outlives the failure of a node. */
+    static final int CONNECTIONS_GRANTED = 3;
+    /** Handshakes with one node at a time, besides long polls. Hundreds would delay each other until all time out. */
+    static final int HANDSHAKES_PER_NODE_MAX = 8;
+    /** The limit of open files where it is not known. The JVM sets it on macOS, and Windows has 16,384 ports. */
+    static final int OPEN_FILES_ASSUMED = 10_240;
+    /** Heap that counts as one open file, without and with TLS. It is about twice the buffers of a connection. */
+    static final int HEAP_BYTES_PER_CONNECTION = 2 * BUFFER_BYTES;
+    static final int HEAP_BYTES_PER_TLS_CONNECTION = 8 * BUFFER_BYTES;
+    /** Time after the system has refused a socket in which a client adds no connection to a node that it has one to. */
+    static final long SHORTAGE_PAUSE = SECOND;
+    /** Time without a long poll after which its connection closes, so that an ended feed returns its sockets. */
+    static final long POLL_IDLE_MAX = 10 * SECOND;
     /** Time for TCP, TLS and HELLO together, at each address of a name. */
     static final long CONNECT_TIMEOUT = 2 * SECOND;
     /** Time for a name, a CA file and a login, or for a dialer. A resolver needs 5 s for each server that is down. */

@@ -154,7 +154,11 @@ final class Race<T> {
             fail(null, RondoException.moved());
             return;
         }
-        Entrant entrant = new Entrant(aim.connectionAt(aim.route().get(index), request));
+        enter(aim.connectionAt(aim.route().get(index), request));
+    }
+
+    private void enter(Connection connection) {
+        Entrant entrant = new Entrant(connection);
         entrants.add(entrant);
         if (entrant.connection.error != null || entrant.connection.canSend()) {
             send(entrant);
@@ -166,8 +170,11 @@ final class Race<T> {
     private void send(Entrant entrant) {
         Connection connection = entrant.connection;
         entrants.remove(entrant);
+        Connection other = needsStandIn(connection) ? connection.peer.anyOpen() : null;
         if (aim.stay().hasEnded) {
             fail(null, RondoException.moved());
+        } else if (other != null) {
+            enter(other);
         } else if (connection.error != null) {
             ErrorKind kind = connection.error.kind();
             boolean isPlain = kind == ErrorKind.REJECTED || kind == ErrorKind.UNREACHABLE || kind == ErrorKind.CLOSED;
@@ -189,6 +196,12 @@ final class Race<T> {
             entrant.sentAt = now();
             entrant.sent = connection.send(request, reply -> onReply(entrant, reply));
         }
+    }
+
+    /** Whether the connection has got no socket, and another shard can forward the request. */
+    private boolean needsStandIn(Connection connection) {
+        return connection.error != null && connection.error.isShortage() && request.opcode() != Opcode.CHANGES
+                && request.opcode() != Opcode.HELLO;
     }
 
     private void onReply(Entrant entrant, Reply<T> reply) {

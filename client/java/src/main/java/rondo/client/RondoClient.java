@@ -155,7 +155,8 @@ public final class RondoClient implements AutoCloseable {
     private static void initializeClasses() {
         try {
             for (Class<?> type : List.of(Answer.class, Call.class, Codec.class, Health.State.class, Lease.class,
-                    Level.class, Log.class, OpenCall.class, QuotaGate.class, SiteFields.class, Xxh3.class)) {
+                    Level.class, Log.class, OpenCall.class, QuotaGate.class, SiteFields.class, Xxh3.class,
+                    SocketBudget.Purpose.class, SocketBudget.Shortage.class)) {
                 MethodHandles.lookup().ensureInitialized(type);
             }
         } catch (IllegalAccessException impossible) {
@@ -177,6 +178,7 @@ public final class RondoClient implements AutoCloseable {
         private String rack = "";
         private long timeout = Limits.TIMEOUT_DEFAULT;
         private long memoryBytes = Limits.MEMORY_BYTES_DEFAULT;
+        private int maxConnections;
 
         private Builder() {}
 
@@ -306,6 +308,24 @@ public final class RondoClient implements AutoCloseable {
         }
 
         /**
+         * Sets the bound of the connections for requests. Each node gets a share by its number of shards, and at least
+         * one. A request for a shard without a connection goes to another shard of that node, which forwards it.
+         * Watches and feeds add one connection for each shard that they follow.
+         *
+         * <p>By default a client has at most 1,024, and all clients together take a quarter of the process's limit of
+         * open files. No bound lets them take more than three quarters. That limit counts as at most eight for each MiB
+         * of the heap, and two with TLS.
+         *
+         * @param count 0 for the default
+         * @return this builder
+         */
+        public Builder maxConnections(int count) {
+            check(count >= 0, "the bound of connections must be 0 or more, not %d", count);
+            maxConnections = count;
+            return this;
+        }
+
+        /**
          * Installs the receiver of the start and the end of each call.
          *
          * @param receiver runs in the caller's context
@@ -375,7 +395,8 @@ public final class RondoClient implements AutoCloseable {
         public RondoClient connect() {
             initializeClasses();
             Access access = new Access(login, tls, dialer, resolver);
-            Settings settings = new Settings(access, listener, hook, callbacks, attempts, rack, timeout, memoryBytes);
+            Settings settings = new Settings(
+                    access, listener, hook, callbacks, attempts, rack, timeout, memoryBytes, maxConnections);
             Cluster cluster = new Cluster(settings, List.copyOf(sites));
             RondoClient client = new RondoClient(cluster);
             cluster.loop.thread.start();

@@ -185,6 +185,11 @@ public final class RondoException extends RuntimeException {
         return getCause() instanceof OtherCluster;
     }
 
+    /** Whether a connection has got no socket. */
+    boolean isShortage() {
+        return getCause() instanceof SocketBudget.Shortage;
+    }
+
     /** Returns a copy, which has the stack trace of the current thread. */
     RondoException withOutcomeUnknown(boolean isUnknown) {
         return copy(isUnknown, retryAfter);

@@ -26,6 +26,8 @@ final class Topology {
     final long epoch;
     final List<Member> members = new ArrayList<>();
     final Map<String, KeyspaceInfo> keyspaces = new HashMap<>();
+    /** The sum over all members. */
+    final int shards;
     private final int bits;
     /** The number of bits that splits have added. They do not select the shard. */
     final int split;
@@ -43,6 +45,7 @@ final class Topology {
             // The shards are followed by flags, which routing does not use.
             members.add(new Member(in.u32(), (int) in.u32() & 0xFFFF, in.text(), in.text(), in.text()));
         }
+        shards = members.stream().mapToInt(member -> Math.max(member.shards(), 1)).sum();
         for (int i = 0; i < keyspaceCount; i++) {
             int replicas = in.u8();
             in.skip(3);

@@ -58,7 +58,7 @@ final class SiteTests {
         /** Connects a client whose state the test can see, and whose calls have the longest timeout. */
         Keyspace<String, String> keys(int attempts) throws InterruptedException {
             Access access = new Access(null, null, null, InetAddress::getAllByName);
-            cluster = new Cluster(new Settings(access, null, null, Runnable::run, attempts, "", 1, 1 << 24),
+            cluster = new Cluster(new Settings(access, null, null, Runnable::run, attempts, "", 1, 1 << 24, 0),
                     Stream.of(first, second).map(node -> List.of(Address.parse(node.address()))).toList());
             cluster.loop.thread.start();
             new Pending<Void, Void>(cluster, Admission.NEW, cluster::connect, none -> none).await();

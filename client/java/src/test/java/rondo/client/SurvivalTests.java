@@ -69,7 +69,7 @@ final class SurvivalTests {
     public void anErrorOnTheIoThreadFailsOnlyTheCallsInProgress() throws Exception {
         try (ScriptedNode node = new ScriptedNode()) {
             Access access = new Access(null, null, null, InetAddress::getAllByName);
-            Cluster cluster = new Cluster(new Settings(access, null, null, Runnable::run, 9, "", 1, 1 << 24),
+            Cluster cluster = new Cluster(new Settings(access, null, null, Runnable::run, 9, "", 1, 1 << 24, 0),
                     List.of(List.of(Address.parse(node.address()))));
             cluster.loop.thread.start();
             try {
