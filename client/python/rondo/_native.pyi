@@ -28,6 +28,7 @@ class Connections:
         user_and_file: tuple[str, str] | None,
         ca: tuple[bytes, str] | None,
         rack: str,
+        max_connections: int,
     ) -> None: ...
     def close(self) -> None: ...
 

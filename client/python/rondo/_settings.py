@@ -41,6 +41,7 @@ class Settings:
         password_file: str | os.PathLike[str] | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         rack: str | None = None,
+        max_connections: int | None = None,
     ) -> None:
         """Creates a client, which connects at its first request.
 
@@ -59,12 +60,19 @@ class Settings:
             ca_file: Enables TLS, with the file that `rondo cluster ca` prints. It is also read for each new connection.
                 Default: `RONDO_CACERT`.
             rack: The `rack` of the nodes in this program's zone. A get asks a replica there first, unless that is late.
+            max_connections: The bound of the connections for requests; beyond it the nodes forward. Each node gets
+                at least one, and watches and feeds one for each shard that they follow. Default, also for 0: at most
+                1,024, and a quarter of the limit of open files for all clients of the process together.
         """
+        if max_connections is not None and max_connections < 0:
+            raise error_of("bad_input", f"max_connections must be 0 or more, not {max_connections}")
         ca_file = ca_file or _variable("RONDO_CACERT")
         ca = (Path(ca_file).expanduser().read_bytes(), os.path.expanduser(ca_file)) if ca_file else None
         login = None if password_file else _login(user, password)
         file_login = _file_login(user, password, password_file) if password_file else None
-        self._connections = _native.Connections(_sites(addresses, sites), login, file_login, ca, rack or "")
+        self._connections = _native.Connections(
+            _sites(addresses, sites), login, file_login, ca, rack or "", max_connections or 0
+        )
         self._set(
             _Options(
                 keyspace=keyspace,

@@ -37,6 +37,8 @@ pub struct Connections {
     login: Login,
     /// Empty if the program has not named its rack.
     rack: String,
+    /// 0 for the default.
+    max_connections: usize,
     /// The cluster that answered first. The engines after a fork or a `close` use no other.
     cluster: Arc<OnceLock<u64>>,
     /// The engine, once started. The mutex is locked only while the GIL is held, so a fork never copies it in the
@@ -63,6 +65,7 @@ pub struct Connector {
     sites: Option<Sites>,
     login: Login,
     rack: String,
+    max_connections: usize,
     cluster: Arc<OnceLock<u64>>,
     client: OnceLock<Client>,
     /// Receives the result of the latest attempt to connect.
@@ -91,6 +94,7 @@ impl Connections {
         user_and_file: Option<(String, PathBuf)>,
         ca: Option<(Vec<u8>, PathBuf)>,
         rack: String,
+        max_connections: usize,
     ) -> PyResult<Self> {
         let login = match (user, user_and_file) {
             (Some((user, password)), _) => Login::new(user, password),
@@ -109,7 +113,15 @@ impl Connections {
         let addresses = sites.concat();
         let sites = (sites.len() != 1).then(|| Sites::new(sites)).transpose();
         let sites = sites.map_err(|error| invalid_argument(py, error.to_string()))?;
-        Ok(Connections { addresses, sites, login, rack, cluster: Arc::default(), engine: Mutex::new(None) })
+        Ok(Connections {
+            addresses,
+            sites,
+            login,
+            rack,
+            max_connections,
+            cluster: Arc::default(),
+            engine: Mutex::new(None),
+        })
     }
 
     /// Releases the engine (runtime and connections). Calls in progress and held locks keep it alive until they finish.
@@ -129,6 +141,7 @@ impl Connections {
             sites: self.sites.clone(),
             login: self.login.clone(),
             rack: self.rack.clone(),
+            max_connections: self.max_connections,
             cluster: Arc::clone(&self.cluster),
             client: OnceLock::new(),
             attempt: Mutex::default(),
@@ -222,6 +235,7 @@ impl Connector {
         let ended = tokio::time::timeout(timeout, attempt.wait_for(Option::is_some)).await;
         let client = ended.ok().and_then(|ended| ended.ok()?.clone()).ok_or_else(|| self.silence())??;
         client.set_rack(&self.rack);
+        client.set_max_connections(self.max_connections);
         self.cluster.get_or_init(|| client.routing().cluster_id());
         Ok(self.client.get_or_init(|| client))
     }
