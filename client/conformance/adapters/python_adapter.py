@@ -40,7 +40,7 @@ class Command:
         return int(self.text(name)) / 1000 if name in self.fields else None
 
     def connect(self) -> Fields:
-        while clients:
+        while clients and "keep" not in self.fields:
             clients.pop().close()
         addresses = [address.decode() for address in self.fields.get("address", [])]
         client = rondo.Client(
@@ -51,14 +51,16 @@ class Command:
             password_file=self.text("password_file"),
             ca_file=self.text("ca"),
             rack=self.text("rack"),
+            max_connections=int(self.text("max_connections") or 0),
         )
         client.ping()
         clients.append(client)
         yield "feature", "keep_expiry"
+        yield "feature", "max_connections"
 
     def run(self, name: str) -> Fields:
         level: Any = self.text("level") or None
-        client = clients[0].using(
+        client = clients[-1].using(
             self.text("keyspace") or None,
             r=level,
             w=level,

@@ -13,6 +13,8 @@ use rondo_client::{
 #[derive(Default)]
 struct State {
     client: Option<Client>,
+    /// The earlier clients that stay open.
+    kept: Vec<Client>,
     handles: HashMap<String, Handle>,
 }
 
@@ -127,7 +129,9 @@ impl Command {
     }
 
     async fn connect(&mut self) -> Result<(), Failure> {
-        *self.state() = State::default();
+        let State { client, mut kept, .. } = std::mem::take(&mut *self.state());
+        kept.extend(client);
+        self.state().kept = self.field("keep").map_or(Vec::new(), |_| kept);
         let mut login = match (self.field("user"), self.field("password_file")) {
             (None, _) => Login::anonymous(),
             (Some(_), None) => Login::new(self.text("user"), self.text("password")),
@@ -144,8 +148,9 @@ impl Command {
             Err(_) => Client::connect_as(login, &addresses).await?,
         };
         client.set_rack(self.text("rack"));
+        client.set_max_connections(self.number("max_connections").unwrap_or(0));
         self.state().client = Some(client);
-        self.add("feature", "keep_expiry");
+        ["keep_expiry", "max_connections", "stalls"].into_iter().for_each(|feature| self.add("feature", feature));
         Ok(())
     }
 
@@ -209,7 +214,10 @@ impl Command {
                     _ => {}
                 }),
             };
-            outcome.or_else(|error| if error.is_retryable() { Ok(()) } else { Err(error) })?;
+            if let Some(error) = outcome.err().filter(|error| !error.is_retryable() || self.field("stalls").is_some()) {
+                self.keep(handle);
+                return Err(error.into());
+            }
         }
         self.keep(handle);
         Ok(())

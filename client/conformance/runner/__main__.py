@@ -1,6 +1,7 @@
 """Runs the conformance scenarios against one client, through its adapter."""
 
 import argparse
+import resource
 import signal
 import sys
 import time
@@ -73,6 +74,9 @@ def main() -> int:
     parser.add_argument("adapter", nargs="+", help="the command that starts the adapter, after --")
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, interrupt)
+    # The scripted nodes hold the other end of each connection.
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     # Scenarios mostly wait. The jobs share the iterator, which begins with the long files at the end of the alphabet.
     files, stop = iter(sorted(SCENARIOS.glob("*.txt"), reverse=True)), Event()
     with ThreadPoolExecutor(arguments.jobs) as pool:

@@ -36,12 +36,24 @@ class Adapter:
     """Commands run concurrently, and their replies are matched by number."""
 
     def __init__(self, command: list[str]) -> None:
-        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self._command = command
+        self._launch()
+
+    def restart(self) -> None:
+        status = self.close()
+        self._reader.join()
+        self._launch()
+        require(status == 0, f"the adapter ended with status {status}")
+
+    def _launch(self) -> None:
+        self._process = subprocess.Popen(self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.pid = self._process.pid
         self._numbers = itertools.count(1)
         self._open: dict[str, Future[Reply]] = {}
         self._lock = threading.Lock()
         self._has_ended = False
-        threading.Thread(target=self._read, daemon=True).start()
+        self._reader = threading.Thread(target=self._read, daemon=True)
+        self._reader.start()
 
     def start(self, command: str) -> Future[Reply]:
         future: Future[Reply] = Future()
@@ -59,6 +71,9 @@ class Adapter:
 
     def call(self, command: str) -> Reply:
         return result_of(self.start(command))
+
+    def is_running(self) -> bool:
+        return self._process.poll() is None
 
     def close(self) -> int:
         """Ends the input, and returns the adapter's exit status."""

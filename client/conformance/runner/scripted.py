@@ -17,13 +17,18 @@ from scripted_site import ScriptedSite
 # An address of this process alone, so that no other program takes over a port that a scenario has closed.
 HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
 VNODE_BITS = 10
-RACKS = "xxyyz"
+RACKS = "xxyyz" * 5
+NODE_NAMES = [f"n{digit}" for digit in "0123456789abcdefghijk"]
 REGISTERS = 3
 OWN_CLUSTER, OTHER_CLUSTER = 7, 8
 # The limits of a HELLO_REPLY, in their order.
 LIMITS = dict(frame=8 << 20, key=4096, value=1 << 20, context=16448, batch=1024, unanswered=1024, timeout=60_000)
-# The low 32 bits of XXH3-64 of the names n0 to n4.
-NODE_IDS = [0xD91CF0E9, 0xD4B49B94, 0xCCBF4E82, 0xBD1CAC73, 0x777516A1]
+# The low 32 bits of XXH3-64 of each name.
+NODE_IDS = [
+    0xD91CF0E9, 0xD4B49B94, 0xCCBF4E82, 0xBD1CAC73, 0x777516A1, 0xAA8FAFDA, 0x6B2F1F72,
+    0x554D1299, 0xAAB746BC, 0xF0278A76, 0x615C5462, 0xC9550A35, 0xDF747836, 0x3E70744E,
+    0x18F2C0C8, 0xA46113A7, 0xA5D076D6, 0x8D68DACD, 0x7FA5E159, 0x4F88EA49, 0x98A552C4,
+]  # fmt: skip
 # What follows the first 8 bytes of a refusal that has more than the protocol allows.
 REFUSAL_ENDINGS = {
     "receipt": struct.pack("<Q16x", 1),
@@ -80,7 +85,7 @@ class ScriptedCluster:
         self.nodes = [self.listen(index) for index in self.members]
 
     def listen(self, index: int) -> Node:
-        listener = socket.create_server((HOST, 0))
+        listener = socket.create_server((HOST, 0), backlog=1024)
         node = Node(listener, f"{HOST}:{listener.getsockname()[1]}", cluster=self.cluster)
         threading.Thread(target=self._accept, args=(index, node), daemon=True).start()
         return node
@@ -256,7 +261,8 @@ class ScriptedCluster:
             head = (min(self.version, body[1]), request.shard, self.shards, node, request.cluster, request.clock)
             limits = struct.pack("<7I", *self.limits.values())
             later = bytes(11 if head[0] > 1 else 0) + (self.site.end_of_hello() if self.site else b"")
-            return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + text(f"n{request.node}") + self._topology() + later
+            own_name = text(NODE_NAMES[request.node])
+            return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + own_name + self._topology() + later
         if name == "PING":
             return 0x42, struct.pack("<Q", request.clock) + body
         if name == "TOPOLOGY":
@@ -288,7 +294,7 @@ class ScriptedCluster:
         out = struct.pack("<QHHH18x", self.epoch, VNODE_BITS, len(self.members), len(self.policies))
         for index in self.members:
             out += struct.pack("<IHH", NODE_IDS[index], self.shards, 1)
-            out += text(f"n{index}") + text(RACKS[index]) + text(self.nodes[index].address)
+            out += text(NODE_NAMES[index]) + text(RACKS[index]) + text(self.nodes[index].address)
         for name, policy in sorted(self.policies.items()):
             out += bytes([min(self.replicas, len(self.members)), 254, 254, 1, policy]) + text(name) + bytes(16)
         return out + b"".join(struct.pack("<H", self.members.index(owner)) for owner in self.owners)

@@ -13,6 +13,7 @@ from adapter import Adapter, Failure, Reply, Unsupported, eventually, fields_of,
 from frames import NAMES, change_id_offset, golden, token_vectors, without_choices
 from ledger import Ledger
 from real import FOUNDERS, RealCluster
+from resources import Resources, check_connections, connections_by_node
 from scripted import OTHER_CLUSTER, OWN_CLUSTER, VNODE_BITS, Request, ScriptedCluster
 from scripted_registers import ScriptedRegisters
 from shop import Shop
@@ -32,6 +33,7 @@ class Stage:
         self._real_sites: list[RealCluster] = []
         self._shop: Shop | None = None
         self._ledger: Ledger | None = None
+        self._resources = Resources(adapter)
         self._rack = ""
         self._features: list[bytes] = []
         self._variables = {"scenarios": quote(str(SCENARIOS))}
@@ -49,6 +51,7 @@ class Stage:
                     logs = "".join(cluster.logs() for cluster in clusters)
                     raise Failure(f"{number}: {line}\n       {str(failure)[:8000]}{logs}") from None
         finally:
+            self._resources.restore()
             if self._shop:
                 self._shop.stop()
             if self._ledger:
@@ -118,6 +121,16 @@ class Stage:
                 self._rack = fields_of(settings).get("rack", [b""])[0].decode()
                 listed = "$sites" if "sites" in self._variables else "$all"
                 self._step(self._expand(f"eventually connect {listed} {' '.join(settings)} -> ok").split())
+            case ["fresh"]:
+                self._adapter.restart()
+            case ["files", count]:
+                self._resources.limit_files(int(count))
+            case ["open", "files", most]:
+                self._resources.check_files(int(most))
+            case ["scatter", operation, count, "until", *step]:
+                self._resources.scatter_until(operation, int(count), lambda: self._step(step))
+            case ["scatter", operation, count]:
+                self._resources.scatter(operation, int(count))
             case ["needs", feature]:
                 if feature.encode() not in self._features:
                     raise Unsupported(feature)
@@ -213,10 +226,15 @@ class Stage:
                 request = self._requests(name)[-1]
                 left = (int.from_bytes(request.body[4:8], "little") - request.clock) % 2**32
                 require(int(millis) // 2 < left <= int(millis) + 1, f"the deadline was {left} ms ahead")
+            case ["connections", least, most]:
+                check_connections([sum(connections_by_node(nodes))], int(least), int(most))
+            case ["connections", "of", "each", "node", least, most]:
+                check_connections(connections_by_node(nodes), int(least), int(most))
+            case ["connections", "of", "node", node, least, most]:
+                check_connections([connections_by_node(nodes)[int(node)]], int(least), int(most))
             case ["routes", *settings]:
-                name, is_retry = "GET" if "get" in settings else "PUT", "retry" in settings
                 for keyspace, key, token in token_vectors():
-                    eventually(partial(self._check_route, name, keyspace, key, token >> 128 - VNODE_BITS, is_retry))
+                    eventually(partial(self._check_route, settings, keyspace, key, token >> 128 - VNODE_BITS))
             case ["only", node, *command]:
                 before = len(nodes.requests)
                 self._compare(self._call(command), ["ok"])
@@ -269,7 +287,8 @@ class Stage:
             case _:
                 raise Failure("unknown step")
 
-    def _check_route(self, name: str, keyspace: str, key: bytes, vnode: int, is_retry: bool) -> None:
+    def _check_route(self, settings: list[str], keyspace: str, key: bytes, vnode: int) -> None:
+        name, is_retry = "GET" if "get" in settings else "PUT", "retry" in settings
         nodes, before = self._nodes(), len(self._requests(name))
         nodes.next[name] = [["refuse", "14"]] * is_retry
         self._compare(
@@ -278,6 +297,8 @@ class Stage:
         arrivals = [(request.node, request.shard) for request in self._requests(name)[before:]]
         route = nodes.route_of_get(keyspace, vnode, self._rack) if name == "GET" else nodes.preference_list(vnode)
         expected = [(node, vnode % nodes.shards) for node in route if not nodes.nodes[node].is_hung][: 1 + is_retry]
+        if "nodes" in settings:
+            arrivals = [(node, vnode % nodes.shards) for node, _ in arrivals]
         require(arrivals == expected, f"{keyspace}/{key[:20]!r} went to (node, shard) {arrivals}, not {expected}")
 
     def _start(self, command: list[str]) -> Future[Reply]:

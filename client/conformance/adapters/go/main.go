@@ -23,6 +23,9 @@ import (
 
 var (
 	client atomic.Pointer[rondo.Client]
+	// earlier holds the clients that stay open, and is guarded by connecting.
+	earlier    []*rondo.Client
+	connecting sync.Mutex
 	// handles holds locks, and the functions that return the next event of a watch or feed.
 	handles     sync.Map
 	ctx         = context.Background()
@@ -68,7 +71,7 @@ func main() {
 
 func run(command string, in, out fields) error {
 	if command == "connect" {
-		out["feature"] = []string{"keep_expiry", "limits", "listing", "refresh"}
+		out["feature"] = []string{"keep_expiry", "limits", "listing", "max_connections", "refresh", "stalls"}
 		return connect(in)
 	}
 	keys, key, value := keyspace(in), in.Get("key"), []byte(in.Get("value"))
@@ -134,7 +137,7 @@ func run(command string, in, out fields) error {
 		})
 	case "next":
 		next, _ := handles.Load(in.Get("as"))
-		return next.(func(fields) error)(out)
+		return next.(func(fields, bool) error)(out, in.Has("stalls"))
 	default:
 		panic("unknown command " + command)
 	}
@@ -142,8 +145,10 @@ func run(command string, in, out fields) error {
 }
 
 func connect(in fields) error {
+	connecting.Lock()
+	defer connecting.Unlock()
 	options := []rondo.ClientOption{rondo.WithLogger(slog.New(slog.NewTextHandler(io.Discard, nil)))}
-	options = append(options, rondo.WithRack(in.Get("rack")))
+	options = append(options, rondo.WithRack(in.Get("rack")), rondo.WithMaxConnections(int(number(in, "max_connections"))))
 	if in.Has("password_file") {
 		options = append(options, rondo.WithLoginFunc(func(context.Context) (string, string, error) {
 			password, err := os.ReadFile(in.Get("password_file"))
@@ -164,7 +169,13 @@ func connect(in fields) error {
 	}
 	connected, err := rondo.ConnectSites(ctx, sites, options...)
 	if old := client.Swap(connected); old != nil {
-		old.Close()
+		earlier = append(earlier, old)
+	}
+	if !in.Has("keep") {
+		for _, old := range earlier {
+			old.Close()
+		}
+		earlier = nil
 	}
 	return err
 }
@@ -273,9 +284,9 @@ func lock(keys *rondo.Keyspace, in, out fields) error {
 
 func follow[E any](in fields, events iter.Seq2[E, error], add func(fields, E)) {
 	next, _ := iter.Pull2(events)
-	handles.Store(in.Get("as"), func(out fields) error {
+	handles.Store(in.Get("as"), func(out fields, reportsStalls bool) error {
 		for {
-			if event, err, _ := next(); !rondo.IsRetryable(err) {
+			if event, err, _ := next(); reportsStalls || !rondo.IsRetryable(err) {
 				add(out, event)
 				return err
 			}

@@ -16,6 +16,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.TreeSet;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
 import rondo.client.*;
 
 /** The adapter of the Java client for the conformance suite. An instance is one command. */
@@ -26,6 +27,7 @@ public final class Adapter {
     private static final Map<String, Subscription<? extends FeedEvent<String, String>>> FOLLOWERS =
             new ConcurrentHashMap<>();
     private static final String LOCK_HELD = "error kind=lock_held changed=nothing message=held";
+    private static final List<RondoClient> CLIENTS = new CopyOnWriteArrayList<>();
     private static volatile RondoClient client;
 
     private final Map<String, List<String>> in = new HashMap<>();
@@ -56,7 +58,8 @@ public final class Adapter {
         try {
             if (command.equals("connect")) {
                 connect();
-                return "ok feature=keep_expiry feature=limits feature=listing feature=refresh";
+                return "ok feature=keep_expiry feature=limits feature=listing feature=refresh feature=stalls"
+                        + " feature=max_connections";
             }
             return run(command, keyspace(), field("key")) ? "ok" + out : LOCK_HELD;
         } catch (RondoException error) {
@@ -122,12 +125,14 @@ public final class Adapter {
     }
 
     private void connect() {
-        if (client != null) {
-            client.close();
+        if (!has("keep")) {
+            CLIENTS.forEach(RondoClient::close);
+            CLIENTS.clear();
         }
         List<String> sites = has("site") ? in.get("site") : List.of(String.join(",", in.get("address")));
         RondoClient.Builder builder = RondoClient.builder(sites.get(0).split(",")).rack(field("rack"));
         sites.stream().skip(1).forEach(site -> builder.site(site.split(",")));
+        builder.maxConnections(has("max_connections") ? Integer.parseInt(field("max_connections")) : 0);
         if (has("password_file")) {
             Path file = Path.of(field("password_file"));
             builder.login(() -> Credentials.of(field("user"), Files.readString(file).strip()));
@@ -135,6 +140,7 @@ public final class Adapter {
             builder.login(field("user"), field("password"));
         }
         client = (has("ca") ? builder.caFile(Path.of(field("ca"))) : builder).connect();
+        CLIENTS.add(client);
     }
 
     private Keyspace<String, String> keyspace() {
@@ -182,7 +188,7 @@ public final class Adapter {
             try {
                 event = follower.next();
             } catch (RondoException error) {
-                if (!error.isRetryable()) {
+                if (!error.isRetryable() || has("stalls")) {
                     throw error;
                 }
             }
