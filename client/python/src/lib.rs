@@ -13,6 +13,7 @@ mod following;
 mod handles;
 mod keyspace;
 mod reply;
+mod wake_up;
 mod warnings;
 
 #[pyo3::pymodule]

@@ -70,6 +70,28 @@ print(sorted(map(end, [spawn(work) for _ in range(3)])))
     assert run_program(cluster, program) == "[1, 2, 3]\n"
 
 
+@pytest.mark.parametrize("is_over_tcp", [False, True])
+@pytest.mark.parametrize("library", GREEN)
+def test_a_thousand_waiting_greenlets_need_few_descriptors(cluster, library, is_over_tcp):
+    program = f"""
+{GREEN[library]}
+import resource, rondo
+rondo._wake_up.OVER_TCP = {is_over_tcp}
+resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
+client = rondo.Client(timeout=60)
+def work(number):
+    client.put(f"{library}:{{number}}", str(number))
+    return int(client.get(f"{library}:{{number}}"))
+print(list(map(end, [spawn(work, number) for number in range(1000)])) == list(range(1000)))
+"""
+    assert run_program(cluster, program) == "True\n"
+
+
+def test_a_negative_bound_of_connections_is_refused():
+    with pytest.raises(rondo.InvalidArgumentError, match="max_connections"):
+        rondo.Client(max_connections=-1)
+
+
 def test_the_native_module_calls_no_python_code(cluster, client, key):
     """A daemon thread that the interpreter ends in such code aborts the process."""
     native, called = [], []
