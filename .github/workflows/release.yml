@@ -64,8 +64,48 @@ jobs:
             target/artifacts/*
             !target/artifacts/SHA256SUMS
 
+  wheels:
+    needs: test
+    strategy:
+      matrix:
+        runner: [macos-15, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    env:
+      # The runner for Windows has no assembler for AWS-LC.
+      AWS_LC_SYS_PREBUILT_NASM: "1"
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - name: Install the tools
+        run: |
+          rustup toolchain install 1.95 --profile minimal
+          python -m pip install "$(grep '^maturin==' .ci/requirements.txt | tr -d '\r')"
+      - run: maturin build --release --manifest-path client/python/Cargo.toml --out target/artifacts
+        env:
+          RUSTUP_TOOLCHAIN: "1.95"
+      # No node runs on these systems, so the calls can only fail. That takes them through the module and the loop.
+      - name: Try the wheel
+        run: |
+          python -m pip install --no-index target/artifacts/*.whl
+          python - <<'PYTHON'
+          import asyncio, socket, unittest, rondo
+          with socket.socket() as closed:
+              closed.bind(("127.0.0.1", 0))
+              address = f"127.0.0.1:{closed.getsockname()[1]}"
+              with unittest.TestCase().assertRaises(rondo.UnavailableError):
+                  rondo.Client(address, timeout=1).get("greeting")
+              with unittest.TestCase().assertRaises(rondo.UnavailableError):
+                  asyncio.run(asyncio.wait_for(rondo.AsyncClient(address, timeout=1).get("greeting"), 60))
+          PYTHON
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: target/artifacts/*.whl
+
   publish:
-    needs: build
+    needs: [build, wheels]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
