@@ -4,9 +4,9 @@ All greenlets of a thread share one queue, so their number does not cost descrip
 the queue's socket, and wakes the others. When it leaves, it wakes the next one to take over.
 """
 
-import contextlib
 import importlib
 import os
+import socket
 import weakref
 from typing import Any
 
@@ -16,8 +16,6 @@ from ._wake_up import new_queue, socket_of
 # The modules that have `get_hub` and `Semaphore`.
 _MODULES = {"gevent": ("gevent", "gevent.lock"), "eventlet": ("eventlet.hubs", "eventlet.semaphore")}
 LIBRARIES = tuple(_MODULES)
-# Seconds. A greenlet that a forked child has inherited may take the parent's wake-up byte.
-_RECHECK_INTERVAL = 1.0
 
 
 class _Waiter:
@@ -31,7 +29,7 @@ class _Dispatcher:
         self.process = os.getpid()
         self._semaphore = semaphore
         self._completions = new_queue()
-        self._wake_up = socket_of(self._completions, _RECHECK_INTERVAL)
+        self._wake_up = socket_of(self._completions, None)
         weakref.finalize(self, self._wake_up.close).atexit = False
         # In the order of arrival.
         self._waiting: dict[_Waiter, None] = {}
@@ -56,8 +54,8 @@ class _Dispatcher:
             self._leave(waiter)
 
     def _read(self) -> None:
-        with contextlib.suppress(TimeoutError):
-            self._wake_up.recv(64)
+        # A greenlet that a forked child has inherited must not take the parent's byte.
+        self._wake_up.recv(1, socket.MSG_PEEK)
         if self.process != os.getpid():
             raise RuntimeError("this call belongs to the parent process")
         self._deliver()

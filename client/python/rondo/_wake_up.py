@@ -12,10 +12,11 @@ def new_queue() -> _native.Completions:
     return _native.Completions(OVER_TCP)
 
 
-def socket_of(completions: _native.Completions, timeout: float) -> socket.socket:
+def socket_of(completions: _native.Completions, timeout: float | None) -> socket.socket:
     """Returns a socket that receives a byte when calls have completed, and ends with the queue.
 
-    It shares its mode with that of the queue, which must not block. A timeout keeps it so.
+    It shares its mode with that of the queue, which must not block. A timeout keeps it so, and so do the sockets of
+    gevent and eventlet.
     """
     family = socket.AF_INET if OVER_TCP else socket.AF_UNIX
     wake_up = socket.socket(family, socket.SOCK_STREAM, 0, socket.dup(completions.fileno()))
