@@ -123,6 +123,8 @@ class Stage:
                 self._step(self._expand(f"eventually connect {listed} {' '.join(settings)} -> ok").split())
             case ["fresh"]:
                 self._adapter.restart()
+                # Go and the JVM raise their limit while they start, which would undo an earlier `files`.
+                self._step(["connect"])
             case ["files", count]:
                 self._resources.limit_files(int(count))
             case ["open", "files", most]:
