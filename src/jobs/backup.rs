@@ -131,8 +131,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
         })?;
         let verified_bytes = verification.bytes.load(Ordering::Relaxed);
         match make(lifecycle, plan, &repository, &base, verified_bytes, job) {
-            Err(BackupError::Parent(why)) if plan.params.parent.is_none() && !job.is_cancelled() => {
-                job.stop.store(false, Ordering::Release);
+            Err(BackupError::Parent(why)) if plan.params.parent.is_none() && job.clear_stop() => {
                 make(lifecycle, plan, &repository, &Base::Full(Some(format!("its parent: {why}"))), verified_bytes, job)
             }
             made => made,

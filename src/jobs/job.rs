@@ -38,7 +38,8 @@ pub(crate) struct Job {
     began_unix: u64,
     /// Set to stop the job's work on the shards.
     pub(crate) stop: Arc<AtomicBool>,
-    is_cancelled: AtomicBool,
+    /// Locked while `stop` is cleared, and while a cancellation sets it.
+    is_cancelled: Mutex<bool>,
     /// Set by a backup once later changes of the topology cannot affect it.
     pub(super) has_snapshot: AtomicBool,
     /// The part of a resumed scrub's result that an earlier job has checked.
@@ -55,7 +56,7 @@ impl Job {
             kind,
             began_unix: unix_millis() / 1000,
             stop: Arc::default(),
-            is_cancelled: AtomicBool::new(false),
+            is_cancelled: Mutex::new(false),
             has_snapshot: AtomicBool::new(false),
             scrubbed_earlier: OnceLock::new(),
             progress: Mutex::default(),
@@ -64,13 +65,21 @@ impl Job {
     }
 
     pub(super) fn cancel(&self) {
-        self.is_cancelled.store(true, Ordering::Release);
+        let mut is_cancelled = self.is_cancelled.lock().unwrap_or_else(PoisonError::into_inner);
+        *is_cancelled = true;
         self.stop.store(true, Ordering::Release);
+    }
+
+    /// Lets the shards work again after an error has stopped them. Returns false if the job is cancelled.
+    pub(super) fn clear_stop(&self) -> bool {
+        let is_cancelled = self.is_cancelled.lock().unwrap_or_else(PoisonError::into_inner);
+        self.stop.store(*is_cancelled, Ordering::Release);
+        !*is_cancelled
     }
 
     /// True if cancellation was requested.
     pub(crate) fn is_cancelled(&self) -> bool {
-        self.is_cancelled.load(Ordering::Acquire)
+        *self.is_cancelled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Creates a progress counter for each of `shards` shards.
