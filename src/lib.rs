@@ -30,5 +30,6 @@ mod service_manager;
 mod standby;
 mod supervisor;
 
+pub use allocator::refuse_huge_pages_at_start;
 pub use boot::serve;
 pub use metrics::page as metrics_page;
