@@ -39,7 +39,7 @@ debian_sources() {
     if [ "$suite" = "$(host_suite)" ] && [ -e $current ]; then
         cat $current
     elif [ -e $current ]; then
-        awk -v suite="$suite" '/^Suites:/ { $0 = "Suites: " suite; found = 1 } found && /^$/ { exit } { print }' $current
+        awk -v suite="$suite" '/^Suites:/ { $0 = "Suites: " suite; found = 1 } found && /^$/ { exit } 1' $current
     else
         echo "$current is missing: these tests need Debian 12 or later (on Debian, try 'apt modernize-sources')" >&2
         return 1
@@ -165,9 +165,10 @@ unpack_kernel() {
 
 # kmod is one program that acts by the name it is called with.
 kmod_as() {
-    local root=$machines/programs/kmod name=$1
+    local root=$machines/programs/kmod name=$1 program
     shift
-    (LD_LIBRARY_PATH=$root/usr/lib/$(uname -m)-linux-gnu exec -a "$name" "$(find "$root" -type f -path '*bin/kmod')" "$@")
+    program=$(find "$root" -type f -path '*bin/kmod')
+    (LD_LIBRARY_PATH=$root/usr/lib/$(uname -m)-linux-gnu exec -a "$name" "$program" "$@")
 }
 
 # The name of a kernel's package changes with each update.
