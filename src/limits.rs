@@ -5,15 +5,13 @@ use std::time::Duration;
 
 pub(crate) use rondo_common::limits::{
     ADMIN_COMMAND_BYTES_MAX, BATCH_OPERATIONS_AT_ONCE, CALL_WITHIN, CLIENT_PORT, DIAGNOSED_SECONDS,
-    FORECAST_SAMPLES_MIN, HTTP_WITHIN, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX, LINK_CONNECT_WITHIN, REST_PORT,
-    RESTART_COMMAND_WITHIN, SCRUB_SHARE_PERCENT, SITE_CHANGE_WITHIN, TREND_INTERVAL,
+    FORECAST_SAMPLES_MIN, FOUND_WITHIN, HTTP_WITHIN, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX, LINK_CONNECT_WITHIN,
+    REST_PORT, RESTART_COMMAND_WITHIN, SCRUB_SHARE_PERCENT, SITE_CHANGE_WITHIN, TREND_INTERVAL,
 };
 use rondo_protocol::cluster::pending_connections::PendingLimits;
 use rondo_shards::HTTP_BYTES_MAX;
 pub(crate) use rondo_shards::limits::AUDIT_REFUSALS_PER_SECOND;
 
-/// Timeout for creating a new cluster. It includes contacting every node in the `join` setting one more time.
-pub(crate) const FOUND_WITHIN: Duration = Duration::from_millis(4500);
 /// How long an admin command waits for a starting node to finish recovering its shards.
 pub(crate) const RECOVERY_AWAITED: Duration = Duration::from_secs(3);
 /// The node becomes unready when a shard has been unresponsive for this long.

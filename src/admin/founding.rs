@@ -32,7 +32,7 @@ pub(super) async fn found(State(admin): State<Admin>) -> Result<Response, Refusa
     let lifecycle = Arc::clone(&admin.lifecycle);
     let founded = tokio::task::spawn_blocking(move || lifecycle.found()).await.ok().flatten();
     let founded = founded
-        .ok_or_else(|| failed("the node did not respond to the request to create the cluster; check `rondo status`"))?;
+        .ok_or_else(|| failed("the node has not created the cluster yet, but may still do so; check `rondo status`"))?;
     let topology = founded.map_err(|why| failed(&why))?;
     admin.lifecycle.entered().await;
     let members = topology.members.iter().map(|member| member.name.clone()).collect();

@@ -32,6 +32,9 @@ pub const HTTP_WITHIN: Duration = Duration::from_secs(5);
 /// How long the CLI waits for the result of an admin command. The members take up to five seconds to agree on a change
 /// or give up. Learning the result can take three more seconds.
 pub(crate) const ADMIN_COMMAND_WITHIN: Duration = Duration::from_secs(12);
+/// Timeout for creating a new cluster, which contacts every node in `join` again and then writes to the disk. A timeout
+/// does not stop that work, so this one allows for a slow machine.
+pub const FOUND_WITHIN: Duration = Duration::from_secs(25);
 
 /// Characters of a key that the command line shows; longer keys are truncated.
 pub(crate) const KEY_CHARACTERS_SHOWN: usize = 60;

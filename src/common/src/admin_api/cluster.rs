@@ -10,9 +10,11 @@ use super::keyspaces::{KeyspaceParams, KeyspaceSettings, KeyspaceSize};
 use super::status::Sweeps;
 use super::{HttpRequest, Route, nullable};
 use crate::admin_api::move_report::MoveReport;
+use crate::limits::{ADMIN_COMMAND_WITHIN, FOUND_WITHIN};
 
 pub const CLUSTER: Route<(), ClusterReport> = Route::get("/admin/cluster");
-pub const INIT: Route<(), FoundedCluster> = Route::post("/admin/cluster/init");
+pub const INIT: Route<(), FoundedCluster> =
+    Route::post("/admin/cluster/init").within(FOUND_WITHIN.saturating_add(ADMIN_COMMAND_WITHIN));
 pub const REBALANCE: Route<RebalanceParams, MovePlan> =
     Route::new(CLUSTER.path, |path, params| HttpRequest::post(path, &ClusterParams::Rebalance(params)));
 pub const SET_RACK: Route<RackParams, MovePlan> =
