@@ -7,6 +7,7 @@ mod background;
 mod base_tools;
 mod count;
 mod first_command;
+mod machines;
 mod planted_features;
 mod python_module;
 mod second_tier;

@@ -100,6 +100,8 @@ fn the_wheel_passes_its_tests_against_the_archive() {
 fn everything_that_names_the_version_agrees() {
     for file in [
         "client/python/Cargo.toml",
+        "packaging/helm/rondo/Chart.yaml",
+        "packaging/helm/rondo/values.yaml",
         "packaging/kubernetes.yaml",
         "packaging/kubernetes-loadgen.yaml",
         "CHANGELOG.md",

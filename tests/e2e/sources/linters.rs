@@ -21,6 +21,11 @@ fn python_passes_ruff_and_mypy() {
             succeed(python.arg("-m").args(words).current_dir(format!("{CLIENTS}/{folder}")));
         }
     }
+    // This folder has tests only, so mypy does not check it.
+    for words in [&["check"][..], &["format", "--check"]] {
+        let Some(mut python) = python_with("ruff") else { return };
+        succeed(python.args(["-m", "ruff"]).args(words).args(["--no-cache", "tests/machines/kubernetes"]));
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The steps of `cargo xtask ci`, in their order.
 
 use super::second_tier::Group;
-use super::{advisories, first_command, planted_features, python_module};
+use super::{advisories, first_command, machines, planted_features, python_module};
 use crate::{dist, instructions, style};
 use Action::{Call, Cargo, CargoWithoutTools, Ignored, Release, TestBuild};
 use Scheduling::{Background, Foreground, Waiting};
@@ -106,6 +106,7 @@ pub const STEPS: &[Step] = &[
     full("troubles", Foreground, Ignored(Group::Troubles)),
     full("checked", Background, Cargo("build-checked -q")),
     full("readme", Foreground, Call(first_command::check)).after(&["release"]),
+    full("chart", Foreground, Call(machines::chart)).after(&["build"]),
     full("instructions", Foreground, Call(instructions::check)),
     full("damage", Foreground, Release("rondo-faults", "damage --faults 500 --engine both --seed FROM"))
         .after(&["checked"]),
@@ -128,6 +129,8 @@ pub const STEPS: &[Step] = &[
     full("objective", Background, Release("rondo-simulator", "objective --quick")).after(&["checked"]),
     full("gossip", Background, Release("rondo-simulator", "gossip")).after(&["checked"]),
     full("planted", Background, Release("rondo-simulator", "planted")).after(&["checked"]),
+    full("loom", Background, Call(machines::loom)),
+    full("foreign-clients", Background, Call(machines::foreign_clients)),
     // These builds come last, because they lock the directory for which the tests above would have to wait.
     step("clippy", Background, Cargo("clippy --workspace --all-targets -q -- -D warnings")),
     step("python-clippy", Background, Call(python_module::check)),
