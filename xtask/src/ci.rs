@@ -256,7 +256,10 @@ mod tests {
     #[test]
     fn the_gate_makes_no_release_build_and_the_full_run_lacks_only_its_few_seeds() {
         let gate = names(Scope::Gate, &[], &[]);
-        assert!(["release", "dist", "checked", "instructions"].iter().all(|name| !gate.contains(name)), "{gate:?}");
+        assert!(
+            ["release", "quick", "dist", "checked", "instructions"].iter().all(|name| !gate.contains(name)),
+            "{gate:?}"
+        );
         for name in ["format", "linters", "released", "slow-tests", "tests", "few-seeds", "clippy"] {
             assert!(gate.contains(&name), "{name}");
         }

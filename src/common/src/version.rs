@@ -5,3 +5,5 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub const COMMIT: &str = env!("RONDO_REVISION");
 /// The version with the commit hash appended as semver build metadata: `VERSION+COMMIT`.
 pub const WITH_COMMIT: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("RONDO_REVISION"));
+/// `release` if the whole program is optimised, and otherwise `debug`.
+pub const PROFILE: &str = env!("RONDO_PROFILE");

@@ -126,8 +126,8 @@ pub(super) const PROCESS: &[Family] = &[
         "rondo_build_info",
         "Always 1; the labels describe the build",
         Each(&["version", "revision", "profile"], |_, samples| {
-            let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
-            samples.add(&[&rondo_common::version::VERSION, &rondo_common::version::COMMIT, &profile], 1);
+            use rondo_common::version::{COMMIT, PROFILE, VERSION};
+            samples.add(&[&VERSION, &COMMIT, &PROFILE], 1);
         }),
     ),
     gauge(

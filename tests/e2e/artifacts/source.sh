@@ -10,8 +10,9 @@ until [ "$(cat "/proc/$cargo/comm")" = rondo ]; do
     kill -0 "$cargo"
     sleep 1
 done
-rondo() { "$CARGO_TARGET_DIR/release/rondo" "$@"; }
+rondo() { "$CARGO_TARGET_DIR/quick/rondo" "$@"; }
 HOST=localhost first_commands
+eventually grep -q "not for benchmarks" dev.out
 
 # run_readme PREFIX: runs the one line of the README that begins with PREFIX.
 run_readme() {

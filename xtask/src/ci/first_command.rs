@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_readme_begins_with_the_build_that_the_step_release_prepares() {
-        assert_eq!(first_cargo_command(include_str!("../../../README.md")), Some("cargo run --release -- dev"));
+    fn the_readme_begins_with_the_build_that_the_step_quick_prepares() {
+        assert_eq!(first_cargo_command(include_str!("../../../README.md")), Some("cargo run --profile quick -- dev"));
     }
 }

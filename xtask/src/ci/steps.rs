@@ -84,7 +84,7 @@ macro_rules! rocksdb_tests {
     };
 }
 
-/// All steps. They compile the dependencies three times: for the tests, for a release, and without code for the lints.
+/// All steps. They compile the dependencies four times: for the tests, a first look, a release and the lints.
 pub const STEPS: &[Step] = &[
     step("format", Foreground, Cargo("fmt --all --check")),
     step("style", Foreground, Call(style::check)),
@@ -105,7 +105,8 @@ pub const STEPS: &[Step] = &[
     full("second-tier", Waiting, Ignored(Group::WithTools)).after(&["dist"]),
     full("troubles", Foreground, Ignored(Group::Troubles)),
     full("checked", Background, Cargo("build-checked -q")),
-    full("readme", Foreground, Call(first_command::check)).after(&["release"]),
+    full("quick", Background, Cargo("build --profile quick -q")),
+    full("readme", Foreground, Call(first_command::check)).after(&["quick"]),
     full("chart", Foreground, Call(machines::chart)).after(&["build"]),
     full("instructions", Foreground, Call(instructions::check)),
     full("damage", Foreground, Release("rondo-faults", "damage --faults 500 --engine both --seed FROM"))

@@ -21,6 +21,7 @@ use rondo_common::logging::LogFormat;
 use rondo_common::signals;
 use rondo_common::signals::Hangup;
 use rondo_common::text::counted;
+use rondo_common::version;
 
 use crate::Table;
 use crate::connection::admin_client::send;
@@ -45,6 +46,9 @@ Examples:
   rondo dev --nodes 5 --data /tmp/five --base-port 9000
   rondo dev --standby  (a second cluster on 7800 and above follows the first)
   rondo dev add        (while it runs: n4 joins, and gets its share of the keys)";
+
+const SLOW_BUILD: &str =
+    "This build is only partly optimised, and not for benchmarks. For the fast one: cargo run --release -- dev\n";
 
 /// The arguments of `rondo dev`.
 #[derive(clap::Args, Clone, Debug)]
@@ -110,7 +114,7 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     });
     match ready {
         Ok(Some(welcome)) => {
-            logging::say_on_stdout(welcome);
+            logging::say_on_stdout(if version::PROFILE == "release" { welcome } else { welcome + SLOW_BUILD });
             stay(&mut children, &stop);
         }
         Ok(None) => {}
