@@ -11,6 +11,7 @@ pub(crate) mod losses;
 pub(crate) mod state;
 
 use super::state::RepairState;
+use crate::causality::Hlc;
 use crate::effect::Effect;
 use crate::limits::DAMAGED_KEYS_MAX;
 use crate::planted::{Planted, is_planted};
@@ -43,6 +44,15 @@ fn note_damage(ranges: &[TokenRange], keys: Vec<ObjectKey>, cx: &mut Context<'_>
 fn open(ranges: &[TokenRange], cx: &mut Context<'_>) {
     cx.state.repair.wound(cx.members.view(), ranges, Some(cx.now.instant));
     cx.state.repair.remove_uncovered(cx.members.view(), ranges, cx.members.own_vnodes());
+}
+
+/// Logs a bound of the clock before `vnode` is repaired, if the shard has none. A shard that starts with neither a
+/// bound nor a wound would take the watermarks of its lost directory for proof of a restore.
+pub(super) fn log_first_bound(vnode: VNode, cx: &mut Context<'_>) {
+    let has_none = cx.state.clock.bound_appended() == Hlc(0);
+    if has_none && is_wounded(vnode, cx) && cx.state.durability.check_append(false).is_ok() {
+        cx.raise_bound();
+    }
 }
 
 /// Handles a successful repair pull of `vnode`. If the vnode has been pulled from every other replica, its ranges with

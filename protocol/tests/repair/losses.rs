@@ -218,3 +218,17 @@ fn dropped_keyspaces_are_removed_in_turn_although_nothing_is_left_to_repair() {
     drop_all_keyspaces(&mut world);
     assert_eq!(world.nodes[1].store.len(), 0);
 }
+
+#[test]
+fn a_new_directory_logs_a_bound_of_its_clock_before_it_is_repaired_even_if_it_gets_no_key() {
+    let mut world = Shape::default().build();
+    world.nodes[1].holds_syncs = true;
+    world.restart(1, Bytes::new(), |boot| (boot.hlc_bound, boot.wounded) = (Hlc(0), vec![TokenRange::ALL]));
+    let before = world.nodes[1].appended;
+    world.pass(Duration::from_secs(2));
+    assert_eq!((world.nodes[1].appended.0, world.stats(1).vnodes_healed), (before.0 + 1, 0));
+    world.nodes[1].holds_syncs = false;
+    world.deliver(1, Event::Durable { upto: world.nodes[1].appended });
+    world.repair();
+    assert_eq!(world.stats(1).vnodes_wounded, 0);
+}

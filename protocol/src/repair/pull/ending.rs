@@ -66,8 +66,9 @@ pub(super) fn leave(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
 pub(super) fn settle(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     pull.stage = PullStage::Settling;
-    let deadline = cx.now.instant + pull.patience();
+    let (deadline, vnode) = (cx.now.instant + pull.patience(), pull.task.group.vnode);
     operations.wake_at(ticket, deadline);
+    wounds::log_first_bound(vnode, cx);
     if is_planted(Planted::PulledBeforeSync) || cx.await_all_durable(ticket) {
         end(ticket, operations, cx);
     }
