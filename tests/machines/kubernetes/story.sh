@@ -100,6 +100,7 @@ install_chart() {
     helm install "${helm_options[@]}" --wait &
     installer=$!
     within 1200 has_installation_ended
+    # Up to 0.5.0 that request times out after 4.5 seconds, which a busy host can exceed.
     if is_init_repeated; then
         step "the node founded the cluster after the Job's request had timed out; applying the remedy of the manual"
         kill $installer
@@ -260,4 +261,4 @@ grow_and_shrink
 reinstall
 monitor_and_back_up
 spread_over_zones
-step "all $keys keys were verified after every step"
+step "all steps have passed"

@@ -21,6 +21,7 @@ HERE = Path(__file__).resolve().parent
 PACKAGING = HERE.parents[2] / "packaging"
 CHART = PACKAGING / "helm/rondo"
 MANIFEST = PACKAGING / "kubernetes.yaml"
+MANUAL = PACKAGING.parent / "docs/kubernetes.md"
 # The API server is older than 1.35.
 LABELLED = "--set=zones.podsAreLabelled=true"
 KINDS = "statefulsets,services,networkpolicies,poddisruptionbudgets,configmaps,podmonitors"
@@ -182,7 +183,7 @@ class Files(unittest.TestCase):
         self.assertIn(f"\nimage: rondo:{version}\n", (CHART / "values.yaml").read_text())
 
     def test_the_manual_names_every_value(self) -> None:
-        manual = (PACKAGING.parent / "docs/kubernetes.md").read_text()
+        manual = MANUAL.read_text()
         values = set(leaves(json.loads((CHART / "values.schema.json").read_text()))) - {"global"}
         self.assertEqual([value for value in values if f"`{value}`" not in manual], [])
 
@@ -360,14 +361,19 @@ class Founding(InNamespace):
 class Upgrades(InNamespace):
     def test_the_manifest_of_each_release_is_upgraded_in_place(self) -> None:
         released = sorted((HERE / "released").iterdir())
-        self.assertGreaterEqual(len(released), 4)
+        self.assertGreaterEqual(len(released), 6)
         for file in released:
             with self.subTest(file.name):
                 self.setUp()
                 self.kubectl("apply", "-f", file)
                 before = {name: found["metadata"]["uid"] for name, found in self.objects().items()}
+                if "OnDelete" not in file.read_text():
+                    patch = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
+                    self.assertIn(patch, MANUAL.read_text())
+                    self.kubectl("patch", "statefulset", "rondo", "--patch", patch)
                 self.kubectl("apply", "-f", MANIFEST)
-                self.assertEqual({name: found["metadata"]["uid"] for name, found in self.objects().items()}, before)
+                after = self.objects()
+                self.assertEqual({name: after[name]["metadata"]["uid"] for name in before}, before)
                 self.assertEqual(self.node_settings("rondo")["listen"], "[::]:7600")
                 self.create_first_pod()
 
