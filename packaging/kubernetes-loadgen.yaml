@@ -41,7 +41,7 @@ spec:
               podAffinityTerm: { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: rondo } } }
       containers:
         - name: loadgen
-          image: rondo:0.5.0
+          image: rondo:0.6.0
           command: [rondo-loadgen]
           args:
             - load

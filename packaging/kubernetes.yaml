@@ -111,7 +111,7 @@ spec:
           labelSelector: { matchLabels: { app: rondo } }
       containers:
         - name: rondo
-          image: rondo:0.5.0
+          image: rondo:0.6.0
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }

@@ -1,4 +1,4 @@
-# Builds and publishes the artifacts of a tag such as v0.5.0. docs/install.md, "Make a release", lists what it needs.
+# Builds and publishes the artifacts of a tag such as v0.6.0. docs/install.md, "Make a release", lists what it needs.
 name: release
 
 on:

@@ -14,7 +14,7 @@ import (
 
 const (
 	protocolVersionMax = 5
-	clientName         = "rondo-go/0.5.0"
+	clientName         = "rondo-go/0.6.0"
 )
 
 // onlyAsPrimary follows the login of a HELLO. A cluster that is not the primary then refuses reads too.

@@ -4,7 +4,7 @@
 
   <groupId>rondo</groupId>
   <artifactId>rondo-client</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <description>The client of rondo, a leaderless key-value store: blocking or with futures, on the binary protocol</description>
   <licenses>
     <license>

@@ -1,5 +1,5 @@
 apiVersion: v2
 name: rondo
 description: A leaderless, thread-per-core key-value store. docs/kubernetes.md is the manual of this chart.
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0

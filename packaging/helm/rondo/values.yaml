@@ -4,7 +4,7 @@
 name: ""
 
 # No registry has this image: push it to yours, and write its name here.
-image: rondo:0.5.0
+image: rondo:0.6.0
 # Names of Secrets with the login to that registry.
 imagePullSecrets: []
 

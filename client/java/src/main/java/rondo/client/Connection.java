@@ -24,7 +24,7 @@ import rondo.client.Request.Reply;
  */
 final class Connection implements EventLoop.Handler {
     static final int VERSION_MAX = 5;
-    static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.5.0");
+    static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.6.0");
 
     final Peer peer;
     final int shard;
