@@ -7,6 +7,7 @@ use core::time::Duration;
 use rondo_protocol::limits::FEED_OVERLAP;
 use rondo_protocol::now::Instant;
 use rondo_protocol::standby::limits::CHECKPOINT_INTERVAL;
+use rondo_protocol::topology::{TopologyChange, TopologyOptions};
 
 use super::link::Outage;
 use super::{HEAL_TIME_MAX, MILLI, Sites, SitesPlan, TURNS_PER_LOOK, claims};
@@ -28,6 +29,9 @@ const BYTES_A_ROUND_TRIP: usize = 3_900_000;
 const ROUND_TRIPS_OF_PASS: u32 = 2;
 /// A description of the primary, and the probes of its members.
 const ROUND_TRIPS_AFTER_CUT: u32 = 3;
+/// With this many bytes a second, the first copy outlasts a checkpoint of its progress.
+const LIMITED_RATE: u64 = 300_000;
+const LIMITED_COPY_TIME: Duration = Duration::from_secs((KEYS * VALUE_BYTES) as u64 / LIMITED_RATE);
 /// Comparing all keys takes long, so a scenario that waits for repair does so once in this time.
 const COMPARED_EVERY: Duration = Duration::from_secs(10);
 
@@ -38,7 +42,7 @@ pub enum CopyScenario {
     LargeVnodes,
     /// A member of the standby misses the first copy.
     AbsentMember,
-    /// All nodes of both sites lose their power during the first copy.
+    /// During the first copy, all nodes of the primary restart, and those of the standby lose their power.
     Restarts,
 }
 
@@ -109,30 +113,38 @@ impl Sites {
     /// After the restarts the primary must not send the part again that the standby had copied a checkpoint earlier.
     fn copy_through_restarts(&mut self) -> Result<(), Violation> {
         self.calm_down();
+        // Only a node that serves takes the command.
+        self.pass(MILLI * 1000)?;
+        let known = self.worlds[1].cluster.latest().options.clone();
+        let wanted = TopologyOptions { copy_bytes_a_second: Some(LIMITED_RATE), ..known.clone() };
+        self.worlds[1].request(TopologyChange::SetOptions { known, wanted });
         self.load(KEYS)?;
         self.pass(4 * FEED_OVERLAP)?;
-        self.run(HEAL_TIME_MAX, |sites| 200 <= sites.copied_permille())?;
-        self.cut();
-        self.pass(CHECKPOINT_INTERVAL + COMPARED_EVERY)?;
+        self.run(LIMITED_COPY_TIME, |sites| 250 <= sites.copied_permille())?;
         let copied = self.copied_permille();
-        if !(200..900).contains(&copied) {
-            return Err(Violation::new("scenario", format!("the cut has met a copy of {copied} permille")));
+        self.pass(CHECKPOINT_INTERVAL + COMPARED_EVERY)?;
+        if copied < 250 || self.copied_permille() == 1000 {
+            let what = format!("the copy has gone from {copied} to {} permille", self.copied_permille());
+            return Err(Violation::new("scenario", what));
         }
-        for world in &mut self.worlds {
+        for (site, world) in self.worlds.iter_mut().enumerate() {
             let (now, nodes) = (world.now(), world.cluster.members());
             world.faults_on = true;
-            world.plan_fault(now, Fault::Crash { nodes: nodes.clone() });
-            world.plan_fault(now + MILLI * 1000, Fault::Start { nodes });
+            // A simulated power cut may destroy the catalogue. The primary would then send its recent writes again.
+            let end =
+                if site == 0 { Fault::Stop { nodes: nodes.clone() } } else { Fault::Crash { nodes: nodes.clone() } };
+            world.plan_fault(now, end);
+            world.plan_fault(now + MILLI * 5000, Fault::Start { nodes });
         }
         self.pass(COMPARED_EVERY)?;
-        self.link.heal();
-        self.run(HEAL_TIME_MAX, |sites| claims::claimed(sites).is_some())?;
+        self.run(2 * LIMITED_COPY_TIME, |sites| claims::claimed(sites).is_some())?;
         let sent: u64 = self.worlds[0].shards().map(|shard| shard.core().stats().standby_objects_sent).sum();
         // The tokens of the keys are not quite evenly spread.
         let sent_max = KEYS * (1100 - copied) / 1000;
         if sent_max < sent as usize {
-            let what =
-                format!("{sent} of {KEYS} objects are sent after a restart at {copied} permille of the first copy");
+            let what = format!(
+                "{sent} of {KEYS} objects are sent after a restart, with {copied} permille copied a minute before"
+            );
             return Err(Violation::new("progress", what));
         }
         self.await_equal("the first copy does not end after a restart")
