@@ -5,7 +5,7 @@
 //! leaves of a different size between two steps. So progress is kept as a position in the virtual node's token range,
 //! not as a leaf index.
 //!
-//! A computation that *reads the store* treats all leaves as unknown, and so checks the cached ones.
+//! A leaf that a computation does not [`Trust`] is read again, which checks the cached one.
 
 use std::collections::VecDeque;
 
@@ -18,6 +18,15 @@ use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::view::ClusterView;
+
+/// The cached leaves that a computation may use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Trust {
+    AllLeaves,
+    /// Those that were read since the last request for a comparison, so that its sources share one read of this store.
+    CheckedLeaves,
+    NoLeaf,
+}
 
 /// An incremental computation of the digests of some Merkle tree nodes.
 #[derive(Debug)]
@@ -40,7 +49,7 @@ pub(crate) struct DigestSums {
     estimate: u64,
     /// If set, the computation stops once the estimate is higher.
     estimate_max: Option<u64>,
-    reads_store: bool,
+    trust: Trust,
 }
 
 impl DigestSums {
@@ -48,7 +57,7 @@ impl DigestSums {
         group: ReplicaGroup,
         parts: Vec<TreeNode>,
         estimate_max: Option<u64>,
-        reads_store: bool,
+        trust: Trust,
     ) -> DigestSums {
         DigestSums {
             group,
@@ -61,7 +70,7 @@ impl DigestSums {
             read: (0, 0),
             estimate: 0,
             estimate_max,
-            reads_store,
+            trust,
         }
     }
 
@@ -95,7 +104,7 @@ impl DigestSums {
     }
 
     pub(super) fn reads_store(&self) -> bool {
-        self.reads_store
+        self.trust != Trust::AllLeaves
     }
 
     /// True if the digest computation has reached the end of the requested Merkle tree nodes, so it needs no further
@@ -129,15 +138,20 @@ impl DigestSums {
                 let from = self.covered.max(first);
                 let place = from >> leaf_span.ilog2();
                 self.covered = end.min((place + 1) * leaf_span);
+                let is_trusted = match self.trust {
+                    Trust::AllLeaves => true,
+                    Trust::CheckedLeaves => tree.is_checked(place),
+                    Trust::NoLeaf => false,
+                };
                 let leaf = &mut tree.leaves[place as usize];
                 // Use a cached leaf only if it is empty or lies within one child of the requested tree node. The hash
                 // of a larger leaf cannot be split among the children.
                 let is_summand = leaf_span <= child_span && self.covered - from == leaf_span;
-                if self.reads_store && !is_summand {
+                if !is_trusted && !is_summand {
                     // This read does not renew the leaf, and the descent must not use it unchecked.
                     leaf.change();
                 }
-                if !self.reads_store && leaf.is_known(view) && (is_summand || leaf.objects == 0) {
+                if is_trusted && leaf.is_known(view) && (is_summand || leaf.objects == 0) {
                     digest.parts[((from - first) >> child_span.ilog2()) as usize] ^= leaf.fingerprint;
                     digest.objects = digest.objects.saturating_add(leaf.objects);
                     continue;
@@ -181,7 +195,7 @@ impl DigestSums {
         // A slice sizes only a tree that has no size yet, and only if it has a page full of keys. A read of the store
         // keeps the size too, because new leaves would leave the old ones unchecked.
         let (is_slice, is_fitted) = (self.parts != [TreeNode::WHOLE], fingerprints.is_fitted(self.group));
-        if is_slice && page.upto.is_none() || (is_slice || self.reads_store) && is_fitted {
+        if is_slice && page.upto.is_none() || (is_slice || self.reads_store()) && is_fitted {
             return false;
         }
         let whole = bits.tokens(self.group.vnode);
@@ -266,7 +280,8 @@ mod tests {
         let (view, now) = (view_of(1), Instant(0));
         let mut fingerprints = Fingerprints::new(view.ring.bits(), ShardIndex(0), NonZeroU16::MIN);
         assert!(fingerprints.fit(GROUP, 64 * crate::limits::LEAF_OBJECTS, now));
-        let [mut sums, mut next] = [(); 2].map(|()| DigestSums::new(GROUP, vec![TreeNode::WHOLE], None, false));
+        let [mut sums, mut next] =
+            [(); 2].map(|()| DigestSums::new(GROUP, vec![TreeNode::WHOLE], None, Trust::AllLeaves));
         let unread = fingerprints.sum(&mut sums, &view, now);
         meanwhile(&mut fingerprints);
         if sums.fit_leaves((&ScannedPage::default(), &view), unread.first(), &mut fingerprints, now) {
@@ -296,7 +311,8 @@ mod tests {
 
         // Returns the number of steps and of objects read. The leaves are dropped before the step `dropped_at`.
         let compute = |fingerprints: &mut Fingerprints, dropped_at: usize| {
-            let (mut sums, mut steps, mut read) = (DigestSums::new(group, vec![TreeNode::WHOLE], None, false), 0, 0);
+            let (mut sums, mut steps, mut read) =
+                (DigestSums::new(group, vec![TreeNode::WHOLE], None, Trust::AllLeaves), 0, 0);
             while !sums.is_covered() {
                 if steps == dropped_at {
                     fingerprints.forget_all(bits);

@@ -54,6 +54,8 @@ pub(super) struct Tree {
     used_at: Instant,
     /// True if a leaf may differ from the store without any fault.
     is_excused: bool,
+    /// Each known leaf before this place was read after the last request for a comparison.
+    checked_until: usize,
 }
 
 /// The cached Merkle tree leaves of all replica groups of a shard.
@@ -145,6 +147,12 @@ impl Fingerprints {
         trees.for_each(|tree| tree.is_excused = true);
     }
 
+    /// Counts all leaves as unchecked, because a comparison is requested.
+    pub(super) fn uncheck_all(&mut self) {
+        let trees = self.trees.iter_mut().flat_map(|(_, trees)| trees);
+        trees.for_each(|tree| tree.checked_until = 0);
+    }
+
     pub(super) fn excuse(&mut self, group: ReplicaGroup) {
         self.tree(group).into_iter().for_each(|tree| tree.is_excused = true);
     }
@@ -179,6 +187,7 @@ impl Fingerprints {
         let Some(tree) = self.tree(group).filter(|tree| tree.generation == reading.generation) else { return false };
         let leaf = tree.leaves.get_mut(reading.place as usize).filter(|leaf| leaf.writes == reading.leaf.writes);
         let Some(cached) = leaf.map(|leaf| core::mem::replace(leaf, reading.leaf)) else { return false };
+        tree.note_read(reading.place as usize);
         let differs = (cached.fingerprint, cached.objects) != (reading.leaf.fingerprint, reading.leaf.objects);
         differs && cached.objects != UNKNOWN && !tree.is_excused
     }
@@ -280,6 +289,20 @@ impl Tree {
     /// The fewest objects for which the tree has got its size.
     pub(super) fn objects_min(&self) -> u64 {
         if self.level <= LEVEL_MIN { 0 } else { leaf_objects() << (3 * (self.level - 1)) }
+    }
+
+    /// True if the leaf at `place`, if it is known, agrees with a read since the last request for a comparison.
+    pub(super) fn is_checked(&self, place: u64) -> bool {
+        place < self.checked_until as u64 && !self.is_excused
+    }
+
+    /// Advances `checked_until` past the leaf at `place`, unless an unchecked leaf lies before it.
+    fn note_read(&mut self, place: usize) {
+        while self.checked_until == place
+            || self.checked_until < place && self.leaves[self.checked_until].objects == UNKNOWN
+        {
+            self.checked_until += 1;
+        }
     }
 
     /// Drops the Merkle tree's leaves, and returns the number of bytes freed.

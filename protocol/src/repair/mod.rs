@@ -107,6 +107,7 @@ pub(crate) mod trims;
 pub(crate) mod view_change;
 pub(crate) mod wounds;
 
+use crate::node::NodeId;
 use crate::now::Instant;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::probe::{self, Probe};
@@ -167,19 +168,23 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
+fn request_comparison(copies: Option<u8>, source: Option<NodeId>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    cx.state.repair.fingerprints.uncheck_all();
+    cx.state.repair.scheduler.ask(copies, source, cx.now.instant);
+    proceed(operations, cx);
+}
+
 /// Executes an operator's repair command. A comparison is only scheduled here and runs in the background.
 pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut Context<'_>) {
     let audits = cx.state.repair.audits();
     match order {
         RepairCommand::Recheck => {
             cx.state.repair.failed_checks.begin_recheck(audits);
-            cx.state.repair.scheduler.ask(None, None, cx.now.instant);
-            proceed(operations, cx);
+            request_comparison(None, None, operations, cx);
         }
         RepairCommand::Compare { copies, source } => {
             cx.state.repair.failed_checks.settle_recheck(audits);
-            cx.state.repair.scheduler.ask(*copies, *source, cx.now.instant);
-            proceed(operations, cx);
+            request_comparison(*copies, *source, operations, cx);
         }
         RepairCommand::SetRates { repair, fill } => cx.state.repair.rate_limiter.set_rates([*repair, *fill]),
         RepairCommand::StopComparing => {

@@ -221,7 +221,7 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
                 return;
             }
             let estimate_max = pull.walk().filter(|_| is_slice).and_then(|walk| walk.estimate_max());
-            Task::compare(group, parts, estimate_max, reads_store)
+            Task::compare(group, parts, estimate_max, pull.own_trust(is_slice))
         }
         Step::Fetch(wanted_nodes) => {
             let named: Vec<_> = wanted_nodes.iter().filter(|node| node.names_own).map(|node| node.part).collect();

@@ -15,7 +15,7 @@ use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::PeerVersion;
 
 use super::cursors::{OLD, assert_equal, compare_all, compared_world, has_compared, write};
-use super::world::{START_MILLIS, Shape, World, key, tombstone};
+use super::world::{START_MILLIS, Shape, World, key, tombstone, version};
 use crate::support;
 
 fn order(world: &mut World, node: usize, order: RepairCommand) {
@@ -64,6 +64,29 @@ fn a_requested_repair_reads_both_stores_although_their_leaves_are_cached() {
         assert_eq!(scanned(&world), [source + read_at_source, own + OLD as u64], "{links:?}");
         assert_no_check_failed(&world);
     }
+}
+
+#[test]
+fn each_requested_repair_reads_the_own_store_once_for_all_sources() {
+    let mut world =
+        Shape { nodes: vec!["n1", "n2", "n3"], copies: 3, bits: 2, repair_rate: 1 << 30, ..Shape::default() }.build();
+    for number in 0..OLD {
+        world.nodes.iter_mut().for_each(|node| node.keep(&key("lww", number), &version(1, -10_000, 20)));
+    }
+    world.open_links(&[]);
+    world.repair();
+    compare_all(&mut world, 1);
+    let scanned = |world: &World| [0, 1, 2].map(|node| world.stats(node).repair_scanned_keys);
+    for _ in 0..2 {
+        let before = scanned(&world);
+        compare_all(&mut world, 1);
+        assert_eq!(scanned(&world), before.map(|keys| keys + OLD as u64));
+    }
+    assert_no_check_failed(&world);
+
+    world.nodes[1].store.pop_last();
+    recheck(&mut world, 1);
+    assert_eq!((world.nodes[1].store.len(), &world.nodes[1].failed_checks[..]), (OLD, &[SelfCheck::Digest][..]));
 }
 
 #[test]

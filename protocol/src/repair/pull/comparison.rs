@@ -8,6 +8,7 @@ use crate::node::PeerShard;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
+use crate::repair::digest_sums::Trust;
 use crate::repair::messages::SourceState;
 use crate::repair::store_scan::operation::Task;
 use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
@@ -115,9 +116,20 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
-    /// True if neither side may use cached digests. The descent into a slice uses those that the slice has just read.
+    /// The cached leaves that this replica may use. The descent into a slice uses those that the slice has just read.
+    pub(super) fn own_trust(&self, is_slice: bool) -> Trust {
+        if is_slice && self.task.must_compare {
+            Trust::NoLeaf
+        } else if is_slice && self.task.is_asked {
+            Trust::CheckedLeaves
+        } else {
+            Trust::AllLeaves
+        }
+    }
+
+    /// True if the source may not use cached digests.
     pub(super) fn reads_store(&self, is_slice: bool) -> bool {
-        is_slice && (self.task.is_asked || self.task.must_compare)
+        self.own_trust(is_slice) != Trust::AllLeaves
     }
 
     /// Asks the source for its digests of the tree nodes that are being compared.

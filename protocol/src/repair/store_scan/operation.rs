@@ -13,7 +13,7 @@ use crate::object::KeyedObject;
 use crate::probe;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::cursors::RelayedCursors;
-use crate::repair::digest_sums::DigestSums;
+use crate::repair::digest_sums::{DigestSums, Trust};
 use crate::repair::messages::{FillPage, SourceState, StoredRecords, Wanted};
 use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
@@ -94,13 +94,8 @@ pub(crate) struct StoreScan {
 }
 
 impl Task {
-    pub(crate) fn compare(
-        group: ReplicaGroup,
-        parts: Vec<TreeNode>,
-        estimate_max: Option<u64>,
-        reads_store: bool,
-    ) -> Task {
-        Task::Compare(DigestSums::new(group, parts, estimate_max, reads_store))
+    pub(crate) fn compare(group: ReplicaGroup, parts: Vec<TreeNode>, estimate_max: Option<u64>, trust: Trust) -> Task {
+        Task::Compare(DigestSums::new(group, parts, estimate_max, trust))
     }
 
     pub(crate) fn survey(doubted_until: Option<Hlc>) -> Task {

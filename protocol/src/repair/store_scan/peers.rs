@@ -9,6 +9,7 @@ use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::change_scan::ChangeScan;
+use crate::repair::digest_sums::Trust;
 use crate::repair::messages::{ChangeAsk, CursorBase, FillPage, PageAsk, RecordPage, StartOffer, Wanted};
 use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::tree_node::TreeNode;
@@ -31,7 +32,8 @@ pub(crate) fn asked(
     }
     let task = match ask {
         PeerAsk::Compare { parts, reads_store } => {
-            Task::compare(group, in_order(parts, |part| *part), None, reads_store)
+            let trust = if reads_store { Trust::NoLeaf } else { Trust::AllLeaves };
+            Task::compare(group, in_order(parts, |part| *part), None, trust)
         }
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
         PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens, None, None)),
