@@ -53,9 +53,13 @@ impl Shell {
         assert_eq!((was_due, child.wait().expect("it is a child").code()), (true, None), "{line}");
     }
 
-    /// Starts a program, and discards its output.
+    /// Starts a program, and discards its output. SIGINT reaches it even if the tests run as a job that ignores that.
     pub fn spawn(&self, line: &str) -> Child {
-        self.command(&format!("exec {line}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("bash starts")
+        self.command(&format!("exec env --default-signal=INT {line}"))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("bash starts")
     }
 
     fn command(&self, line: &str) -> Command {
