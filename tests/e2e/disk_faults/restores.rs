@@ -9,7 +9,7 @@ use crate::support::{eventually, http_json};
 #[test]
 #[ignore = "second tier: needs root and loop devices"]
 fn a_restore_that_does_not_fit_is_refused_and_a_forced_one_leaves_space_for_puts() {
-    let Some(volume) = made(|| Volume::create(512, &[])) else { return };
+    let Some(volume) = made(|| Volume::create(768, &[])) else { return };
     let mut patient = patient_on(&volume, "");
     patient.put_many("value", 160, 900_000);
     let place = patient.cluster.directory.path().join("backups").display().to_string();
@@ -22,7 +22,8 @@ fn a_restore_that_does_not_fit_is_refused_and_a_forced_one_leaves_space_for_puts
         let output = command.args(["backup", "restore", &place, "latest"]).args(words).output().expect("it starts");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    volume.fill(125);
+    // On this volume a forced restore stops at 138 MiB, and puts are refused below 92 MiB.
+    volume.fill(175);
     let free_bytes = || http_json(admin, "/cluster/space")?["members"][0]["free_bytes"].as_u64();
     assert!(eventually(|| free_bytes().is_some_and(|bytes| bytes < 200 << 20)));
 
