@@ -15,7 +15,7 @@ use rondo_test_common::question::{self, Question, find_all_series, list, selecto
 
 use crate::support::prometheus::Prometheus;
 use crate::support::watched_cluster::GRAFANA;
-use crate::support::{TestCluster, eventually, skip};
+use crate::support::{TestCluster, eventually, redis, skip};
 
 #[test]
 #[ignore = "second tier: needs Prometheus"]
@@ -30,6 +30,8 @@ fn every_panel_variable_and_alert_finds_what_it_asks_for_while_a_node_is_missing
     let Some(prometheus) = cluster.start_prometheus() else {
         return skip("the dashboards against a real Prometheus: it is not installed (apt-get install prometheus)");
     };
+    // The series of unsupported commands appears with the first one.
+    assert!(redis::replies(cluster.nodes()[0].redis, "ZADD set 1 a").starts_with(b"-"));
     let client = cluster.connect();
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
