@@ -51,7 +51,7 @@ impl ScriptWriter {
         let jump = *self.random.pick(&JUMP_MILLIS);
         let (shards, sweeps) = (self.random.between(1, 2), *self.random.pick(&[3, 3, 40]));
         let settings = format!("nodes {}\nshards {shards}\nsweeps {sweeps}s\nclock-jump {jump}ms", self.nodes);
-        self.lines.extend(settings.lines().chain(["rewind-clock", "retimes"]).map(str::to_owned));
+        self.lines.extend(settings.lines().chain(["rewind-clock", "retimes", "retries"]).map(str::to_owned));
         self.requests(8);
         self.step_clocks('+', jump);
         self.requests(10);

@@ -22,15 +22,19 @@
 //! `load lww 600 50 via n1` puts the first 600 keys with values of 50 bytes. It and [`ProgressStep`] take as long as
 //! they need, and delay the later steps.
 //!
+//! With the setting `retries`, the scenario awaits each get, put and delete. If a change of the epoch refuses one, it is
+//! sent again, as by a real client.
+//!
 //! The expectation after the arrow is checked at the end: `done`, `refused`, `unknown`, `nothing` (not found), or the
 //! names of the values found. Then all faults are healed and all checkers run, as after any run.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::now::Instant;
 use rondo_protocol::probe::{self, Probe};
+use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Condition, Level};
 
 use crate::checkers::progress::{ProgressStep, WRITER};
@@ -41,7 +45,7 @@ use crate::history::{History, Key, Kind, OpId, Outcome};
 use crate::profile::{Profile, SmallLimits};
 use crate::random::Permille;
 use crate::registers;
-use crate::simulation::{self, Report};
+use crate::simulation::{self, EPOCH_TRIES_MAX, EPOCH_TRY_GAP, Report};
 use crate::store_cost::PageSize;
 use crate::world::{WatchStep, World};
 
@@ -54,6 +58,7 @@ const LOAD_BATCH: usize = 6;
 #[derive(Clone, Debug)]
 pub struct Scenario {
     profile: Profile,
+    retries: bool,
     steps: Vec<(Instant, Step)>,
 }
 
@@ -116,7 +121,7 @@ struct Ask {
 impl Scenario {
     /// Parses a scenario. The error names the line.
     pub fn parse(text: &str) -> Result<Scenario, String> {
-        let mut scenario = Scenario { profile: Profile::calm(3, 1), steps: Vec::new() };
+        let mut scenario = Scenario { profile: Profile::calm(3, 1), retries: false, steps: Vec::new() };
         for (place, line) in text.lines().enumerate() {
             let words: Vec<&str> = line.split_whitespace().collect();
             let read = match words.as_slice() {
@@ -142,7 +147,7 @@ impl Scenario {
 
     fn act(&self, world: &mut World) -> Result<(), Violation> {
         world.begin();
-        let mut registers = Vec::new();
+        let (mut registers, mut repeated) = (Vec::new(), BTreeSet::new());
         for (at, step) in &self.steps {
             world.run(*at - world.now(), |_| false)?;
             match step {
@@ -163,6 +168,7 @@ impl Scenario {
                     return Err(broken(*line, "there were fewer than three sweeps"));
                 }
                 Step::CheckMoved { .. } | Step::CheckReached { .. } | Step::CheckSwept { .. } => {}
+                Step::Ask(ask) if self.retries => repeated.extend(ask.send_with_retries(world)?),
                 Step::Ask(ask) => ask.send(world),
                 Step::Register(ask) => {
                     let change = ask.more.map(|more| (Condition::Always, Action::Add(more)));
@@ -171,15 +177,15 @@ impl Scenario {
             }
         }
         world.run(PATIENCE, |_| false)?;
-        self.check_answers(world)?;
+        self.check_answers(world, &repeated)?;
         registers.into_iter().try_for_each(|(ask, place)| ask.check(&world.registers.history[place].outcome))?;
         simulation::conclude(world)
     }
 
-    fn check_answers(&self, world: &World) -> Result<(), Violation> {
+    fn check_answers(&self, world: &World, repeated: &BTreeSet<OpId>) -> Result<(), Violation> {
         // Each client sends its requests sequentially, so its n-th operation belongs to its n-th request line.
         let mut answered: BTreeMap<usize, Vec<OpId>> = BTreeMap::new();
-        for (id, operation) in world.history.iter() {
+        for (id, operation) in world.history.iter().filter(|(id, _)| !repeated.contains(id)) {
             answered.entry(operation.client).or_default().push(id);
         }
         let mut names: BTreeMap<OpId, &str> = BTreeMap::new();
@@ -228,6 +234,7 @@ impl Scenario {
                 });
             }
             ["set", setting @ ..] => self.profile.set(setting)?,
+            ["retries"] => self.retries = true,
             ["retimes"] => self.profile.retimes = true,
             ["rewind-clock"] => self.profile.rewinds_clocks = true,
             ["clock-jump", time] => self.profile.clock_jump = fault::time(time)?,
@@ -389,6 +396,25 @@ impl Ask {
         let Ask { level, timeout, is_sloppy, seen: informed, .. } = *self;
         let target = (self.via, shard);
         world.ask(self.client, PlannedRequest { items, level, is_sloppy, timeout, ttl: None, informed, target });
+    }
+
+    /// Returns the operations that were refused and sent again.
+    fn send_with_retries(&self, world: &mut World) -> Result<Vec<OpId>, Violation> {
+        let mut repeated = Vec::new();
+        loop {
+            let before = world.history.iter().count();
+            self.send(world);
+            world.run(self.timeout, |world| world.clients[self.client].is_idle())?;
+            let refused = world.history.iter().skip(before).find(|(_, operation)| {
+                operation.client == self.client
+                    && matches!(operation.outcome, Outcome::Refused(Some(Refusal::EpochTooOld)))
+            });
+            match refused {
+                Some((id, _)) if repeated.len() < EPOCH_TRIES_MAX => repeated.push(id),
+                Some(_) | None => return Ok(repeated),
+            }
+            world.run(EPOCH_TRY_GAP, |_| false)?;
+        }
     }
 
     fn check(&self, history: &History, id: OpId, names: &BTreeMap<OpId, &str>) -> Result<(), Violation> {

@@ -47,8 +47,8 @@ const REGISTER_TIME_MAX: Duration = Duration::from_secs(5);
 /// Operations on registers after all faults.
 const REGISTER_LAST_OPERATIONS: usize = 10;
 /// The retries of a request that has met a new epoch, and the pause before each.
-const EPOCH_TRIES_MAX: usize = 5;
-const EPOCH_TRY_GAP: Duration = Duration::from_millis(50);
+pub(crate) const EPOCH_TRIES_MAX: usize = 5;
+pub(crate) const EPOCH_TRY_GAP: Duration = Duration::from_millis(50);
 /// One of this many seeds also plays the fault of a single node.
 const SINGLE_FAULT_EVERY: u64 = 5;
 /// One of this many seeds also plays two sites.

@@ -33,7 +33,8 @@ fn a_readable_run_is_the_same_run() {
 
 #[test]
 fn retimed_keys_keep_their_values() {
-    for seed in [1, 5] {
+    // In the last one, a get meets a change of the epoch.
+    for seed in [1, 5, 394_761_255] {
         assert_eq!(retiming::run(seed, false).violation, None, "seed {seed}");
     }
 }
