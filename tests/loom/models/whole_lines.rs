@@ -7,7 +7,7 @@ use loom::sync::atomic::Ordering::{self, SeqCst};
 use crate::sequential::{AtomicBool, AtomicI32};
 use crate::support::spawn;
 
-product!("client/commands/src/output/whole_lines.rs", "struct Shared");
+product!("src/commands/src/output/whole_lines.rs", "struct Shared");
 
 struct WholeLines {
     shared: Arc<Shared>,
@@ -18,7 +18,7 @@ impl WholeLines {
     fn begin_line(&self) -> bool {
         let (is_writing, mut lives) = (true, true);
         let mut die_of = |_| lives = false;
-        product!("client/commands/src/output/whole_lines.rs", "is_writing.store(", "match self.shared.signal");
+        product!("src/commands/src/output/whole_lines.rs", "is_writing.store(", "match self.shared.signal");
         lives
     }
 }
@@ -35,7 +35,7 @@ fn on_signal(state: &Shared, signal: i32) -> bool {
     let mut waits = false;
     #[allow(non_snake_case, reason = "the name of the constant that the excerpt passes to `sleep`")]
     let WATCH_LINE_TAKEN_WITHIN = &mut waits;
-    product!("client/commands/src/output/whole_lines.rs", "state.signal.store", "if state.is_writing");
+    product!("src/commands/src/output/whole_lines.rs", "state.signal.store", "if state.is_writing");
     waits
 }
 
