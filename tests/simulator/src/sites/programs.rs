@@ -87,7 +87,8 @@ impl Programs {
 
     fn probe(&mut self, world: &World) -> Option<SiteReport> {
         let node = &world.nodes[self.random.pick(&world.cluster.members()).0];
-        let topology = node.serving().and_then(|_| node.shards().first()?.driver.decided())?;
+        // A handshake shows the topology that the shard has adopted, which may be behind the decided one.
+        let topology = world.cluster.at(node.serving().and_then(|_| node.shards().first())?.core().epoch());
         let (cluster_id, epoch, verdict) =
             (topology.cluster_id, topology.epoch, &node.shards()[0].driver.site_notice().verdict);
         let fields = Some(topology.site.fields((cluster_id, &topology.history()), verdict, false));
