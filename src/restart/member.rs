@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::marks::RestartMarks;
 use super::plan::{CheckedMember, comparisons_of_move};
+use super::process_start::is_written_since_start;
 use super::program::InstalledProgram;
 use crate::calls::RestartCall;
 
@@ -37,8 +38,11 @@ impl Restarter {
         // Any reader of JSON keeps 32 bits exactly.
         let start_id = RandomState::new().hash_one(()) >> 32;
         let is_restarted = InstalledProgram::is_restarted();
+        // An orderly stop is not marked as clean if the node has delivered hints. Version 0.5.0 does not tell the next
+        // program of its restart, but it has opened the directory in this same process.
+        let has_survived = is_restarted || is_written_since_start(&data.join("identity"));
         // The start reports a directory that cannot be read.
-        let is_after_crash = !is_restarted && Identity::read(data).is_ok_and(|identity| !identity.is_clean);
+        let is_after_crash = !has_survived && Identity::read(data).is_ok_and(|identity| !identity.is_clean);
         let marks = Mutex::new(RestartMarks::new(is_restarted));
         Restarter { program, start_id, started_at: Instant::now(), is_after_crash, stop, marks }
     }

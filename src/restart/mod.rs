@@ -29,5 +29,6 @@ pub(crate) mod member;
 mod model;
 mod next_start;
 pub(crate) mod plan;
+mod process_start;
 pub(crate) mod program;
 pub(crate) mod step;

@@ -12,7 +12,7 @@ use std::process::{Child, Output};
 
 use crate::released::{released, unpack_program};
 use crate::support::account::{Account, Load, patient};
-use crate::support::{SOON, TestCluster, TestNode, eventually, http_json, json_of, spawn};
+use crate::support::{SOON, TestCluster, TestNode, eventually, http_json, json_of, metric, spawn};
 
 const RONDO: &str = env!("CARGO_BIN_EXE_rondo");
 const REFUSED: i32 = 3;
@@ -249,4 +249,25 @@ fn members_of_0_5_0_are_upgraded_with_the_same_care_and_can_go_back() {
     });
     // The old program has not inherited blocked signals.
     (0..4).for_each(|index| cluster.node(index).stop());
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn a_member_of_0_5_0_that_has_delivered_hints_does_not_count_as_crashed() {
+    let Some(folder) = released("75cc1762") else { return };
+    let mut cluster = TestCluster::lay_out(4, 1);
+    let old = unpack_program(&folder, cluster.directory.path());
+    (0..4).for_each(|index| cluster.node(index).program = install(&cluster, &old));
+    cluster.found();
+    let (account, client) = (Account::open("hinted", 100, 100), cluster.connect());
+    // Some keys then have one replica left, so their quorum needs a hint.
+    (2..4).for_each(|index| cluster.node(index).stop());
+    let count = |cluster: &TestCluster, name| metric(cluster.nodes()[0].admin, name);
+    account.write_all(&client, &patient());
+    assert!(eventually(|| 0.0 < count(&cluster, "rondo_hints_taken_total")));
+    (2..4).for_each(|index| cluster.node(index).launch());
+    assert!(eventually(|| 0.0 < count(&cluster, "rondo_hints_handed_over_total")));
+    cluster.wait_until_in_sync();
+    install(&cluster, RONDO);
+    expect(restart(&cluster, &["--yes", "--only", "n0"]), 0, "The named members have restarted");
 }
