@@ -9,7 +9,7 @@ use super::{
     under_load,
 };
 use crate::support::account::{Account, Load, patient};
-use crate::support::{Mount, TestCluster, eventually, json_of, send, skip};
+use crate::support::{Mount, TestCluster, eventually, json_of, metric, send, skip};
 
 #[test]
 #[ignore = "second tier: slow"]
@@ -89,6 +89,8 @@ fn a_new_trouble_stops_the_restart_and_a_restart_can_be_its_remedy() {
     configure("disk-free-min-mib = 32");
     expect(restart(&cluster, &["--yes", "--watch", "30s"]), STOPPED, "n1 has the trouble disk-full after its restart");
     configure(modest);
+    // The command has stopped before the others have caught up with n1.
+    assert!(eventually(|| [0, 2].iter().all(|index| metric(cluster.nodes()[*index].admin, "rondo_in_sync") == 1.0)));
     expect(restart(&cluster, &[]), 0, "cannot end while:\n  n1 has the trouble disk-full");
     expect(restart(&cluster, &["--yes", "--timeout", "1s"]), STOPPED, "without progress, n1 has the trouble");
     assert_eq!(restarts(&cluster), [0, 1, 0]);
@@ -105,6 +107,8 @@ fn a_program_that_is_installed_after_the_plan_reaches_no_member() {
     let command = spawn_restart(&cluster.nodes()[0], "1s");
     assert!(eventually(|| restarts(&cluster)[1] == 1));
     send(command.id(), Signal::STOP);
+    // The node logs its restart before it executes the program.
+    assert!(eventually(|| cluster.nodes()[1].log().matches(" serving name=").count() == 2));
     install_script(&cluster, "exit 1");
     send(command.id(), Signal::CONT);
     expect(command.wait_with_output().expect("it ends"), STOPPED, "of n2 have changed since the plan");
