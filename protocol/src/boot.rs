@@ -20,6 +20,8 @@ pub struct Boot {
     pub actor: ActorId,
     /// The upper bound of the hybrid logical clock, as recovered from disk.
     pub hlc_bound: Hlc,
+    /// True if a wound comes from lost records of the log. They may have held a later bound.
+    pub has_lost_log: bool,
     /// A number that differs between starts of the process, such as a time or a random number. Operation IDs are
     /// derived from it, so that a late reply to a request from before the restart matches no current request.
     pub salt: u64,
@@ -37,4 +39,12 @@ pub struct Boot {
     /// The limits on the resources that repair may use.
     pub repair: RepairLimits,
     pub view: Arc<ClusterView>,
+}
+
+impl Boot {
+    /// True if this shard may have issued watermarks beyond `hlc_bound`, although its directory was not restored. It has
+    /// then lost a part of its log, or replaces a lost directory.
+    pub(crate) fn has_lost_bound(&self) -> bool {
+        self.has_lost_log || self.hlc_bound == Hlc(0) && !self.wounded.is_empty()
+    }
 }

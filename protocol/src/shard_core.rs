@@ -66,6 +66,7 @@ pub struct ShardCore {
 impl ShardCore {
     pub fn new(boot: Boot) -> ShardCore {
         let mut clock = ShardClock::new(boot.actor, boot.hlc_bound);
+        clock.has_lost_bound = boot.has_lost_bound();
         clock.follow_sweep(boot.view.time_floor());
         clock.change_term(0, boot.view.site.term);
         let state = CoreState {

@@ -11,7 +11,6 @@ pub(crate) mod losses;
 pub(crate) mod state;
 
 use super::state::RepairState;
-use crate::causality::Hlc;
 use crate::effect::Effect;
 use crate::limits::DAMAGED_KEYS_MAX;
 use crate::planted::{Planted, is_planted};
@@ -46,11 +45,10 @@ fn open(ranges: &[TokenRange], cx: &mut Context<'_>) {
     cx.state.repair.remove_uncovered(cx.members.view(), ranges, cx.members.own_vnodes());
 }
 
-/// Logs a bound of the clock before `vnode` is repaired, if the shard has none. A shard that starts with neither a
-/// bound nor a wound would take the watermarks of its lost directory for proof of a restore.
-pub(super) fn log_first_bound(vnode: VNode, cx: &mut Context<'_>) {
-    let has_none = cx.state.clock.bound_appended() == Hlc(0);
-    if has_none && is_wounded(vnode, cx) && cx.state.durability.check_append(false).is_ok() {
+/// Logs a bound of the clock before `vnode` is repaired, if the shard has lost its latest one. Otherwise a start
+/// without the wound would take the watermarks beyond the remaining bound for proof of a restore.
+pub(super) fn replace_lost_bound(vnode: VNode, cx: &mut Context<'_>) {
+    if cx.state.clock.has_lost_bound && is_wounded(vnode, cx) && cx.state.durability.check_append(false).is_ok() {
         cx.raise_bound();
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct ShardClock {
     rewound_from: Hlc,
     /// The highest upper bound of the hybrid clock that has been appended to the log, whether or not it is durable yet.
     bound_appended: Hlc,
+    /// True from a start that may have lost the latest bound until the next one is appended.
+    pub(crate) has_lost_bound: bool,
     /// A sample for measuring the disk's sync delay. Holds a timestamp limit of the clock that is logged but not
     /// durable yet, and the time of the append.
     timed: Option<(Hlc, Instant)>,
@@ -65,6 +67,7 @@ impl ShardClock {
             clock: HybridClock::new(bound),
             rewound_from: Hlc::default(),
             bound_appended: bound,
+            has_lost_bound: false,
             timed: None,
             lag: Duration::ZERO,
             slow_since: None,
@@ -213,6 +216,7 @@ impl ShardClock {
             return None;
         }
         self.bound_appended = wanted.max(Hlc(reached.max(self.bound_appended).0.saturating_add(1)));
+        self.has_lost_bound = false;
         self.timed.get_or_insert((self.bound_appended, now.instant));
         Some(self.bound_appended)
     }

@@ -11,6 +11,7 @@ use rondo_protocol::event::Event;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::{NextRing, Ring, TokenRange, VNode};
+use rondo_protocol::shard_core::Boot;
 use rondo_protocol::topology::Sweeps;
 use rondo_protocol::view::ClusterView;
 
@@ -221,9 +222,21 @@ fn dropped_keyspaces_are_removed_in_turn_although_nothing_is_left_to_repair() {
 
 #[test]
 fn a_new_directory_logs_a_bound_of_its_clock_before_it_is_repaired_even_if_it_gets_no_key() {
+    assert_repair_awaits_a_bound(|boot| boot.hlc_bound = Hlc(0));
+}
+
+#[test]
+fn a_shard_with_a_damaged_log_logs_a_bound_of_its_clock_before_it_is_repaired() {
+    assert_repair_awaits_a_bound(|boot| boot.has_lost_log = true);
+}
+
+fn assert_repair_awaits_a_bound(lose_bound: fn(&mut Boot)) {
     let mut world = Shape::default().build();
     world.nodes[1].holds_syncs = true;
-    world.restart(1, Bytes::new(), |boot| (boot.hlc_bound, boot.wounded) = (Hlc(0), vec![TokenRange::ALL]));
+    world.restart(1, Bytes::new(), |boot| {
+        boot.wounded = vec![TokenRange::ALL];
+        lose_bound(boot);
+    });
     let before = world.nodes[1].appended;
     world.pass(Duration::from_secs(2));
     assert_eq!((world.nodes[1].appended.0, world.stats(1).vnodes_healed), (before.0 + 1, 0));

@@ -364,7 +364,8 @@ impl World {
     /// Gives a node a new core, which finds `cursors` and whatever `change` sets. Its links are opened again.
     pub(crate) fn restart(&mut self, node: usize, cursors: Bytes, change: impl FnOnce(&mut Boot)) {
         let TestNode { id, core, boot, appended, .. } = &mut self.nodes[node];
-        *boot = Boot { cursors, salt: boot.salt + 1, recovered: *appended, wounded: Vec::new(), ..boot.clone() };
+        let (wounded, has_lost_log) = (Vec::new(), false);
+        *boot = Boot { cursors, salt: boot.salt + 1, recovered: *appended, wounded, has_lost_log, ..boot.clone() };
         change(boot);
         (*core, *appended) = (ShardCore::new(boot.clone()), boot.recovered);
         let id = *id;

@@ -48,6 +48,7 @@ pub(crate) fn boot(view: Arc<ClusterView>) -> Boot {
         shards: NonZeroU16::MIN,
         actor: ActorId { node: view.me, incarnation: Incarnation(1) },
         hlc_bound: Hlc(0),
+        has_lost_log: false,
         recovered: Lsn(0),
         salt: 0,
         wounded: Vec::new(),

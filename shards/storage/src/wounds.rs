@@ -69,6 +69,14 @@ impl WoundCause {
     pub fn is_loss(self) -> bool {
         !matches!(self, WoundCause::NewDirectory | WoundCause::Promises)
     }
+
+    /// True if records of the log may be lost, or the manifest that sums up the older ones.
+    pub fn is_loss_of_log(self) -> bool {
+        match self {
+            WoundCause::LogRot | WoundCause::LogEnd | WoundCause::LogGap | WoundCause::ManifestLost => true,
+            WoundCause::StoreRot | WoundCause::StoreLost | WoundCause::NewDirectory | WoundCause::Promises => false,
+        }
+    }
 }
 
 impl fmt::Display for WoundCause {

@@ -34,6 +34,7 @@ fn restart(cursors: &[u8]) -> Vec<u8> {
         shards: NonZeroU16::MIN,
         actor: ActorId { node, incarnation: Incarnation(1) },
         hlc_bound: Hlc(0),
+        has_lost_log: false,
         salt: 0,
         recovered: RECOVERED,
         wounded: Vec::new(),

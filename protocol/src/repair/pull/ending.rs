@@ -68,7 +68,7 @@ pub(super) fn settle(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
     pull.stage = PullStage::Settling;
     let (deadline, vnode) = (cx.now.instant + pull.patience(), pull.task.group.vnode);
     operations.wake_at(ticket, deadline);
-    wounds::log_first_bound(vnode, cx);
+    wounds::replace_lost_bound(vnode, cx);
     if is_planted(Planted::PulledBeforeSync) || cx.await_all_durable(ticket) {
         end(ticket, operations, cx);
     }

@@ -8,6 +8,9 @@
 //! 2. A watermark never exceeds the persisted bound of the clock. So the directory's history has no watermark between
 //!    the bound that a start finds and the time of that start. That span is a *downtime*.
 //! 3. A signed watermark within a downtime therefore comes from a lost history.
+//!
+//! A shard that has lost its bound with its log or its disk has no downtime: the other replicas give it the current
+//! keys. It logs a new bound before its wounds close, so that the next start does not rely on the old one either.
 
 use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader};
@@ -21,14 +24,11 @@ const OPEN: Hlc = Hlc(u64::MAX);
 pub(super) struct Downtimes(Vec<(Hlc, Hlc)>);
 
 impl Downtimes {
-    /// Adds the downtime from the clock's persisted `bound` to this start. A directory that replaces a lost one has
-    /// none: the other replicas fill it with the current keys.
-    pub(super) fn on_start(&mut self, bound: Hlc, is_wounded: bool) {
+    /// Adds the downtime from the clock's persisted `bound` to this start. `None` stands for a lost bound.
+    pub(super) fn on_start(&mut self, bound: Option<Hlc>) {
         // A downtime that was saved without its end would cover the watermarks of the life that followed it.
         self.0.retain(|(_, end)| *end != OPEN);
-        if bound != Hlc(0) || !is_wounded {
-            self.0.push((bound, OPEN));
-        }
+        self.0.extend(bound.map(|bound| (bound, OPEN)));
         self.0.drain(..self.0.len().saturating_sub(FEED_DOWNTIMES_MAX));
     }
 
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn a_downtime_that_was_saved_without_its_end_does_not_cover_the_next_life() {
         let mut downtimes = Downtimes(vec![(Hlc(10), OPEN)]);
-        downtimes.on_start(Hlc(30), false);
+        downtimes.on_start(Some(Hlc(30)));
         downtimes.on_first_time(Hlc(40));
         assert_eq!([25, 35].map(|time| downtimes.contains(Hlc(time))), [false, true]);
     }
@@ -93,7 +93,7 @@ mod tests {
     fn a_start_under_a_wrong_clock_does_not_make_the_next_one_look_like_a_restore() {
         let second = |number: u64| Hlc::from_millis(number * 1000);
         let mut downtimes = Downtimes(vec![(second(1), second(3)), (second(5), second(3600))]);
-        downtimes.on_start(second(10), false);
+        downtimes.on_start(Some(second(10)));
         downtimes.forget_future(second(12));
         downtimes.on_first_time(second(12));
         assert_eq!([2, 9, 11].map(|time| downtimes.contains(second(time))), [true, false, true]);

@@ -74,7 +74,7 @@ impl Timeline {
             has_clock: false,
             generation: xxhash_rust::xxh3::xxh3_64(&boot.salt.to_le_bytes()),
         };
-        timeline.downtimes.on_start(boot.hlc_bound, !boot.wounded.is_empty());
+        timeline.downtimes.on_start((!boot.has_lost_bound()).then_some(boot.hlc_bound));
         let is_in_log = |saved: &SavedTimeline| saved.samples.iter().all(|(_, lsn)| *lsn <= boot.recovered);
         if let Some((_, saved)) = saved.filter(|(epoch, saved)| *epoch == view.epoch && is_in_log(saved)) {
             timeline.time = saved.samples.last().map_or(timeline.time, |(time, _)| timeline.time.max(*time));

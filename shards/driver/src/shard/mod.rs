@@ -186,6 +186,7 @@ impl Shard {
             shards: introduction.shards,
             actor,
             hlc_bound: Hlc(store.hlc_bound()),
+            has_lost_log: store.wounds().iter().any(|wound| wound.cause.is_loss_of_log()),
             recovered: store.last_lsn(),
             salt: recovered.position.salt,
             wounded: ranges_of(store.wounds().iter().filter(|wound| wound.cause != WoundCause::Promises)),
