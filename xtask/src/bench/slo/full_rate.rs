@@ -19,8 +19,6 @@ use crate::servers::Server;
 
 /// The longest measurement of a highest rate.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(5);
-/// The fixed rate is the highest one divided by this.
-const RATE_DIVISOR: f64 = 4.0;
 const IN_SYNC_SECONDS_MAX: f64 = 10.0;
 const SLOWEST_PUT_MILLIS_MAX: f64 = 500.0;
 /// The least rate of the load, as a multiple of that of the other program.
@@ -44,14 +42,14 @@ impl Run<'_> {
         Ok(rate_of(&result))
     }
 
-    /// The rate of `--rate`, or else a quarter of the highest one, which the first call measures.
+    /// The rate of `--rate`, or else `--rate-percent` of the highest one, which the first call measures.
     pub(super) fn fixed_rate(&mut self, report: &mut Report) -> Result<u64, String> {
         if let Some(rate) = self.rate {
             return Ok(rate);
         }
         let highest = self.highest_rate(READS)?;
         report.add_row(Row::new("the highest rate of 90 % gets", highest, "/s"));
-        Ok(*self.rate.insert((highest / RATE_DIVISOR).ceil() as u64))
+        Ok(*self.rate.insert((highest * f64::from(self.rate_percent) / 100.0).ceil() as u64))
     }
 
     pub(super) fn overload(&mut self, report: &mut Report) -> Result<(), String> {

@@ -60,9 +60,12 @@ pub struct SloOptions {
     /// The phases to run, always in the order of this list. The keys are loaded in any case [default: all]
     #[arg(long, value_name = "PHASE,…", value_delimiter = ',', requires = "only")]
     phases: Vec<Phase>,
-    /// Requests per second [default: a quarter of the highest rate]
+    /// Requests per second [default: --rate-percent of the highest rate]
     #[arg(long, value_name = "PER_SECOND", value_parser = value_parser!(u64).range(1..1 << 29), requires = "only")]
     rate: Option<u64>,
+    /// The rate in percent of the highest one, which is measured first.
+    #[arg(long, value_name = "PERCENT", default_value_t = 25, value_parser = value_parser!(u8).range(1..=100), conflicts_with = "rate", requires = "only")]
+    rate_percent: u8,
     /// Duration of the steady phase.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = value_parser!(u64).range(1..1 << 20), requires = "only")]
     steady_seconds: u64,
@@ -86,6 +89,7 @@ struct Run<'a> {
     away_puts: u64,
     /// The fixed rate, once it is known.
     rate: Option<u64>,
+    rate_percent: u8,
     steady_time: Duration,
     phase_time: Duration,
     /// Whether the nodes were in sync when the current phase began.
@@ -185,6 +189,7 @@ impl<'a> Run<'a> {
             keys,
             away_puts: options.away_puts.unwrap_or(keys.div_ceil(4)),
             rate: options.rate,
+            rate_percent: options.rate_percent,
             steady_time: time(options.steady_seconds),
             phase_time: time(options.phase_seconds),
             began_in_sync: true,
