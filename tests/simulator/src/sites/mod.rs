@@ -282,6 +282,7 @@ impl Sites {
 #[cfg(test)]
 mod tests {
     use rondo_protocol::planted::{Planted, plant};
+    use rondo_protocol::probe::Probe;
 
     use super::*;
 
@@ -303,5 +304,14 @@ mod tests {
         let plans = plans.filter(|(plan, _)| plan.sites[0].profile.has_old_peers);
         let mut violations = plans.take(5).filter_map(|(plan, seed)| play(&plan, seed, false).violation);
         assert!(violations.any(|violation| violation.what.contains("the primary has a link")));
+    }
+
+    #[test]
+    fn a_standby_copies_to_a_member_of_the_last_release() {
+        let plans = (0..).map(|seed| (SitesPlan::draw(seed, None, true), seed));
+        let plans = plans.filter(|(plan, _)| plan.sites[1].profile.has_old_peers);
+        let reports = plans.take(5).map(|(plan, seed)| play(&plan, seed, false));
+        let mut reports = reports.inspect(|report| assert_eq!(report.violation, None));
+        assert!(reports.any(|report| report.coverage.probes.contains_key(&Probe::StandbyCopiesSingly)));
     }
 }

@@ -48,6 +48,8 @@ const PEER_VERSIONS: [PeerVersion; 2 * (PeerVersion::ALL.len() - 1)] = {
     versions.split_at_mut(PeerVersion::ALL.len()).0.copy_from_slice(&PeerVersion::ALL);
     versions
 };
+/// The versions that can start on a topology with a link and its history.
+const LINKED_PEER_VERSIONS: [PeerVersion; 2] = [PeerVersion::Seven, PeerVersion::HIGHEST];
 /// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
 
@@ -247,9 +249,8 @@ impl World {
         let (store, wal) = (self.store_limits(), self.wal_limits());
         let node = &mut self.nodes[seat.0];
         node.durable_state = Some(durable_state);
-        if self.profile.site.is_some() && !is_founding {
-            // No earlier version starts on a topology with a link.
-            node.peer_version = PeerVersion::HIGHEST;
+        if self.profile.has_old_peers && self.profile.site.is_some() && !is_founding {
+            node.peer_version = *self.version_random.pick(&LINKED_PEER_VERSIONS);
         } else if self.profile.has_old_peers && !self.has_split {
             node.peer_version = *self.version_random.pick(&PEER_VERSIONS);
         }
