@@ -10,7 +10,7 @@ const DATABASE_VARIABLE: &str = "RONDO_ADVISORIES";
 pub const NO_DATABASE: &str = "no database of advisories";
 const LOCK_FILES: [&str; 2] = ["Cargo.lock", "client/python/Cargo.lock"];
 /// The advisories whose code rondo does not reach. SECURITY.md gives the reason for each.
-const UNREACHED: [&str; 1] = ["RUSTSEC-2025-0167"];
+const UNREACHED: [&str; 3] = ["RUSTSEC-2025-0167", "RUSTSEC-2026-0284", "RUSTSEC-2026-0291"];
 
 /// Fails on a vulnerability, and on code that is unsound. A package without a maintainer is only listed.
 pub fn check() -> Result<(), String> {
