@@ -103,9 +103,11 @@ fn forgotten_puts_and_deletes_are_found_also_when_the_seed_repeats() {
 fn a_rate_is_what_was_achieved_in_the_time_that_it_took() {
     let lab = Lab::new();
     lab.server.behave(Behaviour::Slow(Duration::from_millis(10)));
-    let run = "run --rate 500 --duration 100ms --warmup 0s --timeout 60s --slo errors=0%,rate>=101 --json a.json";
+    // After a stall the server answers many requests at once. The median latency then exceeds the shortest one by only
+    // 0.4 of the duration, which must be more than the 100 ms that show a queue.
+    let run = "run --rate 500 --duration 500ms --warmup 0s --timeout 60s --slo errors=0%,rate>=101 --json a.json";
     lab.expect(run, 1, "verdict: missed (rate>=101)");
-    assert!(lab.read("a.json")["seconds"].as_f64() >= Some(0.5));
+    assert!(lab.read("a.json")["seconds"].as_f64() >= Some(2.5));
     lab.expect("run --slo rate=99%", 2, "needs --rate");
 }
 
