@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use rondo_common::clock::unix_millis;
+use serde_json::Value;
 
 use super::Story;
 use super::stage::{Content, Stage, compare, ensure, numbered, resume_flag, summary_in};
@@ -12,8 +13,12 @@ const KEYS: u64 = 2000;
 /// Name, policy and the siblings of each key.
 const KEYSPACES: [(&str, &str, u64); 3] =
     [("sessions", "lww", 1), ("baskets", "siblings", 3), ("counts", "register", 1)];
+/// A restore takes two expiry times for the same if they differ by at most this many milliseconds.
+const EXPIRY_TOLERANCE_MILLIS: u64 = 2000;
 
 struct Restore {
+    /// The expiry time of each key of `sessions` in the backup.
+    expiries: BTreeMap<String, u64>,
     /// For each keyspace, the keys whose last writer is a client.
     of_clients: BTreeMap<&'static str, Content>,
     overwrites: bool,
@@ -28,7 +33,19 @@ pub(super) fn set_up(stage: &mut Stage) -> Box<dyn Story> {
         stage.fill(&format!("--keyspace {name} {at}"), &numbered(KEYS, siblings, name), expires_at);
     }
     stage.shell.run(&format!("rondo backup create --cluster --to $PWD/backups {at}"));
-    Box::new(Restore { of_clients: BTreeMap::new(), overwrites: false })
+    Box::new(Restore { expiries: expiries_at(stage, &at), of_clients: BTreeMap::new(), overwrites: false })
+}
+
+/// The expiry times in `sessions`. `at` has the flags that choose the cluster.
+fn expiries_at(stage: &Stage, at: &str) -> BTreeMap<String, u64> {
+    let expiry = |record: Value| Some((record["key"].as_str()?.to_owned(), record["expires_at"].as_u64()?));
+    stage
+        .shell
+        .run(&format!("rondo export sessions --timeout 30s {at}"))
+        .lines()
+        .map(summary_in)
+        .filter_map(expiry)
+        .collect()
 }
 
 impl Story for Restore {
@@ -75,6 +92,11 @@ impl Story for Restore {
         }
         let [restored, already, left_alone] =
             ["restored", "already", "left_alone"].map(|name| summary_in(said)[name].as_u64().unwrap_or_default());
-        ensure((code, restored + already, left_alone) == (0, 3 * KEYS - kept, kept), "the counts of the model")
+        // A put has a relative TTL, so its delay postpones the expiry. A later run finds that such a key differs.
+        let is_late = |(key, expiry): &(String, u64)| self.expiries[key] + EXPIRY_TOLERANCE_MILLIS <= *expiry;
+        let late = expiries_at(stage, "").into_iter().filter(is_late).count() as u64;
+        println!("{left_alone} keys are left alone; {kept} are of clients, and {late} expire late");
+        ensure((code, restored + already + left_alone) == (0, 3 * KEYS), "each key to be counted once")?;
+        ensure((kept..=kept + late).contains(&left_alone), "only the keys that differ to be left alone")
     }
 }
