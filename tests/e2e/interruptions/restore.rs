@@ -1,6 +1,7 @@
 //! A restore leaves each key with the values of the backup, unless a client has written it.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use rondo_common::clock::unix_millis;
 use serde_json::Value;
@@ -13,8 +14,8 @@ const KEYS: u64 = 2000;
 /// Name, policy and the siblings of each key.
 const KEYSPACES: [(&str, &str, u64); 3] =
     [("sessions", "lww", 1), ("baskets", "siblings", 3), ("counts", "register", 1)];
-/// A restore takes two expiry times for the same if they differ by at most this many milliseconds.
-const EXPIRY_TOLERANCE_MILLIS: u64 = 2000;
+/// The delays of a put, in milliseconds, that make its key differ: from a restore's tolerance to the put's timeout.
+const LATE_MILLIS: RangeInclusive<u64> = 2000..=30_000;
 
 struct Restore {
     /// The expiry time of each key of `sessions` in the backup.
@@ -93,7 +94,7 @@ impl Story for Restore {
         let [restored, already, left_alone] =
             ["restored", "already", "left_alone"].map(|name| summary_in(said)[name].as_u64().unwrap_or_default());
         // A put has a relative TTL, so its delay postpones the expiry. A later run finds that such a key differs.
-        let is_late = |(key, expiry): &(String, u64)| self.expiries[key] + EXPIRY_TOLERANCE_MILLIS <= *expiry;
+        let is_late = |(key, expiry): &(String, u64)| LATE_MILLIS.contains(&expiry.saturating_sub(self.expiries[key]));
         let late = expiries_at(stage, "").into_iter().filter(is_late).count() as u64;
         println!("{left_alone} keys are left alone; {kept} are of clients, and {late} expire late");
         ensure((code, restored + already + left_alone) == (0, 3 * KEYS), "each key to be counted once")?;
