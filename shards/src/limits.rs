@@ -54,6 +54,9 @@ pub const SCRIPTS_STUCK_AFTER: Duration = Duration::from_secs(5);
 /// many new ones per second (`rate`). A handshake takes 0.1 ms, so at the maximum rate handshakes use a fifth of a CPU
 /// core.
 pub const PENDING: PendingLimits = PendingLimits { room: 1024, stay: Duration::from_secs(5), rate: 2000 };
+/// Maximum number of connections that a listener accepts before the shard's other tasks run. Their TLS handshakes take
+/// 2 ms together.
+pub const ACCEPTS_A_ROUND: u32 = 16;
 /// Pause after `accept` fails for lack of file descriptors, to give other connections time to close.
 pub const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Maximum unsent bytes per peer link, enough for several objects of the largest size. Above the limit new messages are

@@ -4,7 +4,7 @@ use core::cell::RefCell;
 use core::future::{Future, pending, poll_fn};
 use core::time::Duration;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread;
@@ -16,6 +16,7 @@ use rustix::thread::{CpuSet, sched_getaffinity};
 use super::scheduler::Scheduler;
 use super::task_queue;
 use super::{Executor, Listener, Notify, Rest, Stream, sleep, spawn_detached, yield_if_needed};
+use crate::limits::ACCEPTS_A_ROUND;
 
 /// Far above what anything here takes, so that it expires only when something hangs.
 const LONG: Duration = Duration::from_secs(60);
@@ -230,6 +231,29 @@ fn a_refused_connection_and_a_closed_listener_are_reported() {
         drop(listener);
         let refused = Stream::connect(&address, LONG).await.expect_err("nobody listens");
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+    });
+}
+
+#[test]
+fn other_tasks_run_while_connections_wait_to_be_accepted() {
+    run(|| async {
+        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
+        let address = socket.local_addr().expect("it is bound");
+        let clients: Vec<_> = (0..100).map(|_| TcpStream::connect(address).expect("it listens")).collect();
+        let listener = Listener::new(socket).expect("it can be polled");
+        let accepted_in_a_row = Rc::new(RefCell::new(0));
+        let count = Rc::clone(&accepted_in_a_row);
+        spawn_detached(async move {
+            loop {
+                count.replace(0);
+                yield_now().await;
+            }
+        });
+        for _ in &clients {
+            listener.accept().await.expect("a connection waits");
+            *accepted_in_a_row.borrow_mut() += 1;
+            assert!(*accepted_in_a_row.borrow() <= ACCEPTS_A_ROUND);
+        }
     });
 }
 
