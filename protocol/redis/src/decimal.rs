@@ -1,6 +1,8 @@
 //! Parses and adds numbers stored as text. Integers follow the strict syntax of Redis, and decimal fractions are added
 //! without binary rounding errors.
 
+use crate::limits::NUMBER_BYTES_MAX;
+
 /// The number of decimal places in the fixed-point format that is used to add decimal fractions exactly.
 const FRACTION_DIGITS: i32 = 17;
 
@@ -9,7 +11,7 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let is_canonical = match digits {
         [b'0'] => text.len() == 1,
-        [b'1'..=b'9', rest @ ..] => rest.iter().all(u8::is_ascii_digit),
+        [b'1'..=b'9', rest @ ..] => text.len() <= NUMBER_BYTES_MAX && rest.iter().all(u8::is_ascii_digit),
         _ => false,
     };
     is_canonical.then(|| core::str::from_utf8(text).ok()?.parse().ok()).flatten()
@@ -17,6 +19,9 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
 
 /// Parses a finite number, with an optional fraction and exponent.
 pub(crate) fn float(text: &[u8]) -> Option<f64> {
+    if NUMBER_BYTES_MAX < text.len() {
+        return None;
+    }
     let text = core::str::from_utf8(text).ok()?;
     let number: f64 = text.parse().ok()?;
     (number.is_finite() && !text.is_empty()).then_some(number)
@@ -108,7 +113,7 @@ mod tests {
             assert_eq!(sum(one.as_bytes(), other.as_bytes()).as_deref(), Some(total), "{one} + {other}");
         }
         assert_eq!(sum(b"1.7e308", b"1.7e308"), None);
-        for text in ["", "nan", "inf", "-infinity", "1 ", "1e999", "0x1"] {
+        for text in ["", "nan", "inf", "-infinity", "1 ", "1e999", "0x1", &"0".repeat(NUMBER_BYTES_MAX + 1)] {
             assert_eq!(float(text.as_bytes()), None, "{text:?}");
         }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::access::KeyAccess;
 use crate::arguments::Arguments;
-use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{COMMAND_BYTES_MAX, PATTERN_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::unsupported::{UnsupportedCause, UnsupportedUse, is_probe};
 
 /// Why a command is refused. Nothing has changed.
@@ -41,6 +41,10 @@ impl CommandError {
     pub const TOO_LONG: CommandError = fixed("ERR string exceeds maximum allowed size (1048576 bytes)");
     pub const REPLY_TOO_LONG: CommandError =
         fixed("ERR the reply would be larger than 8388608 bytes; ask for fewer fields");
+    pub(crate) const PATTERN_TOO_LONG: CommandError = fixed_unsupported(
+        UnsupportedCause::PatternLimit,
+        "ERR a pattern or channel has at most 1024 bytes in rondo; use a shorter one",
+    );
     pub const SYNTAX: CommandError = fixed("ERR syntax error");
     pub const BAD_OFFSET: CommandError = fixed("ERR offset is out of range");
     pub const BAD_DATABASE: CommandError = fixed("ERR DB index is out of range");
@@ -170,3 +174,4 @@ pub(crate) fn lower(name: &[u8]) -> String {
 }
 
 const _: () = assert!(VALUE_BYTES_MAX == 1_048_576 && COMMAND_BYTES_MAX == 8_388_608, "the error texts name them");
+const _: () = assert!(PATTERN_BYTES_MAX == 1024, "an error text names it");

@@ -1,29 +1,98 @@
-//! Matches keys against patterns such as `user:*`.
+//! Matches keys against glob patterns such as `user:*`.
+//!
+//! `*` matches any number of bytes. Each other *element* matches one byte: `?` any byte, `[a-c]` and `[^a]` one of a
+//! set, and `\` escapes the next byte.
+//!
+//! The matcher is a bit-parallel automaton (Shift-And). State `i` is set if the first `i` elements can match the text
+//! that has been read. A byte moves a state forward if its element matches, and a star keeps the state before it set.
+//! So a byte costs one step for 64 elements. Backtracking would cost a step for each byte of the pattern.
 
-/// Returns true if `text` matches the glob `pattern`. `*` matches any number of bytes, `?` matches one byte, `[a-c]`
-/// and `[^a]` match one byte of a set, and `\` escapes the next byte.
-///
-/// After a mismatch, only the last star is backtracked, because backtracking to an earlier one could not match more.
-/// The time is therefore at most the product of the two lengths.
-pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut pattern_at, mut text_at) = (0, 0);
-    // The backtracking point for the most recent `*`: the pattern index just after it, and the index of the first text
-    // byte that it has not consumed.
-    let mut star: Option<(usize, usize)> = None;
-    while text_at < text.len() {
-        if pattern.get(pattern_at) == Some(&b'*') {
-            pattern_at += 1;
-            star = Some((pattern_at, text_at));
-        } else if let Some(next) = match_one(pattern, pattern_at, text[text_at]) {
-            (pattern_at, text_at) = (next, text_at + 1);
-        } else if let Some((behind, swallowed)) = star {
-            star = Some((behind, swallowed + 1));
-            (pattern_at, text_at) = (behind, swallowed + 1);
-        } else {
-            return false;
+use crate::error::CommandError;
+use crate::limits::PATTERN_BYTES_MAX;
+
+const WORD_BITS: usize = u64::BITS as usize;
+
+/// A pattern that is prepared to match many texts.
+#[derive(Debug)]
+pub struct GlobMatcher<'a> {
+    pattern: &'a [u8],
+    /// The offset of each element in the pattern.
+    elements: Vec<usize>,
+    /// The states that a star follows.
+    stars: Vec<u64>,
+    states: Vec<u64>,
+    /// The elements that match a byte, for each byte that has occurred in a text.
+    masks: Vec<u64>,
+    /// The offset of each byte's mask in `masks`.
+    mask_offsets: [Option<u32>; 256],
+}
+
+impl<'a> GlobMatcher<'a> {
+    pub fn new(pattern: &'a [u8]) -> GlobMatcher<'a> {
+        let mut elements = Vec::new();
+        let mut stars = vec![0; words_of(pattern)];
+        let mut at = 0;
+        while at < pattern.len() {
+            if pattern[at] == b'*' {
+                set_bit(&mut stars, elements.len());
+                at += 1;
+            } else {
+                elements.push(at);
+                at = match_element(pattern, at, 0).1;
+            }
         }
+        let states = vec![0; stars.len()];
+        GlobMatcher { pattern, elements, stars, states, masks: Vec::new(), mask_offsets: [None; 256] }
     }
-    pattern[pattern_at.min(pattern.len())..].iter().all(|byte| *byte == b'*')
+
+    pub fn matches(&mut self, text: &[u8]) -> bool {
+        let last = self.elements.len();
+        let ends_with_star = has_bit(&self.stars, last);
+        self.states.fill(0);
+        set_bit(&mut self.states, 0);
+        for byte in text {
+            if ends_with_star && has_bit(&self.states, last) {
+                return true;
+            }
+            let offset = self.mask_offset(*byte);
+            let (mut carry, mut any_state) = (0, 0);
+            for ((states, mask), stars) in self.states.iter_mut().zip(&self.masks[offset..]).zip(&self.stars) {
+                let moving = *states & mask;
+                *states = (moving << 1) | carry | (*states & stars);
+                carry = moving >> (WORD_BITS - 1);
+                any_state |= *states;
+            }
+            if any_state == 0 {
+                return false;
+            }
+        }
+        has_bit(&self.states, last)
+    }
+
+    /// Returns the offset of the mask of `byte`, which it computes on first use.
+    fn mask_offset(&mut self, byte: u8) -> usize {
+        let offset = self.mask_offsets[usize::from(byte)].get_or_insert_with(|| {
+            let offset = self.masks.len();
+            self.masks.resize(offset + self.stars.len(), 0);
+            for (index, at) in self.elements.iter().enumerate() {
+                if match_element(self.pattern, *at, byte).0 {
+                    set_bit(&mut self.masks[offset..], index);
+                }
+            }
+            offset as u32
+        });
+        *offset as usize
+    }
+}
+
+/// Checks the size of a command's patterns, which bounds the time of matching.
+pub(crate) fn check_pattern_size(bytes: usize) -> Result<(), CommandError> {
+    if PATTERN_BYTES_MAX < bytes { Err(CommandError::PATTERN_TOO_LONG.into_aborting()) } else { Ok(()) }
+}
+
+/// Upper bound of the steps in which `pattern` is matched against texts of `text_bytes` in all.
+pub(crate) fn matching_steps(pattern: &[u8], text_bytes: usize) -> usize {
+    text_bytes * words_of(pattern) + text_bytes.min(256) * pattern.len()
 }
 
 /// The literal prefix of the pattern, with which every match begins.
@@ -32,17 +101,26 @@ pub fn prefix(pattern: &[u8]) -> &[u8] {
     &pattern[..end.unwrap_or(pattern.len())]
 }
 
-/// Matches the pattern element at index `at` against `byte`. Returns the index of the next element, or `None` on a
-/// mismatch.
-fn match_one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
-    match *pattern.get(at)? {
-        b'?' => Some(at + 1),
-        b'[' => {
-            let (is_inside, next) = match_set(pattern, at + 1, byte);
-            is_inside.then_some(next)
-        }
-        b'\\' if at + 1 < pattern.len() => (pattern[at + 1] == byte).then_some(at + 2),
-        literal => (literal == byte).then_some(at + 1),
+/// The number of words that hold the states of `pattern`.
+fn words_of(pattern: &[u8]) -> usize {
+    pattern.len() / WORD_BITS + 1
+}
+
+fn set_bit(words: &mut [u64], index: usize) {
+    words[index / WORD_BITS] |= 1 << (index % WORD_BITS);
+}
+
+fn has_bit(words: &[u64], index: usize) -> bool {
+    words[index / WORD_BITS] & (1 << (index % WORD_BITS)) != 0
+}
+
+/// Returns whether the element that begins at `at` matches `byte`, and where the pattern continues.
+fn match_element(pattern: &[u8], at: usize, byte: u8) -> (bool, usize) {
+    match pattern[at] {
+        b'?' => (true, at + 1),
+        b'[' => match_set(pattern, at + 1, byte),
+        b'\\' if at + 1 < pattern.len() => (pattern[at + 1] == byte, at + 2),
+        literal => (literal == byte, at + 1),
     }
 }
 
@@ -102,7 +180,7 @@ mod tests {
             ("a\\", "a\\", true),
             ("**a**", "bab", true),
         ] {
-            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), matched, "{pattern} {text}");
+            assert_eq!(GlobMatcher::new(pattern.as_bytes()).matches(text.as_bytes()), matched, "{pattern} {text}");
         }
     }
 
@@ -114,8 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn many_stars_take_no_longer_than_one() {
-        let (pattern, text) = ("a*".repeat(2000) + "b", "a".repeat(20_000));
-        assert!(!matches(pattern.as_bytes(), text.as_bytes()));
+    fn states_cross_the_borders_of_words() {
+        for length in [62, 63, 64, 65, 127, 128, PATTERN_BYTES_MAX - 2] {
+            let run = "a".repeat(length);
+            for pattern in [format!("*{run}b"), format!("{run}*b")] {
+                let mut matcher = GlobMatcher::new(pattern.as_bytes());
+                let texts = [format!("{run}b"), format!("{run}{run}b"), format!("{}b", &run[1..]), format!("{run}a")];
+                assert_eq!(texts.map(|text| matcher.matches(text.as_bytes())), [true, true, false, false], "{pattern}");
+            }
+        }
     }
 }

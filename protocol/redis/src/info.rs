@@ -6,7 +6,7 @@ use crate::arguments::Arguments;
 use crate::commands::{COMMANDS, CommandInfo, CommandKind, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS, find};
 use crate::error::CommandError;
 use crate::facts::{NodeFacts, NodeSnapshot};
-use crate::glob::matches;
+use crate::glob::GlobMatcher;
 use crate::limits::UNSUPPORTED_LISTED_MAX;
 use crate::reply::Reply;
 use crate::slots::SLOTS;
@@ -136,7 +136,7 @@ pub(crate) fn time(now: u64, reply: &mut Reply<'_>) {
 }
 
 /// Answers `CONFIG GET`. Knows only the settings that clients query at startup, with values that describe rondo.
-pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u8]> + Clone, reply: &mut Reply<'_>) {
+pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u8]>, reply: &mut Reply<'_>) {
     let port = node.port.to_string();
     let (slow_from, slow_entries) = (SLOWLOG_FROM_MICROS.to_string(), SLOWLOG_ENTRIES_MAX.to_string());
     let settings = [
@@ -154,8 +154,9 @@ pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u
         ("slowlog-max-len", &slow_entries),
         ("timeout", "0"),
     ];
-    let is_wanted =
-        |name: &str| patterns.clone().any(|pattern| matches(&pattern.to_ascii_lowercase(), name.as_bytes()));
+    let patterns: Vec<_> = patterns.map(<[u8]>::to_ascii_lowercase).collect();
+    let mut matchers: Vec<_> = patterns.iter().map(|pattern| GlobMatcher::new(pattern)).collect();
+    let mut is_wanted = |name: &str| matchers.iter_mut().any(|matcher| matcher.matches(name.as_bytes()));
     let wanted: Vec<_> = settings.iter().filter(|(name, _)| is_wanted(name)).collect();
     reply.map(wanted.len());
     for (name, value) in wanted {

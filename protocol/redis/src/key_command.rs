@@ -203,14 +203,18 @@ impl KeyCommand {
         }
     }
 
+    /// Estimates the work of applying the command to a value of `value_bytes`, in bytes processed.
+    pub fn work(&self, value_bytes: usize) -> usize {
+        let KeyCommand::Hash(command) = self else { return value_bytes };
+        value_bytes + command.steps(value_bytes)
+    }
+
     /// Applies the command to `state`, and appends the reply. After an error the state is unchanged.
     ///
     /// Returns true if the key was written, even with the same value as before. Redis's `WATCH` must detect such writes
     /// too.
     pub fn apply(&self, moment: &Moment, state: &mut KeyState, reply: &mut Reply<'_>) -> bool {
-        if state.expires_at.is_some_and(|at| at <= moment.now) {
-            state.delete();
-        }
+        state.expire(moment.now);
         let (before, rewrites) = (state.identity(), self.rewrites(state));
         match self.try_apply(moment, state, reply) {
             Ok(()) => rewrites || state.identity() != before,

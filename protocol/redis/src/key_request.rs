@@ -4,9 +4,11 @@ use bytes::Bytes;
 
 use crate::access::KeyAccess;
 use crate::decimal::integer;
+use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::key_command::KeyCommand;
 use crate::key_state::KeyState;
+use crate::limits::COMMAND_BYTES_MAX;
 use crate::reply::{Protocol, Reply};
 
 /// A Redis request that accesses keys. It is either one command on one key, or a multi-key command such as `MGET`,
@@ -88,8 +90,12 @@ impl KeyRequest {
         match self {
             KeyRequest::One(_, command) => command.apply(moment, state, &mut Reply::new(out, protocol)),
             KeyRequest::Many(items, joined) => {
-                let mut is_written = false;
+                let (mut is_written, start) = (false, out.len());
                 joined.join(items.len(), protocol, out, |index, out| {
+                    // `MGET` may name its key any number of times.
+                    if COMMAND_BYTES_MAX < out.len() - start {
+                        return Reply::new(out, protocol).error(&CommandError::REPLY_TOO_LONG.to_string());
+                    }
                     is_written |= items[index].1.apply(moment, state, &mut Reply::new(out, protocol));
                 });
                 is_written

@@ -62,6 +62,13 @@ impl KeyState {
         self.expires_at.map_or(now, |at| now.min(at.saturating_sub(1)))
     }
 
+    /// Deletes the value if it has expired at `now`.
+    pub(crate) fn expire(&mut self, now: u64) {
+        if self.expires_at.is_some_and(|at| at <= now) {
+            self.delete();
+        }
+    }
+
     pub(crate) fn delete(&mut self) {
         *self = KeyState::default();
     }

@@ -17,6 +17,11 @@ pub const COMMAND_BYTES_BEFORE_LOGIN_MAX: usize = 16 * 1024;
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum size of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 4096;
+/// Maximum size in bytes of a number, so that an increment does not parse a large value. A sum has at most 330 bytes.
+pub const NUMBER_BYTES_MAX: usize = 1024;
+/// Maximum size in bytes of a glob pattern or a channel name, and of all patterns of one `CONFIG GET`. The longest
+/// pattern takes 17 steps for a byte of text, and a command matches about 1 MiB at a time.
+pub const PATTERN_BYTES_MAX: usize = 1024;
 /// Maximum size in bytes of the name that a client gives itself or its library. It is enough for a host name of 253
 /// bytes plus service, process and thread names.
 pub const CLIENT_NAME_BYTES_MAX: usize = 1024;

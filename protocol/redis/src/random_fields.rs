@@ -18,7 +18,13 @@ pub struct RandomFields {
 }
 
 impl RandomFields {
-    pub(crate) fn apply(self, fields: &[(Bytes, Bytes)], reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    /// Estimates the steps for drawing fields that may repeat. The limit of the reply ends the drawing.
+    pub(crate) fn steps(self) -> usize {
+        let draws = self.count.map_or(0, |count| count.min(0).unsigned_abs());
+        draws.saturating_mul(size_of::<&Bytes>() as u64).min(COMMAND_BYTES_MAX as u64) as usize
+    }
+
+    pub(crate) fn apply(self, mut fields: Vec<&(Bytes, Bytes)>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
         let RandomFields { count, has_values, mut seed } = self;
         let Some(count) = count else {
             match fields.get(draw(&mut seed, fields.len())) {
@@ -30,14 +36,13 @@ impl RandomFields {
         let drawn: Vec<&(Bytes, Bytes)> = match usize::try_from(count) {
             _ if fields.is_empty() => Vec::new(),
             Ok(count) => {
-                let mut left: Vec<_> = fields.iter().collect();
-                let count = count.min(left.len());
-                (0..count).map(|_| left.swap_remove(draw(&mut seed, left.len()))).collect()
+                let count = count.min(fields.len());
+                (0..count).map(|_| fields.swap_remove(draw(&mut seed, fields.len()))).collect()
             }
             Err(_) => {
                 let (mut drawn, mut bytes) = (Vec::new(), 0);
                 for _ in 0..count.unsigned_abs() {
-                    let field = &fields[draw(&mut seed, fields.len())];
+                    let field = fields[draw(&mut seed, fields.len())];
                     bytes += field.0.len() + if has_values { field.1.len() } else { 0 } + size_of::<&Bytes>();
                     if COMMAND_BYTES_MAX < bytes {
                         return Err(CommandError::REPLY_TOO_LONG);
@@ -78,7 +83,7 @@ mod tests {
     fn told(count: Option<i64>, has_values: bool, seed: u64, protocol: Protocol) -> Result<String, CommandError> {
         let fields: Vec<(Bytes, Bytes)> = (0..10_u8).map(|name| (vec![b'0' + name].into(), "v".into())).collect();
         let mut out = Vec::new();
-        RandomFields { count, has_values, seed }.apply(&fields, &mut Reply::new(&mut out, protocol))?;
+        RandomFields { count, has_values, seed }.apply(fields.iter().collect(), &mut Reply::new(&mut out, protocol))?;
         Ok(String::from_utf8(out).expect("text").replace("\r\n", " "))
     }
 

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::error::CommandError;
-use crate::glob;
+use crate::glob::GlobMatcher;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Reply;
 use crate::unsupported::UnsupportedCause;
@@ -56,7 +56,8 @@ impl Subscriptions {
     /// Appends a message for each subscription that matches `channel`.
     pub(crate) fn publish(&self, channel: &[u8], message: &str, reply: &mut Reply<'_>) {
         let named = self.channels.iter().filter(|name| **name == channel).map(|_| None);
-        for pattern in named.chain(self.patterns.iter().filter(|pattern| glob::matches(pattern, channel)).map(Some)) {
+        let matching = self.patterns.iter().filter(|pattern| GlobMatcher::new(pattern).matches(channel));
+        for pattern in named.chain(matching.map(Some)) {
             reply.push(3 + usize::from(pattern.is_some()));
             reply.bulk(if pattern.is_some() { b"pmessage" } else { b"message" });
             pattern.into_iter().for_each(|pattern| reply.bulk(pattern));

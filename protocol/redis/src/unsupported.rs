@@ -25,6 +25,7 @@ pub(crate) enum UnsupportedCause {
     InScript,
     ScriptKeys,
     ScriptLimit,
+    PatternLimit,
     NoRegister,
 }
 
@@ -97,6 +98,7 @@ impl UnsupportedUse {
             UnsupportedCause::InScript => UnsupportedUse::known(&name, "rondo does not allow it in a script"),
             UnsupportedCause::ScriptKeys => UnsupportedUse::known("eval|several-keys", "a script has one key in rondo"),
             UnsupportedCause::ScriptLimit => UnsupportedUse::script_limit(),
+            UnsupportedCause::PatternLimit => UnsupportedUse::known(&name, "its pattern is too long"),
             UnsupportedCause::NoRegister => UnsupportedUse::no_register(),
         }
     }

@@ -1,8 +1,11 @@
 //! Laws for any input.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
-use rondo_redis::{Parser, matches, read_get};
+use rondo_redis::{
+    ExpireCondition, GlobMatcher, HashCommand, KeyCommand, KeyRequest, KeyState, Lifetimes, Moment, OpenKey, Parser,
+    Protocol, read_get,
+};
 
 /// All ways in which the pattern can match, one byte at a time.
 fn matches_slowly(pattern: &[u8], text: &[u8]) -> bool {
@@ -13,6 +16,31 @@ fn matches_slowly(pattern: &[u8], text: &[u8]) -> bool {
         ([literal, rest @ ..], [byte, after @ ..]) if literal == byte => matches_slowly(rest, after),
         _ => false,
     }
+}
+
+/// Commands on the fields of a hash, and some that read, expire or replace its key.
+fn key_command() -> impl Strategy<Value = KeyCommand> {
+    let name = || "[a-l]".prop_map(Bytes::from);
+    let names = || prop::collection::vec(name(), 1..12);
+    let fields = prop::collection::vec((name(), "[1x]{0,2}".prop_map(Bytes::from)), 1..6);
+    let on_hash = prop_oneof![
+        fields.prop_map(|fields| HashCommand::Set { fields, says_ok: false }),
+        name().prop_map(|name| HashCommand::Add(name, 1)),
+        name().prop_map(|name| HashCommand::SetAbsent(name, "5".into())),
+        names().prop_map(HashCommand::GetMany),
+        names().prop_map(HashCommand::Delete),
+        Just(HashCommand::All { names: true, values: true }),
+    ];
+    let on_key = prop::sample::select(vec![
+        KeyCommand::Delete,
+        KeyCommand::Add(1),
+        KeyCommand::Type,
+        KeyCommand::MemoryUsage,
+        KeyCommand::Persist,
+        KeyCommand::ExpireAt(Some(5), ExpireCondition::default()),
+        KeyCommand::ExpireAt(Some(50), ExpireCondition::default()),
+    ]);
+    prop_oneof![4 => on_hash.prop_map(|command| KeyCommand::Hash(Box::new(command))), 1 => on_key]
 }
 
 proptest! {
@@ -64,8 +92,33 @@ proptest! {
     }
 
     #[test]
-    fn patterns_match_as_if_all_ways_were_tried(pattern in "[ab*?]{0,8}", text in "[ab]{0,10}") {
-        let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
-        prop_assert_eq!(matches(pattern, text), matches_slowly(pattern, text));
+    fn a_transaction_gives_the_replies_and_the_state_of_its_single_commands(
+        commands in prop::collection::vec(key_command(), 1..60),
+        default in prop::option::of(Just(100)),
+    ) {
+        let moment = Moment { now: 10, lifetimes: Lifetimes { default, longest: None }, seed: 0 };
+        let mut key = OpenKey::new(KeyState::default(), moment);
+        let (mut state, mut is_written) = (KeyState::default(), false);
+        for command in commands {
+            let (request, mut together, mut alone) = (KeyRequest::One("k".into(), command), Vec::new(), Vec::new());
+            key.apply(&request, Protocol::Resp2, &mut together);
+            is_written |= request.apply(&moment, &mut state, Protocol::Resp2, &mut alone);
+            prop_assert_eq!(together, alone);
+        }
+        prop_assert_eq!(key.close(), (state, is_written));
+    }
+
+    #[test]
+    fn patterns_match_as_if_all_ways_were_tried(
+        start in "|a{55,70}",
+        pattern in "[ab*?]{0,8}",
+        texts in prop::collection::vec("[ab]{0,10}", 1..5),
+    ) {
+        let pattern = format!("{start}{pattern}").into_bytes();
+        let mut matcher = GlobMatcher::new(&pattern);
+        for text in texts {
+            let text = format!("{start}{text}").into_bytes();
+            prop_assert_eq!(matcher.matches(&text), matches_slowly(&pattern, &text));
+        }
     }
 }

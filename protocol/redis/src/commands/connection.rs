@@ -8,6 +8,7 @@ use crate::commands::keys::key_of;
 use crate::decimal::integer;
 use crate::error::CommandError;
 use crate::expiry::Moment;
+use crate::glob::check_pattern_size;
 use crate::reply::Protocol;
 use crate::script::ScriptTask;
 use crate::subscriptions::Subscription;
@@ -217,6 +218,7 @@ pub(super) fn cluster(arguments: &Arguments, _: &Moment) -> Parsed {
 
 pub(super) fn config(arguments: &Arguments, _: &Moment) -> Parsed {
     if arguments.is(1, "GET") && 2 < arguments.len() {
+        check_pattern_size(arguments.from(2).map(|pattern| pattern.len().max(1)).sum())?;
         return connection(ConnectionCommand::ConfigGet((2..arguments.len()).map(|at| arguments.shared(at)).collect()));
     }
     let subcommand = text(&arguments[1]).to_ascii_uppercase();
@@ -252,6 +254,7 @@ pub(super) fn watch(arguments: &Arguments, _: &Moment) -> Parsed {
 
 /// Parses `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE` and `PUNSUBSCRIBE`.
 pub(super) fn subscribe(arguments: &Arguments, _: &Moment) -> Parsed {
+    arguments.from(1).try_for_each(|name| check_pattern_size(name.len()))?;
     connection(ConnectionCommand::Subscribe(Subscription {
         begins: arguments.is(0, "SUBSCRIBE") || arguments.is(0, "PSUBSCRIBE"),
         has_patterns: arguments.is(0, "PSUBSCRIBE") || arguments.is(0, "PUNSUBSCRIBE"),

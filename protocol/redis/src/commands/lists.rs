@@ -9,7 +9,7 @@ use crate::arguments::Arguments;
 use crate::decimal::integer;
 use crate::error::{CommandError, lower};
 use crate::expiry::Moment;
-use crate::glob::matches;
+use crate::glob::{GlobMatcher, check_pattern_size};
 use crate::slots::slot_of;
 use crate::unsupported::UnsupportedCause;
 
@@ -59,10 +59,13 @@ impl KeyList {
     /// The largest page size. A larger `COUNT` is reduced to this.
     pub(crate) const PAGE_KEYS_MAX: u16 = 10_000;
 
-    /// Returns true if `key` belongs in this listing: it matches the glob pattern and is in the requested hash slots.
-    pub fn has(&self, key: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| matches(pattern, key))
-            && self.slots.as_ref().is_none_or(|slots| slots.contains(&slot_of(key)))
+    /// Returns a test of whether a key belongs in this listing: it matches the pattern and is in the hash slots.
+    pub fn filter(&self) -> impl FnMut(&[u8]) -> bool {
+        let mut matcher = self.pattern.as_deref().map(GlobMatcher::new);
+        move |key| {
+            matcher.as_mut().is_none_or(|matcher| matcher.matches(key))
+                && self.slots.as_ref().is_none_or(|slots| slots.contains(&slot_of(key)))
+        }
     }
 }
 
@@ -121,6 +124,7 @@ pub(super) fn scan_options(arguments: &Arguments, first: usize) -> Result<ScanOp
         }
         let value = (index + 1 < arguments.len()).then(|| &arguments[index + 1]).ok_or(CommandError::SYNTAX)?;
         if arguments.is(index, "MATCH") {
+            check_pattern_size(value.len())?;
             options.pattern = Some(Bytes::copy_from_slice(value));
         } else if arguments.is(index, "COUNT") {
             let count = integer(value).ok_or(CommandError::NO_INTEGER)?;
@@ -143,6 +147,7 @@ pub(super) fn random(_: &Arguments, _: &Moment) -> Parsed {
 }
 
 pub(super) fn keys(arguments: &Arguments, _: &Moment) -> Parsed {
+    check_pattern_size(arguments[1].len())?;
     let pattern = Some(arguments.copied(1));
     list(KeyList {
         cursor: 0,

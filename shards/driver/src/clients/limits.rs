@@ -124,6 +124,9 @@ pub const SCRIPT_CHANGES_MAX: usize = 2 * REGISTER_CLIENTS_MAX;
 pub const SCRIPTS_TOGETHER_MAX: usize = 100;
 /// Maximum commands in a single-key transaction that contains scripts. The interpreter runs all of them back to back.
 pub const SCRIPT_TRANSACTION_COMMANDS_MAX: usize = 1024;
+/// Maximum number of commands without a key, such as `INFO`, in a single-key transaction. They are answered in one
+/// turn, so they get the limit of a pipeline.
+pub const TRANSACTION_KEYLESS_MAX: usize = TURN_REQUESTS_MAX;
 /// Maximum total bytes of values that the commands of one single-key transaction may process. This bounds the
 /// transaction's CPU time: a core copies that much in a fraction of a second.
 pub const TRANSACTION_WORK_BYTES_MAX: usize = 1024 * VALUE_BYTES_MAX;

@@ -6,7 +6,7 @@ use rondo_protocol::causality::{Ballot, Hlc};
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::register::{Edit, Held, RegisterRecord};
 use rondo_protocol::wire::reply::DataReply;
-use rondo_redis::{CommandError, KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Reply};
+use rondo_redis::{CommandError, KeyCommand, KeyState, Lifetimes, Moment, OpenKey, Protocol, Queued, Reply};
 
 use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRANSACTION_WORK_BYTES_MAX};
 
@@ -100,39 +100,26 @@ impl TransactionEdit {
         operations_in(&self.queued)
     }
 
-    /// Applies the commands, and appends the reply to `EXEC`. Returns whether the key was written, or else the limit
-    /// that the transaction or one of its commands exceeds. The caller then discards `state` and `out`.
-    fn apply_all(&self, moment: &Moment, state: &mut KeyState, out: &mut Vec<u8>) -> Result<bool, String> {
-        let (mut rest, mut is_written, mut work) = (&self.queued[..], false, 0);
-        Reply::new(out, self.protocol).array(rest.len());
-        while let Some(queued) = rest.first() {
-            let (start, held_bytes) = (out.len(), value_bytes(state));
-            let sets = Queued::apply_hash_sets(rest, moment, state, &mut Reply::new(out, self.protocol))
-                .map_err(|error| error.to_string())?;
-            rest = &rest[sets.max(1)..];
+    /// Applies the commands, and appends the reply to `EXEC`. Fails with the limit that the transaction or one of its
+    /// commands exceeds. The caller then discards `key` and `out`.
+    fn apply_all(&self, key: &mut OpenKey, out: &mut Vec<u8>) -> Result<(), String> {
+        Reply::new(out, self.protocol).array(self.queued.len());
+        for queued in &self.queued {
+            let start = out.len();
             match queued {
-                _ if sets != 0 => (is_written, work) = (true, work + held_bytes),
                 Queued::Answered(reply) => out.extend_from_slice(reply),
-                Queued::Keys(request) => {
-                    // A command may name the same key many times, so count the value once per mention.
-                    let bytes = request.items().len() * held_bytes;
-                    if FRAME_BODY_BYTES_MAX < bytes {
-                        return Err(TRANSACTION_TOO_LARGE.to_owned());
-                    }
-                    work += bytes;
-                    is_written |= request.apply(moment, state, self.protocol, out);
-                }
+                Queued::Keys(request) => key.apply(request, self.protocol, out),
                 // Nothing to do here: a transaction that contains scripts is run by the script interpreter instead.
                 Queued::Script(_) => {}
             }
             if let Some(limit) = CommandError::limit_in(&out[start..]) {
                 return Err(limit.to_owned());
             }
-            if FRAME_BODY_BYTES_MAX < out.len() || TRANSACTION_WORK_BYTES_MAX < work {
+            if FRAME_BODY_BYTES_MAX < out.len() || TRANSACTION_WORK_BYTES_MAX < key.work() {
                 return Err(TRANSACTION_TOO_LARGE.to_owned());
             }
         }
-        Ok(is_written)
+        Ok(())
     }
 }
 
@@ -148,13 +135,17 @@ pub(super) fn operations_in(queued: &[Queued]) -> usize {
 
 impl Edit for TransactionEdit {
     fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes) {
-        let (mut state, mut out) = (state_of(&held), Vec::new());
+        let mut out = Vec::new();
         if self.watched.is_some_and(|version| version != version_of(&held)) {
             Reply::new(&mut out, self.protocol).null_array();
             return (held, out.into());
         }
-        match self.apply_all(&moment_at(now, self.lifetimes), &mut state, &mut out) {
-            Ok(is_written) => (held_of(state, is_written, held), out.into()),
+        let mut key = OpenKey::new(state_of(&held), moment_at(now, self.lifetimes));
+        match self.apply_all(&mut key, &mut out) {
+            Ok(()) => {
+                let (state, is_written) = key.close();
+                (held_of(state, is_written, held), out.into())
+            }
             Err(limit) => {
                 let mut out = Vec::new();
                 Reply::new(&mut out, self.protocol).error(&CommandError::discarded(&limit).to_string());
@@ -229,7 +220,7 @@ pub(super) fn apply_joined<'a>(
         let length = (out.len() - start - 4) as u32;
         out[start..start + 4].copy_from_slice(&length.to_le_bytes());
         (*state, applied) = (after, Applied { count: applied.count + 1, is_written: applied.is_written || is_written });
-        work += value_bytes(state);
+        work += command.work(value_bytes(state));
         if JOINED_WORK_BYTES_MAX <= work {
             break;
         }

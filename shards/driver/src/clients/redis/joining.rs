@@ -261,16 +261,17 @@ impl RedisConnection {
     /// and the bytes of their replies.
     fn answer_reads(&mut self, lane: &mut Lane, sent: &Sent, answer: &DataReply, out: &mut Vec<u8>) -> (u32, usize) {
         let (protocol, value_bytes) = (self.session.protocol(), found_bytes(answer));
-        let (mut count, mut reply_bytes) = (0, 0);
+        let (mut count, mut reply_bytes, mut work) = (0, 0, 0);
         while count < sent.operations
             && reply_bytes < JOINED_REPLY_BYTES_MAX
-            && count * value_bytes < JOINED_WORK_BYTES_MAX
+            && work < JOINED_WORK_BYTES_MAX
             && let Some(KeyOperation { address, action, .. }) = lane.pop()
         {
             if let KeyAction::Watch = action {
                 self.session.watch().finish(address.number, Some(version_in(answer)));
             }
             count += 1;
+            work += action.command().map_or(0, |command| command.work(value_bytes));
             reply_bytes += self.complete(address, out, |out| match action.command() {
                 Some(command) => append_read(command, answer, sent.begun, &mut Reply::new(out, protocol)),
                 None => Reply::new(out, protocol).ok(),

@@ -130,7 +130,8 @@ impl Listing {
                 next = rounded;
             }
         }
-        let wanted = keys.iter().filter(|key| self.list.has(key.key()));
+        let mut is_wanted = self.list.filter();
+        let wanted = keys.iter().filter(move |key| is_wanted(key.key()));
         self.seen += keys.len();
         if self.list.reply == ListReply::Count {
             self.count += wanted.count() as u64;

@@ -12,6 +12,7 @@ mod scripts;
 mod transactions;
 mod turns;
 mod unsupported;
+mod work;
 
 use core::cell::Cell;
 use core::net::SocketAddr;

@@ -24,7 +24,7 @@ use super::keyspaces::{is_allowed, lifetimes_of};
 use super::lanes::{KeyAction, KeyOperation};
 use super::texts::{RUN_UNKNOWN, SEQUENCE_FAILED, append_error};
 use super::{Held, RedisClient, RedisConnection};
-use crate::clients::limits::{SCRIPT_TRANSACTION_COMMANDS_MAX, SCRIPTS_TOGETHER_MAX};
+use crate::clients::limits::{SCRIPT_TRANSACTION_COMMANDS_MAX, SCRIPTS_TOGETHER_MAX, TRANSACTION_KEYLESS_MAX};
 
 /// What remains to be done when an atomic transaction has its reply.
 #[derive(Debug)]
@@ -140,7 +140,7 @@ impl RedisClient<'_> {
     /// Parses the commands of a single-key transaction. Commands that use no key, such as `SELECT`, take effect on the
     /// session immediately.
     fn parse_all(&mut self, transaction: Transaction, now: Now, view: &ClusterView) -> Result<Vec<Queued>, String> {
-        let (mut all, mut bytes, mut scripts) = (Vec::new(), 0, 0);
+        let (mut all, mut bytes, mut scripts, mut keyless) = (Vec::new(), 0, 0, 0);
         for arguments in transaction {
             let mut reply = Vec::new();
             let queued = match self.handle(&arguments, now, view, &mut reply) {
@@ -164,6 +164,13 @@ impl RedisClient<'_> {
             };
             bytes += queued.size();
             scripts += usize::from(matches!(queued, Queued::Script(_)));
+            keyless += usize::from(matches!(queued, Queued::Answered(_)));
+            if TRANSACTION_KEYLESS_MAX < keyless {
+                return Err(format!(
+                    "ERR a transaction on one key may have at most {TRANSACTION_KEYLESS_MAX} commands that are invalid \
+                     or name no key"
+                ));
+            }
             if rondo_redis::limits::TRANSACTION_BYTES_MAX < bytes {
                 return Err(CommandError::TRANSACTION_TOO_LONG.to_string());
             }

@@ -72,3 +72,18 @@ fn cursors_survive_a_floating_point_number_and_any_position_is_taken() {
         assert_eq!((cursor, listed.len(), different.len()), (0, 100, 100), "COUNT {count}");
     }
 }
+
+#[test]
+fn a_pattern_beyond_the_limit_is_refused_by_each_command_and_aborts_a_transaction() {
+    let longest = format!("+{}", "*".repeat(rondo_redis::limits::PATTERN_BYTES_MAX - 1));
+    for command in ["SCAN 0 MATCH", "KEYS", "HSCAN h 0 MATCH", "CONFIG GET", "PSUBSCRIBE", "SUBSCRIBE"] {
+        let mut world = World::new();
+        let refusal = world.ask(&format!("{command} {longest}*"));
+        assert!(refusal.starts_with("-ERR a pattern or channel has at most 1024 bytes"), "{command}: {refusal}");
+        let said = world.ask(&format!("MULTI\nSET h 1\n{command} {longest}*\nEXEC\nGET h"));
+        assert!(said.ends_with("previous errors. $-1"), "{command}: {said}");
+        assert_eq!(world.clients.unsupported().calls(), 2);
+        assert!(world.ask(&format!("{command} {longest}")).starts_with('*'), "{command}");
+    }
+    assert!(World::new().ask(&format!("CONFIG GET{}", " ''".repeat(2000))).starts_with("-ERR a pattern"));
+}
