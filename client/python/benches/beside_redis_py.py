@@ -44,7 +44,8 @@ def main(address: str, redis_address: str, seconds: float) -> None:
         sys.exit("install hiredis, so that redis-py is at its fastest")
     url, loop = f"redis://{redis_address}", asyncio.new_event_loop()
     theirs, theirs_async = redis.Redis.from_url(url), redis.asyncio.Redis.from_url(url)
-    theirs.mset(dict.fromkeys(KEYS, VALUE))
+    for key in KEYS:
+        theirs.set(key, VALUE)
     ours, ours_async = rondo.Client(address, keyspace="db0"), rondo.AsyncClient(address, keyspace="db0")
 
     def pipeline() -> object:

@@ -61,10 +61,6 @@ impl CommandError {
     pub const ABORTED: CommandError = fixed("EXECABORT Transaction discarded because of previous errors.");
     pub(crate) const NOT_IN_SCRIPT: CommandError =
         fixed_unsupported(UnsupportedCause::InScript, "ERR This Redis command is not allowed from script");
-    pub(crate) const RENAME_NOT_ATOMIC: CommandError = fixed_unsupported(
-        UnsupportedCause::Rename,
-        "CROSSSLOT a rename uses two keys, but the setting redis-multi = \"one-key\" allows only one",
-    );
     pub const READ_ONLY_SCRIPT: CommandError = fixed("ERR Write commands are not allowed from read-only scripts.");
     pub const TRANSACTION_TOO_LONG: CommandError = fixed("ERR transaction exceeds the limit of 8388608 bytes");
 

@@ -71,9 +71,8 @@ pub struct DatabaseKeys {
 pub struct RedisRules {
     /// `FLUSHDB` and `FLUSHALL` are allowed.
     pub may_flush: bool,
-    /// Whether a `MULTI` transaction may use only one key. This guarantees that every transaction in a register
-    /// keyspace is atomic.
-    pub has_atomic_multi: bool,
+    /// Transactions, `MSET` and renames that cannot be atomic are carried out in order instead of being refused.
+    pub allows_non_atomic: bool,
     /// Whether the node presents itself to clients as part of a Redis Cluster.
     pub is_cluster: bool,
 }

@@ -314,7 +314,6 @@ impl RespSession {
             ConnectionCommand::List(list) => return Ok(Step::List(list)),
             ConnectionCommand::Flush(flushed) if node.rules.may_flush => return Ok(Step::Flush(flushed)),
             ConnectionCommand::Flush(flushed) => return Err(flushed.refusal()),
-            ConnectionCommand::Rename(_) if node.rules.has_atomic_multi => return Err(CommandError::RENAME_NOT_ATOMIC),
             ConnectionCommand::Rename(rename) => return Ok(Step::Rename(rename)),
             ConnectionCommand::Script(task) => return Ok(Step::Script(Arc::new(task))),
             ConnectionCommand::Inquire(topic) => return Ok(Step::Inquire(topic)),

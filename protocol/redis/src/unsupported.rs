@@ -20,7 +20,6 @@ pub(crate) enum UnsupportedCause {
     Subcommand,
     Subscription,
     Flush,
-    Rename,
     InTransaction,
     InScript,
     ScriptKeys,
@@ -59,9 +58,14 @@ pub struct UnsupportedCount<'a> {
 }
 
 impl UnsupportedUse {
-    /// A transaction that is refused because it uses several keys.
-    pub fn transaction_keys() -> UnsupportedUse {
-        UnsupportedUse::known("exec|several-keys", "with WATCH or redis-multi = \"one-key\", a transaction has one key")
+    /// A transaction that is refused because it uses `WATCH` and several keys.
+    pub fn watched_keys() -> UnsupportedUse {
+        UnsupportedUse::known("watch|several-keys", "a transaction with WATCH has one key in rondo")
+    }
+
+    /// A command or transaction that is refused because it would not be atomic.
+    pub fn not_atomic(name: &'static str) -> UnsupportedUse {
+        UnsupportedUse::known(name, "it is not atomic, and needs the setting redis-multi = \"in-order\"")
     }
 
     /// A command that a last-write-wins keyspace cannot carry out.
@@ -91,7 +95,6 @@ impl UnsupportedUse {
             }
             UnsupportedCause::Subscription => UnsupportedUse::known(&name, why_lacking("publish").unwrap_or_default()),
             UnsupportedCause::Flush => UnsupportedUse::known(&name, "it needs the setting redis-flush = true"),
-            UnsupportedCause::Rename => UnsupportedUse::known(&name, "redis-multi = \"one-key\" allows no rename"),
             UnsupportedCause::InTransaction => {
                 UnsupportedUse::known(&format!("multi|{name}"), "rondo does not allow it in a transaction")
             }

@@ -10,7 +10,7 @@ use rondo_test_common::repeat_on_failure;
 use serde_json::json;
 
 use crate::support::python::python_with;
-use crate::support::redis::{Program, replies, start_redis};
+use crate::support::redis::{IN_ORDER, Program, replies, start_redis};
 use crate::support::{TestCluster, eventually, http, http_get, skip};
 
 /// The commands sent to both Redis and rondo. Their replies must be the same bytes.
@@ -32,7 +32,7 @@ fn redis_cli(node: SocketAddr, arguments: &[&str], input: &str) -> Option<Output
 #[test]
 #[ignore = "second tier: needs Redis"]
 fn a_redis_gives_the_same_replies() {
-    let cluster = TestCluster::start(1, 2);
+    let cluster = TestCluster::start_with(1, 2, IN_ORDER);
     let node = cluster.nodes()[0].redis;
     let Some((_redis, server)) = start_redis(&cluster) else { return };
     let lines: Vec<&str> = DIALOGUE.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
@@ -217,8 +217,22 @@ fn ask(node: SocketAddr, lines: &str) -> String {
 }
 
 #[test]
+fn writes_that_are_not_atomic_do_nothing_until_a_reload_allows_them() {
+    let cluster = TestCluster::start(1, 2);
+    let node = &cluster.nodes()[0];
+    let writes = "MSET a 1 b 2\nRENAME a c\nMULTI\nINCR b\nINCR c\nEXEC\nMGET a b c";
+    let said = ask(node.redis, writes);
+    assert!(said.matches("redis-multi").count() == 3 && said.ends_with("*3 $-1 $-1 $-1 +OK "), "{said}");
+    let file = cluster.directory.path().join("keyspaces.toml");
+    let settings = std::fs::read_to_string(&file).expect("it exists");
+    std::fs::write(&file, format!("{IN_ORDER}{settings}")).expect("written");
+    assert!(node.order(&["config", "reload"]).status.success());
+    assert!(eventually(|| ask(node.redis, writes).ends_with("*3 $-1 $1 3 $1 2 +OK ")));
+}
+
+#[test]
 fn one_of_the_renames_at_three_nodes_gets_the_value_and_the_others_keep_theirs() {
-    let cluster = TestCluster::start(3, 1);
+    let cluster = TestCluster::start_with(3, 1, IN_ORDER);
     let said =
         |node: usize, lines: &str| String::from_utf8_lossy(&replies(cluster.nodes()[node].redis, lines)).into_owned();
     for round in 0..20 {
@@ -238,7 +252,7 @@ fn one_of_the_renames_at_three_nodes_gets_the_value_and_the_others_keep_theirs()
 
 #[test]
 fn a_renamed_session_keeps_its_fields_and_its_own_expiry() {
-    let cluster = TestCluster::start(1, 2);
+    let cluster = TestCluster::start_with(1, 2, IN_ORDER);
     let words = |lines| ask(cluster.nodes()[0].redis, lines).split_whitespace().collect::<Vec<_>>().join(" ");
     let login = "HSET old user ada\nEXPIREAT old 4102444800\nRENAME old new\nEXISTS old\nHGET new user\nEXPIRETIME new";
     assert_eq!(words(login), ":1 :1 +OK :0 $3 ada :4102444800 +OK");
@@ -289,7 +303,7 @@ fn a_database_that_is_created_by_hand_says_what_it_refuses() {
 
 #[test]
 fn a_transaction_is_finished_when_its_client_goes_behind_exec() {
-    let cluster = TestCluster::start(1, 2);
+    let cluster = TestCluster::start_with(1, 2, IN_ORDER);
     let node = cluster.nodes()[0].redis;
     let commands: String = (0..20).map(|number| format!("SET k{number} 1\r\nGET k{number}\r\n")).collect();
     let mut stream = std::net::TcpStream::connect(node).expect("it listens");

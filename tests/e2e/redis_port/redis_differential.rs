@@ -166,7 +166,7 @@ fn read_reply(reader: &mut BufReader<TcpStream>) -> String {
 #[test]
 #[ignore = "second tier: needs Redis"]
 fn seeded_pipelines_get_the_replies_of_a_redis() {
-    let cluster = TestCluster::start_with(1, 2, "redis-flush = true\nvnode-bits = 4\n");
+    let cluster = TestCluster::start_with(1, 2, "redis-flush = true\nredis-multi = \"in-order\"\nvnode-bits = 4\n");
     let Some((_redis, server)) = start_redis(&cluster) else { return };
     let chosen = std::env::var("RONDO_SEEDS").ok().map(|seeds| {
         let (from, to) = seeds.split_once("..").expect("RONDO_SEEDS is FROM..TO");

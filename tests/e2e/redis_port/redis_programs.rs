@@ -1,4 +1,5 @@
-//! Programs with Redis clients and the libraries on top of them run on rondo as they are.
+//! Programs with Redis clients and the libraries on top of them run on rondo as they are. Only those that
+//! `docs/redis.md` lists as needing it get the setting [`IN_ORDER`].
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -7,7 +8,7 @@ use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::support::python::python_with;
-use crate::support::redis::{Program, replies};
+use crate::support::redis::{IN_ORDER, Program, replies};
 use crate::support::{SOON, TestCluster, TestNode, eventually, skip};
 
 /// Runs a program of `tests/e2e/redis_port/programs` with the arguments. The program fails if any behaviour differs from Redis.
@@ -33,10 +34,10 @@ pub(super) fn with(program: &str, probe: &[&str], what: &str) -> Option<Command>
     None
 }
 
-/// Runs a program against one node.
-fn run_alone(command: Option<Command>, program: &str) {
+/// Runs a program against one node with `settings`.
+fn run_alone(command: Option<Command>, program: &str, settings: &str) {
     let Some(command) = command else { return };
-    let cluster = TestCluster::start(1, 2);
+    let cluster = TestCluster::start_with(1, 2, settings);
     let address = cluster.nodes()[0].redis;
     run(command, program, &[address.ip().to_string(), address.port().to_string()]);
 }
@@ -98,26 +99,30 @@ fn locks_and_limits_of_python_hold_on_three_nodes() {
 #[ignore = "second tier: needs Redis clients"]
 fn caches_sessions_and_limits_of_django_and_flask_work() {
     let modules = ["django", "flask_limiter"].map(python_with);
-    run_alone(modules.into_iter().collect::<Option<Vec<_>>>().and_then(|mut found| found.pop()), "frameworks.py");
+    run_alone(
+        modules.into_iter().collect::<Option<Vec<_>>>().and_then(|mut found| found.pop()),
+        "frameworks.py",
+        IN_ORDER,
+    );
 }
 
 #[test]
 #[ignore = "second tier: needs Redis clients"]
 fn commands_that_ioredis_defines_are_scripts() {
-    run_alone(with("node", &["-e", "require('ioredis')"], "ioredis"), "scripts.js");
+    run_alone(with("node", &["-e", "require('ioredis')"], "ioredis"), "scripts.js", "");
 }
 
 #[test]
 #[ignore = "second tier: needs Redis clients"]
 fn node_redis_works() {
-    run_alone(with("node", &["-e", "require('redis')"], "node-redis"), "node_redis.js");
+    run_alone(with("node", &["-e", "require('redis')"], "node-redis"), "node_redis.js", "");
 }
 
 #[test]
 #[ignore = "second tier: needs Redis clients"]
 fn php_keeps_and_locks_its_sessions() {
     let probe = ["-r", "exit(extension_loaded('redis') ? 0 : 1);"];
-    run_alone(with("php", &probe, "the extension redis"), "sessions.php");
+    run_alone(with("php", &probe, "the extension redis"), "sessions.php", "");
 }
 
 #[test]
@@ -167,7 +172,7 @@ fn the_programs_of_redis_find_the_whole_cluster_and_what_is_left_of_it() {
 fn caches_sessions_locks_and_limits_of_python_work() {
     let modules = "aiocache, beaker, cashews, django_ratelimit, django_redis, dogpile.cache, flask_caching, flask_session, \
                    feast, pottery, requests_cache, throttled";
-    run_alone(python_with(modules), "programs.py");
+    run_alone(python_with(modules), "programs.py", IN_ORDER);
 }
 
 #[test]
@@ -176,14 +181,14 @@ fn caches_sessions_locks_and_limits_of_node_work() {
     let modules =
         ["cache-manager", "cacheable", "connect-redis", "express-rate-limit", "rate-limiter-flexible", "redlock"];
     let probe = modules.map(|module| format!("require('{module}');")).concat();
-    run_alone(with("node", &["-e", &probe], "caches, sessions, locks and limits"), "programs.js");
+    run_alone(with("node", &["-e", &probe], "caches, sessions, locks and limits"), "programs.js", IN_ORDER);
 }
 
 #[test]
 #[ignore = "second tier: needs Redis clients"]
 fn caches_and_limits_of_ruby_work() {
     let probe = ["-e", "require 'active_support'; require 'rack/attack'; require 'redis'; require 'rollout'"];
-    run_alone(with("ruby", &probe, "Rails' cache, Rack::Attack, redis-rb and rollout"), "programs.rb");
+    run_alone(with("ruby", &probe, "Rails' cache, Rack::Attack, redis-rb and rollout"), "programs.rb", "");
 }
 
 #[test]
@@ -191,7 +196,7 @@ fn caches_and_limits_of_ruby_work() {
 fn caches_locks_and_limits_of_php_work() {
     let parts = ["Symfony/Component/Cache", "Symfony/Component/RateLimiter", "Illuminate/Redis", "Illuminate/Cache"];
     let probe = parts.map(|part| format!("require '{part}/autoload.php';")).concat();
-    run_alone(with("php", &["-r", &probe], "the caches of Symfony and Laravel"), "programs.php");
+    run_alone(with("php", &["-r", &probe], "the caches of Symfony and Laravel"), "programs.php", IN_ORDER);
 }
 
 #[test]
@@ -199,7 +204,7 @@ fn caches_locks_and_limits_of_php_work() {
 fn stores_breakers_and_feature_flags_of_python_work() {
     let modules = "aws_lambda_powertools, cachecontrol, cachelib, constance, glide, key_value.aio, langgraph.cache, \
                    ldclient, opentelemetry.instrumentation.redis, pybreaker, sherlock, starsessions";
-    run_without_refusals(python_with(modules), "libraries.py", "redis-cluster = true\n");
+    run_without_refusals(python_with(modules), "libraries.py", &format!("redis-cluster = true\n{IN_ORDER}"));
 }
 
 #[test]
@@ -213,7 +218,7 @@ fn stores_limits_and_feature_flags_of_node_work() {
         "unstorage",
     ];
     let probe = modules.map(|module| format!("require('{module}');")).concat();
-    run_without_refusals(with("node", &["-e", &probe], "stores, limits and feature flags"), "libraries.js", "");
+    run_without_refusals(with("node", &["-e", &probe], "stores, limits and feature flags"), "libraries.js", IN_ORDER);
 }
 
 #[test]
@@ -224,5 +229,5 @@ fn macaron_keeps_and_renames_its_sessions() {
     let probe = [&go[..], &["list", "github.com/go-macaron/session/redis"]].concat();
     let mut command = with("env", &probe, "Go with Macaron's sessions");
     command.iter_mut().for_each(|command| _ = command.args(go).arg("run"));
-    run_without_refusals(command, "macaron.go", "");
+    run_without_refusals(command, "macaron.go", IN_ORDER);
 }

@@ -12,7 +12,7 @@ use rondo_test_common::repeated;
 use crate::support::python::python_with;
 use crate::support::{TestCluster, skip};
 
-const SETTINGS: &str = "redis-flush = true\n";
+const SETTINGS: &str = "redis-flush = true\nredis-multi = \"in-order\"\n";
 /// Longer than a suite takes on a busy machine, in seconds.
 const SUITE_WITHIN: &str = "900";
 /// The minimum number of passed tests, so that a suite that runs nothing is noticed.

@@ -57,10 +57,11 @@ fn only_listed_host_names_are_answered() {
 fn redis_clients_get_the_rules_that_are_set() {
     let mut cluster = started(1, "");
     let (server, multi) = (cluster.node(0).redis, "MULTI\nSET {t}a 1\nSET {t}b 1\nEXEC");
-    assert!(redis(server, multi).contains("*2\r\n+OK\r\n+OK"));
+    assert!(redis(server, multi).contains("-CROSSSLOT"));
     assert!(redis(server, "FLUSHDB").starts_with("-ERR") && redis(server, "INFO").contains("cluster_enabled:0"));
-    restart_with(&mut cluster, "redis-flush = true\nredis-multi = \"one-key\"\nredis-cluster = true\n");
-    assert!(redis(server, multi).contains("-CROSSSLOT") && redis(server, "INFO").contains("cluster_enabled:1"));
+    restart_with(&mut cluster, "redis-flush = true\nredis-multi = \"in-order\"\nredis-cluster = true\n");
+    assert!(eventually(|| redis(server, multi).contains("*2\r\n+OK\r\n+OK")));
+    assert!(redis(server, "INFO").contains("cluster_enabled:1"));
     assert!(eventually(|| redis(server, "FLUSHDB\nEXISTS {t}a").starts_with("+OK\r\n:0")));
 }
 

@@ -8,6 +8,9 @@ pub use rondo_test_common::launcher::Process as Program;
 
 use super::{SOON, TestCluster, eventually, skip};
 
+/// The setting that allows `MSET`, renames and transactions on several keys.
+pub const IN_ORDER: &str = "redis-multi = \"in-order\"\n";
+
 /// Starts a `redis-server` on the address of the first node. `None` if it is not installed.
 pub fn start_redis(cluster: &TestCluster) -> Option<(Program, SocketAddr)> {
     let node = cluster.nodes()[0].redis;

@@ -162,7 +162,12 @@ pub(super) fn mset(arguments: &Arguments, moment: &Moment) -> Parsed {
         let set = plain_set(value_of(arguments, index + 1)?, moment.fresh_expiry());
         Ok((key_of(arguments, index)?, KeyCommand::Set(Box::new(set))))
     });
-    Ok(Request::Keys(KeyRequest::Many(items.collect::<Result<_, _>>()?, Joined::Ok)))
+    let mut items: Vec<_> = items.collect::<Result<_, _>>()?;
+    // With a single key only the last value counts, and one write is atomic.
+    if items.iter().all(|(key, _)| *key == items[0].0) {
+        items.drain(..items.len() - 1);
+    }
+    Ok(Request::Keys(KeyRequest::Many(items, Joined::Ok)))
 }
 
 pub(super) fn get_and_delete(arguments: &Arguments, _: &Moment) -> Parsed {

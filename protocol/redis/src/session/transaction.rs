@@ -35,6 +35,8 @@ pub struct Transaction {
     keyspace: Arc<str>,
     changes_session: bool,
     has_scripts: bool,
+    key_commands: usize,
+    may_write: bool,
     watch: WatchState,
     /// Whether a command was refused while being queued, which makes `EXEC` fail the whole transaction.
     is_aborted: bool,
@@ -66,6 +68,8 @@ impl Transaction {
             keyspace,
             changes_session: false,
             has_scripts: false,
+            key_commands: 0,
+            may_write: false,
             watch: WatchState::Nothing,
             is_aborted: false,
             is_run: false,
@@ -131,6 +135,16 @@ impl Transaction {
         self.has_scripts
     }
 
+    /// The number of queued commands that name a key.
+    pub fn key_commands(&self) -> usize {
+        self.key_commands
+    }
+
+    /// False if all queued commands only read.
+    pub fn may_write(&self) -> bool {
+        self.may_write
+    }
+
     /// Returns the number of bytes of memory that the queued commands occupy.
     pub fn size(&self) -> usize {
         self.commands.len()
@@ -154,6 +168,8 @@ impl Transaction {
             }
             Request::Connection(command) => self.note_other(command, arguments, rules)?,
         };
+        self.key_commands += usize::from(access.is_some());
+        self.may_write |= access == Some(KeyAccess::Write);
         match access {
             Some(access) if !is_allowed(&self.keyspace, access) => Err(CommandError::no_right(access)),
             Some(_) | None => Ok(()),
@@ -179,10 +195,11 @@ impl Transaction {
                 return Err(CommandError::aborting(text).unsupported(UnsupportedCause::InTransaction));
             }
             ConnectionCommand::Flush(flushed) if !rules.may_flush => return Err(flushed.refusal()),
-            ConnectionCommand::Flush(_)
-            | ConnectionCommand::List(_)
-            | ConnectionCommand::Cluster(_)
-            | ConnectionCommand::Inquire(_) => {
+            ConnectionCommand::Flush(_) => {
+                self.scope = TransactionScope::SeveralKeys;
+                self.may_write = true;
+            }
+            ConnectionCommand::List(_) | ConnectionCommand::Cluster(_) | ConnectionCommand::Inquire(_) => {
                 self.scope = TransactionScope::SeveralKeys;
             }
             ConnectionCommand::Rename(_) => {
@@ -191,6 +208,7 @@ impl Transaction {
             }
             ConnectionCommand::Script(task) => {
                 self.has_scripts = true;
+                self.may_write |= task.key().is_some() && !task.is_read_only();
                 task.key().into_iter().for_each(|key| self.scope.add(&self.keyspace, key));
                 return Ok(task.key().map(|_| KeyAccess::Read));
             }

@@ -96,7 +96,7 @@ impl Default for Keys {
             http_hosts: Vec::new(),
             redis_listen: format!("127.0.0.1:{REDIS_PORT}"),
             redis_flush: false,
-            redis_multi: "in-order".to_owned(),
+            redis_multi: "one-key".to_owned(),
             redis_cluster: false,
             redis_master_names: vec!["mymaster".to_owned()],
             advertise: None,

@@ -159,10 +159,10 @@ fn in_force(keys: Keys, node: &NodeConfig) -> Keys {
 fn resolve_redis_rules(keys: &Keys, problems: &mut Problems) -> RedisRules {
     let said = keys.redis_multi.as_str();
     if !["in-order", "one-key"].contains(&said) {
-        let remedy = "choose in-order, or one-key to refuse transactions that are not atomic";
+        let remedy = "choose one-key, or in-order to allow transactions, MSET and RENAME that are not atomic";
         problems.add("redis-multi", format!("invalid `redis-multi` value {said:?}"), remedy);
     }
-    RedisRules { may_flush: keys.redis_flush, has_atomic_multi: said == "one-key", is_cluster: keys.redis_cluster }
+    RedisRules { may_flush: keys.redis_flush, allows_non_atomic: said == "in-order", is_cluster: keys.redis_cluster }
 }
 
 /// Returns the TLS certificate presented to clients: from the `tls-cert` and `tls-key` files if they are set, and

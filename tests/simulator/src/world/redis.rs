@@ -156,7 +156,11 @@ impl World {
         let (of, address, mut ticket) =
             (ShardLife { seat, life, shard }, SocketAddr::from(([127, 0, 0, 1], 6379)), None);
         let greeting = RedisGreeting { from: address, to: address, needs_login: false };
-        self.act(of, "redis", |shard, now, _| ticket = Some(shard.clients.open_redis(&greeting, now)));
+        self.act(of, "redis", |shard, now, _| {
+            // The clients test the order within `MSET` and transactions on several keys.
+            shard.clients.node_facts().rules.allows_non_atomic = true;
+            ticket = Some(shard.clients.open_redis(&greeting, now));
+        });
         let (unread, received, expected, now) = (Vec::new(), String::new(), VecDeque::new(), self.now());
         let connection =
             Connection { of, ticket: ticket?, unread, received, expected, last_to_node: now, last_to_client: now };

@@ -162,6 +162,9 @@ impl RedisClient<'_> {
     /// Carries out a parsed Redis command, or defers it if it must wait. `step` describes the action that the command
     /// requires.
     fn take_step(&mut self, step: Step, now: Now, view: &ClusterView) -> Progress {
+        if self.refuse_non_atomic(&step, view) {
+            return BEGUN;
+        }
         if self.must_wait(&step) {
             return self.hold(Held::Step(step));
         }

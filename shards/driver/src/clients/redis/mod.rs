@@ -35,6 +35,7 @@
 //! A change with an unknown outcome cannot take effect after a later, acknowledged change, because the later one has a
 //! higher ballot.
 
+mod atomicity;
 mod commands;
 mod edit;
 mod failover;

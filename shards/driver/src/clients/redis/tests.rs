@@ -1,5 +1,6 @@
 //! Redis clients of one shard, and cores that answer when the test says so.
 
+mod atomicity;
 mod busy;
 mod cluster;
 mod lists;
@@ -87,13 +88,15 @@ struct World {
 }
 
 impl World {
-    /// A client in a cluster with `db0`, a register, and `db1`, where the last write wins.
+    /// A client in a cluster with `db0`, a register, and `db1`, where the last write wins. Writes that are
+    /// not atomic are allowed.
     fn new() -> World {
         let ring = Ring::lay_out(VNodeBits::DEFAULT, vec![RingNode::new("a", "a")]).expect("one node");
         let keyspaces =
             vec![Keyspace::new("db0", 1, ConflictPolicy::Register), Keyspace::new("db1", 1, ConflictPolicy::Lww)];
         let view = ClusterView::new(1, 1, NodeId::of_name("a"), ring, keyspaces);
         let mut clients = Clients::new(ShardIndex(0), 100);
+        clients.node_facts().rules.allows_non_atomic = true;
         let now = Now { instant: Instant::from_millis(1), wall: Hlc::from_millis(1_000_000) };
         let greeting = RedisGreeting::new(HERE, HERE, &view.access, false);
         let client = clients.open_redis(&greeting, now);
@@ -427,8 +430,7 @@ fn a_database_is_created_by_its_first_command() {
 fn a_flush_deletes_all_keys_before_later_commands_begin() {
     let mut world = World::new();
     assert_eq!(world.ask("FLUSHDB"), "-ERR FLUSHDB is disabled; set redis-flush = true");
-    *world.clients.node_facts() =
-        NodeFacts { rules: RedisRules { may_flush: true, ..RedisRules::default() }, ..NodeFacts::default() };
+    world.clients.node_facts().rules.may_flush = true;
     for database in [0, 1] {
         let keys: String = (0..3000).map(|number| format!(" key{number} 1")).collect();
         assert_eq!(world.ask(&format!("SELECT {database}\nMSET{keys}")), "+OK +OK");
@@ -444,8 +446,7 @@ fn a_flush_deletes_all_keys_before_later_commands_begin() {
 #[test]
 fn a_flush_repeats_what_busy_nodes_have_not_done() {
     let mut world = World::new();
-    *world.clients.node_facts() =
-        NodeFacts { rules: RedisRules { may_flush: true, ..RedisRules::default() }, ..NodeFacts::default() };
+    world.clients.node_facts().rules.may_flush = true;
     assert_eq!(world.ask("MSET a 1 b 1"), "+OK");
     world.send("FLUSHDB\n");
     let busy = DataReply::Refused { refusal: Refusal::Busy, retry_after: None };
@@ -472,8 +473,7 @@ fn a_flush_repeats_what_busy_nodes_have_not_done() {
 #[test]
 fn a_flush_that_takes_too_long_says_so() {
     let mut world = World::new();
-    *world.clients.node_facts() =
-        NodeFacts { rules: RedisRules { may_flush: true, ..RedisRules::default() }, ..NodeFacts::default() };
+    world.clients.node_facts().rules.may_flush = true;
     let keys: String = (0..3000).map(|number| format!(" key{number} 1")).collect();
     assert_eq!(world.ask(&format!("MSET{keys}")), "+OK");
     world.send("FLUSHALL\nPING\n");
@@ -518,17 +518,6 @@ fn a_list_of_short_pages_is_whole_unless_its_time_is_over() {
         give_empty_page(&mut world, 1);
         assert!(world.read().starts_with(late), "{command}");
     }
-}
-
-#[test]
-fn transactions_on_several_keys_can_be_refused() {
-    let mut world = World::new();
-    let rules = RedisRules { has_atomic_multi: true, ..RedisRules::default() };
-    *world.clients.node_facts() = NodeFacts { rules, ..NodeFacts::default() };
-    let reply = world.ask("MULTI\nSET a 1\nSET b 1\nEXEC\nMULTI\nSET a 1\nINCR a\nEXEC");
-    let refused =
-        "-CROSSSLOT this transaction uses several keys, but the setting redis-multi = \"one-key\" allows only one";
-    assert_eq!(reply, format!("+OK +QUEUED +QUEUED {refused} +OK +QUEUED +QUEUED *2 +OK :2"));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Implements `EXEC`. A transaction on one key of a register keyspace is applied as one atomic change. Any other
-//! transaction is carried out in order, and each *run* of consecutive commands on one register is one such change.
+//! transaction that [`atomicity`](super::atomicity) admits is carried out in order, and each *run* of consecutive
+//! commands on one register is one such change.
 //!
 //! ```text
 //! MULTI   DEL h, HSET h a 1, HSET h b 2   GET x     SET done 1   EXEC
@@ -53,16 +54,9 @@ impl RedisClient<'_> {
         match (transaction.scope(), transaction.watch(), register) {
             (_, WatchState::Failed, _) => self.reply(|reply| reply.null_array()),
             (TransactionScope::SeveralKeys, WatchState::Key { .. } | WatchState::Several, _) => {
-                self.count_unsupported(UnsupportedUse::transaction_keys());
+                self.count_unsupported(UnsupportedUse::watched_keys());
                 self.fail(
                     "CROSSSLOT a transaction with WATCH may use only one key in rondo, but this one uses several",
-                );
-            }
-            (TransactionScope::SeveralKeys, ..) if self.shared.node.rules.has_atomic_multi => {
-                self.count_unsupported(UnsupportedUse::transaction_keys());
-                self.fail(
-                    "CROSSSLOT this transaction uses several keys, but the setting redis-multi = \"one-key\" allows \
-                     only one",
                 );
             }
             (_, WatchState::Key { version, .. }, _)

@@ -10,7 +10,7 @@ use super::*;
 fn become_node(world: &mut World, me: u32) {
     let node = |id| ClusterNode { id, address: None, takes_requests: true };
     let cluster = Arc::new(ClusterNodes { me, epoch: 1, nodes: (0..3).map(node).collect() });
-    let rules = RedisRules { is_cluster: true, may_flush: true, ..RedisRules::default() };
+    let rules = RedisRules { is_cluster: true, may_flush: true, allows_non_atomic: true };
     *world.clients.node_facts() = NodeFacts { rules, cluster, ..NodeFacts::default() };
 }
 

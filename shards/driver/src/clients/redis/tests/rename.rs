@@ -182,7 +182,4 @@ fn a_rename_is_refused_where_it_would_have_to_be_atomic_or_cannot_compare() {
     assert!(world.ask("SET a 1\nWATCH a\nMULTI\nRENAME a b\nEXEC").contains("-CROSSSLOT"));
     assert!(world.ask("EVAL \"return redis.call('RENAME', KEYS[1], 'b')\" 1 a").contains("not allowed from script"));
     assert!(world.ask("SELECT 1\nRENAME a b\nSELECT 0").contains("-ERR 'rename' reads before it writes"));
-    world.clients.node_facts().rules.has_atomic_multi = true;
-    assert_eq!(world.ask("RENAME a b\nMULTI\nRENAMENX a b\nEXEC").matches("redis-multi").count(), 2);
-    assert_eq!(world.ask("MGET a b"), "*2 $1 1 $-1");
 }

@@ -18,7 +18,7 @@ fn each_refusal_that_redis_would_not_give_counts_once_under_its_name() {
         ("MULTI\nSADD s 1\nEXEC", "sadd"),
         ("MULTI\nAUTH secret\nEXEC", "multi|auth"),
         ("MULTI\nINCR a\nCOMMAND NONSENSE\nEXEC", "command|nonsense"),
-        ("WATCH a\nMULTI\nINCR b\nEXEC", "exec|several-keys"),
+        ("WATCH a\nMULTI\nINCR b\nEXEC", "watch|several-keys"),
         ("SELECT 1\nINCR a", "lww|read-and-write"),
         ("SELECT 1\nEVAL \"return redis.call('INCR', KEYS[1])\" 1 a", "eval|lww|read-and-write"),
         ("EVALSHA 0 2 a b", "eval|several-keys"),
