@@ -200,6 +200,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::KeyspaceFull
         | Trouble::RequestsFail
         | Trouble::Throttled
+        | Trouble::RedisRefused
         | Trouble::SelfCheckFailed
         | Trouble::Unknown => false,
     }

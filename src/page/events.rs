@@ -59,9 +59,9 @@ fn state_of_job(state: JobState) -> &'static str {
     }
 }
 
-/// A quota that throttles a user is no problem of the node.
+/// A quota that throttles a user is no problem of the node, nor is a refused Redis command.
 fn has_problem(troubles: Troubles) -> bool {
-    troubles.iter().any(|trouble| trouble != Trouble::Throttled)
+    !troubles.without(Trouble::Throttled).without(Trouble::RedisRefused).is_empty()
 }
 
 /// The state of another member, in a few words.
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_throttled_user_is_no_problem_of_a_node() {
-        assert!(!has_problem([Trouble::Throttled].into_iter().collect()));
+        assert!(!has_problem([Trouble::Throttled, Trouble::RedisRefused].into_iter().collect()));
         assert!(has_problem([Trouble::Throttled, Trouble::DiskSlow].into_iter().collect()));
     }
 

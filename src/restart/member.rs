@@ -9,6 +9,7 @@ use rondo_common::admin_api::json_of;
 use rondo_common::admin_api::restart::{HAS_TROUBLE, IS_BEHIND, IS_STOPPING, PlannedMember, RestartReadiness};
 use rondo_common::behind::behind;
 use rondo_common::version::WITH_COMMIT;
+use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::SyncState;
 use rondo_shards::{Node, NodeStatus, PeerStatus, Phase};
 use rondo_storage::Identity;
@@ -68,6 +69,8 @@ impl Restarter {
         let comparisons_left = status.sync.comparisons_left.saturating_sub(comparisons_of_move(&status.view));
         let sync = SyncState { comparisons_left, ..status.sync };
         let installation = marks.reservation(self.started_at.elapsed());
+        // Refused commands say nothing about the node, so they must not stop a rolling restart.
+        let troubles = status.troubles.without(Trouble::RedisRefused);
         Ok(json_of(&RestartReadiness {
             name: status.name.clone(),
             start_id: self.start_id,
@@ -75,7 +78,7 @@ impl Restarter {
             repairs_left: u64::from(sync.wounded_vnodes) + u64::from(sync.comparisons_left),
             is_backing_up,
             is_reserved: installation.is_some(),
-            troubles: Some(status.troubles.iter().map(|trouble| trouble.word().to_owned()).collect()),
+            troubles: Some(troubles.iter().map(|trouble| trouble.word().to_owned()).collect()),
             advertised: Some(status.advertised.clone()),
             is_after_crash: self.is_after_crash,
             installation,

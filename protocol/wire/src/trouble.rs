@@ -73,6 +73,8 @@ numbered! {
         HintsOverdue = 31,
         /// The node has found its data, its caches or a repair cursor wrong, and no requested repair has been clean since.
         SelfCheckFailed = 32,
+        /// Redis commands were refused as unsupported or not atomic. This is no fault of the cluster.
+        RedisRefused = 36,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -111,6 +113,7 @@ impl Trouble {
             Trouble::ObjectsRefused => "objects-refused",
             Trouble::HintsOverdue => "hints-overdue",
             Trouble::SelfCheckFailed => "self-check-failed",
+            Trouble::RedisRefused => "redis-refused",
             Trouble::Unknown => "unknown",
         }
     }
@@ -147,6 +150,7 @@ impl Trouble {
             | Trouble::KeyspaceFull
             | Trouble::RequestsFail
             | Trouble::Throttled
+            | Trouble::RedisRefused
             | Trouble::CertificateExpired
             | Trouble::ClusterKeyApart => false,
         }
@@ -175,11 +179,18 @@ impl Troubles {
         Troubles(self.0 | others.0)
     }
 
+    #[must_use]
+    pub fn without(self, trouble: Trouble) -> Troubles {
+        Troubles(self.0 & !(1 << trouble as u8))
+    }
+
     /// The set for a program of version 0.3.0 or earlier, which would take the troubles of requests for faults of the node.
     #[must_use]
     pub fn without_those_of_requests(self) -> Troubles {
         let of_requests: Troubles =
-            [Trouble::KeyspaceFull, Trouble::RequestsFail, Trouble::Throttled].into_iter().collect();
+            [Trouble::KeyspaceFull, Trouble::RequestsFail, Trouble::Throttled, Trouble::RedisRefused]
+                .into_iter()
+                .collect();
         Troubles(self.0 & !of_requests.0)
     }
 

@@ -53,6 +53,8 @@ pub(crate) fn log_setbacks(shard: ShardIndex, setbacks: &Setbacks, begun: impl I
                     "a quota or a suspension delays or refuses the requests of a user"
                 );
             }
+            // The node logs each kind of refused command once.
+            (Trouble::RedisRefused, ..) => {}
             _ => tracing::warn!(shard, failed = setbacks.failed, "requests fail; `rondo status` names the cause"),
         }
     }

@@ -108,7 +108,10 @@ impl Summary {
             troubles.entry(Trouble::Behind).or_default().retain(|id| wounded.contains(id));
         }
         troubles.retain(|_, ids| !ids.is_empty());
-        let (failing, throttled) = (troubles.remove(&Trouble::RequestsFail), troubles.remove(&Trouble::Throttled));
+        let failing = troubles.remove(&Trouble::RequestsFail);
+        // These concern programs and not the nodes, so they do not count as problems.
+        let notices = [Trouble::RedisRefused, Trouble::Throttled]
+            .map(|trouble| troubles.remove(&trouble).map(|ids| describe(trouble, &names(&ids), &facts)));
         let suspected = troubles.remove(&Trouble::SelfCheckFailed);
         let mut refusing = troubles.remove(&Trouble::NoQuorum);
         // A member does not count replicas with a far clock, so a wrong clock is the cause to name.
@@ -162,20 +165,19 @@ impl Summary {
             all => format!(" There are {} other problems.", all - 1),
         };
         let (is_fine, moving, mut said) = (said.is_empty(), ring.moving, said.into_iter());
-        // A quota that does its work needs no operator, so it does not count as a problem.
-        let mut throttled = throttled.map(|ids| describe(Trouble::Throttled, &names(&ids), &facts));
+        let mut notices = notices.into_iter().flatten();
         let (text, remedy) = match (said.next(), moving) {
             (Some((text, remedy)), Some(_)) if !absent.0.is_empty() => {
                 (text + &count, Some(remedy + BLOCKED_MOVE_HINT))
             }
             (Some((text, remedy)), _) => (text + &count, Some(remedy)),
             (None, Some(moving)) => (keys_are_moving(moving, ring.takers, ring.givers), Some(MOVE_REMEDY.to_owned())),
-            (None, None) => match throttled.take() {
+            (None, None) => match notices.next() {
                 Some((text, remedy)) => (format!("The nodes are healthy. {text} {remedy}"), None),
                 None => (all_is_well(members.len(), ring.keyless), None),
             },
         };
-        let others = said.chain(throttled).map(|(text, remedy)| Problem { text, remedy }).collect();
+        let others = said.chain(notices).map(|(text, remedy)| Problem { text, remedy }).collect();
         Summary { is_well: remedy.is_none(), text, remedy, moving, is_only_moving: is_fine && moving.is_some(), others }
     }
 }
@@ -450,6 +452,18 @@ mod tests {
         check([(&[Trouble::DataLost], IN_SYNC)], 0, text, "`rondo damage list --data DIR`");
         let both = [(&[Trouble::DataLost][..], IN_SYNC), (&[Trouble::ShardSilent][..], IN_SYNC)];
         check(both, 0, &format!("{text} There is 1 other problem."), "`rondo damage list --data DIR`");
+    }
+
+    #[test]
+    fn refused_redis_commands_are_named_and_leave_the_cluster_well() {
+        let summary = |troubles: &[Trouble]| {
+            let report = Some(MemberReport { troubles: troubles.iter().copied().collect(), ..Default::default() });
+            Summary::of(&[Member { id: NodeId::of_name("n1"), name: "n1", report, clock: None }], RingFacts::default())
+        };
+        let alone = summary(&[Trouble::RedisRefused]);
+        assert!(alone.is_well && alone.text.starts_with("The nodes are healthy. Redis commands were refused at n1"));
+        let second = summary(&[Trouble::RedisRefused, Trouble::DiskFull]);
+        assert!(!second.is_well && second.others[0].remedy.contains("redis-multi"), "{second:?}");
     }
 
     #[test]

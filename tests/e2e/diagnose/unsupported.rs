@@ -27,6 +27,10 @@ fn unsupported_commands_are_shown_by_name_and_user_and_logged_once() {
     let printed = || String::from_utf8_lossy(&n1.order(&["clients"]).stdout).into_owned();
     assert!(eventually(|| printed().contains("rondo has no sorted sets")), "{}", printed());
 
+    let status = || cluster.rondo(&["status"]);
+    let is_named = || String::from_utf8_lossy(&status().stdout).contains("Redis commands were refused at n0 and n1");
+    assert!(eventually(|| is_named() && status().status.success()), "{:?}", status());
+
     let of_shop = "unsupported0:command=zadd,user=shop,calls=8\r\n";
     assert!(eventually(|| watcher.redis(n0, "INFO").contains("unsupported_calls:10\r\n")));
     assert!(eventually(|| watcher.redis(n0, "INFO").contains(of_shop)));

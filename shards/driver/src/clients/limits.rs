@@ -181,3 +181,6 @@ pub const REDIS_QUOTA_WAIT_MAX: Duration = rondo_protocol::limits::REQUEST_TIMEO
 pub const QUOTA_TROUBLE_SECONDS: usize = 10;
 /// The seconds over which the share of failed requests is taken. They are few, so that the verdict follows a recovery.
 pub const FAILURE_TROUBLE_SECONDS: usize = 3;
+/// How long an unsupported Redis command is reported as a trouble. An operator can look after a test run, and a single
+/// mistyped command fires no alert.
+pub const UNSUPPORTED_TROUBLE_FOR: Duration = Duration::from_secs(300);

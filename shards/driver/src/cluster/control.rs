@@ -20,6 +20,7 @@ use rondo_protocol::topology::site::{LinkRequest, SiteChange, SiteError};
 use rondo_protocol::topology::{
     Agreement, AgreementAction, AgreementMessage, ChangeError, DurableState, Member, NOBODY, Topology, TopologyChange,
 };
+use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, NodeState};
 use rondo_protocol::wire::peer::PeerMessage;
@@ -290,12 +291,23 @@ impl Control {
 fn post(cx: &mut ControlContext<'_>, letters: Letters) {
     let epoch = cx.core.epoch();
     for (node, mut gossip) in letters {
-        if cx.peers.links().last_version(node).is_some_and(|version| version < PeerVersion::Six) {
+        if let Some(version) = cx.peers.links().last_version(node) {
             for details in gossip.news.iter_mut().filter_map(|news| news.state.details.as_mut()) {
-                details.troubles = details.troubles.without_those_of_requests();
+                details.troubles = troubles_for(version, details.troubles);
             }
         }
         cx.peers.send_to_control(node, epoch, PeerMessage::Gossip { gossip }, cx.now.instant);
+    }
+}
+
+/// Removes the troubles that a peer of this `version` would take for faults of the node, because it does not know them.
+fn troubles_for(version: PeerVersion, troubles: Troubles) -> Troubles {
+    if version < PeerVersion::Six {
+        troubles.without_those_of_requests()
+    } else if version <= PeerVersion::Eight {
+        troubles.without(Trouble::RedisRefused)
+    } else {
+        troubles
     }
 }
 

@@ -140,6 +140,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::KeyspaceFull
         | Trouble::RequestsFail
         | Trouble::Throttled
+        | Trouble::RedisRefused
         | Trouble::FutureVersions
         | Trouble::NoQuorum
         | Trouble::DiskSlow

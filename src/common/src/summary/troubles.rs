@@ -190,6 +190,12 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
             format!("A quota or a suspension delays or refuses requests at {list}."),
             "`rondo slow` names the user.".into(),
         ),
+        Trouble::RedisRefused => (
+            format!("Redis commands were refused at {list} in the last 5 minutes, as unsupported or not atomic."),
+            "Libraries may hide these errors: `rondo clients` names the commands and their users. The setting \
+             redis-multi = \"in-order\" allows MSET, RENAME and transactions on several keys."
+                .into(),
+        ),
         Trouble::Unknown => (
             format!("{list} reports a problem that this version of rondo does not know."),
             "Run `rondo status --admin ADDR` for that node, with the rondo version that runs there.".into(),

@@ -10,6 +10,7 @@ use super::texts::needs_register;
 impl RedisClient<'_> {
     #[cold]
     pub(super) fn count_unsupported(&mut self, refused: UnsupportedUse) {
+        self.connections.activity.unsupported_at = Some(self.now);
         let account = self.connection().account;
         Arc::make_mut(&mut self.shared.unsupported).count(&self.connections.accounts.get(account).name, refused);
     }

@@ -10,7 +10,7 @@ use super::answers::{KeyspaceAnswers, ReplyCounters};
 use super::slow::SlowRequests;
 use super::usage::{Meter, Usage};
 use crate::clients::label::ClientLabel;
-use crate::clients::limits::{FAILURE_TROUBLE_SECONDS, QUOTA_TROUBLE_SECONDS, SECONDS_KEPT};
+use crate::clients::limits::{FAILURE_TROUBLE_SECONDS, QUOTA_TROUBLE_SECONDS, SECONDS_KEPT, UNSUPPORTED_TROUBLE_FOR};
 use crate::histogram::Histogram;
 
 /// The requests of a shard's clients in about one second.
@@ -38,6 +38,8 @@ pub(in crate::clients) struct Activity {
     /// The failed requests up to then, and the refusals of each full keyspace.
     failed: u64,
     full_refusals: Vec<u64>,
+    /// When a Redis command was last refused as unsupported.
+    pub(in crate::clients) unsupported_at: Option<Instant>,
 }
 
 /// The requests of a second that were not served, or not at once.
@@ -83,11 +85,13 @@ impl Activity {
         let latest = || self.latest_first().take(FAILURE_TROUBLE_SECONDS);
         let (failed, all) = latest()
             .fold((0, 0), |(failed, all), second| (failed + second.setbacks.failed, all + second.usage.admitted()));
+        let is_recent = |at: Instant| self.seconds.back().is_some_and(|last| last.ended < at + UNSUPPORTED_TROUBLE_FOR);
         let troubles = [
             recent().any(|setbacks| setbacks.full_keyspace.is_some()).then_some(Trouble::KeyspaceFull),
             // A single failure is no pattern.
             (1 < failed && all < 100 * failed).then_some(Trouble::RequestsFail),
             recent().any(|setbacks| setbacks.throttled_user.is_some()).then_some(Trouble::Throttled),
+            self.unsupported_at.is_some_and(is_recent).then_some(Trouble::RedisRefused),
         ];
         troubles.into_iter().flatten().collect()
     }

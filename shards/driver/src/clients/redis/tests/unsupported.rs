@@ -1,6 +1,11 @@
 //! The counts of unsupported commands and scripts.
 
+use core::time::Duration;
+
+use rondo_protocol::trouble::Trouble;
+
 use super::*;
+use crate::clients::limits::UNSUPPORTED_TROUBLE_FOR;
 
 fn counted(world: &World) -> Vec<String> {
     world.clients.unsupported().iter().map(|count| format!("{} {}", count.name, count.calls)).collect()
@@ -61,4 +66,19 @@ fn a_transaction_is_not_applied_without_its_unsupported_script() {
         let said = World::new().ask(&format!("SET a 1\nMULTI\nDEL a\nEVAL \"{script}\" 1 a\nEXEC\nGET a"));
         assert!(said.contains("-EXECABORT") && said.ends_with("$1 1"), "{said}");
     }
+}
+
+#[test]
+fn an_unsupported_command_is_a_trouble_for_some_minutes() {
+    let has_trouble_after = |world: &mut World, time| {
+        world.wait(time);
+        world.clients.end_second(world.now.instant);
+        world.clients.troubles().contains(Trouble::RedisRefused)
+    };
+    let (mut world, second) = (World::new(), Duration::from_secs(1));
+    world.ask("GET");
+    assert!(!has_trouble_after(&mut world, second));
+    world.ask("ZADD z 1 a");
+    assert!(has_trouble_after(&mut world, UNSUPPORTED_TROUBLE_FOR - second));
+    assert!(!has_trouble_after(&mut world, second));
 }
