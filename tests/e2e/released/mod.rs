@@ -14,6 +14,7 @@ mod opens;
 mod repair;
 mod store;
 mod stored;
+mod table;
 mod watch;
 
 use std::net::{Ipv4Addr, TcpListener};
@@ -34,6 +35,7 @@ const THIRD: &str = "a295e246";
 const FOURTH: &str = "0b0f17cd";
 const FIFTH: &str = "ed1d7901";
 const SIXTH: &str = "75cc1762";
+const SEVENTH: &str = "36835af1";
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;
@@ -113,6 +115,12 @@ fn more_nodes_than_replicas_of_the_fourth_release_are_upgraded_one_by_one_withou
 #[ignore = "second tier: needs the released programs"]
 fn more_nodes_than_replicas_of_the_fifth_release_are_upgraded_one_by_one_without_a_failed_request() {
     upgrade_under_load(FIFTH, 4);
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn more_nodes_than_replicas_of_the_seventh_release_are_upgraded_one_by_one_without_a_failed_request() {
+    upgrade_under_load(SEVENTH, 4);
 }
 
 fn upgrade_under_load(commit: &str, nodes: usize) {

@@ -1,158 +1,84 @@
-//! The clusters that the releases have left behind, and their content according to `released/README.md`.
+//! Unpacks and starts a cluster of the table, and compares its keys with the expected ones.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::MutexGuard;
 
-use rondo_client::blocking::Client;
-use rondo_client::{Login, Operation, Options, Outcome};
-use tempfile::TempDir;
+use serde_json::{Value, json};
+use tempfile::{NamedTempFile, TempDir};
 
-use super::{BASE_PORT, released, sh, take_ports, unpack_program};
-use crate::support::account::patient;
+use super::table::{Archive, Content, Site};
+use super::{released, sh, take_ports, unpack_program};
 use crate::support::eventually;
 use crate::support::redis::Program;
 
-const THREE_NODES: &[&str] = &["n1", "n2", "n3"];
-
-/// An archive with the directories, settings and backups of a cluster that was killed.
-#[derive(Clone, Copy)]
-pub struct Archive {
-    file: &'static str,
-    /// The folder inside the archive.
-    home: &'static str,
-    nodes: &'static [&'static str],
-    /// The file with the cluster key, if the cluster is closed.
-    pub key_file: &'static str,
-    /// `k1` to this key were stored before the backup, and every tenth of them was deleted.
-    early_keys: u32,
-    /// These further keys are in the log alone.
-    late_keys: u32,
-    /// Each value ends with this text, repeated so often.
-    padding: Option<(&'static str, usize)>,
+/// This version's program.
+pub fn new_program() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_rondo"))
 }
 
-pub const CLOSED: Archive = Archive {
-    file: "closed-killed.tar.xz",
-    home: "cluster",
-    nodes: THREE_NODES,
-    key_file: "cluster.key",
-    early_keys: 400,
-    late_keys: 200,
-    padding: None,
-};
-pub const RUNS: Archive = Archive {
-    file: "runs-killed.tar.xz",
-    home: "runs",
-    early_keys: 8000,
-    late_keys: 100,
-    padding: Some(("x", 2000)),
-    ..CLOSED
-};
-pub const COMPRESSED: Archive = Archive {
-    file: "compressed-killed.tar.xz",
-    early_keys: 1000,
-    late_keys: 100,
-    padding: Some(("a ring of nodes, ", 60)),
-    ..CLOSED
-};
-/// Four nodes whose ring has split, and their standby `b1`, which lacks the late keys.
-pub const SITES: Archive = Archive {
-    file: "split-and-standby-killed.tar.xz",
-    home: "sites",
-    nodes: &["n1", "n2", "n3", "n4", "b1"],
-    key_file: "a.key",
-    early_keys: 1000,
-    late_keys: 100,
-    padding: None,
-};
-
-impl Archive {
-    /// The keys of the keyspace `default` and their values. A backup, or a cluster that was stopped cleanly, lacks the
-    /// late ones.
-    pub fn keys(self, has_late_keys: bool) -> Vec<(String, Option<String>)> {
-        let last = if has_late_keys { self.early_keys + self.late_keys } else { self.early_keys };
-        let padding = self.padding.map(|(text, times)| format!("-{}", text.repeat(times))).unwrap_or_default();
-        let word = |number: u32| match number {
-            _ if self.early_keys < number => Some("late"),
-            _ if number.is_multiple_of(10) => None,
-            _ if number.is_multiple_of(2) => Some("first"),
-            _ => Some("second"),
-        };
-        let value = |number: u32| word(number).map(|word| format!("{word}-{number}{padding}"));
-        (1..=last).map(|number| (format!("k{number}"), value(number))).collect()
-    }
-
-    pub fn check_keys(self, client: &Client, has_late_keys: bool) {
-        for keys in self.keys(has_late_keys).chunks(200) {
-            let gets = keys.iter().map(|(key, _)| Operation::get(key.clone())).collect();
-            for ((key, value), found) in keys.iter().zip(client.batch(gets, &patient())) {
-                let Ok(Outcome::Get(found)) = found else { panic!("{key}: {found:?}") };
-                assert!(found.value().map(|value| value.to_vec()) == value.clone().map(String::into_bytes), "{key}");
-            }
-        }
-    }
-}
-
-/// An unpacked archive, with the program that made it.
+/// An unpacked archive.
 pub struct StoredCluster {
-    /// Dropped first, because they use the directory and the ports.
-    nodes: Vec<Program>,
+    /// The processes, each with the port of its site. Dropped first, because they use the directory and the ports.
+    nodes: Vec<(u16, Program)>,
     ports: Option<MutexGuard<'static, ()>>,
-    archive: Archive,
+    pub archive: Archive,
+    /// The site that commands go to.
+    pub site: Site,
     pub home: PathBuf,
-    pub old_program: PathBuf,
-    _directory: TempDir,
+    folder: PathBuf,
+    directory: TempDir,
 }
 
 impl StoredCluster {
     /// Prints a skip and returns `None` if the release is missing.
-    pub fn unpack(commit: &str, archive: Archive) -> Option<StoredCluster> {
-        let folder = released(commit)?;
+    pub fn unpack(archive: Archive) -> Option<StoredCluster> {
+        println!("{} of {}", archive.files[0], archive.commit);
+        let folder = released(archive.commit)?;
         let directory = TempDir::new().expect("a temporary directory");
-        sh("tar -xJf \"$1\" -C \"$2\"", &[&folder.join(archive.file), directory.path()]);
+        for file in archive.files {
+            sh("tar -xJf \"$1\" -C \"$2\"", &[&folder.join(file), directory.path()]);
+        }
         let home = directory.path().join(archive.home);
         sh("for key in \"$1\"/*.key; do [ ! -e \"$key\" ] || chmod 600 \"$key\"; done", &[&home]);
-        let old_program = unpack_program(&folder, directory.path());
-        Some(StoredCluster { nodes: Vec::new(), ports: None, archive, home, old_program, _directory: directory })
+        Some(StoredCluster { nodes: Vec::new(), ports: None, site: archive.primary, archive, home, folder, directory })
     }
 
-    /// Starts the nodes with this version's program, and connects to them once the first has links to all others.
-    pub fn start(&mut self) -> Client {
-        self.ports = Some(take_ports());
-        for node in self.archive.nodes {
-            let mut command = Command::new(env!("CARGO_BIN_EXE_rondo"));
-            command.args(["serve", "--config", &format!("{node}.toml")]).current_dir(&self.home);
-            let log = fs::File::create(self.log_of(node)).expect("the folder is writable");
-            self.nodes.push(Program::start(command.stdin(Stdio::null()).stderr(log)).expect("it starts"));
+    /// The program that made the archive.
+    pub fn old_program(&self) -> PathBuf {
+        let program = self.directory.path().join("released-rondo");
+        if program.exists() { program } else { unpack_program(&self.folder, self.directory.path()) }
+    }
+
+    /// Starts `site` with this version's program, and sends the later commands to it. Returns once its first node has
+    /// links to all others.
+    pub fn start(&mut self, site: Site) {
+        self.ports.get_or_insert_with(take_ports);
+        self.site = site;
+        for line in site.commands {
+            let log = fs::File::options().create(true).append(true).open(self.home.join("nodes.log"));
+            let log = log.expect("the folder is writable");
+            let mut command = Command::new(new_program());
+            command.args(line.split(' ')).current_dir(&self.home).stdin(Stdio::null()).stdout(Stdio::null());
+            self.nodes.push((site.port, Program::start(command.stderr(log)).expect("it starts")));
         }
-        let connect = || match self.password("shop") {
-            Some(password) => Client::connect_as(Login::new("shop", &password), &[address()]),
-            None => Client::connect(&[address()]),
-        };
-        let is_up = || connect().is_ok_and(|client| client.get("k1", &Options::new()).is_ok());
-        assert!(eventually(is_up), "the cluster does not answer{}", self.logs());
+        let succeeds = |line: &str| self.run(new_program(), "shop", line).status.success();
+        assert!(eventually(|| succeeds("get k1")), "the cluster does not answer\n{}", self.logs());
         // A quorum answers gets, but a report such as `rondo audit` fails until all members answer.
-        let mut audit = self.command(Path::new(env!("CARGO_BIN_EXE_rondo")), "shop", "audit --admin n1/admin.sock");
-        let all_answer = || audit.output().is_ok_and(|output| output.status.success());
-        assert!(eventually(all_answer), "a member does not answer{}", self.logs());
-        connect().expect("the cluster is up")
+        let audit = format!("audit --admin {}", site.admin);
+        assert!(eventually(|| succeeds(&audit)), "a member does not answer\n{}", self.logs());
     }
 
-    /// Kills all nodes but the last one of the archive.
-    pub fn kill_all_but_last(&mut self) {
-        self.nodes.drain(..self.nodes.len() - 1);
-    }
-
-    fn log_of(&self, node: &str) -> PathBuf {
-        self.home.join(format!("{node}.log"))
+    pub fn kill(&mut self, site: Site) {
+        self.nodes.retain(|(port, _)| *port != site.port);
     }
 
     /// The logs of the nodes, for the message of a failed test.
     fn logs(&self) -> String {
-        let log = |node: &&str| format!("\n{node}:\n{}", fs::read_to_string(self.log_of(node)).unwrap_or_default());
-        self.archive.nodes.iter().map(log).collect()
+        fs::read_to_string(self.home.join("nodes.log")).unwrap_or_default()
     }
 
     /// `None` in an open cluster.
@@ -161,25 +87,55 @@ impl StoredCluster {
         file.exists().then(|| fs::read_to_string(file).expect("it is text").trim().to_owned())
     }
 
-    /// A command line of `program`, in the cluster's folder. In a closed cluster it logs in as `user`.
-    pub fn command(&self, program: &Path, user: &str, line: &str) -> Command {
+    /// Runs a command line of `program`, in the cluster's folder. In a closed cluster it logs in as `user`.
+    pub fn run(&self, program: &Path, user: &str, line: &str) -> Output {
         let mut command = Command::new(program);
-        command.args(line.split(' ')).current_dir(&self.home).stdin(Stdio::null()).env("RONDO_ADDR", address());
+        command.args(line.split(' ')).current_dir(&self.home).stdin(Stdio::null());
+        command.env("RONDO_ADDR", format!("127.0.0.1:{}", self.site.port));
         if let Some(password) = self.password(user) {
             command.env("RONDO_USER", user).env("RONDO_PASSWORD", password);
         }
-        command
+        command.output().expect("the program starts")
     }
 
     /// Runs a command line that must succeed, as the user `shop`. Returns its output.
     pub fn said(&self, program: &Path, line: &str) -> String {
-        let output = self.command(program, "shop", line).output().expect("the program starts");
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{line}: {}: {complaint}{}", output.status, self.logs());
-        String::from_utf8(output.stdout).expect("text").trim_end().to_owned()
+        let output = self.run(program, "shop", line);
+        let (said, complaint) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        assert!(output.status.success(), "{line}: {}: {said}{complaint}{}", output.status, self.logs());
+        said.trim_end().to_owned()
+    }
+
+    /// Reads the `expected` keys with `program`.
+    pub fn check(&self, program: &Path, expected: &Content) {
+        check_content(expected, |line| self.run(program, "shop", line));
     }
 }
 
-fn address() -> String {
-    format!("127.0.0.1:{BASE_PORT}")
+/// Gets each `expected` key with the command `batch`, and compares its values. `run` runs a command line of rondo.
+pub fn check_content(expected: &Content, run: impl Fn(&str) -> Output) {
+    let keyspaces: BTreeSet<&str> = expected.keys().map(|(keyspace, _)| *keyspace).collect();
+    for keyspace in keyspaces {
+        let keys: Vec<_> = expected.iter().filter(|((own, _), _)| *own == keyspace).collect();
+        let mut file = NamedTempFile::new().expect("a temporary file");
+        let gets: String =
+            keys.iter().map(|((_, key), _)| format!("{}\n", json!({ "op": "get", "key": key }))).collect();
+        file.write_all(gets.as_bytes()).expect("written");
+        let output = run(&format!("batch {} --keyspace {keyspace} --timeout 30s", file.path().display()));
+        let answers = String::from_utf8(output.stdout).expect("JSON is text");
+        assert_eq!(answers.lines().count(), keys.len(), "{keyspace}: {}", String::from_utf8_lossy(&output.stderr));
+        for (((_, key), values), answer) in keys.into_iter().zip(answers.lines()) {
+            assert!(values_of(answer) == *values, "{keyspace} {key}: {answer:.400}");
+        }
+    }
+}
+
+/// The sorted values in one answer of `rondo batch`.
+fn values_of(line: &str) -> Vec<String> {
+    let answer: Value = serde_json::from_str(line).expect("JSON");
+    assert!(["found", "not_found"].contains(&answer["result"].as_str().expect("a word")), "{answer}");
+    let values = answer["values"].as_array().into_iter().flatten();
+    let mut values: Vec<_> = values.map(|value| value["value"].as_str().expect("text").to_owned()).collect();
+    values.sort();
+    values
 }

@@ -31,16 +31,12 @@ impl Dev {
 
     /// Like `start`, but runs the shell command `order` first.
     pub fn start_after(order: &str) -> Dev {
-        Dev::start_on(TempDir::new().expect("a temporary directory"), "rondo-dev", free_ports(), order, 1)
-    }
-
-    /// Starts nodes on the data directory `name` in `directory`, which may already exist.
-    pub fn start_on(directory: TempDir, name: &str, base_port: u16, order: &str, shards: u16) -> Dev {
-        let data = directory.path().join(name);
+        let (directory, base_port) = (TempDir::new().expect("a temporary directory"), free_ports());
+        let data = directory.path().join("rondo-dev");
         let mut command = Command::new("sh");
         command
             .args(["-c", &format!("{order}; exec \"$@\""), "sh", env!("CARGO_BIN_EXE_rondo")])
-            .args(["dev", "--nodes", "3", "--shards", &shards.to_string(), "--base-port", &base_port.to_string()])
+            .args(["dev", "--nodes", "3", "--shards", "1", "--base-port", &base_port.to_string()])
             .args([Path::new("--data"), &data])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

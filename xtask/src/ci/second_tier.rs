@@ -13,7 +13,7 @@ const SLOW: [&str; 2] = ["second tier: slow", "second tier: needs the released p
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Group {
     Linters,
-    /// One test for each release.
+    /// The tests that open the data of each release.
     Released,
     Slow,
     /// These take both cores at a raised priority, which would starve any test beside them.
