@@ -145,7 +145,7 @@ fn admit(
             room?;
         }
     }
-    cx.check_append(object)?;
+    cx.check_merge(object, |_| true)?;
     if cx.state.is_overloaded || !operations.has_room_for_write(object.bytes().len()) {
         return Err(Refusal::Busy);
     }

@@ -98,7 +98,11 @@ impl Merge {
         {
             return self.refuse(Refusal::EpochTooOld, cx);
         }
-        if let Err(refusal) = cx.check_append(&self.object) {
+        let has_version = |dot| match current.as_deref() {
+            Some(LoadResult::Object { object, .. }) => object.siblings().any(|sibling| sibling.dot == dot),
+            Some(LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable) | None => false,
+        };
+        if let Err(refusal) = cx.check_merge(&self.object, has_version) {
             return self.refuse(refusal, cx);
         }
         let (merged, lsn_known) = match current.as_deref() {

@@ -12,7 +12,7 @@ use super::durability::{Durability, Waiter};
 use super::first_contact::FirstContact;
 use super::shard_clock::ShardClock;
 use super::stop_notice::StopNotice;
-use crate::causality::{ClockError, Hlc};
+use crate::causality::{ClockError, Dot, Hlc};
 use crate::coordinator::counted_cover::CountedCover;
 use crate::coordinator::flow::state::Flow;
 use crate::coordinator::late_replicas::{LateRank, LateReplicas, stuck_at};
@@ -215,6 +215,18 @@ impl Context<'_> {
     #[inline]
     pub(crate) fn check_append(&self, object: &EncodedObject) -> Result<(), Refusal> {
         self.state.durability.check_append(object.is_deleted())
+    }
+
+    /// Checks that the disk allows merging `object`. A full disk takes a delete, also one that leaves other siblings, if
+    /// `has_version` is true for those.
+    #[inline]
+    pub(crate) fn check_merge(&self, object: &EncodedObject, has_version: impl Fn(Dot) -> bool) -> Result<(), Refusal> {
+        let durability = &self.state.durability;
+        durability.check_append(false).or_else(|_| {
+            let mut values = object.siblings().filter(|sibling| sibling.kind.value().is_some());
+            let has_tombstone = object.siblings().any(|sibling| sibling.kind.value().is_none());
+            durability.check_append(object.is_deleted() || has_tombstone && values.all(|value| has_version(value.dot)))
+        })
     }
 
     /// Appends the new object of `key` to the log. If the hybrid clock needs a higher upper bound, that bound is logged
