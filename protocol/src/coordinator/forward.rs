@@ -3,7 +3,8 @@
 //!
 //! A replica whose own disk holds a write up *passes it on* in the same way, but only to replicas that are in time. If
 //! they refuse it, it comes back and waits for the disk. If all disks are slow, the unanswered write soon makes each
-//! replica overdue for the one that sent it, so it does not circle.
+//! replica overdue for the one that sent it, so it does not circle. A replica whose disk is full passes on the puts of its
+//! clients, and refuses one that comes back.
 //!
 //! ```text
 //! forwarded ──reply──► passed on to the client
@@ -57,7 +58,11 @@ pub(crate) fn start(
     if plan.options.is_ttl_absolute && cx.state.clock_skew.is_ours_off(cx.now) {
         return cx.refuse(requester, Refusal::ClockSkew);
     }
-    begin(Forward::new(requester, request, plan, ReplicaSet::NONE, cx), operations, cx);
+    let mut own = ReplicaSet::NONE;
+    if let Some(place) = plan.me {
+        own.set(place.into());
+    }
+    begin(Forward::new(requester, request, plan, own, cx), operations, cx);
 }
 
 /// Turns the waiting put of `ticket` into a forwarded write, which goes to none of the replicas in `passed_over`.

@@ -243,6 +243,10 @@ fn dispatch(requester: Requester, request: DataRequest, plan: Plan, operations: 
         DataRequest::Put { .. } | DataRequest::Delete { .. } if plan.me.is_none() => {
             forward::start(requester, request, plan, operations, cx);
         }
+        // The node stays ready on a full disk, so load balancers keep sending it puts.
+        DataRequest::Put { .. } if cx.state.durability.is_full() && matches!(requester, Requester::Client(_)) => {
+            forward::start(requester, request, plan, operations, cx);
+        }
         DataRequest::Put { .. } | DataRequest::Delete { .. } => {
             put::start(requester, request, plan, WhenStuck::PassesOn, operations, cx);
         }

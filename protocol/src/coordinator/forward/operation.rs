@@ -39,7 +39,7 @@ impl Forward {
         Forward { requester, request, plan, tried, target, begun: cx.now.instant, shared_refusal: None }
     }
 
-    /// True if this node could coordinate the write itself, but its disk is slow.
+    /// True if this node could coordinate the write itself, but its disk is slow or full.
     pub(super) fn is_passed_on(&self) -> bool {
         self.plan.me.is_some()
     }
