@@ -206,8 +206,10 @@ impl<D: Disk> WalWriter<D> {
         let wanted = self.segment_bytes.max(needed);
         match self.make_segment(wanted).await {
             Err(error) if may_use_reserve && error.trouble() == DiskTrouble::NoSpace => {
+                // The reserve may be used up before the deletes in it have freed the space of a whole segment.
                 if self.reserve_bytes < needed {
-                    return Err(error);
+                    let small = FIRST_SEGMENT_BYTES.max(needed);
+                    return if small < wanted { self.make_segment(small).await } else { Err(error) };
                 }
                 let bytes = core::mem::take(&mut self.reserve_bytes);
                 let file = self.disk.open(RESERVE_PATH).await.map_err(StorageError::io("open", RESERVE_PATH))?;
