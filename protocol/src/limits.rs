@@ -133,6 +133,13 @@ pub const REGISTER_LEAD_BYTES_MAX: usize = 16 * 1024;
 /// The initial cap on a coordinator's random backoff after a Paxos conflict. If the failed attempt took longer than
 /// this, the attempt's duration is the cap instead. The cap doubles on each of the next four retries.
 pub const REGISTER_PAUSE: Duration = Duration::from_millis(4);
+/// The bytes of register values that the votes of a shard may write each second while its disk is full. The log's
+/// reserve then lasts for eight checkpoints. Further votes get `Busy`.
+pub const FULL_DISK_COPY_BYTES_A_SECOND: u32 = 2 * 1024 * 1024;
+/// How far promises may run ahead of that rate.
+pub const FULL_DISK_PROMISE_BURST: Duration = Duration::from_millis(500);
+/// The same for accepted records. It is longer, so that the promises leave time for the records of their changes.
+pub const FULL_DISK_ACCEPT_BURST: Duration = Duration::from_secs(2);
 
 /// A page of a key listing ends when its keys total this many bytes, which is well below the size of a client's frame.
 pub const KEY_PAGE_BYTES_MAX: usize = 1024 * 1024;

@@ -338,3 +338,24 @@ fn a_change_that_the_former_primary_may_have_applied_and_forgotten_is_not_applie
         }
     }
 }
+
+#[test]
+fn full_disks_refuse_the_puts_around_a_delete_but_not_the_delete() {
+    let mut own = Coordinator::new(ConflictPolicy::Register);
+    let put = || Action::Put(Bytes::from_static(b"a"));
+    for (client, action) in [(1, put()), (2, Action::Delete), (3, put())] {
+        own.change(client, Vec::new(), Condition::Always, action);
+    }
+    // The first put has its own attempt. The delete and the second put share one.
+    own.promise(&Vote::Refused(Refusal::DiskFull));
+    own.promise(&Vote::Refused(Refusal::DiskFull));
+    let refusals = core::mem::take(&mut own.outside.replies);
+    let is_full = |reply: &DataReply| matches!(reply, DataReply::Refused { refusal: Refusal::DiskFull, .. });
+    assert!(refusals.len() == 2 && refusals.iter().all(is_full), "{refusals:?}");
+
+    own.change(4, Vec::new(), Condition::Always, put());
+    own.shard.pass(Duration::from_millis(100), |effect| own.outside.note(effect));
+    own.promise(&Vote::Nothing);
+    assert_eq!(own.accept(&Vote::Taken).value, None, "the third put has joined the delete");
+    assert_eq!(own.outside.replies.iter().map(told).collect::<Vec<_>>(), [(true, None)]);
+}

@@ -1,6 +1,8 @@
 //! The votes of a replica on a register: none before it is durable, and none against a promise.
 
 use rondo_protocol::causality::{ActorId, Ballot, Dot, Hlc};
+use rondo_protocol::event::DiskState;
+use rondo_protocol::limits::FULL_DISK_PROMISE_BURST;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::EncodedObject;
@@ -10,6 +12,7 @@ use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
+use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 use rondo_protocol::{Effect, Event};
 use std::sync::Arc;
@@ -64,7 +67,7 @@ fn ballot(round: u64) -> Ballot {
 }
 
 fn prepare(round: u64) -> PeerMessage {
-    PeerMessage::RegPrepare { ticket: Ticket::from_u64(9), key: key(), ballot: ballot(round) }
+    PeerMessage::RegPrepare { ticket: Ticket::from_u64(9), key: key(), ballot: ballot(round), adds_nothing: false }
 }
 
 fn accept(round: u64) -> PeerMessage {
@@ -119,4 +122,54 @@ fn nothing_is_taken_against_a_promise() {
         replica.ask(PeerMessage::RegRead { ticket: Ticket::from_u64(9), key: key(), is_whole: true }),
         [Vote::Record(record(9))]
     );
+}
+
+/// A replica that has stored a value of `bytes` under ballot 1, and whose disk is full since.
+fn full_replica(bytes: usize) -> Replica {
+    let mut replica = Replica::new(&["n1", "n2"]);
+    assert_eq!(replica.vote(accept_value(1, bytes)), Vote::Taken);
+    replica.handle(Event::DiskChanged { state: DiskState::Full });
+    replica
+}
+
+impl Replica {
+    fn vote(&mut self, question: PeerMessage) -> Vote {
+        let mut votes = self.ask(question);
+        votes.extend(self.sync());
+        assert_eq!(votes.len(), 1, "{votes:?}");
+        votes.remove(0)
+    }
+}
+
+fn prepare_delete(round: u64) -> PeerMessage {
+    PeerMessage::RegPrepare { ticket: Ticket::from_u64(9), key: key(), ballot: ballot(round), adds_nothing: true }
+}
+
+fn accept_value(round: u64, bytes: usize) -> PeerMessage {
+    let empty = RegisterRecord::of(&record(round)).expect("a register");
+    let record = RegisterRecord { written: ballot(round), value: Some(vec![0; bytes].into()), ..empty }.encode();
+    PeerMessage::RegAccept { ticket: Ticket::from_u64(9), key: key(), record }
+}
+
+#[test]
+fn a_full_disk_votes_only_for_changes_that_add_nothing() {
+    let (mut replica, full) = (full_replica(100), Vote::Refused(Refusal::DiskFull));
+    assert_eq!(replica.vote(prepare(5)), full);
+    assert!(matches!(replica.vote(prepare_delete(5)), Vote::Record(_)));
+    assert_eq!(replica.vote(accept_value(5, 101)), full);
+    assert_eq!(replica.vote(accept_value(5, 50)), Vote::Taken);
+    assert_eq!(replica.vote(accept(6)), Vote::Taken);
+    assert_eq!(replica.vote(prepare(9)), full, "the record of this change would be refused");
+}
+
+#[test]
+fn a_full_disk_limits_the_rate_of_copied_values_but_not_of_tombstones() {
+    let mut replica = full_replica(900_000);
+    for round in [5, 6] {
+        assert!(matches!(replica.vote(prepare_delete(round)), Vote::Record(_)));
+    }
+    assert_eq!(replica.vote(prepare_delete(7)), Vote::Refused(Refusal::Busy));
+    replica.0.pass(FULL_DISK_PROMISE_BURST, |_| None);
+    assert!(matches!(replica.vote(prepare_delete(7)), Vote::Record(_)));
+    assert_eq!(replica.vote(accept(7)), Vote::Taken);
 }

@@ -51,7 +51,7 @@ fn a_ballot_gets_no_promise_if_it_is_in_the_future_of_most_clocks() {
     for (third_clock, is_refused) in [(NOW.wall, true), (hlc, false)] {
         let mut shard = shard(Keyspace::new("default", 3, ConflictPolicy::Register), [hlc, third_clock]);
         let ballot = Ballot { epoch: 1, dot: Dot { hlc, ..Dot::default() } };
-        let prepare = PeerMessage::RegPrepare { ticket: TICKET, key: key(0), ballot };
+        let prepare = PeerMessage::RegPrepare { ticket: TICKET, key: key(0), ballot, adds_nothing: false };
         let mut refusals = Vec::new();
         shard.handle(message("n2", hlc, prepare), |effect| {
             if let Effect::Send { message: PeerMessage::RegVote { vote: Vote::Refused(refusal), .. }, .. } = effect {

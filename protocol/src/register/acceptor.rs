@@ -43,7 +43,7 @@ fn admit(
     if !cx.members.view().is_replica(group) {
         return Err(Refusal::BadRequest);
     }
-    if let (Asker::Peer(PeerRequest { peer, .. }), Ask::Prepare(_) | Ask::Accept(_)) = (asker, ask)
+    if let (Asker::Peer(PeerRequest { peer, .. }), Ask::Prepare { .. } | Ask::Accept(_)) = (asker, ask)
         && !cx.members.view().replicas(group).any(|replica| replica == peer.node)
     {
         cx.note_outside_coordinator(peer);
@@ -55,7 +55,7 @@ fn admit(
         return Err(Refusal::Busy);
     }
     // A promise for a ballot in the future would lock all other coordinators out of the key.
-    if matches!(ask, Ask::Prepare(ballot) if cx.state.clock_skew.is_in_future(ballot.dot.hlc, cx.now)) {
+    if matches!(ask, Ask::Prepare { ballot, .. } if cx.state.clock_skew.is_in_future(ballot.dot.hlc, cx.now)) {
         return Err(Refusal::ClockSkew);
     }
     if !cx.state.local_replica().votes(group, key.token()) {

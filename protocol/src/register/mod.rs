@@ -9,9 +9,11 @@
 //! - [`record`] defines what a replica stores, and ensures that a retried change is applied only once.
 //! - [`edit`] defines changes that the coordinator computes from the register's current content.
 //! - `acceptor` implements the replica's role. A replica answers only once its state is durable.
+//! - `full_disk` decides which votes a replica with a full disk stores.
 //! - `coordinator/register` implements the coordinator's role.
 
 pub(crate) mod acceptor;
+mod full_disk;
 pub(crate) mod table;
 pub mod vote;
 pub(crate) mod voting;

@@ -9,6 +9,7 @@ use super::record::Remembered;
 use super::vote::Vote;
 use super::{OlderOutcomes, RegisterRecord};
 use crate::limits::{REGISTER_LEAD_BYTES_MAX, REGISTER_LEADS_BYTES_MAX, REGISTER_LEADS_MAX, REGISTER_QUEUE_MAX};
+use crate::now::Instant;
 use crate::ring::{ObjectKey, Token};
 use crate::ticket::Ticket;
 
@@ -27,6 +28,8 @@ pub(crate) struct Registers {
     /// The registers that need a new Paxos round, because another replica's copy could not be merged. If repair fetched
     /// that copy, the `Ticket` identifies the repair operation to notify afterwards.
     unsettled: Vec<(Option<Ticket>, ObjectKey)>,
+    /// The time up to which votes have used the rate limit of a full disk.
+    pub(super) copied_until: Instant,
 }
 
 /// Work on registers that runs at the end of the current event.

@@ -1,7 +1,7 @@
 //! The state machine of one Paxos request at an acceptor: decides the vote, and sends it once it is durable.
 
-use super::RegisterRecord;
 use super::vote::Vote;
+use super::{RegisterRecord, full_disk};
 use crate::causality::Ballot;
 use crate::event::LoadResult;
 use crate::object::EncodedObject;
@@ -19,8 +19,9 @@ use crate::wire::reply::Refusal;
 pub(crate) enum Ask {
     /// Reads the register: its full stored state if `is_whole` is true, otherwise only its accepted ballot.
     Read { is_whole: bool },
-    /// Asks for a promise to accept nothing below this ballot, and for the stored record.
-    Prepare(Ballot),
+    /// Asks for a promise to accept nothing below this ballot, and for the stored record. `adds_nothing` is true if
+    /// the change cannot make the value larger.
+    Prepare { ballot: Ballot, adds_nothing: bool },
     /// Asks the replica to accept and store this record.
     Accept(EncodedObject),
 }
@@ -47,7 +48,7 @@ impl Ask {
     pub(super) fn bytes(&self) -> usize {
         match self {
             Ask::Accept(record) => record.bytes().len(),
-            Ask::Read { .. } | Ask::Prepare(_) => 0,
+            Ask::Read { .. } | Ask::Prepare { .. } => 0,
         }
     }
 }
@@ -94,7 +95,7 @@ impl Voting {
         self.vote = vote;
         let mut lsn = known_lsn;
         if let Some(object) = news {
-            if let Err(refusal) = cx.check_append(&object) {
+            if let Err(refusal) = full_disk::check_append(&self.ask, &record, cx) {
                 return self.refuse(refusal, cx);
             }
             lsn = cx.append(self.group, &self.key, &object);
@@ -102,7 +103,7 @@ impl Voting {
                 *current = LoadResult::Object { object, lsn };
             }
         }
-        let is_early = matches!(self.ask, Ask::Prepare(_)) && is_planted(Planted::PromiseBeforeDurable);
+        let is_early = matches!(self.ask, Ask::Prepare { .. }) && is_planted(Planted::PromiseBeforeDurable);
         if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
     }
 
@@ -139,8 +140,8 @@ impl Ask {
         match self {
             Ask::Read { is_whole: true } => (told(held), None),
             Ask::Read { is_whole: false } => (Vote::Held(record.accepted), None),
-            Ask::Prepare(ballot) if *ballot < record.promised => (Vote::Promised(record.promised), None),
-            Ask::Prepare(ballot) => {
+            Ask::Prepare { ballot, .. } if *ballot < record.promised => (Vote::Promised(record.promised), None),
+            Ask::Prepare { ballot, .. } => {
                 let is_known = record.promised == *ballot;
                 let promising = || RegisterRecord { promised: *ballot, ..record.clone() }.encode();
                 (told(held), (!is_known).then(promising))

@@ -144,8 +144,8 @@ fn deliver(
         PeerMessage::RegRead { ticket, key, is_whole } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Read { is_whole }, operations, cx);
         }
-        PeerMessage::RegPrepare { ticket, key, ballot } => {
-            acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Prepare(ballot), operations, cx);
+        PeerMessage::RegPrepare { ticket, key, ballot, adds_nothing } => {
+            acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Prepare { ballot, adds_nothing }, operations, cx);
         }
         PeerMessage::RegAccept { ticket, key, record } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Accept(record), operations, cx);

@@ -97,6 +97,8 @@ pub enum PeerMessage {
         ticket: Ticket,
         key: ObjectKey,
         ballot: Ballot,
+        /// The change cannot make the value larger, so a replica with a full disk takes part.
+        adds_nothing: bool,
     },
     /// Paxos accept: asks a replica to accept this register record under its ballot.
     RegAccept {

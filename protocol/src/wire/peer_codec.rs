@@ -23,6 +23,9 @@ const _: () = assert!(
         <= limits::PEER_BODY_BYTES_MAX
 );
 
+/// The flag of a `RegPrepare`, in the frame's request ID. Nodes that do not know it ignore that field.
+const ADDS_NOTHING: u32 = 1;
+
 /// A message on a link between nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::large_enum_variant, reason = "frames are decoded and taken apart at once, never stored")]
@@ -80,6 +83,9 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
     {
         return Err(DecodeError::BadValue { what: "backdating", found: 1 });
     }
+    if let PeerMessage::RegPrepare { adds_nothing, .. } = &mut message {
+        *adds_nothing = header.request_id & ADDS_NOTHING != 0;
+    }
     read_later_fields(version, &mut message, &mut reader)?;
     reader.finish()?;
     Ok((stamp, message))
@@ -96,7 +102,8 @@ pub fn encode_envelope(
     out: &mut Vec<u8>,
 ) {
     debug_assert!(message.since() <= version, "{message:?} on a link of {version:?}");
-    let frame = begin_frame(out, opcode_of(message), 0);
+    let flags = if matches!(message, PeerMessage::RegPrepare { adds_nothing: true, .. }) { ADDS_NOTHING } else { 0 };
+    let frame = begin_frame(out, opcode_of(message), flags);
     stamp.append(out);
     if let PeerMessage::Forward { ticket, request } = message {
         let told = |deadline: Deadline| deadline.instant(stamp.clock).map_or(deadline, |end| theirs.deadline(end));
@@ -225,7 +232,7 @@ messages! {
     Forwarded { ticket, reply }
     Stale { key, holder }
     RegRead { ticket, is_whole, key }
-    RegPrepare { ticket, ballot, key }
+    RegPrepare { ticket, ballot, key; adds_nothing }
     RegAccept { ticket, key, record }
     RegVote { ticket, vote }
     ListKeys { ticket, ask }

@@ -1003,7 +1003,10 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
             PeerMessage::RegRead { ticket, key: key("city"), is_whole: true }
         }),
         ("reg_prepare", "REG_PREPARE default/city", {
-            PeerMessage::RegPrepare { ticket, key: key("city"), ballot: ballot(HLC_2) }
+            PeerMessage::RegPrepare { ticket, key: key("city"), ballot: ballot(HLC_2), adds_nothing: false }
+        }),
+        ("reg_prepare_of_delete", "REG_PREPARE default/city, for a change that adds nothing", {
+            PeerMessage::RegPrepare { ticket, key: key("city"), ballot: ballot(HLC_2), adds_nothing: true }
         }),
         ("reg_accept", "REG_ACCEPT default/city = Aachen", {
             PeerMessage::RegAccept { ticket, key: key("city"), record: register(Some(b"Aachen")).encode() }

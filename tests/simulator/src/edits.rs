@@ -51,6 +51,10 @@ impl Edit for ChangeEdit {
     fn bytes(&self) -> usize {
         if let Action::Put(value) = &self.action { value.len() } else { 0 }
     }
+
+    fn may_add(&self) -> bool {
+        self.action != Action::Delete
+    }
 }
 
 fn number(held: &Held) -> Option<i64> {

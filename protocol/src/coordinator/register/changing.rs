@@ -42,13 +42,15 @@ pub(super) fn next_turn(key: &ObjectKey, operations: &mut InFlight, cx: &mut Con
 }
 
 /// Moves queued requests for the same key into the running operation `register`, so that one Paxos attempt serves them
-/// all. Does nothing once `register` has sent changes to the replicas.
-fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'_>) {
+/// all. Does nothing once `register` has sent changes to the replicas. Requests that may add join only if
+/// `admits_adding` is true, because a full disk would refuse the deletes of their batch too.
+fn gather(register: &mut Register, admits_adding: bool, operations: &mut InFlight, cx: &mut Context<'_>) {
     while !register.is_out() && register.requests.len() < REGISTER_CLIENTS_MAX {
         let Some(next) = cx.state.registers.next(&register.key) else { return };
         let can_join = |waiting: &Register| {
             let clashes = |own| waiting.requests.iter().any(|request| request.is_of_same_client(own));
-            waiting.key == register.key && !register.requests.iter().any(clashes)
+            let is_admitted = admits_adding || !waiting.may_add();
+            waiting.key == register.key && is_admitted && !register.requests.iter().any(clashes)
         };
         if get_mut(next, operations).is_some_and(|waiting| !can_join(waiting)) {
             return;
@@ -67,7 +69,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         register.has_turn && cx.state.registers.is_active(&register.key) || is_any_planted(),
         "invariant 6: only the active operation of a key chooses a ballot"
     );
-    gather(&mut register, operations, cx);
+    let admits_adding = register.refusal != Refusal::DiskFull;
+    gather(&mut register, admits_adding, operations, cx);
     register.stage = RegisterStage::Waiting;
     register.outbid = None;
     register.bid_at = cx.now.instant;
@@ -89,7 +92,10 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         return give_up(ticket, Refusal::ClockSkew, operations, cx);
     }
     let lead = cx.state.registers.take_lead(&key).filter(|(record, _)| record.accepted.epoch == epoch);
-    if let Some((record, older)) = lead {
+    // If the other disks are full too, a refused promise has a known outcome, and a refused record has not.
+    if let Some((record, older)) = lead
+        && !cx.state.durability.is_full()
+    {
         if is_planted(Planted::BallotTwice) && is_first {
             cx.state.registers.lead(&key, &record, older.clone());
         }
@@ -114,7 +120,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
             register.stage =
                 RegisterStage::Preparing { ballot, record: RegisterRecord { forgotten, ..RegisterRecord::default() } };
             let all = register.plan.quorum.replicas();
-            ask(register, all, |_| Ask::Prepare(ballot), operations, cx);
+            let adds_nothing = !register.may_add();
+            ask(register, all, |_| Ask::Prepare { ballot, adds_nothing }, operations, cx);
         }
         Err(ClockError::TooFarAhead) => give_up(ticket, Refusal::ClockSkew, operations, cx),
         Err(ClockError::BoundReached) => match cx.state.durability.check_append(true) {
@@ -149,7 +156,8 @@ pub(super) fn write(
         cx.members.view().sweeps.latest.time < ballot.dot.hlc || is_any_planted(),
         "invariant 3 of sweeps: {ballot:?} is not later than the latest sweep"
     );
-    gather(&mut register, operations, cx);
+    let admits_adding = register.may_add();
+    gather(&mut register, admits_adding, operations, cx);
     record.expire(cx.now.wall);
     register.apply(ballot, &mut record, older, cx);
     if register.requests.is_empty() {

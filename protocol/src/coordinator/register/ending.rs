@@ -1,6 +1,7 @@
 //! Ends the requests of a register: replies to them, and lets the next request of the key begin.
 
 use super::operation::Register;
+use super::requests::RegisterRequest;
 use super::{get_mut, has_majority, pause, take};
 use crate::causality::Ballot;
 use crate::coordinator::missed::Outstanding;
@@ -55,12 +56,17 @@ pub(super) fn succeed(ticket: Ticket, record: &RegisterRecord, operations: &mut 
     free(register, cx);
 }
 
-/// Fails the requests of the current Paxos attempt. The exception is a read-modify-write edit that may already have
-/// taken effect: such an edit is retried until its deadline.
+/// Fails the requests of the current Paxos attempt, with two exceptions. A read-modify-write edit that may already have
+/// taken effect is retried until its deadline. If full disks have refused a batch, its requests that add nothing are
+/// retried without the others.
 pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let (now, is_out) = (cx.now.instant, register.is_out());
-    register.fail(refusal, |request| !is_out || !request.is_edit() || request.deadline <= now, cx);
+    if refusal == Refusal::DiskFull && !is_out && register.may_add() {
+        register.fail(refusal, RegisterRequest::may_add, cx);
+    } else {
+        register.fail(refusal, |request| !is_out || !request.is_edit() || request.deadline <= now, cx);
+    }
     if !register.requests.is_empty() {
         return pause(ticket, operations, cx);
     }

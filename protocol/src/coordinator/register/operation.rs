@@ -83,6 +83,10 @@ impl Register {
         self.requests.iter().map(RegisterRequest::bytes).sum()
     }
 
+    pub(super) fn may_add(&self) -> bool {
+        self.requests.iter().any(RegisterRequest::may_add)
+    }
+
     pub(super) fn is_out(&self) -> bool {
         self.first_sent.is_some()
     }

@@ -82,6 +82,15 @@ impl RegisterRequest {
         matches!(self.purpose, Purpose::Change(..) | Purpose::Edit(..))
     }
 
+    /// True if the request may make the value larger. A full disk refuses such requests.
+    pub(super) fn may_add(&self) -> bool {
+        match &self.purpose {
+            Purpose::Change(_, change, _) => change.action != Action::Delete,
+            Purpose::Edit(_, edit, _) => edit.may_add(),
+            Purpose::Get(_) | Purpose::Settle(_) => false,
+        }
+    }
+
     pub(super) fn is_get(&self) -> bool {
         matches!(self.purpose, Purpose::Get(_))
     }

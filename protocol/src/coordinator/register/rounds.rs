@@ -74,7 +74,7 @@ pub(super) fn ask(
 fn message(ticket: Ticket, key: ObjectKey, ask: Ask) -> PeerMessage {
     match ask {
         Ask::Read { is_whole } => PeerMessage::RegRead { ticket, key, is_whole },
-        Ask::Prepare(ballot) => PeerMessage::RegPrepare { ticket, key, ballot },
+        Ask::Prepare { ballot, adds_nothing } => PeerMessage::RegPrepare { ticket, key, ballot, adds_nothing },
         Ask::Accept(record) => PeerMessage::RegAccept { ticket, key, record },
     }
 }
