@@ -113,21 +113,24 @@ pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
         let (index, age) = (shard.shard.0, shard.tick_age);
         (TICK_AGE_UNREADY <= age).then(|| format!("shard {index} has been unresponsive for {age:.1?}"))
     };
-    let told = status.shards.iter().find_map(silence).or_else(|| status.shards.iter().find_map(disk_trouble));
+    // All disks of a cluster tend to fill together, and the deletes that free them must still reach the nodes.
+    let disk = || status.shards.iter().filter(|shard| shard.disk != DiskCondition::Full).find_map(disk_trouble);
+    let told = status.shards.iter().find_map(silence).or_else(disk);
     let is_ahead = status.troubles.contains(Trouble::ClockAhead);
     let clock = "the clock was ahead and has been set back: writes are refused until it has caught up";
     let copying = || status.view.site.is_copying().then(|| "the first copy of this standby has not ended".to_owned());
     told.or_else(|| is_ahead.then(|| clock.to_owned())).or_else(copying)
 }
 
-/// Returns warnings for the health response about problems that leave the node ready, such as clock skew or unreachable
-/// replicas. `None` if there are none.
+/// Returns warnings for the health response about problems that leave the node ready, such as a full disk, clock skew or
+/// unreachable replicas. `None` if there are none.
 fn remarks(status: &NodeStatus) -> Option<String> {
     let ahead = status.clock_ahead_millis;
     let side = if ahead < 0 { "behind" } else { "ahead of" };
     let clock = || format!("the clock is {} ms {side} most other nodes, and writes are refused", ahead.unsigned_abs());
     let clock = status.troubles.contains(Trouble::ClockApart).then(clock);
-    let said: Vec<String> = clock.into_iter().chain(MissingReplicas::of(status).said()).collect();
+    let full = status.shards.iter().find(|shard| shard.disk == DiskCondition::Full).and_then(disk_trouble);
+    let said: Vec<String> = full.into_iter().chain(clock).chain(MissingReplicas::of(status).said()).collect();
     (!said.is_empty()).then(|| said.join("; "))
 }
 

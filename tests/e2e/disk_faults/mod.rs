@@ -3,6 +3,7 @@
 //!
 //! Needs root and loop devices; without them each test prints `SKIPPED`.
 
+mod deletes;
 mod full;
 mod moves;
 mod restores;
@@ -111,8 +112,8 @@ impl Patient {
         began.elapsed()
     }
 
-    /// The reason why the node is not ready, once it contains `words`.
-    fn unready(&mut self, words: &str) -> String {
+    /// The answer to the readiness probe, once it contains `words`.
+    fn probe_says(&mut self, words: &str) -> String {
         let admin = self.node().admin;
         let mut said = String::new();
         let is_said = eventually(|| {
@@ -146,9 +147,7 @@ impl Patient {
         between();
         self.node().launch();
         let admin = self.node().admin;
-        // A node with a full disk serves all reads, and reports that it accepts only deletes.
-        let is_serving = |(status, said): (u16, String)| status == 200 || said.contains("is full");
-        let starts = eventually(|| http_get(admin, "/health/ready").is_some_and(is_serving));
+        let starts = eventually(|| http_get(admin, "/health/ready").is_some_and(|(status, _)| status == 200));
         assert!(starts, "it does not start; its log:\n{}", self.node().log());
         self.client = Client::connect(&self.cluster.addresses()).expect("the node answers");
         self.check_all();
@@ -186,7 +185,7 @@ fn a_disk_with_little_room_takes_deletes_until_there_is_room() {
     patient.put_many("before", 200, 1000);
     let filler = volume.fill(20);
     patient.put_until_refused("refused", 1000, &[Refusal::DiskFull]);
-    patient.unready("the disk of shard 0 is full: ");
+    patient.probe_says("ready; the disk of shard 0 is full: ");
     (0..100).for_each(|number| patient.delete(&format!("before-{number}")));
     patient.check_all();
     std::fs::remove_file(filler).expect("the filler goes");
@@ -221,7 +220,7 @@ fn a_disk_without_inodes_is_full() {
     let made = names.iter().take_while(|name| std::fs::File::create(name).is_ok()).count();
     assert!(made < names.len(), "the inodes did not run out");
     patient.put_until_refused("refused", 1000, &[Refusal::DiskFull]);
-    patient.unready("inodes are left");
+    patient.probe_says("inodes are left");
     patient.delete("before-7");
     patient.check_all();
     names.iter().take(made).for_each(|name| std::fs::remove_file(name).expect("it goes"));
@@ -241,7 +240,7 @@ fn a_disk_whose_writes_fail_is_written_again_elsewhere_and_nothing_acknowledged_
     // time, because a loop device reports success for a write that crosses the capacity of the image (observed on Linux
     // 6.18: 64 KiB "written", 16 KiB stored). No log can compensate for that.
     patient.put_until_refused("refused", 3_000, &[Refusal::DiskFailed, Refusal::DiskFull]);
-    println!("failing writes: {}", patient.unready("the disk of shard 0 ").trim());
+    println!("failing writes: {}", patient.probe_says("the disk of shard 0 ").trim());
     patient.check_all();
     std::fs::remove_file(filler).expect("the filler goes");
     came_back("failing writes", patient.put_until_taken("after"));
@@ -262,7 +261,7 @@ fn a_file_system_that_turned_read_only_gives_reads_and_all_of_it_after_it_was_mo
         return skip(&format!("a file system that turned read-only: {}: {error}", trigger.display()));
     }
     patient.put_until_refused("refused", 1000, &[Refusal::DiskFailed]);
-    patient.unready("the disk of shard 0 is failing: ");
+    patient.probe_says("the disk of shard 0 is failing: ");
     patient.check_all();
     patient.survive(|| volume.remount().expect("it mounts again"));
     patient.put_many("after", 50, 1000);
@@ -309,7 +308,7 @@ fn a_disk_that_hangs_is_its_shards_trouble_alone_and_over_when_it_answers() {
     patient.unknown.insert(hung[1].clone());
     let on_hung = hung[0].clone();
     patient.put_until_refused_on(&on_hung, Refusal::DiskFailed);
-    let said = patient.unready("the disk of shard 1 has not answered for ");
+    let said = patient.probe_says("the disk of shard 1 has not answered for ");
     println!(
         "hung: {first:?} at first; {:.1} s after the freeze the node says {said:?}",
         frozen.elapsed().as_secs_f64()
@@ -337,7 +336,7 @@ fn a_disk_that_hangs_is_noticed_though_nobody_writes() {
     patient.put_many("before", 20, 1000);
     volume.freeze();
     let frozen = Instant::now();
-    let said = patient.unready("the disk of shard 0 has not answered for ");
+    let said = patient.probe_says("the disk of shard 0 has not answered for ");
     println!("hung and idle: {:.1} s after the freeze the node says {said:?}", frozen.elapsed().as_secs_f64());
     let refused = patient.put("meanwhile", 100).expect_err("it cannot be kept");
     assert!(matches!(refused, Error::Refused { refusal: Refusal::DiskFailed, .. }), "{refused}");

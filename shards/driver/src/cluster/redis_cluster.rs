@@ -66,9 +66,11 @@ pub(crate) fn redis_nodes(
     ClusterNodes { me: me.0, epoch, nodes: without_troubled(nodes.collect()) }
 }
 
-/// True if this node refuses Redis writes, given the combined health problems (`troubles`) of its shards.
+/// True if this node refuses Redis writes, given the combined health problems (`troubles`) of its shards. A full
+/// disk does not count: the node takes deletes, and the other replicas store its writes.
 pub(crate) fn refuses_redis_writes(troubles: Troubles, view: &ClusterView, links: &Links) -> bool {
-    troubles.iter().any(refuses_requests) || !reaches_replicas(view, links)
+    troubles.iter().any(|trouble| trouble != Trouble::DiskFull && refuses_requests(trouble))
+        || !reaches_replicas(view, links)
 }
 
 fn reaches_replicas(view: &ClusterView, links: &Links) -> bool {
