@@ -21,7 +21,7 @@ use std::time::Instant;
 use rondo_driver::DiskLook;
 use rondo_protocol::topology::MemberSpace;
 use rondo_storage::limits::{DISK_STALLED_AFTER, PAGE_BYTES};
-use rondo_storage::{DiskSpace, Room, use_direct_io};
+use rondo_storage::{DiskSpace, Room, has_shut_down, use_direct_io};
 use rustix::fs::{OFlags, fcntl_getfl};
 
 use crate::limits::{INODES_FREE_MIN, SPACE_LOOK_INTERVAL};
@@ -112,6 +112,7 @@ impl FreeSpace {
             2 => Room::Little { free_bytes },
             3 => Room::NoInodes { free_bytes, free_inodes: self.free_inodes.load(Ordering::Relaxed) },
             4 => Room::Gone,
+            5 => Room::ShutDown,
             _ => Room::Unknown,
         }
     }
@@ -142,6 +143,7 @@ impl FreeSpace {
                 3
             }
             Room::Gone => 4,
+            Room::ShutDown => 5,
         };
         self.kind.store(kind, Ordering::Release);
     }
@@ -154,6 +156,9 @@ impl FreeSpace {
     /// Checks the free space and that the directory still exists. `inode` is the directory's device and inode at
     /// startup.
     fn look(&self, directory: &Path, inode: Option<(u64, u64)>, keep_free_bytes: u64) {
+        if has_shut_down(&directory.join(PROBE_NAME)) {
+            return self.set(Room::ShutDown);
+        }
         let is_there = match fs::metadata(directory) {
             Ok(found) => inode.is_none_or(|inode| inode == (found.dev(), found.ino())),
             Err(error) => error.kind() != io::ErrorKind::NotFound,
@@ -197,7 +202,7 @@ impl SpaceWatch {
     pub(crate) fn of_node(watches: &[SpaceWatch]) -> Option<MemberSpace> {
         let scaled = |watch: &SpaceWatch| {
             let free_bytes = match watch.space.room() {
-                Room::Unknown | Room::Gone => return None,
+                Room::Unknown | Room::Gone | Room::ShutDown => return None,
                 Room::Enough { free_bytes } | Room::Little { free_bytes } => free_bytes,
                 Room::NoInodes { .. } => 0,
             };
@@ -234,7 +239,7 @@ impl SpaceWatch {
         let thread = PeriodicThread::start(&format!("space-{shard}"), interval, move || {
             seen.begin_look();
             seen.look(&directory, inode, keep_free_bytes);
-            if seen.room() != Room::Gone {
+            if !seen.room().is_unusable() {
                 probe.write();
             }
             seen.end_look();
@@ -396,7 +401,14 @@ mod tests {
         let space = FreeSpace::default();
         assert_eq!(space.room(), Room::Unknown);
         let (enough, little) = (Room::Enough { free_bytes: 9 }, Room::Little { free_bytes: 8 });
-        for room in [enough, little, Room::NoInodes { free_bytes: 7, free_inodes: 3 }, Room::Gone, Room::Unknown] {
+        for room in [
+            enough,
+            little,
+            Room::NoInodes { free_bytes: 7, free_inodes: 3 },
+            Room::Gone,
+            Room::ShutDown,
+            Room::Unknown,
+        ] {
             space.set(room);
             assert_eq!(space.room(), room);
         }

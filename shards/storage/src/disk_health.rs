@@ -76,20 +76,27 @@ pub enum Room {
     /// The data directory was removed, moved or replaced, or another process has locked it. Writes would go to the
     /// wrong place or be lost.
     Gone,
+    /// The file system fails every call until it is mounted again.
+    ShutDown,
 }
 
 impl Room {
     pub fn is_little(self) -> bool {
         match self {
-            Room::Unknown | Room::Enough { .. } | Room::Gone => false,
+            Room::Unknown | Room::Enough { .. } | Room::Gone | Room::ShutDown => false,
             Room::Little { .. } | Room::NoInodes { .. } => true,
         }
+    }
+
+    /// True if nothing can be written, whatever the free space.
+    pub fn is_unusable(self) -> bool {
+        matches!(self, Room::Gone | Room::ShutDown)
     }
 
     /// Returns the free space in bytes, or 0 if it is unknown.
     pub fn free_bytes(self) -> u64 {
         match self {
-            Room::Unknown | Room::Gone => 0,
+            Room::Unknown | Room::Gone | Room::ShutDown => 0,
             Room::Enough { free_bytes } | Room::Little { free_bytes } | Room::NoInodes { free_bytes, .. } => free_bytes,
         }
     }
@@ -102,6 +109,10 @@ impl Room {
             Room::NoInodes { free_inodes, .. } => Some(format!("{free_inodes} inodes are left")),
             Room::Gone => Some(
                 "the data directory was removed, moved, replaced or unmounted, or another process has taken it: put it back, or stop this node"
+                    .to_owned(),
+            ),
+            Room::ShutDown => Some(
+                "the file system has shut down and fails every call: stop this node, mount the file system again, and start the node"
                     .to_owned(),
             ),
         }
@@ -266,7 +277,7 @@ impl DiskHealth {
         let is_stalled = self.waiting_since().is_some_and(|since| now - since >= DISK_STALLED_AFTER);
         match &self.refusal {
             _ if is_stalled => DiskCondition::Stalled,
-            _ if self.room == Room::Gone => DiskCondition::Failing,
+            _ if self.room.is_unusable() => DiskCondition::Failing,
             Some((DiskTrouble::Failing, _)) => DiskCondition::Failing,
             Some((DiskTrouble::NoSpace, _)) => DiskCondition::Full,
             None if self.owes_reserve || self.room.is_little() => DiskCondition::Full,
@@ -332,9 +343,9 @@ impl DiskHealth {
             DiskCondition::Full | DiskCondition::Failing => {
                 let refusal = self.refusal.as_ref().map(|(_, reason)| reason.clone());
                 let owed = || "the log's reserved disk space must be allocated again".to_owned();
-                // If the data directory is gone, report that as the reason, because it explains any other failure.
-                let gone = (self.room == Room::Gone).then(|| self.room.reason()).flatten();
-                Some(gone.or(refusal).or_else(|| self.room.reason()).unwrap_or_else(owed))
+                // An unusable directory explains any other failure.
+                let unusable = self.room.is_unusable().then(|| self.room.reason()).flatten();
+                Some(unusable.or(refusal).or_else(|| self.room.reason()).unwrap_or_else(owed))
             }
         };
         let is_stalled = self.condition == DiskCondition::Stalled;

@@ -76,7 +76,7 @@ mod wounds;
 pub use cache_probe::{CacheProbe, CachedKey, StoredDigest};
 pub use checkpoint::{finish_checkpoint, seal_log, write_checkpoint};
 pub use cluster_keys::{ClusterKey, ClusterKeys, KeyFileError, Keyring};
-pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_ready, use_direct_io};
+pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, has_shut_down, run_ready, use_direct_io};
 pub use disk_health::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, Takes};
 pub use error::{DirectoryError, DiskTrouble, StorageError, may_pass};
 pub use filter::KeyFilter;

@@ -94,7 +94,10 @@ impl Summary {
             format!("{} cannot reach {}{more}", names(&[*from]).list(), names(to).list())
         });
         let facts = Facts { members, absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
-        let lost = troubles.remove(&Trouble::DataLost);
+        // A failing disk may return the data after its repair, so no loss is to be accepted before that.
+        let mut lost = troubles.remove(&Trouble::DataLost).unwrap_or_default();
+        lost.retain(|id| !troubles.get(&Trouble::DiskFailing).is_some_and(|failing| failing.contains(id)));
+        let lost = (!lost.is_empty()).then_some(lost);
         let mut said = Vec::from_iter(lost.map(|ids| describe(Trouble::DataLost, &names(&ids), &facts)));
         let apart = troubles.get(&Trouble::ClockApart).cloned().unwrap_or_default();
         // A clock that is behind also finds its own timestamps in the future. That is one problem.
@@ -464,6 +467,12 @@ mod tests {
         assert!(alone.is_well && alone.text.starts_with("The nodes are healthy. Redis commands were refused at n1"));
         let second = summary(&[Trouble::RedisRefused, Trouble::DiskFull]);
         assert!(!second.is_well && second.others[0].remedy.contains("redis-multi"), "{second:?}");
+    }
+
+    #[test]
+    fn a_failing_disk_is_named_in_place_of_its_loss() {
+        let text = "The disk of n1 is failing, and writes are refused there.";
+        check([(&[Trouble::DataLost, Trouble::DiskFailing], IN_SYNC)], 0, text, "mount it again");
     }
 
     #[test]

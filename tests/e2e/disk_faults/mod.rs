@@ -7,6 +7,7 @@ mod deletes;
 mod full;
 mod moves;
 mod restores;
+mod shut_down;
 mod unusual;
 mod volume;
 

@@ -1,4 +1,4 @@
-//! Real file systems that can be filled, starved, frozen and throttled: ext4 on a sparse image behind a loop device.
+//! Real file systems that can be filled, starved, frozen and throttled: ext4 or XFS on a sparse image behind a loop device.
 //!
 //! Each volume has its own directory. It is thawed, unmounted and removed on drop, also during a panic.
 
@@ -14,7 +14,7 @@ use crate::support::Mount;
 /// Attempts to unmount: a process that has just ended may still hold the mount for a moment.
 const UNMOUNT_TRIES: u32 = 100;
 
-/// A mounted ext4.
+/// A mounted file system.
 pub struct Volume {
     mount: PathBuf,
     device: String,
@@ -43,16 +43,20 @@ pub fn why_not() -> Option<String> {
 impl Volume {
     /// A file system of `mib` MiB, made with these further options of mkfs.ext4.
     pub fn create(mib: u64, options: &[&str]) -> Result<Volume, String> {
-        Volume::create_on(mib, options, None)
+        Volume::create_on(mib, &[&["mkfs.ext4", "-q", "-F"], options].concat(), None)
+    }
+
+    pub fn create_xfs(mib: u64) -> Result<Volume, String> {
+        Volume::create_on(mib, &["mkfs.xfs", "-q"], None)
     }
 
     /// Like `create`, on an image backed by only `below_mib` MiB of memory. Writes beyond that fail as on a broken
     /// disk.
     pub fn create_starved(mib: u64, below_mib: u64, options: &[&str]) -> Result<Volume, String> {
-        Volume::create_on(mib, options, Some(below_mib))
+        Volume::create_on(mib, &[&["mkfs.ext4", "-q", "-F"], options].concat(), Some(below_mib))
     }
 
-    fn create_on(mib: u64, options: &[&str], below_mib: Option<u64>) -> Result<Volume, String> {
+    fn create_on(mib: u64, mkfs: &[&str], below_mib: Option<u64>) -> Result<Volume, String> {
         let directory = tempfile::Builder::new().prefix("rondo-disk-").tempdir_in(parent()).map_err(text)?;
         let mount = directory.path().join("mnt");
         std::fs::create_dir(&mount).map_err(text)?;
@@ -72,7 +76,7 @@ impl Volume {
         }
         let file = std::fs::File::create(&volume.image).map_err(text)?;
         file.set_len(mib << 20).map_err(text)?;
-        run("mkfs.ext4", &[&["-q", "-F"], options, &[path(&volume.image)]].concat())?;
+        run(mkfs[0], &[&mkfs[1..], &[path(&volume.image)]].concat())?;
         volume.device = run("losetup", &["-f", "--show", path(&volume.image)])?.trim().to_owned();
         volume.mount_at(&volume.mount.clone())?;
         Ok(volume)
@@ -126,6 +130,11 @@ impl Volume {
     /// Fills all but about `left_mib` MiB of the memory that backs the image, so that writes fail as on a broken disk.
     pub fn starve(&self, left_mib: u64) -> PathBuf {
         fill(self.image.parent().expect("it lies in a directory"), left_mib)
+    }
+
+    /// Makes the file system fail every call until it is mounted again, as after an error of its journal.
+    pub fn shut_down(&self) {
+        run("xfs_io", &["-x", "-c", "shutdown", path(&self.mount)]).expect("it shuts down");
     }
 
     /// Freezes the volume until [`Volume::thaw`]. A separate process thaws it when its input closes, even if the test

@@ -163,7 +163,7 @@ impl DiskMonitor {
 fn is_below_reserve(look: DiskLook, was_below: bool) -> bool {
     let margin = if was_below { look.reserve_bytes / RESUME_MARGIN_PART } else { 0 };
     match look.room {
-        Room::Unknown | Room::Gone => false,
+        Room::Unknown | Room::Gone | Room::ShutDown => false,
         Room::Enough { free_bytes } => free_bytes < look.reserve_bytes + margin,
         Room::Little { .. } | Room::NoInodes { .. } => true,
     }

@@ -11,12 +11,14 @@ mod cipher;
 mod data_file;
 mod direct;
 mod raw_file;
+mod shut_down;
 mod std_disk;
 
 pub use data_file::{DataFile, MissingKey};
 pub(crate) use data_file::{Wrapped, read_file, wrap_again, wrapped, wrapped_file};
 pub use direct::use_direct_io;
 pub use raw_file::RawFile;
+pub use shut_down::has_shut_down;
 pub(crate) use std_disk::StdFile;
 pub use std_disk::{StdDisk, run_ready};
 

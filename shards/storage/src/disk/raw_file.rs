@@ -1,5 +1,6 @@
 //! The file operations that the encryption layer needs. Tests implement them in memory to simulate power cuts.
 
+use super::shut_down::explain_for_file;
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::File;
 use std::io;
@@ -23,7 +24,7 @@ pub trait RawFile {
 
 impl RawFile for File {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        FileExt::read_at(self, buffer, offset)
+        FileExt::read_at(self, buffer, offset).map_err(|error| explain_for_file(error, self))
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -31,7 +32,7 @@ impl RawFile for File {
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.len())
+        Ok(self.metadata().map_err(|error| explain_for_file(error, self))?.len())
     }
 
     fn preallocate(&self, bytes: u64) -> io::Result<()> {

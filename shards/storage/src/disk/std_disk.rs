@@ -1,6 +1,7 @@
 //! Blocking implementation of the disk traits: for recovery at startup, for tools and for tests.
 
 use super::data_file::DataFile;
+use super::shut_down::explain_for_path;
 use super::{Disk, DiskFile, DiskSpace, direct};
 use crate::cluster_keys::Keyring;
 use crate::limits::PAGE_BYTES;
@@ -120,7 +121,7 @@ impl Disk for StdDisk {
             {
                 File::open(path)?
             }
-            opened => opened?,
+            opened => opened.map_err(|error| explain_for_path(error, &path))?,
         };
         let data = match &self.keyring {
             Some(keyring) => DataFile::resume(file, keyring)?,

@@ -67,7 +67,9 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
         ),
         Trouble::DiskFailing => (
             format!("The disk of {list} is failing, and writes are refused there."),
-            "Check the kernel log there, and repair, replace or remount the disk; no restart is needed.".into(),
+            "Check the kernel log there. If the file system has shut down or turned read-only, stop the node, mount it again, \
+             and start the node. Otherwise repair or replace the disk."
+                .into(),
         ),
         Trouble::DiskStalled => (
             format!("The disk of {list} is not responding, and writes are refused there."),
