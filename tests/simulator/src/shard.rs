@@ -18,7 +18,7 @@ use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::{ObjectKey, TokenRange};
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::shard_core::ShardCore;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
@@ -180,6 +180,12 @@ impl SimShard {
         self.sorted.is_damaged()
             || self.core().wounded_vnodes().next().is_some()
             || !self.driver.store().wounds().is_empty()
+    }
+
+    /// Returns a test of whether the data of a token is damaged or lost, and not yet repaired.
+    pub fn damage(&self) -> impl Fn(Token) -> bool + use<> {
+        let (ranges, wounds) = (self.sorted.damaged_tokens(), self.driver.store().wounds().clone());
+        move |token| wounds.covers(token).is_some() || ranges.iter().any(|range| range.contains(token))
     }
 
     /// Reads these keys as a scrub does, and reports the unreadable ones to the driver as wounds.

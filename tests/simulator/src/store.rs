@@ -49,8 +49,8 @@ struct State {
     begun_step: Option<Box<dyn FnOnce() -> std::io::Result<Compacted> + Send>>,
     /// The content at a version of the directory and a horizon. Reading it anew for each check would take a tenth of a run.
     content: Option<((u64, u64), Arc<Content>)>,
-    /// True if that content lacks records which the store cannot read.
-    has_gaps: bool,
+    /// The tokens of the records that this content lacks, because the store cannot read them.
+    unreadable: Vec<TokenRange>,
     /// The files in which a record was corrupted.
     rotten: Vec<String>,
 }
@@ -71,7 +71,7 @@ impl State {
             is_compaction_due: true,
             begun_step: None,
             content: None,
-            has_gaps: false,
+            unreadable: Vec::new(),
             rotten: Vec::new(),
         }
     }
@@ -84,10 +84,15 @@ impl State {
         let version = (self.directory.version(), self.horizon);
         self.content.take_if(|(known, _)| *known != version);
         if self.content.is_none() {
-            let (content, has_gaps) = self.directory.inspect(|| runs::content(&self.runs, self.horizon));
-            (self.content, self.has_gaps) = (Some((version, Arc::new(content))), has_gaps);
+            let (content, unreadable) = self.directory.inspect(|| runs::content(&self.runs, self.horizon));
+            self.content = Some((version, Arc::new(content)));
+            self.unreadable = unreadable;
         }
         self.content.as_ref().map(|(_, content)| Arc::clone(content)).expect("it has just been read")
+    }
+
+    fn has_gaps(&self) -> bool {
+        !self.unreadable.is_empty()
     }
 
     fn reopen(&mut self, lives: usize) {
@@ -172,7 +177,14 @@ impl SharedStore {
             return true;
         }
         state.content();
-        state.has_gaps
+        state.has_gaps()
+    }
+
+    /// The tokens of the records and blocks that [`SharedStore::content`] lacks, because they are damaged.
+    pub fn damaged_tokens(&self) -> Vec<TokenRange> {
+        let state = &mut *self.state();
+        state.content();
+        state.unreadable.clone()
     }
 
     /// A number that changes whenever [`SharedStore::content`] may have changed.
@@ -214,7 +226,7 @@ impl SharedStore {
     /// Describes what either has done wrong.
     pub fn compact(&self) -> Result<Option<Compacted>, String> {
         let state = &mut *self.state();
-        let (before, had_gaps) = (state.content(), state.has_gaps);
+        let (before, had_gaps) = (state.content(), state.has_gaps());
         let is_outdated = state.begun_step.is_some();
         let step = state.compact_step().ok();
         state.is_compaction_due = is_outdated || step != Some(Compacted::Idle);
@@ -222,11 +234,11 @@ impl SharedStore {
             state.content = None;
             let after = state.content();
             // A failed read hides records in the middle of a step, and their repair uncovers them.
-            if !state.directory.has_failed_read() || !had_gaps && !state.has_gaps {
+            if !state.directory.has_failed_read() || !had_gaps && !state.has_gaps() {
                 runs::check_compaction(&before, &after, &state.runs.losses())?;
             }
         }
-        if state.directory.has_unreadable_files() || state.directory.has_failed_read() && state.has_gaps {
+        if state.directory.has_unreadable_files() || state.directory.has_failed_read() && state.has_gaps() {
             state.backups = BackupChain::default();
         } else if BACKUP_EVERY <= state.changes_since_backup {
             state.changes_since_backup = 0;

@@ -8,7 +8,8 @@
 //! | `cursors` | likewise | the replica has each object that one of its cursors tells a source not to send |
 //! | `digests` | likewise | the cached Merkle tree leaves of both replicas are those of their objects |
 //!
-//! A version may be missing once a sweep has ended it. A shard with damaged data claims nothing until it is repaired.
+//! A version may be missing once a sweep has ended it. `durable` and `memory` exempt only the tokens whose data is
+//! damaged, until they are repaired. The other checkers skip a shard that has damage.
 
 use std::collections::BTreeMap;
 
@@ -49,8 +50,8 @@ pub struct ShardVersion {
 }
 
 impl DurableCopies {
-    pub fn forget(&mut self) {
-        self.objects.clear();
+    pub fn forget(&mut self, is_damaged: impl Fn(Token) -> bool) {
+        self.objects.retain(|(token, _), _| !is_damaged(*token));
     }
 
     /// Checks that the `current` objects include the durable ones.
@@ -116,20 +117,21 @@ pub fn first_missing<'a>(
 }
 
 /// Checks that no cache entry differs from the `runs`, and that no memtable hides a later record of them.
-pub fn check_memory(memory: &ShardStore, runs: &Content) -> Result<(), Violation> {
+pub fn check_memory(memory: &ShardStore, runs: &Content, is_damaged: impl Fn(Token) -> bool) -> Result<(), Violation> {
     let broken = |what, routed: &[u8]| Err(Violation::new("memory", format!("{what} {}", routed.escape_ascii())));
     for (token, routed) in (0..).map_while(|segment| memory.cached_keys(segment)).flatten() {
         let Some(cached) = memory.cached(token, &routed) else { continue };
         let stored = runs.get(&(token, Bytes::copy_from_slice(&routed))).map(|stored| &stored.object);
         // Compaction purges objects without telling the cache.
         let is_purged = stored.is_none() && cached.as_deref().is_some_and(|object| purge_at(object).is_some());
-        if cached.as_ref() != stored && !is_purged {
+        if cached.as_ref() != stored && !is_purged && !is_damaged(token) {
             return broken("has another object in its cache than in its runs, of", &routed);
         }
     }
     let newest: BTreeMap<_, _> = memory
         .unflushed(TokenRange::ALL)
         .into_iter()
+        .filter(|(token, ..)| !is_damaged(*token))
         .map(|(token, routed, stored)| ((token, routed), stored))
         .collect();
     for ((token, routed), unflushed) in newest {

@@ -6,22 +6,24 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{Token, TokenRange};
-use rondo_storage::sorted_store::ScanEntry;
+use rondo_storage::sorted_store::{ScanEntry, split_stored_key};
 use rondo_storage::testing::BackupChain;
 use rondo_storage::{PageLimits, RunDisk, ShardStore, SortedStore, Stored, Wound};
 
 /// Objects by token and routed key.
 pub type Content = BTreeMap<(Token, Bytes), Stored>;
 
-/// The objects of a store that can be read, without those that may be purged at `horizon`, and whether there are others
-/// that cannot be read.
-pub fn content(store: &dyn SortedStore, horizon: u64) -> (Content, bool) {
+/// The objects of a store that can be read, without those that may be purged at `horizon`, and the tokens of the
+/// records and blocks that cannot be read.
+pub fn content(store: &dyn SortedStore, horizon: u64) -> (Content, Vec<TokenRange>) {
     let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
     let page = page.expect("no read of a checker fails");
     let entries = page.entries.into_iter().filter(|entry| !(1..=horizon).contains(&entry.purge_at));
     let stored =
         |ScanEntry { token, routed, object, lsn, .. }| Some(((token, routed), Stored { object: object?, lsn }));
-    (entries.filter_map(stored).collect(), !page.unreadable.is_empty() || !page.gaps.is_empty())
+    let token_of = |key: &Vec<u8>| split_stored_key(key).expect("a stored key begins with its token").0;
+    let records = page.unreadable.iter().map(token_of).map(TokenRange::single);
+    (entries.filter_map(stored).collect(), records.chain(page.gaps.iter().map(Wound::tokens)).collect())
 }
 
 fn object_of<'a>(content: &'a Content, key: &(Token, Bytes)) -> Option<&'a Bytes> {

@@ -26,21 +26,20 @@ impl World {
             return;
         }
         let (now, view) = (self.now(), view.clone());
-        let current = (!shard.is_damaged()).then(|| shard.objects(TokenRange::ALL));
-        let verdict = current.as_ref().map_or(Ok(()), |current| {
-            // Memory forgets the ranges of a bulk change at its end.
-            if !version.is_changing_in_bulk {
-                check_memory(shard.driver.store(), &sorted.content())?;
-            }
-            known.map_or(Ok(()), |known| known.check(current, &view, &self.evidence(&[], false, now)))
-        });
+        let (mut current, is_damaged) = (shard.objects(TokenRange::ALL), shard.damage());
+        current.retain(|(token, _), _| !is_damaged(*token));
+        // Memory forgets the ranges of a bulk change at its end.
+        let memory = match version.is_changing_in_bulk {
+            true => Ok(()),
+            false => check_memory(shard.driver.store(), &sorted.content(), &is_damaged),
+        };
+        let mut known = self.durable_copies.remove(&(of.seat, of.shard)).unwrap_or_default();
+        known.forget(&is_damaged);
+        let verdict = memory.and_then(|()| known.check(&current, &view, &self.evidence(&[], false, now)));
         self.judge(of, verdict);
-        let known = self.durable_copies.entry((of.seat, of.shard)).or_default();
         known.checked = Some(version);
-        match current {
-            Some(current) => known.note(current, &view, version, now),
-            None => known.forget(),
-        }
+        known.note(current, &view, version, now);
+        self.durable_copies.insert((of.seat, of.shard), known);
     }
 
     /// Records that a node is about to lose data.
