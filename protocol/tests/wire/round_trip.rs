@@ -5,7 +5,7 @@ use core::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::samples::{context, frame_of, object, peer_hello, samples};
+use super::samples::{context, context_except, frame_of, object, peer_hello, samples};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::deadline::{Deadline, RemoteClock};
 use rondo_protocol::limits::{BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX, PEER_BODY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -137,6 +137,10 @@ fn any_reply() -> impl Strategy<Value = (DataReply, DataAnswer)> {
             }
             2 => {
                 let versions = values.len() as u16;
+                let older = object.siblings().filter(|sibling| sibling.dot != object.newest());
+                let unseen = older.filter(|sibling| sibling.kind.value().is_some());
+                let unseen: Vec<_> = unseen.map(|sibling| (sibling.dot.actor.to_u64(), sibling.dot.hlc.0)).collect();
+                let context = context_except(token_low, &seen, &unseen);
                 (DataReply::Stored { receipt, token_low, object }, DataAnswer::Stored { receipt, context, versions })
             }
             3 => (DataReply::Refused { refusal, retry_after }, DataAnswer::Refused { refusal, retry_after }),

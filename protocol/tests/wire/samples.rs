@@ -116,10 +116,14 @@ pub fn expiring(object: &EncodedObject) -> EncodedObject {
 
 /// The context of an object with the vector `seen`, which ascends by actor.
 pub fn context(token_low: u32, seen: &[(u64, u64)]) -> Bytes {
-    let mut bytes = vec![1];
+    context_except(token_low, seen, &[])
+}
+
+pub fn context_except(token_low: u32, seen: &[(u64, u64)], unseen: &[(u64, u64)]) -> Bytes {
+    let mut bytes = vec![if unseen.is_empty() { 1 } else { 3 }];
     bytes.extend(token_low.to_le_bytes());
     bytes.extend((seen.len() as u16).to_le_bytes());
-    for (actor, hlc) in seen {
+    for (actor, hlc) in seen.iter().chain(unseen) {
         bytes.extend(actor.to_le_bytes());
         bytes.extend(hlc.to_le_bytes());
     }

@@ -84,6 +84,6 @@ impl SimClient {
 }
 
 /// Decodes a context of `key`; an empty context gives an empty vector. `None` if it is not valid for this key.
-pub fn decode(key: Key, context: &[u8]) -> Option<VersionVector> {
+fn decode(key: Key, context: &[u8]) -> Option<VersionVector> {
     decode_context(&Bytes::copy_from_slice(context), key.object_key().token()).ok()
 }

@@ -53,7 +53,9 @@ impl Workload {
         }
         let write = self.draw_write();
         if !self.random.happens(self.mix.informed) {
-            return vec![self.request(cluster, vec![(key, write)], false)];
+            // Some of these writes carry the context of the last reply, which may be that of a write.
+            let is_chained = !key.lww && 0 < self.mix.informed.0 && self.operations_left.is_multiple_of(3);
+            return vec![self.request(cluster, vec![(key, write)], is_chained)];
         }
         let read = self.request(cluster, vec![(key, Kind::Get)], false);
         vec![read, self.request(cluster, vec![(key, write)], true)]

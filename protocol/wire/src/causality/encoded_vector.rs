@@ -33,19 +33,19 @@ impl<'a> EncodedVector<'a> {
     /// The entries, ascending by actor.
     #[inline]
     pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = (ActorId, Hlc)> + Clone + use<'a> {
-        self.0.iter().map(entry)
+        self.0.iter().map(decode_entry)
     }
 
     /// True if this version vector includes the write `dot`: its entry for the dot's actor is at least the dot's time.
     #[inline]
     pub(crate) fn covers(&self, dot: Dot) -> bool {
-        let place = self.0.binary_search_by_key(&dot.actor, |bytes| entry(bytes).0);
-        place.is_ok_and(|place| dot.hlc <= entry(&self.0[place]).1)
+        let place = self.0.binary_search_by_key(&dot.actor, |bytes| decode_entry(bytes).0);
+        place.is_ok_and(|place| dot.hlc <= decode_entry(&self.0[place]).1)
     }
 }
 
 #[inline]
-fn entry(bytes: &[u8; ENTRY_BYTES]) -> (ActorId, Hlc) {
+pub(super) fn decode_entry(bytes: &[u8; ENTRY_BYTES]) -> (ActorId, Hlc) {
     let both = u128::from_le_bytes(*bytes);
     (ActorId::from_u64(both as u64), Hlc((both >> 64) as u64))
 }

@@ -2,42 +2,77 @@
 //!
 //! One entry covers all writes of an actor to the key up to a time. An actor's writes to a key build on each other, so
 //! each of them includes the earlier ones.
+//!
+//! The vector of a client can have *exceptions*: single writes below an entry that it does not cover. An object's vector
+//! has none.
 
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::encoded_vector::{EncodedVector, encode_entry};
+use super::encoded_vector::{ENTRY_BYTES, EncodedVector, decode_entry, encode_entry};
 use super::{ActorId, Dot, Hlc};
 
 /// A version vector: for each actor, the time of its latest seen write to a key. An entry also covers the actor's
-/// earlier writes.
-///
-/// The entries are a slice of the object or context, never a copy.
+/// earlier writes, apart from the exceptions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct VersionVector(Bytes);
+pub struct VersionVector {
+    /// The entries, and then the exceptions in the same encoding. A slice of the object or context.
+    bytes: Bytes,
+    exceptions_at: usize,
+}
 
 impl VersionVector {
     /// Creates a version vector from encoded `entries`, which the caller has already validated.
     #[inline]
     pub(crate) fn from_checked(entries: Bytes) -> VersionVector {
-        VersionVector(entries)
+        VersionVector { exceptions_at: entries.len(), bytes: entries }
     }
 
-    /// True if this version vector includes the write `dot`: its entry for the dot's actor is at least the dot's time.
+    /// Validates `entries` encoded entries that are followed by exceptions.
+    #[inline]
+    pub(super) fn decode(bytes: Bytes, entries: usize) -> Option<VersionVector> {
+        let exceptions_at = entries * ENTRY_BYTES;
+        if bytes.len() < exceptions_at || !bytes.len().is_multiple_of(ENTRY_BYTES) {
+            return None;
+        }
+        let vector = VersionVector { bytes, exceptions_at };
+        let is_valid = vector.encoded().check().is_ok()
+            && vector.exceptions().is_sorted_by(|earlier, later| earlier < later)
+            && vector.exceptions().all(|dot| vector.encoded().covers(dot));
+        is_valid.then_some(vector)
+    }
+
+    /// Returns a vector that covers the same writes, except `dots`.
+    #[must_use]
+    pub fn except(&self, dots: impl IntoIterator<Item = Dot>) -> VersionVector {
+        let covered = dots.into_iter().filter(|dot| self.covers(*dot));
+        let exceptions: BTreeSet<Dot> = self.exceptions().chain(covered).collect();
+        let exceptions = exceptions.into_iter().map(|dot| (dot.actor, dot.hlc));
+        let bytes = self.entries().chain(exceptions).flat_map(encode_entry).collect();
+        VersionVector { bytes, exceptions_at: self.exceptions_at }
+    }
+
+    /// True if the entry for the dot's actor is at least the dot's time, and `dot` is not an exception.
     #[inline]
     pub fn covers(&self, dot: Dot) -> bool {
-        EncodedVector::from_checked(&self.0).covers(dot)
+        self.encoded().covers(dot) && self.encoded_exceptions().binary_search_by_key(&dot, decode_dot).is_err()
     }
 
     /// The entries, ascending by actor.
     #[inline]
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (ActorId, Hlc)> + Clone {
-        EncodedVector::from_checked(&self.0).entries()
+        self.encoded().entries()
+    }
+
+    /// The exceptions, in ascending order.
+    #[inline]
+    pub fn exceptions(&self) -> impl ExactSizeIterator<Item = Dot> + Clone {
+        self.encoded_exceptions().iter().map(decode_dot)
     }
 
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.bytes.is_empty()
     }
 
     /// The latest time of all entries; zero if there are none.
@@ -45,6 +80,27 @@ impl VersionVector {
     pub fn latest(&self) -> Hlc {
         self.entries().map(|(_, hlc)| hlc).max().unwrap_or_default()
     }
+
+    /// The encoded entries and exceptions.
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    #[inline]
+    fn encoded(&self) -> EncodedVector<'_> {
+        EncodedVector::from_checked(&self.bytes[..self.exceptions_at])
+    }
+
+    #[inline]
+    fn encoded_exceptions(&self) -> &[[u8; ENTRY_BYTES]] {
+        self.bytes[self.exceptions_at..].as_chunks().0
+    }
+}
+
+#[inline]
+fn decode_dot(bytes: &[u8; ENTRY_BYTES]) -> Dot {
+    let (actor, hlc) = decode_entry(bytes);
+    Dot { hlc, actor }
 }
 
 impl FromIterator<Dot> for VersionVector {
@@ -54,7 +110,7 @@ impl FromIterator<Dot> for VersionVector {
             let known = latest.entry(actor).or_default();
             *known = hlc.max(*known);
         }
-        VersionVector(latest.into_iter().flat_map(encode_entry).collect())
+        VersionVector::from_checked(latest.into_iter().flat_map(encode_entry).collect())
     }
 }
 

@@ -207,12 +207,10 @@ pub enum DataAnswer {
     /// The put or delete is durable.
     Stored {
         receipt: Receipt,
-        /// The causal context: the versions that the coordinating replica has seen. Empty if this answer is part of a
+        /// The causal context: it covers this write, and no other live version. Empty if this answer is part of a
         /// batch reply that had no space left for the context.
         context: Bytes,
-        /// The number of live versions (siblings) of the key. If there are several, the client should get and merge
-        /// them before its next put. A put with the returned `context` would overwrite versions that the client may not
-        /// have seen.
+        /// The number of live versions (siblings) of the key. A write with `context` keeps those of other writes.
         versions: u16,
     },
     /// The change was applied to the register, exactly once.

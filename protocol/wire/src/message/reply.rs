@@ -49,7 +49,8 @@ pub enum DataReply {
         object: Option<EncodedObject>,
     },
     /// A put or delete has succeeded, and is durable on `receipt.answered` replicas. `object` is the coordinating
-    /// replica's copy, from which the causal context for the client is computed.
+    /// replica's copy, from which the causal context for the client is computed. Its newest version must be this
+    /// write: see [`EncodedObject::seen_by_writer`].
     Stored {
         receipt: Receipt,
         /// The low 32 bits of the key's token.

@@ -202,6 +202,29 @@ impl EncodedObject {
         VersionVector::from_checked(self.0.slice(vector_place(&self.0)))
     }
 
+    /// The version vector for the client that has written the newest version. That client has not seen the other values,
+    /// or its write would have replaced them, so they are exceptions.
+    pub fn seen_by_writer(&self) -> VersionVector {
+        let others = self.siblings().take(self.sibling_count().saturating_sub(1));
+        let unseen = others.filter(|other| other.kind.value().is_some()).map(|other| other.dot);
+        if self.counts().actors + unseen.clone().count() <= context::DOTS_MAX {
+            return self.seen().except(unseen);
+        }
+        // The exceptions do not fit into a context, so this vector covers no value. It is not empty, because a delete
+        // with an empty one removes all values.
+        let oldest = unseen.take(1);
+        oldest.clone().collect::<VersionVector>().except(oldest)
+    }
+
+    /// Appends the causal context for the reply to the write that has created this object; see
+    /// [`EncodedObject::seen_by_writer`].
+    pub fn append_writer_context(&self, token_low: u32, out: &mut Vec<u8>) {
+        if self.sibling_count() <= 1 {
+            return self.append_context(token_low, out);
+        }
+        context::append_vector(token_low, &self.seen_by_writer(), out);
+    }
+
     /// Appends the object's causal context, as sent to clients, to `out` (see [`crate::causality::decode_context`]).
     /// Allocates only to grow `out`.
     pub fn append_context(&self, token_low: u32, out: &mut Vec<u8>) {

@@ -25,7 +25,8 @@ impl EncodedObject {
     ///
     /// `dot` must come from a clock that has observed [`EncodedObject::latest`] of `current` and
     /// [`VersionVector::latest`] of `context`. The context may cover versions on other replicas that `current` has not
-    /// seen. Those versions are also replaced when they are merged with the result.
+    /// seen. Those versions are also replaced when they are merged with the result, unless `current` has not seen an
+    /// exception of the context either.
     ///
     /// An object that already exceeds the limits still accepts puts that increase neither its sibling count nor its
     /// size.
@@ -82,7 +83,10 @@ fn put_siblings(
     // context would pile them up.
     let long_ago = Hlc::from_millis(sibling.dot.hlc.millis().saturating_sub(CLOCK_SKEW_MAX.as_millis() as u64));
     let is_over = move |kept: &Sibling<'_>| kept.kind.expires_at().is_some_and(|expiry| expiry < long_ago);
-    let seen = join(context.entries(), own);
+    // An object's vector has no exceptions, so it would cover an excepted version that has not arrived yet, and a merge
+    // would drop that version. In that case the write replaces only versions that `current` holds.
+    let knows_exceptions = context.exceptions().all(|dot| current.is_some_and(|held| held.vector().covers(dot)));
+    let seen = join(context.entries().take(if knows_exceptions { usize::MAX } else { 0 }), own);
     let held = current.into_iter().flat_map(|current| current.vector().entries());
     let kept = current
         .into_iter()

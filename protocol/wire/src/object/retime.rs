@@ -80,7 +80,8 @@ impl TimeCorrection {
             let earlier = Dot { hlc: hlc.min(self.time), actor };
             [earlier, if actor.to_u64() == TRIM_ACTOR { earlier } else { self.shifted(Dot { hlc, actor }) }]
         });
-        entries.chain([entry(MARK_ACTOR, self.mark())]).collect()
+        let retimed: VersionVector = entries.chain([entry(MARK_ACTOR, self.mark())]).collect();
+        retimed.except(vector.exceptions().map(|dot| self.shifted(dot)))
     }
 
     /// Retimes the version of a register.

@@ -5,6 +5,7 @@
 
 pub mod acknowledged;
 pub mod connection_order;
+pub mod contexts;
 pub mod convergence;
 pub mod deadlines;
 pub mod deleted;
@@ -133,6 +134,7 @@ pub fn check(evidence: &Evidence<'_>) -> Result<u64, Violation> {
     let expired = expiry::check(evidence)?;
     deleted::check(evidence)?;
     siblings::check(evidence)?;
+    contexts::check(evidence)?;
     lww::check(evidence)?;
     convergence::check(evidence)?;
     Ok(expired)

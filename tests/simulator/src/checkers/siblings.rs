@@ -60,6 +60,11 @@ fn check_read(
 /// The versions that a write replaces: its context or, for a delete without one, all that its coordinator had seen.
 pub(super) fn in_view(evidence: &Evidence<'_>, dot: Dot, birth: &Birth) -> VersionVector {
     let write = evidence.history.operation(birth.writer);
+    // A coordinator that lacks an exception of the context can replace only the versions that it has.
+    if write.context.exceptions().any(|unseen| !birth.seen.covers(unseen)) {
+        let of_key = evidence.dots.of_key(write.key).map(|(other, _)| other);
+        return write.context.except(of_key.filter(|other| !birth.seen.covers(*other)));
+    }
     if write.kind != Kind::Delete || !write.context.is_empty() {
         return write.context.clone();
     }

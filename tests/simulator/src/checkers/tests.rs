@@ -79,7 +79,7 @@ impl HistoryBuilder {
         let id = self.begin(key, Kind::Put { value_bytes: 16 }, required, seen.clone());
         let object = object(key, millis, before, &seen, &History::value_of(id, 16));
         self.dots.observe(&self.history, Instant(self.time), PLACE, &[ACTOR], key, &object).expect("an honest dot");
-        self.end(id, Outcome::Written { seen: object.seen(), receipt: receipt(required) });
+        self.end(id, Outcome::Written { seen: object.seen_by_writer(), receipt: receipt(required) });
         object
     }
 
@@ -383,4 +383,15 @@ fn a_version_made_after_its_client_has_given_up_is_caught_at_once() {
     };
     assert_eq!(made_at(PATIENCE), (Ok(()), Ok(())));
     assert_eq!(made_at(Instant(PATIENCE.0 + 1)).0, Err("deadlines"));
+}
+
+#[test]
+fn the_context_of_a_put_must_not_cover_an_unseen_sibling() {
+    let mut told = HistoryBuilder::default();
+    let first = told.put(SIBLINGS, ALL, 1, None, nothing());
+    let id = told.begin(SIBLINGS, Kind::Put { value_bytes: 16 }, ALL, nothing());
+    let both = object(SIBLINGS, 2, Some(&first), &nothing(), &History::value_of(id, 16));
+    told.dots.observe(&told.history, Instant(told.time), PLACE, &[ACTOR], SIBLINGS, &both).expect("an honest dot");
+    told.end(id, Outcome::Written { seen: both.seen(), receipt: receipt(ALL) });
+    told.is_caught_by("contexts");
 }

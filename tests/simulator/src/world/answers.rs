@@ -78,14 +78,7 @@ impl World {
                 }
             }
             Ok(ClientOutcome::Written(written)) if is_write => {
-                let context = written.context.as_bytes();
-                // A put's context can cover siblings that the client has not read. In the siblings keyspace, keep only
-                // the contexts of gets.
-                let seen = match key.lww {
-                    true => self.clients[client].remember(key, context),
-                    false => crate::client::decode(key, context),
-                };
-                match seen {
+                match self.clients[client].remember(key, written.context.as_bytes()) {
                     Some(seen) => Outcome::Written { seen, receipt: written.receipt },
                     None => return self.broken("wire", format!("{id} on {key} came with a context that is none")),
                 }

@@ -103,7 +103,11 @@ fn append_content(reply: &DataReply, out: &mut Vec<u8>) -> usize {
     let at = out.len();
     out.extend_from_slice(&[0; 8]);
     let Some((object, token_low)) = reply.object() else { return 0 };
-    object.append_context(token_low, out);
+    if let DataReply::Stored { .. } = reply {
+        object.append_writer_context(token_low, out);
+    } else {
+        object.append_context(token_low, out);
+    }
     let context_bytes = (out.len() - at - 8) as u32;
     let (mut values, mut last_bytes) = (0u32, 0);
     if let DataReply::Found { .. } | DataReply::Changed { .. } | DataReply::Conflict { .. } = reply {

@@ -1,8 +1,10 @@
 //! Puts of concurrent writers, and of writers that have seen each other.
 
 use super::*;
-use crate::causality::{ActorId, Hlc};
-use crate::limits::VALUE_BYTES_MAX;
+use crate::causality::{ActorId, Hlc, decode_context};
+use crate::limits::{CONTEXT_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::object::TimeCorrection;
+use crate::ring::Token;
 use ConflictPolicy::{Lww, Siblings};
 use bytes::Bytes;
 
@@ -45,6 +47,14 @@ impl Copy {
 
     fn seen(&self) -> VersionVector {
         self.object.as_ref().map(EncodedObject::seen).unwrap_or_default()
+    }
+
+    /// The context in the reply to the last write, after its way to the client and back.
+    fn reply(&self) -> VersionVector {
+        let mut context = Vec::new();
+        self.object.as_ref().expect("it was written").append_writer_context(0, &mut context);
+        assert!(context.len() <= CONTEXT_BYTES_MAX);
+        decode_context(&context.into(), Token(0)).expect("it is valid")
     }
 }
 
@@ -254,4 +264,57 @@ fn only_what_is_deleted_may_go_and_not_before_its_last_delete() {
     assert_eq!(purge_at(&copy), Some(Hlc::from_millis(9_500)), "no clock calls it alive then");
     copy.put(5, &blind(), "milk");
     assert_eq!(purge_at(&copy), None, "one of four versions is a value for ever");
+}
+
+#[test]
+fn a_chain_of_puts_replaces_its_own_value_and_keeps_an_unseen_one_of_the_same_actor() {
+    let mut copy = Copy::new(1, Siblings);
+    copy.put(1, &VersionVector::default(), "unseen");
+    copy.put(2, &VersionVector::default(), "own");
+    for time in 3..10 {
+        copy.put(time, &copy.reply(), "next");
+        assert_eq!(copy.values(), ["unseen", "next"]);
+    }
+    copy.try_put(10, &copy.reply(), SiblingKind::Tombstone).expect("within limits");
+    copy.put(11, &copy.reply(), "again");
+    assert_eq!(copy.values(), ["unseen", "again"]);
+}
+
+#[test]
+fn a_replica_that_lacks_the_unseen_value_does_not_replace_it() {
+    let [mut first, mut behind, mut absent] = [1, 2, 3].map(|actor| Copy::new(actor, Siblings));
+    first.put(1, &VersionVector::default(), "unseen");
+    behind.merge_from(&first);
+    first.put(2, &VersionVector::default(), "own");
+    behind.put(3, &first.reply(), "next");
+    absent.put(3, &first.reply(), "next");
+    behind.merge_from(&first);
+    absent.merge_from(&first);
+    assert_eq!(behind.values(), ["unseen", "next"]);
+    assert_eq!(absent.values(), ["unseen", "own", "next"]);
+}
+
+#[test]
+fn a_context_with_too_many_exceptions_covers_no_value() {
+    let mut all = Copy::new(0, Siblings);
+    for actor in 1..=600 {
+        let mut copy = Copy::new(actor, Siblings);
+        copy.put(actor, &VersionVector::default(), "");
+        all.merge_from(&copy);
+    }
+    let (seen, object) = (all.reply(), all.object.expect("it has values"));
+    assert!(!seen.is_empty() && object.siblings().all(|sibling| !seen.covers(sibling.dot)));
+}
+
+#[test]
+fn a_retimed_context_keeps_its_exceptions() {
+    let mut copy = Copy::new(1, Siblings);
+    let time = |millis| Hlc::from_millis(millis);
+    copy.put(time(1500).0, &VersionVector::default(), "unseen");
+    copy.put(time(1600).0, &VersionVector::default(), "own");
+    let correction = TimeCorrection { time: time(1000), latest: time(1600), ballot_epoch: 1 };
+    let seen = correction.vector(&copy.reply());
+    copy.object = copy.object.and_then(|object| correction.apply(&object, Siblings));
+    copy.put(time(1100).0, &seen, "next");
+    assert_eq!(copy.values(), ["unseen", "next"]);
 }
