@@ -53,12 +53,10 @@ impl Problem {
         Problem { context: Some(context_text(context)), ..problem }
     }
 
-    /// Creates the 412 response for a request whose precondition failed. `context` is the causal context of the key's
-    /// current state.
-    pub(super) fn conflict(context: Context) -> Problem {
+    /// Creates the 412 response for a request whose precondition failed. It has no value, and hence no context.
+    pub(super) fn conflict() -> Problem {
         let detail = "the key does not match the precondition; get it and retry with its ETag";
-        let problem = Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail);
-        Problem { context: Some(context_text(&context)), ..problem }
+        Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail)
     }
 
     pub(super) fn busy(detail: impl Into<String>) -> Problem {

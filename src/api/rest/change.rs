@@ -75,7 +75,7 @@ pub(super) async fn change(
 ) -> Result<Change, Problem> {
     let conditions = match when {
         When::Is(condition) => {
-            return change_if(client, key, condition, action, of_write).await?.map_err(Problem::conflict);
+            return change_if(client, key, condition, action, of_write).await?.ok_or_else(Problem::conflict);
         }
         When::Judged(conditions) => conditions,
     };
@@ -88,14 +88,14 @@ pub(super) async fn change(
         let found =
             client.get(key, &of_read.clone().timeout(left())).await.map_err(|error| Problem::of_read(&error))?;
         if !conditions.allow_write(&found) {
-            return Err(Problem::conflict(found.context));
+            return Err(Problem::conflict());
         }
         let still = if found.is_found() { Condition::Unchanged } else { Condition::Absent };
         let options = of_write.clone().timeout(left()).context(Context::from_bytes(found.context.as_bytes().to_vec()));
         // Drop the values that were read. The memory budget does not count them, and they would otherwise stay in
         // memory during the write.
         drop(found);
-        if let Ok(changed) = change_if(client, key, still, action.clone(), &options).await? {
+        if let Some(changed) = change_if(client, key, still, action.clone(), &options).await? {
             return Ok(changed);
         }
         // The pause depends on the age of the request, so that competing requests do not stay in step.
@@ -107,19 +107,17 @@ pub(super) async fn change(
     }
 }
 
-/// Applies `action` to the register at `key` if `condition` holds. If it does not hold, returns `Ok(Err(context))` with
-/// the register's current causal context.
+/// Applies `action` to the register at `key` if `condition` holds. Returns `None` if it does not hold.
 async fn change_if(
     client: &Client,
     key: &[u8],
     condition: Condition,
     action: Action,
     options: &Options,
-) -> Result<Result<Change, Context>, Problem> {
+) -> Result<Option<Change>, Problem> {
     let is_tagged = condition == Condition::Unchanged;
     match client.change(key, condition, action, options).await {
-        Ok(changed) if changed.is_made => Ok(Ok(changed)),
-        Ok(changed) => Ok(Err(changed.context)),
+        Ok(changed) => Ok(changed.is_made.then_some(changed)),
         // The ETag in `If-Match` is invalid or belongs to another key. It cannot match, so report a failed
         // precondition.
         Err(Error::Refused { refusal: Refusal::BadContext, .. }) if is_tagged => {

@@ -14,13 +14,14 @@ use rondo_client::{Action, Client, Condition, Context, Error, Operation, Outcome
 use rondo_common::text::context_text;
 use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::VALUE_BYTES_MAX;
+use rondo_protocol::view::ConflictPolicy;
 
 use super::accept::prefers_json;
 use super::address::{self, Parameters};
-use super::change::{CONTEXT, When, change};
+use super::change::{CONTEXT, When, change, policy_of};
 use super::json::{found_json, json_size};
 use super::method::other_method;
-use super::tags::{Conditions, state_of, tag_of_json, tag_of_value};
+use super::tags::{Conditions, Tags, state_of, tag_of_json, tag_of_value};
 use super::{list, watch};
 use crate::api::callers::{RequestOrigin, RequestTimer};
 use crate::api::execution::{Execution, raw_size};
@@ -150,12 +151,17 @@ async fn get(
     about.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     about.insert(header::VARY, HeaderValue::from_static("accept"));
     let state = state_of(&found.context);
-    if !found.is_found() || !conditions.allow_read(&found) {
+    let is_allowed = conditions.allow_read(&found);
+    // A write with the context would discard the values, so the client must receive them or have them already.
+    let lacks_values = head.method == Method::HEAD || !is_allowed || conditions.matches_none == Some(Tags::Any);
+    if lacks_values && found.is_found() && policy_of(&client, keyspace) == Some(ConflictPolicy::Siblings) {
+        about.remove(CONTEXT);
+    }
+    if !found.is_found() || !is_allowed {
         if !found.context.is_empty() {
             about.insert(header::ETAG, text_header(tag_of_value(&state)));
         }
-        let problem =
-            if found.is_found() { Problem::conflict(found.context) } else { Problem::not_found(&found.context) };
+        let problem = if found.is_found() { Problem::conflict() } else { Problem::not_found(&found.context) };
         return Ok((about, problem).into_response());
     }
     let is_json = found.values.len() > 1 || prefers_json;

@@ -61,6 +61,30 @@ fn siblings_are_shown_together_and_merged_by_their_context() {
 }
 
 #[test]
+fn no_response_has_a_context_for_siblings_that_it_lacks() {
+    let mut cluster = TestCluster::start(1, 1);
+    let http = &mut Http::connect(cluster.node(0).http);
+    let mut ask = |method: &str, headers: &str, body: &str| {
+        http.ask(&format!("{method} /v1/kv/carts/basket"), headers, body.as_bytes())
+    };
+    ask("PUT", "", "tea");
+    let mut context = String::new();
+    for (method, body, left) in [("PUT", "milk", "2"), ("PUT", "eggs", "2"), ("DELETE", "", "1"), ("DELETE", "", "1")] {
+        let written = ask(method, &context, body);
+        assert_eq!(written.header("rondo-versions"), Some(left), "{method} {body}");
+        context = format!("rondo-context: {}\r\n", written.header("rondo-context").expect("a context"));
+    }
+    assert_eq!(ask("GET", "", "").body, b"tea");
+    for (method, headers, status) in
+        [("HEAD", "", 200), ("GET", "if-none-match: *\r\n", 304), ("GET", "if-match: \"other\"\r\n", 412)]
+    {
+        let answer = ask(method, headers, "");
+        assert_eq!((answer.status, answer.header("rondo-context")), (status, None));
+        assert!(!String::from_utf8_lossy(&answer.body).contains("context"), "{answer:?}");
+    }
+}
+
+#[test]
 fn a_conditional_write_is_repeated_until_it_wins_however_many_compete() {
     let mut cluster = TestCluster::start_with(1, 1, REGISTERS);
     let (address, request) = (cluster.node(0).http, "PUT /v1/kv/registers/busy?timeout_ms=60000");
