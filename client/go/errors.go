@@ -50,7 +50,7 @@ const (
 	ErrProtocol       Kind = "protocol"        // a node sent bytes that break the protocol
 	ErrRejected       Kind = "rejected"        // login, certificate, version, keyspace or cursor do not fit the call
 	ErrBadInput       Kind = "bad_input"       // an argument is invalid
-	ErrConflict       Kind = "conflict"        // Add found no number, or the sum overflows
+	ErrConflict       Kind = "conflict"        // Add found no number, the sum overflows, or Entry.Value met siblings
 	ErrLockHeld       Kind = "lock_held"       // another client holds the lock
 	ErrLockLost       Kind = "lock_lost"       // the lease may have ended
 	ErrClosed         Kind = "closed"          // the client was closed

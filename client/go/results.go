@@ -44,17 +44,21 @@ type Entry struct {
 // Found reports whether the key has a value.
 func (e Entry) Found() bool { return len(e.Values) > 0 }
 
-// Value returns the first value, or nil if the key is absent. In a keyspace of siblings, merge Values instead.
+// Value returns the value, or nil if the key is absent. It panics if the key has siblings, because none of them is the
+// value. In a keyspace of siblings, merge Values or use [Keyspace.Update]. Keys of other keyspaces never have siblings.
 func (e Entry) Value() []byte {
 	if !e.Found() {
 		return nil
+	}
+	if len(e.Values) > 1 {
+		panic(failure(ErrConflict, "the key has %d siblings: merge Entry.Values, or use Update", len(e.Values)))
 	}
 	return e.Values[0]
 }
 
 // Written is the result of a put or delete, which is on disk at W nodes.
 type Written struct {
-	// Version covers all values of the key. If Siblings is above 1, read and merge them before you write with it.
+	// Version covers this write. A write with it keeps the siblings that this writer has not seen.
 	Version Version
 	// Siblings is the number of values that the key has after the write.
 	Siblings int

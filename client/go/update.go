@@ -72,6 +72,8 @@ func (c *call) putKeepingExpiry(ctx context.Context, key string, value []byte, c
 		switch {
 		case read.err != nil:
 			return read
+		case len(read.Values) > 1:
+			return answer{err: failure(ErrOtherPolicy, "conditions need a keyspace of registers, but the key has siblings")}
 		case condition.kind == ifUnchanged:
 			// If the caller's version is still current, it is the one that was read.
 			return c.replace(ctx, read.Entry, condition.change(key, actionPut, value))

@@ -72,8 +72,15 @@ impl Get {
         !self.values.is_empty()
     }
 
-    /// Returns the first value, if any. It is the only one unless the key has siblings.
+    /// Returns the value, or `None` if the key is absent.
+    ///
+    /// # Panics
+    /// If the key has siblings, because none of them is the value. In a keyspace of siblings, merge [`Get::values`] or
+    /// use [`Client::update`](crate::Client::update). Keys of other keyspaces never have siblings.
+    #[track_caller]
     pub fn value(&self) -> Option<&Bytes> {
+        let count = self.values.len();
+        assert!(count <= 1, "the key has {count} siblings: merge `Get::values`, or use `Client::update`");
         self.values.first()
     }
 }
@@ -87,9 +94,8 @@ pub struct Written {
     /// How the request was executed: the coordinating node, the topology epoch, and how many replicas were required and
     /// answered.
     pub receipt: Receipt,
-    /// The number of live versions of the key after the write. More than 1 means that the key has siblings, which this
-    /// writer may not have seen. A put with the `context` of this result would replace those siblings too, so read and
-    /// merge them first.
+    /// The number of live versions of the key after the write. Apart from this writer's own value, they are siblings
+    /// that it has not seen. A write with `context` keeps them; a get returns them.
     pub versions: u16,
 }
 
@@ -263,5 +269,17 @@ impl Outcome {
             Outcome::Written(written) => &written.receipt,
             Outcome::Change(change) => &change.receipt,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "the key has 2 siblings")]
+    fn one_of_several_siblings_is_not_the_value() {
+        let values = vec!["apples".into(), "pears".into()];
+        Get { values, context: Context::default(), expires_at: None, receipt: Receipt::default() }.value();
     }
 }

@@ -120,6 +120,10 @@ impl Client {
         let mut backoff = Backoff::new(CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX);
         loop {
             let found = self.distinct_values(key, &within(&options, deadline)?).await?;
+            // Only registers take conditions, and they have no siblings.
+            if 1 < found.values.len() {
+                return Err(Error::Refused { refusal: Refusal::OtherPolicy, retry_after: None });
+            }
             if matches!(&condition, Condition::Value(expected) if found.value() != Some(expected)) {
                 let Get { values, context, receipt, .. } = found;
                 return Ok(Change { is_made: false, value: values.into_iter().next(), context, receipt });

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any
 
-from ._errors import ConflictError, RondoError, error_of
+from ._errors import ConflictError, RondoError, SiblingsError, error_of
 
 _LAST_TIME = datetime(9999, 12, 31, tzinfo=timezone.utc).timestamp()
 
@@ -58,7 +58,9 @@ class KeyState:
 
     @property
     def value(self) -> bytes | None:
-        """The first value, or None if the key is absent. `entry` has siblings and the expiry time."""
+        """The value, or None if the key is absent. Raises `SiblingsError` if it has several, which `entry` has."""
+        if len(self.entry.values) > 1:
+            raise SiblingsError(f"the key has {len(self.entry.values)} siblings: merge entry.values")
         return self.entry.values[0] if self.entry else None
 
 

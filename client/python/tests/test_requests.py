@@ -84,6 +84,12 @@ def test_no_context_covers_a_sibling_that_its_owner_has_not_seen(either, key):
     assert carts.get(key) == b"none"
 
 
+def test_one_of_several_siblings_is_not_the_value_of_a_watched_key() -> None:
+    state = rondo.KeyState(b"cart", rondo.Entry([b"apples", b"pears"], b"", None))
+    with pytest.raises(rondo.SiblingsError):
+        _ = state.value
+
+
 def test_registers_compare_and_count(either, key):
     registers = either.using("registers")
     assert registers.compare_and_set(key, None, "5")

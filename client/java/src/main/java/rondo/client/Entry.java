@@ -14,8 +14,16 @@ import java.util.Optional;
  * @param receipt how the read was executed
  */
 public record Entry<V>(List<V> values, Version version, Optional<Instant> expiresAt, Receipt receipt) {
-    /** {@return the first value, if the key has one} In a keyspace of siblings, merge {@link #values} instead. */
+    /**
+     * {@return the value, if the key has one} In a keyspace of siblings, merge {@link #values} instead.
+     *
+     * @throws IllegalStateException if the key has siblings, because none of them is the value
+     */
     public Optional<V> value() {
+        if (values.size() > 1) {
+            throw new IllegalStateException(
+                    "the key has " + values.size() + " siblings: merge values(), or use update()");
+        }
         return values.isEmpty() ? Optional.empty() : Optional.of(values.get(0));
     }
 }

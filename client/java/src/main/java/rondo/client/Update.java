@@ -67,6 +67,9 @@ final class Update<R> implements Task<R> {
         byte[] expected = condition.expected == null ? null : requests.value(condition.expected);
         Function<Answer, Change<V>> change = answer -> answer.change(requests.values());
         return new Update<>(requests, key, info -> {}, read -> {
+            if (read.values().size() > 1) {
+                throw RondoException.refusal(ErrorKind.OTHER_POLICY);
+            }
             if (expected != null && !Arrays.equals(expected, read.value())) {
                 return new Step<>(null, change);
             }

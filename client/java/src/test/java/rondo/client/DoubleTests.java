@@ -20,6 +20,15 @@ final class DoubleTests {
         expect(Optional.of("v"), Result.of(entry("v", 1)).entry().value());
     }
 
+    public void oneOfSeveralSiblingsIsNotTheValue() {
+        Entry<String> cart = new Entry<>(List.of("apples", "pears"), Version.NONE, Optional.empty(), Receipt.NONE);
+        try {
+            throw new AssertionError("it returns " + cart.value());
+        } catch (IllegalStateException error) {
+            expect(true, error.getMessage().contains("2 siblings"));
+        }
+    }
+
     public void operationsAndConditionsCanBeInspected() {
         Op<String, String> put = Op.put("k", "v", Version.ABSENT);
         expect(List.of("k", Optional.of("v"), Optional.of(Version.ABSENT)),
