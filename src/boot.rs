@@ -18,14 +18,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use flume::RecvTimeoutError;
+use flume::{RecvTimeoutError, Sender};
 use rondo_common::config::{ListenAt, ServeFlags, Settings};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::logging;
 use rondo_common::signals;
 use rondo_common::signals::Hangup;
 use rondo_shards::{MemoryBound, Node, NodeConfig, StartError, StartStep};
-use rondo_storage::may_pass;
+use rondo_storage::{abandon_directory, may_pass};
 
 use crate::admin::{self, AdminSocket};
 use crate::api::{self, Patience, RestPort, RestTotals};
@@ -43,6 +43,9 @@ use crate::restart::program::InstalledProgram;
 use crate::service_manager;
 use crate::standby::StandbyHost;
 use crate::supervisor::{self, Lifecycle, LifecycleStage};
+
+/// Stands for a signal when the node gives up the cluster that it has founded, to rejoin its former one.
+const REJOIN: &str = "an invitation of the former cluster";
 
 /// Runs a node until a signal ends it.
 pub fn serve(flags: &ServeFlags) -> Outcome {
@@ -79,7 +82,7 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     ));
     let reloaded = (Arc::clone(&lifecycle), Arc::clone(&live), Arc::clone(&insight));
     let on_hangup = Hangup::Reloads(Box::new(move || reload(&reloaded.0, &reloaded.1, &reloaded.2)));
-    signals::forward(hangups, on_hangup, stopper)?;
+    signals::forward(hangups, on_hangup, stopper.clone())?;
     let stop_signals = StopSignalGuard::install().map_err(failed("cannot listen for signals"))?;
 
     let names = OwnNames(settings.keys.http_hosts.clone());
@@ -129,6 +132,10 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
         Err(error) => return Err(error.into()),
     };
     standby.on_start(&node.view());
+    let cluster_id = node.view().cluster_id;
+    if settings.node.join.is_empty() {
+        watch_for_former_cluster(&node, stopper).map_err(failed("cannot watch for a former cluster"))?;
+    }
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
     // A SIGHUP may have changed settings during the start.
     lifecycle.with_node(|node| live.tune(node));
@@ -155,8 +162,17 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     tracing::info!(signal, limit = ?settings.drain_limit, "draining requests before shutdown; a second signal exits \
         immediately");
     let Ending { exit, has_running_shards } = end(&lifecycle, rest, settings.drain_limit);
+    let rejoins = signal == REJOIN && !has_running_shards;
+    if rejoins {
+        let aside = abandon_directory(&settings.node.data, cluster_id).map_err(StartError::from)?;
+        tracing::error!(
+            directory = %aside.display(),
+            "the keys that clients wrote to the abandoned cluster are only in this directory; to export them, start a \
+             node on it with other ports"
+        );
+    }
     // A signal that arrives during a restart ends the process.
-    if signal == RESTART && stop.is_empty() {
+    if (signal == RESTART || rejoins) && stop.is_empty() {
         tracing::info!("restarting with the installed program");
         logging::flush();
         if let Err(error) = restarter.program.execute(&stop_signals) {
@@ -170,6 +186,18 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
     Ok(exit)
 }
 
+/// Stops the node if it has founded its cluster while the other members of its former one could not reach it.
+fn watch_for_former_cluster(node: &Node, stopper: Sender<&'static str>) -> std::io::Result<()> {
+    let Some(watch) = node.watch_for_former_cluster() else { return Ok(()) };
+    let run = move || {
+        let Some(cluster) = watch.wait() else { return };
+        tracing::error!(cluster, "this node is a member of an older cluster; it abandons the one that it has founded");
+        // An error means that the node has stopped already.
+        let _ = stopper.send(REJOIN);
+    };
+    std::thread::Builder::new().name("invitations".to_owned()).spawn(run).map(drop)
+}
+
 /// Reports that the node is not ready, and returns when load balancers have had the time to notice.
 fn announce_stop(lifecycle: &Lifecycle, settings: &Settings, signal: &str) {
     lifecycle.with_node(Node::announce_stop);
@@ -177,6 +205,9 @@ fn announce_stop(lifecycle: &Lifecycle, settings: &Settings, signal: &str) {
         // After `STOPPING=1`, systemd would kill the restarted process at its stop timeout.
         service_manager::notify("STATUS=restarting");
         settings.unready_period.max(RESTART_UNREADY_MIN)
+    } else if signal == REJOIN {
+        service_manager::notify("STATUS=restarting");
+        Duration::ZERO
     } else {
         service_manager::notify_stop(settings.unready_period + settings.drain_limit);
         settings.unready_period

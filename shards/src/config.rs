@@ -48,7 +48,8 @@ pub struct NodeConfig {
     /// The cluster's name; nodes of other clusters are refused.
     pub cluster: String,
     /// Seed nodes (peer addresses, HOST:PORT) that a node with a new data directory asks for admission; the list may
-    /// include the node itself. If empty, the node founds its own cluster. Seeds also serve to find members whose
+    /// include the node itself. If empty, the node founds its own cluster, unless members of an existing one call it.
+    /// Seeds also serve to find members whose
     /// address has changed.
     pub join: Vec<String>,
     /// The base-2 logarithm of the number of virtual nodes in the ring. Used when a new cluster is created.

@@ -29,7 +29,7 @@ mod shard;
 pub mod status;
 
 pub use config::{CacheSizing, NodeConfig, RedisPort, Tuning};
-pub use join::FoundingCommand;
+pub use join::{FormerClusterWatch, FoundingCommand};
 pub use net::bind::bind_listener;
 pub use net::{TlsSession, notice_vanished_peers};
 pub use node::activity::ShardPast;

@@ -156,6 +156,14 @@ pub const VERSION_PROBES_MAX: usize = 64;
 pub const VERSION_PROBE_COUNTS_FOR: Duration = Duration::from_secs(5);
 /// The pause between two attempts of a new node to join the cluster.
 pub const JOIN_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// How long a new node without `join` listens for calls of members before it founds a cluster. A member dials an
+/// unreachable one after at most `LINK_PAUSE_MAX`, `LINK_HEAD_START` and `LINK_LOOK_INTERVAL_MAX`.
+pub const MEMBERS_CALL_WITHIN: Duration = Duration::from_millis(1500);
+/// How long a node gives up a cluster that it has founded alone, if it turns out to be a member of another one. That
+/// covers a restart of the other members' machines.
+pub const FOUNDING_REVOCABLE_FOR: Duration = Duration::from_hours(1);
+/// The most calls of members that wait to be checked. Members call each second, so further ones are dropped.
+pub const CALLERS_QUEUED_MAX: usize = 4;
 /// Timeout of a join request; the seed node is asked again later.
 pub const JOIN_ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Timeout for reading another node's join request while this node itself waits for admission. Such requests are served

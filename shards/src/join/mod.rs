@@ -1,17 +1,19 @@
 //! How a node with a new data directory joins a cluster, or founds one.
 //!
-//! A node without seed nodes (the setting `join`) founds its own cluster. Otherwise it keeps asking its seeds for
-//! admission. If all seeds are waiting for admission too, an operator can command the node to found a cluster with
-//! them.
+//! A node keeps asking its seed nodes (the setting `join`) for admission. If all seeds are waiting for admission too,
+//! an operator can command the node to found a cluster with them. A node without seeds founds its own cluster, unless
+//! the members of another one are calling its address ([`invitation`]).
 //!
 //! ```text
-//! no `join` ──► founds a cluster of its own
+//! no `join` ──► listens ──no member calls──► founds a cluster of its own
+//!                  ╰──a member calls──► asks the caller ──its cluster has a member of this name──► member
 //! `join` ──► asks these nodes repeatedly ──one is a member, and the members agree──► member
 //!                 ╰──all of them wait, too, and an operator asks for it here──► founds a cluster with all of them
 //! ```
-//! So a node that has lost its disk never founds a second cluster automatically, and no cluster is founded while any
-//! seed node in `join` may know of an existing one.
+//! So no cluster is founded while a seed node may know of an existing one, and none automatically while a member of an
+//! existing one can reach this node.
 
+mod invitation;
 mod member_keys;
 mod new_disk;
 mod newcomer;
@@ -32,12 +34,15 @@ use rondo_protocol::wire::{PeerAbilities, PeerJoin, PeerReject, PeerVersion, Rej
 use rondo_storage::{Identity, disk_number};
 
 use crate::config::NodeConfig;
-use crate::limits::{JOIN_AGAIN_AFTER, NAME_FREE_WITHIN};
+use crate::limits::{CALLERS_QUEUED_MAX, JOIN_AGAIN_AFTER, MEMBERS_CALL_WITHIN, NAME_FREE_WITHIN};
 use crate::node::boot::listen_on;
 use crate::node::directory::{OnStep, StartStep};
 use crate::node::start_error::{StartError, contradiction};
 use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
+pub use invitation::FormerClusterWatch;
+pub(crate) use invitation::Invitations;
+use invitation::MemberCall;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
 use seeds::SeedAnswers;
@@ -70,11 +75,10 @@ pub(crate) fn enter(
         let (name, rack) = (config.name.clone(), config.rack.clone());
         Member { name, disk, rack, peer_addr, weight: 1, since: 0, key: Some(tls.key) }
     };
-    if config.join.is_empty() {
+    // No member can know a port that the system has yet to choose.
+    if config.join.is_empty() && config.peer_listen.port() == 0 {
         let peer_addr = config.peer_addr.clone().unwrap_or_else(|| config.peer_listen.to_string());
-        let topology = found(config, cluster_id, vec![member(peer_addr)]).map_err(contradiction)?;
-        let cluster = name_cluster(&topology.cluster, topology.cluster_id);
-        tracing::info!(cluster, "the data directory is new and `join` is empty: this node starts a new cluster");
+        let topology = found_alone(config, cluster_id, member(peer_addr))?;
         return Ok(Entered { disk, topology, command: None });
     }
     let (listener, bound) = listen_on(config.peer_listen)?;
@@ -91,9 +95,10 @@ pub(crate) fn enter(
     };
     let proof = ClusterProof::new(config.cluster_keys.as_ref());
     let newcomer = Newcomer { join: &config.join, tls: &tls, proof: &proof, request };
+    let (caller, calls) = flume::bounded(CALLERS_QUEUED_MAX);
     thread::scope(|scope| {
-        scope.spawn(|| newcomer.answer_others(&listener));
-        let outcome = wait(&newcomer, config, on_step, commands);
+        scope.spawn(|| newcomer.answer_others(&listener, &caller));
+        let outcome = wait(&newcomer, config, on_step, commands, &calls);
         // Shut the listener down to stop the thread that answers other nodes. An error means that the thread has
         // already stopped.
         let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Both);
@@ -103,6 +108,13 @@ pub(crate) fn enter(
             if is_known { topology } else { rejoin_with_new_disk(config, (disk, 0), topology, &tls, on_step)? };
         Ok(Entered { disk, topology, command })
     })
+}
+
+fn found_alone(config: &NodeConfig, cluster_id: Option<u64>, own: Member) -> Result<Topology, StartError> {
+    let topology = found(config, cluster_id, vec![own]).map_err(contradiction)?;
+    let cluster = name_cluster(&topology.cluster, topology.cluster_id);
+    tracing::info!(cluster, "the data directory is new and `join` is empty: this node starts a new cluster");
+    Ok(topology)
 }
 
 /// Builds the initial topology of a new cluster with these members.
@@ -134,19 +146,38 @@ pub(crate) fn draw() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 
-/// Polls the seed nodes until one admits this node to its cluster, or until an operator's command creates a new
-/// cluster.
+/// Polls the seed nodes, or else the members that call, until one admits this node to its cluster. Creates a new cluster
+/// on an operator's command, or if there are neither seeds nor calls.
 fn wait(
     newcomer: &Newcomer<'_>,
     config: &NodeConfig,
     on_step: OnStep<'_>,
     commands: &Receiver<FoundingCommand>,
+    calls: &Receiver<MemberCall>,
 ) -> Result<(Topology, Option<FoundingCommand>), StartError> {
     let (began, mut command, mut last) = (Instant::now(), None, String::new());
+    // Set once a member has called: why this node has not rejoined that member's cluster.
+    let mut not_rejoined = None;
     loop {
         let answers: Vec<_> = newcomer.ask_all().into_iter().flat_map(SeedAnswers::into_all).collect();
         let is_founded = !answers.iter().all(|(_, answer)| matches!(answer, JoinAnswer::Waits(_)));
-        let step = if is_founded { StartStep::Joining } else { StartStep::Unfounded };
+        if !is_founded && let Ok(call) = calls.try_recv() {
+            match call.ask(newcomer, config.is_open) {
+                Ok(topology) => return Ok((topology, None)),
+                Err(why) if call.is_invitation() || not_rejoined.is_none() => not_rejoined = Some(why),
+                Err(_) => {}
+            }
+        }
+        let step = if is_founded || not_rejoined.is_some() {
+            StartStep::Joining
+        } else if !config.join.is_empty() {
+            StartStep::Unfounded
+        } else if began.elapsed() < MEMBERS_CALL_WITHIN {
+            StartStep::Recovering
+        } else {
+            let cluster_id = Some(newcomer.request.cluster_id).filter(|id| *id != 0);
+            return Ok((found_alone(config, cluster_id, newcomer.request.member.clone())?, None));
+        };
         if on_step(step).is_break() {
             return Err(StartError::Interrupted);
         }
@@ -184,7 +215,12 @@ fn wait(
                 JoinAnswer::Failed(error) => troubles.push(format!("{address} does not answer: {error}")),
             }
         }
-        if !is_founded {
+        if let Some(why) = not_rejoined.as_ref().filter(|_| !is_founded) {
+            troubles.push(format!(
+                "a running cluster expects one of its members at this address, but {why}; to rejoin it, name its \
+                 members in `join`; to create a second cluster, run: rondo cluster init"
+            ));
+        } else if step == StartStep::Unfounded {
             troubles.push(
                 "none of the nodes in `join` is a member of a cluster; to create one, run once: rondo cluster init"
                     .into(),

@@ -7,11 +7,14 @@ use std::sync::Arc;
 use std::thread;
 
 use bytes::BytesMut;
+use flume::Sender;
 use rondo_protocol::limits::PEER_BODY_BYTES_MAX;
 use rondo_protocol::topology::Topology;
 use rondo_protocol::wire::{PeerFrame, PeerJoin, PeerReject, PeerVersion, RejectReason, decode_peer, next_frame};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 
+use super::invitation::MemberCall;
 use super::seeds::{SeedAnswers, at_once};
 use crate::limits::{ADDRESSES_TRIED_MAX, ASKED_AT_ONCE, HELLO_HEARD_WITHIN, JOIN_AGAIN_AFTER, JOIN_ANSWER_WITHIN};
 use crate::security::cluster_proof::{BINDING_LABEL, ClusterProof};
@@ -54,29 +57,45 @@ impl Newcomer<'_> {
         self.join.chunks(ASKED_AT_ONCE).flat_map(|some| at_once(some, ask_seed)).collect()
     }
 
-    /// Answers other nodes' join requests by saying that this node is also waiting for admission. Runs until the
-    /// listener is shut down.
-    pub(super) fn answer_others(&self, listener: &TcpListener) {
+    /// Answers other nodes' join requests by saying that this node is also waiting for admission, and reports the
+    /// calls of members to `calls`. Runs until the listener is shut down.
+    pub(super) fn answer_others(&self, listener: &TcpListener, calls: &Sender<MemberCall>) {
         loop {
             match listener.accept() {
                 // Ignore errors: a node that does not get the answer asks again.
-                Ok((stream, _)) => drop(self.answer(stream)),
+                Ok((stream, _)) => drop(self.answer(stream, calls)),
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => return, // It is shut down.
                 Err(_) => thread::sleep(JOIN_AGAIN_AFTER),
             }
         }
     }
 
-    fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
+    fn answer(&self, mut stream: TcpStream, calls: &Sender<MemberCall>) -> io::Result<()> {
+        let (from, to) = (stream.peer_addr()?, stream.local_addr()?);
+        // A member repeats a call that does not fit into the queue.
+        let on_call = |inviter| drop(calls.try_send(MemberCall { from, to, inviter }));
         stream.set_read_timeout(Some(HELLO_HEARD_WITHIN))?;
         stream.set_write_timeout(Some(HELLO_HEARD_WITHIN))?;
         let mut first = [0];
         if stream.peek(&mut first)? == 0 || first[0] != FIRST_BYTE {
             let question = read_frame(&mut stream)?;
-            return self.answer_on(&mut stream, question);
+            return self.answer_on(&mut stream, question, on_call);
+        }
+        // A caller that has given up waiting must not be taken for one that refuses this node's key.
+        if poll(&mut [PollFd::new(&stream, PollFlags::RDHUP)], Some(&Timespec::default()))? != 0 {
+            return Ok(());
         }
         let connection = ServerConnection::new(Arc::clone(&self.tls.server)).map_err(io::Error::other)?;
         let (mut stream, mut received) = (StreamOwned::new(connection, stream), BytesMut::new());
+        if let Err(error) = stream.conn.complete_io(&mut stream.sock) {
+            // A member hangs up when it sees another key than it expects. Other programs fail earlier, because they do
+            // not offer raw public keys.
+            let has_hung_up = matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
+            if has_hung_up && stream.conn.negotiated_cipher_suite().is_some() {
+                on_call(None);
+            }
+            return Err(error);
+        }
         let mut first = next_message(&mut stream, &mut received)?;
         if let PeerFrame::Proof(proof) = first {
             let binding = stream.conn.export_keying_material([0; 32], BINDING_LABEL, None).map_err(io::Error::other)?;
@@ -87,13 +106,26 @@ impl Newcomer<'_> {
             }
             first = next_message(&mut stream, &mut received)?;
         }
-        self.answer_on(&mut stream, first)
+        self.answer_on(&mut stream, first, on_call)
     }
 
-    fn answer_on(&self, stream: &mut impl Write, question: PeerFrame) -> io::Result<()> {
+    fn answer_on(
+        &self,
+        stream: &mut impl Write,
+        question: PeerFrame,
+        on_call: impl Fn(Option<String>),
+    ) -> io::Result<()> {
+        match &question {
+            PeerFrame::Hello(_) => on_call(None),
+            PeerFrame::Join(join) if join.former != 0 && join.member.disk != self.request.member.disk => {
+                on_call(Some(join.member.peer_addr.clone()));
+            }
+            _ => {}
+        }
         let mut reply = Vec::new();
         match question {
-            PeerFrame::Join(_) => self.request.encode(&mut reply),
+            // A node without seeds founds its cluster alone, so others must not count it among their founders.
+            PeerFrame::Join(_) if !self.join.is_empty() => self.request.encode(&mut reply),
             _ => {
                 let message = format!("{} is not a member of a cluster yet", self.request.member.name);
                 PeerReject { reason: RejectReason::NotYet, message }.encode(&mut reply);
@@ -105,7 +137,7 @@ impl Newcomer<'_> {
 
     /// Sends a join request to `address`, trying each cluster key in turn. During a key rotation, the other node may
     /// only have the old key.
-    fn ask(&self, address: &str) -> io::Result<JoinAnswer> {
+    pub(super) fn ask(&self, address: &str) -> io::Result<JoinAnswer> {
         let mut answer = self.ask_with_key(address, 0)?;
         for attempt in 1..self.proof.attempts() {
             if matches!(answer, JoinAnswer::Rejected(PeerReject { reason: RejectReason::NoClusterKey, .. })) {
@@ -282,7 +314,7 @@ mod tests {
             version: None,
             features: Default::default(),
         };
-        let node = Newcomer { join: &[], tls: &tls, proof: &proof, request };
+        let node = Newcomer { join: std::slice::from_ref(&peer_addr), tls: &tls, proof: &proof, request };
         thread::scope(|scope| {
             scope.spawn(|| {
                 for (step, mut stream) in script.iter().zip(listener.incoming().map_while(Result::ok)) {
@@ -294,7 +326,7 @@ mod tests {
                             PeerReject { reason: RejectReason::Version, message: "no".to_owned() }.encode(&mut reply);
                             stream.write_all(&reply).expect("the newcomer listens");
                         }
-                        Seed::Answers => node.answer(stream).expect("the newcomer speaks TLS"),
+                        Seed::Answers => node.answer(stream, &flume::bounded(0).0).expect("the newcomer speaks TLS"),
                     }
                 }
             });

@@ -7,6 +7,7 @@
 use core::future::poll_fn;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures_lite::future;
@@ -54,6 +55,17 @@ enum DialError {
 }
 
 impl DialError {
+    /// True if the node that has answered may be the member on a new data directory.
+    fn is_from_new_directory(&self) -> bool {
+        match self {
+            // The TLS key is not the expected one.
+            DialError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
+            DialError::Rejected(reject) => matches!(reject.reason, RejectReason::NotYet | RejectReason::OtherCluster),
+            DialError::Unproved => true,
+            DialError::Silent | DialError::Removed | DialError::Malformed(_) | DialError::Unexpected => false,
+        }
+    }
+
     fn failure(&self) -> DialFailure {
         match self {
             DialError::Rejected(reject) => reject.reason.into(),
@@ -89,20 +101,42 @@ async fn dial(reactor: SharedReactor, wanted: Dial) {
                 reactor.turn(TurnWork::Connections, |reactor| reactor.dial_succeeded(to, socket, answer, &received));
             read_loop(reactor, link).await;
         }
-        Err(error) => reactor.turn(TurnWork::Connections, |reactor| reactor.dial_failed(wanted, &error)),
+        Err(error) => {
+            let address = Arc::clone(&wanted.address);
+            let is_own_address = reactor.turn(TurnWork::Connections, |reactor| {
+                reactor.dial_failed(wanted, &error);
+                reactor.driver.view().ring.node(to.node).is_some_and(|member| member.peer_addr == *address)
+            });
+            if is_own_address && error.is_from_new_directory() {
+                // The next failed dial repeats an invitation that is lost.
+                future::or(async { drop(invite(&reactor, to, &address).await) }, sleep(LINK_DIAL_LIMIT)).await;
+            }
+        }
     }
 }
 
-/// Connects to a peer's shard and performs the link handshake. Returns the socket, the peer's handshake reply, and any
-/// bytes received after that reply.
-async fn greet(
+/// Sends this node's address to the node at the address of the member `to`, so that it can rejoin without `join`.
+async fn invite(reactor: &SharedReactor, to: PeerShard, address: &str) -> io::Result<()> {
+    let invitation = |reactor: &Reactor, out: &mut Vec<u8>| reactor.local.invitations.own.encode(out);
+    let socket = call(reactor, (to, address), ExpectedKey::Any, invitation).await?;
+    // Closing the socket with an unread answer could discard the invitation.
+    while poll_fn(|cx| socket.poll_read(cx, &mut BytesMut::with_capacity(ANSWER_READ_BYTES))).await? != 0 {
+        future::yield_now().await;
+    }
+    Ok(())
+}
+
+/// Connects to a peer, and sends the proof of the cluster key and the message that `first` encodes.
+async fn call(
     reactor: &SharedReactor,
-    Dial { to, address, at, key }: &Dial,
-) -> Result<(Rc<Socket>, Caller, BytesMut), DialError> {
+    (to, address): (PeerShard, &str),
+    key: ExpectedKey,
+    first: impl FnOnce(&Reactor, &mut Vec<u8>),
+) -> io::Result<Rc<Socket>> {
     let stream = Stream::connect(address, LINK_DIAL_LIMIT).await?;
     let socket = reactor.with(|reactor| {
         let connect = |key| reactor.local.tls.connect(key).map(Channel::to).map_err(io::Error::other);
-        let channel = match *key {
+        let channel = match key {
             ExpectedKey::NoTls => Channel::Plain,
             ExpectedKey::Known(key) => connect(Some(key))?,
             ExpectedKey::WithClusterKey | ExpectedKey::Any => connect(None)?,
@@ -112,14 +146,26 @@ async fn greet(
     poll_fn(|cx| socket.poll_handshake(cx)).await?;
     let binding = socket.binding();
     reactor.with(|reactor| {
-        let attempt = reactor.peers.failed_proofs(*to);
+        let attempt = reactor.peers.failed_proofs(to);
         let proof = binding.as_ref().and_then(|binding| reactor.local.proof.call(binding, attempt));
         socket.push(|out| {
             proof.iter().for_each(|proof| proof.encode(out));
-            reactor.driver.hello(reactor.now, *to, *at).encode(out);
+            first(reactor, out);
         });
     });
     socket.flush();
+    Ok(socket)
+}
+
+/// Connects to a peer's shard and performs the link handshake. Returns the socket, the peer's handshake reply, and any
+/// bytes received after that reply.
+async fn greet(
+    reactor: &SharedReactor,
+    Dial { to, address, at, key }: &Dial,
+) -> Result<(Rc<Socket>, Caller, BytesMut), DialError> {
+    let hello = |reactor: &Reactor, out: &mut Vec<u8>| reactor.driver.hello(reactor.now, *to, *at).encode(out);
+    let socket = call(reactor, (*to, address), *key, hello).await?;
+    let binding = socket.binding();
     let (mut received, mut is_proved) = (BytesMut::new(), *key != ExpectedKey::WithClusterKey);
     let answer = loop {
         if let Some(Frame { header, body }) = next_frame(&mut received, PEER_BODY_BYTES_MAX)? {
@@ -220,6 +266,10 @@ impl Reactor {
 
     /// Returns the encoded reply to a join request.
     fn answer_join(&mut self, join: &PeerJoin, credentials: &PeerCredentials) -> Vec<u8> {
+        let view = self.driver.view();
+        if view.ring.nodes().len() == 1 && credentials.may_enter(self.local.proof.is_needed(), &view.access) {
+            self.local.invitations.on_join(join);
+        }
         let probed = self.arrivals.version_probes.result(&join.member);
         let reject = match self.drive(|driver, now, out| driver.admit(now, join, credentials, probed, out)) {
             Ok(admitted) => return encoded(|out| admitted.encode(out)),

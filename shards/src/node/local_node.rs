@@ -17,6 +17,7 @@ use rondo_protocol::wire::AdminPort;
 
 use crate::clock::Clock;
 use crate::config::{NodeConfig, Tuning};
+use crate::join::Invitations;
 use crate::node::call_queue::CallQueue;
 use crate::node::descriptors::DescriptorBudget;
 use crate::node::first_uses::FirstUses;
@@ -51,6 +52,7 @@ pub(crate) struct LocalNode {
     /// Incoming calls for the admin service.
     pub(crate) calls: CallQueue,
     pub(crate) first_uses: FirstUses,
+    pub(crate) invitations: Invitations,
     pub(crate) link_requests: LinkRequests,
     pub(crate) admin: Option<AdminPort>,
     /// As of the start.
@@ -120,6 +122,7 @@ impl LocalNode {
         let reach = |redis| RedisReach { redis, listen, advertised: &advertised, peer: own_addr.as_deref() }.address();
         let redis_addr = redis_listen.and_then(reach);
         let clock = Clock::start();
+        let inviter = Member { peer_addr: own_addr.clone().unwrap_or_else(|| own.peer_addr.clone()), ..own.clone() };
         LocalNode {
             program: config.program,
             cluster: topology.cluster.clone(),
@@ -140,6 +143,7 @@ impl LocalNode {
             },
             calls: CallQueue::default(),
             first_uses: FirstUses::default(),
+            invitations: Invitations::new(topology, inviter),
             link_requests: LinkRequests::default(),
             admin: config.admin_listen.map(admin),
             descriptors,

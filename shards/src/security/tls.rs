@@ -134,8 +134,7 @@ impl KeyVerifier {
             return Ok(());
         }
         Err(Error::General(
-            "the peer's TLS key is not the expected one: the peer is a different node, or has a new data directory; if \
-             it was started with an empty directory and without `join`, it is a cluster of its own"
+            "the peer's TLS key is not the expected one: the peer is a different node, or has a new data directory"
                 .to_owned(),
         ))
     }

@@ -276,24 +276,18 @@ fn a_node_that_joins_is_given_keys_and_one_that_leaves_hands_them_on() {
 }
 
 #[test]
-fn a_member_that_comes_back_as_a_cluster_of_its_own_is_refused_and_the_cause_is_named() {
-    let mut cluster = Cluster::start(1);
-    cluster.stop_node(2);
-    std::fs::remove_dir_all(cluster.data.path().join("c")).expect("its disk is lost");
-    let alone = config("c", cluster.peers[2], &[], cluster.data.path(), 1);
-    let theirs = Node::start(alone).expect("without `join` it founds one");
-    let ours = cluster.nodes[0].as_ref().expect("it runs");
-    eventually("the link is refused", || {
-        let mut links = ours.status().shards[0].links.clone().into_iter();
-        links.find(|link| link.trouble.as_ref().is_some_and(|trouble| trouble.contains("is a cluster of its own")))
-    });
-    theirs.stop(LONG);
-    // With `join` it is admitted again, in its old place.
-    std::fs::remove_dir_all(cluster.data.path().join("c")).expect("a new beginning");
-    cluster.start_node(2);
-    cluster.await_links(2);
-    cluster.await_whole();
-    cluster.stop();
+fn a_member_that_has_lost_its_disk_rejoins_without_seeds() {
+    for key in [None, Some('7')] {
+        let mut cluster = Cluster::start_with(1, key);
+        cluster.stop_node(2);
+        std::fs::remove_dir_all(cluster.data.path().join("c")).expect("its disk is lost");
+        let node = Node::start(NodeConfig { join: Vec::new(), ..cluster.config(2, 1) }).expect("it starts");
+        assert_eq!(node.view().cluster_id, cluster.nodes[0].as_ref().expect("it runs").view().cluster_id);
+        cluster.nodes[2] = Some(node);
+        cluster.await_links(2);
+        cluster.await_whole();
+        cluster.stop();
+    }
 }
 
 #[test]

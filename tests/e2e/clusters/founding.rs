@@ -9,7 +9,7 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 
-use crate::support::{TestCluster, TestNode, eventually, http_get, http_json};
+use crate::support::{TestCluster, TestNode, eventually, http_get, http_json, rondo};
 
 const REFUSED: i32 = 3;
 const UNKNOWN: i32 = 4;
@@ -63,6 +63,53 @@ fn nodes_that_wait_for_each_other_become_one_cluster_when_all_are_there_and_some
     cluster.node(2).restart();
     cluster.wait_until_in_sync();
     assert_eq!(cluster.rondo(&["get", "key", "--r", "all"]).stdout, b"value");
+}
+
+/// Starts three nodes with one key, and takes the disk and the seeds of the first.
+fn cluster_with_lost_first_node() -> TestCluster {
+    let mut cluster = TestCluster::start(3, 1);
+    assert!(cluster.rondo(&["put", "order", "paid", "--w", "all"]).status.success());
+    cluster.node(0).kill();
+    cluster.node(0).lose_disk();
+    cluster.node(0).unset("--join");
+    cluster
+}
+
+fn get_at(node: &TestNode, key: &str) -> Vec<u8> {
+    rondo(&["get", key, "--addr", &node.client.to_string()]).stdout
+}
+
+#[test]
+fn a_cluster_that_was_founded_while_the_members_were_down_is_set_aside_when_they_return() {
+    let mut cluster = cluster_with_lost_first_node();
+    (1..3).for_each(|index| cluster.node(index).kill());
+    cluster.node(0).restart();
+    assert!(rondo(&["put", "stray", "kept", "--addr", &cluster.node(0).client.to_string()]).status.success());
+    cluster.node(0).stop();
+    cluster.node(0).restart();
+    (1..3).for_each(|index| cluster.node(index).launch());
+    assert!(eventually(|| get_at(&cluster.nodes()[0], "order") == b"paid"), "{}", cluster.node(0).log());
+    cluster.wait_until_in_sync();
+
+    let files = std::fs::read_dir(cluster.directory.path().join("n0")).expect("it exists");
+    let mut paths = files.map(|file| file.expect("it is readable").path().display().to_string());
+    let aside = paths.find(|path| path.contains("abandoned-")).expect("the files are kept");
+    (0..3).for_each(|index| cluster.node(index).kill());
+    cluster.node(0).set("--data", &aside);
+    cluster.node(0).restart();
+    assert_eq!(get_at(cluster.node(0), "stray"), b"kept");
+}
+
+#[test]
+fn a_node_of_another_name_at_a_members_address_founds_a_cluster_only_on_command() {
+    let mut cluster = cluster_with_lost_first_node();
+    cluster.node(0).set("--name", "other");
+    cluster.node(0).launch();
+    let is_told = eventually(|| cluster.nodes()[0].log().contains("it has no member called other"));
+    assert!(is_told, "{}", cluster.node(0).log());
+    assert!(init(cluster.node(0)).status.success());
+    cluster.node(0).wait_until_ready();
+    assert_eq!(get_at(cluster.node(0), "order"), b"");
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! before the node serves, and durably set after everything has stopped. A copied or restored directory also gets a new
 //! incarnation, because the original may still be running with the old one.
 
+mod abandon;
 pub(crate) mod birthmark;
 mod commands;
 mod encrypted_text;
@@ -20,6 +21,7 @@ pub(crate) mod relayout;
 pub(crate) mod sizes;
 mod topology;
 
+pub use abandon::{abandon_directory, directory_age};
 pub use commands::{read_commands, write_commands};
 pub use encryption::{cluster_key_is_beside, unencrypted_bytes};
 pub use hold::{Hold, HoldState};

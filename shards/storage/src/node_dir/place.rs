@@ -3,6 +3,7 @@
 use super::topology::DISK;
 use super::{identity, node_key};
 use crate::error::{DirectoryError, sync_directory};
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -92,6 +93,14 @@ pub(super) fn check_permissions(path: &Path) -> Result<Option<String>, Directory
 
 /// The admin socket, which exists even before the node has joined a cluster.
 const ADMIN_SOCKET: &str = "admin.sock";
+/// The start of the name of a subdirectory with the files of a cluster that the node has given up.
+pub(super) const ABANDONED: &str = "abandoned-";
+
+/// True for the entries of a data directory that are not part of the node's state. Every file system has `lost+found`
+/// at its root.
+pub(super) fn is_foreign(name: &OsStr) -> bool {
+    name == ADMIN_SOCKET || name == "lost+found" || name.as_encoded_bytes().starts_with(ABANDONED.as_bytes())
+}
 
 /// Refuses a directory that seems to belong to something else, because it has unexpected files and no identity file.
 /// Two kinds of files are accepted: those of a node that is waiting to join its cluster, and those left by a crash
@@ -103,11 +112,10 @@ pub(super) fn refuse_strangers(path: &Path) -> Result<(), DirectoryError> {
     }
     for file in fs::read_dir(path).map_err(DirectoryError::io("list", path))? {
         let name = file.map_err(DirectoryError::io("list", path))?.file_name();
-        // Every file system has `lost+found` at its root.
         let numbers = [DISK.paths(), node_key::FILE.paths()].concat();
         let is_half = names.iter().chain(&numbers).any(|half| name == *format!("{half}.new"));
         let is_number = numbers.iter().any(|number| name == **number);
-        let is_expected = name == *LOCK || name == *ADMIN_SOCKET || name == *"lost+found" || is_half || is_number;
+        let is_expected = name == *LOCK || is_foreign(&name) || is_half || is_number;
         if !is_expected {
             let (path, found) = (path.display(), name.to_string_lossy());
             return Err(DirectoryError::Unfit(format!(
