@@ -179,14 +179,12 @@ fn a_start_hints_and_a_damaged_record_cost_little_of_a_large_keyspace() {
 }
 
 /// A shard saves its cursors soon after a start or a new epoch, and a kill before that costs a comparison. This waits for a
-/// later write to its catalogue, which comes every few seconds beside puts.
+/// later save, which comes every few seconds beside puts.
 fn wait_until_cursors_are_saved(cluster: &TestCluster, node: usize) {
-    let catalogue = cluster.directory.path().join(format!("n{node}/layout-0001/shard-000/catalogue"));
+    let values = cluster.directory.path().join(format!("n{node}/layout-0001/shard-000/catalogue/values"));
     let due = SystemTime::now() + Duration::from_secs(2);
-    let is_written = |engine: fs::DirEntry| {
-        fs::metadata(engine.path().join("db")).and_then(|file| file.modified()).is_ok_and(|time| due < time)
-    };
-    assert!(eventually(|| fs::read_dir(&catalogue).expect("a catalogue").flatten().any(is_written)), "none was saved");
+    let is_written = || fs::metadata(&values).and_then(|file| file.modified()).is_ok_and(|time| due < time);
+    assert!(eventually(is_written), "none was saved");
 }
 
 /// The size of the segments of a node's log, which a start after a kill reads whole.

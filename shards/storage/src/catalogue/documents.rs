@@ -1,5 +1,5 @@
 //! Stores the metadata of the catalogue in its embedded database. Each item is called a *document*: either the
-//! catalogue's header, or a small named value that the shard keeps across restarts.
+//! catalogue's header, or a named value that a version up to 0.6.0 has stored.
 //!
 //! Each document is checksummed or encrypted as a whole. It is then stored in small pieces, because sled puts large
 //! values into files that it never syncs. A partly updated document fails its checksum and counts as missing.
@@ -10,6 +10,7 @@ use super::names::NameTable;
 use super::ranges::TokenRanges;
 use super::sampling::LEVEL_MAX;
 use super::sizes::BYTE_LEVEL_MAX;
+use super::values::NamedValues;
 use crate::cluster_keys::Keyring;
 use crate::record::{Lsn, LsnNumber};
 use bytes::Bytes;
@@ -25,9 +26,6 @@ const VALUE: u8 = 1;
 /// of sled holds sixteen pieces. At this size the page is small enough that sled does not move it to a separate file.
 const PIECE_BYTES: usize = 2048;
 pub(super) const VERSION: u32 = 1;
-
-/// Small values, by name, that a shard keeps across restarts, such as its repair progress. Losing them is harmless.
-pub type NamedValues = BTreeMap<String, Bytes>;
 
 /// The header of the catalogue. It records which state of the sorted store the catalogue reflects.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -90,7 +88,7 @@ impl NameTable {
         self.put_pieces(&[HEADER], &self.codec.protect(&header.encode()))
     }
 
-    /// Reads the small named values that the shard keeps across restarts. Damaged values are skipped.
+    /// Reads the named values of a version up to 0.6.0. Damaged values are skipped.
     pub(super) fn values(&self) -> io::Result<NamedValues> {
         let mut documents = BTreeMap::<Vec<u8>, Vec<u8>>::new();
         for pair in self.engine.range(&[VALUE], &[VALUE + 1]) {
@@ -104,13 +102,6 @@ impl NameTable {
             Some((str::from_utf8(&plain[..end]).ok()?.to_owned(), plain.slice(end + 1..)))
         };
         Ok(documents.into_values().filter_map(decode).collect())
-    }
-
-    /// Stores a named value. An empty value removes it.
-    pub(super) fn put_value(&self, name: &str, value: &[u8]) -> io::Result<()> {
-        let prefix = [&[VALUE], &self.codec.hash(name.as_bytes())[..]].concat();
-        let stored = (!value.is_empty()).then(|| self.codec.protect(&[name.as_bytes(), &[0], value].concat()));
-        self.put_pieces(&prefix, &stored.unwrap_or_default())
     }
 
     fn put_pieces(&self, prefix: &[u8], stored: &[u8]) -> io::Result<()> {

@@ -29,7 +29,7 @@
 //!
 //! - `layer` wraps the calls to the sorted store, `writer` makes all changes, and `refresh` rereads stale ranges.
 //! - `names`, `documents` and `codec` define what the `engine` stores. `tally` and `sizes` keep the counts in memory,
-//!   and `recent` counts the keys of the memtable.
+//!   and `recent` counts the keys of the memtable. `values` encodes the named values.
 
 mod codec;
 mod documents;
@@ -48,14 +48,15 @@ mod sizes;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod values;
 mod writer;
 
-pub use documents::NamedValues;
 #[cfg(any(test, feature = "testing"))]
 pub use engine::MemoryHome;
 pub use engine::{CATALOGUE_DIR, CatalogueEngine, CatalogueHome, DirectoryHome, EnginePairs};
 pub use recent::RecentKeys;
 pub use report::{CatalogueReport, KeyspaceCount};
+pub use values::NamedValues;
 
 use crate::cluster_keys::Keyring;
 use crate::limits::CatalogueLimits;
@@ -162,14 +163,13 @@ impl CataloguedStore {
         CatalogueReport { compressed: self.store.compressed_bytes(), ..report }
     }
 
-    /// Returns the small named values that the shard has saved in its catalogue database. After a restart a value may
+    /// Returns the small named values that the shard has saved with its catalogue. After a restart a value may
     /// be missing or outdated.
     pub fn values(&self) -> NamedValues {
         lock(&self.catalogue.writer).values().clone()
     }
 
-    /// Saves a small value under `name` in the shard's catalogue database, as durably as that database allows. An empty
-    /// value removes the entry.
+    /// Saves a small value under `name`. An empty value removes the entry.
     pub fn keep_value(&self, name: &str, value: Bytes) {
         self.catalogue.write(|writer| writer.keep_value(name, value));
     }

@@ -376,6 +376,16 @@ fn a_full_disk_is_not_written_to() {
 }
 
 #[test]
+fn named_values_outlast_an_engine_that_a_power_cut_has_broken() {
+    let (runs, home) = (Watched::default(), MemoryHome::default());
+    open(&runs, home.clone()).keep_value("cursors", "kept".into());
+    home.roll_back(usize::MAX, 0);
+    home.break_engine();
+    let store = open(&runs, home);
+    assert_eq!((settle(&store).failures, &store.values()["cursors"][..]), (1, &b"kept"[..]));
+}
+
+#[test]
 fn a_range_that_cannot_be_read_stays_stale_until_it_can() {
     let runs = Watched::default();
     let mut store = open(&runs, MemoryHome::default());
@@ -481,7 +491,7 @@ fn each_engine_keeps_names_and_values_over_a_restart() {
         let store = open(&runs, home(if engine == Engine::Lsm { Engine::Sled } else { Engine::Lsm }));
         assert_eq!(count(&settle(&store), "small").keys, 25, "after {engine}");
         let names = fs::read_dir(directory.path().join(CATALOGUE_DIR)).expect("listed").count();
-        assert_eq!(names, 2, "after {engine}: one engine and the seal");
+        assert_eq!(names, 3, "after {engine}: one engine, the seal and the values");
     }
 }
 

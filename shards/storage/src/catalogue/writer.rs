@@ -2,7 +2,6 @@
 //! failure. The key names themselves are updated by [`super::refresh`].
 
 use super::codec::Codec;
-use super::documents::NamedValues;
 use super::engine::{CatalogueHome, damaged, guarded};
 use super::listed::Listed;
 use super::names::NameTable;
@@ -10,6 +9,7 @@ use super::names::NameTable;
 use super::recent::{RecentChanges, RecentKeys};
 use super::refresh::OpenCatalogue;
 use super::report::{CatalogueReport, count};
+use super::values::{self, NamedValues};
 use crate::cluster_keys::Keyring;
 use crate::limits::{
     CATALOGUE_REST_STEPS_MAX, CATALOGUE_UNSEALED_STEPS_MAX, CATALOGUE_VALUE_BYTES_MAX, CATALOGUE_VALUES_MAX,
@@ -21,7 +21,6 @@ use crate::sorted_store::SortedStore;
 use bytes::Bytes;
 use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
 use std::io;
 
 pub(super) struct CatalogueWriter {
@@ -38,8 +37,7 @@ pub(super) struct CatalogueWriter {
     rest_steps: u32,
     failures: u64,
     values: NamedValues,
-    /// The names of the entries in `values` that have changed but are not yet written to the database.
-    unsaved: BTreeSet<String>,
+    has_unsaved_values: bool,
     recent: RecentChanges,
     /// The sample behind `recent`, and whether it must be compared with the names again.
     sample: Option<(RecentKeys, bool)>,
@@ -66,7 +64,7 @@ impl CatalogueWriter {
             rest_steps: 0,
             failures: 0,
             values: NamedValues::new(),
-            unsaved: BTreeSet::new(),
+            has_unsaved_values: false,
             recent: RecentChanges::new(),
             sample: None,
 
@@ -85,12 +83,16 @@ impl CatalogueWriter {
     /// open them again.
     fn resume(&mut self, store: &dyn SortedStore, keyring: &Keyring) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
+        let stored = self.home.read_values()?;
+        self.values = stored.as_ref().and_then(|stored| values::decode(stored, &self.codec)).unwrap_or_default();
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
         if table.has_earlier_key(keyring) {
             tracing::info!("the cluster key has changed; rebuilding the key catalogue in the background");
             return Ok(());
         }
-        self.values = table.values()?;
+        if stored.is_none() {
+            self.values = table.values()?;
+        }
         let (mut open, is_whole) = OpenCatalogue::load(table, self.limits)?;
         let upto = store.durable_upto().map_err(io::Error::other)?;
         let is_current = (open.seal, open.upto) == (seal, upto) || is_planted(StorageBug::OutdatedCatalogueCounts);
@@ -110,7 +112,7 @@ impl CatalogueWriter {
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
         let upto = store.durable_upto().map_err(io::Error::other)?;
         self.open = Some(OpenCatalogue::new(table, self.limits, upto));
-        self.unsaved = self.values.keys().cloned().collect();
+        self.has_unsaved_values = true;
         Ok(())
     }
 
@@ -153,8 +155,8 @@ impl CatalogueWriter {
     fn save(&mut self) {
         let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
         let saved = guarded(|| {
-            for name in core::mem::take(&mut self.unsaved) {
-                open.table.put_value(&name, self.values.get(&name).map_or(&[], |value| value))?;
+            if core::mem::take(&mut self.has_unsaved_values) {
+                self.home.write_values(&values::encode(&self.values, &self.codec))?;
             }
             open.seal += u64::from(!self.is_sealed);
             open.put_header()?;
@@ -221,7 +223,7 @@ impl CatalogueWriter {
         self.unsealed_steps = self.unsealed_steps.saturating_add((!self.is_sealed).into());
         let is_finished = had_work && !self.open.as_ref().is_some_and(OpenCatalogue::has_work);
         if is_finished && self.is_sealed
-            || !self.unsaved.is_empty()
+            || self.has_unsaved_values
             || CATALOGUE_UNSEALED_STEPS_MAX <= self.unsealed_steps
         {
             self.save();
@@ -261,7 +263,7 @@ impl CatalogueWriter {
         } else if !value.is_empty() {
             self.values.insert(name.to_owned(), value);
         }
-        self.unsaved.insert(name.to_owned());
+        self.has_unsaved_values = true;
         self.save();
     }
 

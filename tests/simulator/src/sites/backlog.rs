@@ -8,6 +8,7 @@ use rondo_protocol::limits::FEED_OVERLAP;
 use rondo_protocol::now::Instant;
 use rondo_protocol::standby::limits::CHECKPOINT_INTERVAL;
 use rondo_protocol::topology::{TopologyChange, TopologyOptions};
+use rondo_storage::catalogue::MemoryHome;
 
 use super::link::Outage;
 use super::{HEAL_TIME_MAX, MILLI, Sites, SitesPlan, TURNS_PER_LOOK, claims};
@@ -42,7 +43,7 @@ pub enum CopyScenario {
     LargeVnodes,
     /// A member of the standby misses the first copy.
     AbsentMember,
-    /// During the first copy, all nodes of the primary restart, and those of the standby lose their power.
+    /// During the first copy, all nodes of both sites lose their power. The engines of the catalogues do not survive it.
     Restarts,
 }
 
@@ -127,15 +128,18 @@ impl Sites {
             let what = format!("the copy has gone from {copied} to {} permille", self.copied_permille());
             return Err(Violation::new("scenario", what));
         }
-        for (site, world) in self.worlds.iter_mut().enumerate() {
+        for world in &mut self.worlds {
             let (now, nodes) = (world.now(), world.cluster.members());
             world.faults_on = true;
-            // A simulated power cut may destroy the catalogue. The primary would then send its recent writes again.
-            let end =
-                if site == 0 { Fault::Stop { nodes: nodes.clone() } } else { Fault::Crash { nodes: nodes.clone() } };
-            world.plan_fault(now, end);
+            world.plan_fault(now, Fault::Crash { nodes: nodes.clone() });
             world.plan_fault(now + MILLI * 5000, Fault::Start { nodes });
         }
+        self.pass(MILLI * 1000)?;
+        self.worlds
+            .iter()
+            .flat_map(|world| &world.nodes)
+            .flat_map(|node| &node.catalogues)
+            .for_each(MemoryHome::break_engine);
         self.pass(COMPARED_EVERY)?;
         self.run(2 * LIMITED_COPY_TIME, |sites| claims::claimed(sites).is_some())?;
         let sent: u64 = self.worlds[0].shards().map(|shard| shard.core().stats().standby_objects_sent).sum();

@@ -1,16 +1,17 @@
-//! Manages the directory of a catalogue. It contains a subdirectory `ENGINE-NUMBER` with the engine's files, and an
-//! empty marker file `seal-NUMBER`.
+//! Manages the directory of a catalogue. It contains a subdirectory `ENGINE-NUMBER` with the engine's files, an
+//! empty marker file `seal-NUMBER`, and the file `values`.
 
 use super::{CatalogueEngine, CatalogueHome};
 use crate::sorted_store::Engine;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The name of the catalogue's directory inside the shard's directory.
 pub const CATALOGUE_DIR: &str = "catalogue";
 const SEAL: &str = "seal";
+const VALUES: &str = "values";
 
 #[derive(Debug)]
 pub struct DirectoryHome {
@@ -95,5 +96,21 @@ impl CatalogueHome for DirectoryHome {
             directory => directory?.sync_all()?,
         }
         Ok(seals.first().copied().filter(|_| seals.len() == 1))
+    }
+
+    fn write_values(&mut self, stored: &[u8]) -> io::Result<()> {
+        let new = self.path.join(VALUES).with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(stored)?;
+        file.sync_data()?;
+        fs::rename(new, self.path.join(VALUES))?;
+        File::open(&self.path)?.sync_all()
+    }
+
+    fn read_values(&mut self) -> io::Result<Option<Vec<u8>>> {
+        match fs::read(self.path.join(VALUES)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            stored => stored.map(Some),
+        }
     }
 }

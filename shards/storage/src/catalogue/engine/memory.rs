@@ -18,6 +18,7 @@ struct Content {
     /// The length that the undo log had at each sync, so that a simulated crash can roll back to that sync.
     syncs: Vec<usize>,
     seal: Option<u64>,
+    values: Option<Vec<u8>>,
     /// A simulated fault: if true, every call to the engine panics. Erasing the engine clears the flag.
     is_broken: bool,
 }
@@ -80,7 +81,7 @@ impl CatalogueHome for MemoryHome {
 
     fn erase(&mut self) -> io::Result<()> {
         let mut content = lock(&self.0);
-        *content = Content { seal: content.seal, ..Content::default() };
+        *content = Content { seal: content.seal, values: content.values.take(), ..Content::default() };
         Ok(())
     }
 
@@ -91,6 +92,15 @@ impl CatalogueHome for MemoryHome {
 
     fn take_seal(&mut self) -> io::Result<Option<u64>> {
         Ok(lock(&self.0).seal.take())
+    }
+
+    fn write_values(&mut self, stored: &[u8]) -> io::Result<()> {
+        lock(&self.0).values = Some(stored.to_vec());
+        Ok(())
+    }
+
+    fn read_values(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(lock(&self.0).values.clone())
     }
 }
 

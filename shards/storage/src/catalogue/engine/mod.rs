@@ -49,6 +49,9 @@ pub trait CatalogueHome: Send {
     /// Durably removes the *seal*, the on-disk marker that the catalogue is up to date. Returns the seal's number, or
     /// `None` if there was no seal. Works even on a full disk.
     fn take_seal(&mut self) -> io::Result<Option<u64>>;
+    /// Replaces the shard's named values, atomically and durably. They outlast a failure of the engine.
+    fn write_values(&mut self, stored: &[u8]) -> io::Result<()>;
+    fn read_values(&mut self) -> io::Result<Option<Vec<u8>>>;
 }
 
 /// Runs `call`, which uses the embedded database, and converts any panic into an error.
