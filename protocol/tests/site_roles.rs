@@ -131,7 +131,7 @@ fn a_stranger_neither_gets_nor_gives_a_standing() {
 fn a_primary_that_starts_waits_for_an_answer_and_only_briefly_for_a_silent_standby() {
     let (primary, contacts) = (delayed(), SiteContacts::default());
     let mut watch = SiteWatch::new(&primary.history(), at(0));
-    assert_eq!(watch.due(&primary, &[], at(0).instant).len(), 1);
+    assert_eq!(watch.due(&primary, &contacts, at(0).instant).len(), 1);
     let verdicts = [1499, 1500].map(|millis| watch.verdict(&primary, &contacts, at(millis)));
     assert_eq!(verdicts, [SiteVerdict::Asking, SiteVerdict::Clear]);
     watch.on_answer(&primary, STANDBY, None, at(1).instant);
@@ -140,11 +140,39 @@ fn a_primary_that_starts_waits_for_an_answer_and_only_briefly_for_a_silent_stand
     assert_eq!(watch.verdict(&primary, &contacts, at(2)), SiteVerdict::Replaced);
 }
 
+fn hearing(progress: &[(u64, Hlc)]) -> SiteContacts {
+    SiteContacts { progress: progress.to_vec(), ..SiteContacts::default() }
+}
+
+#[test]
+fn a_primary_doubts_progress_only_while_the_standby_does_not_confirm_it() {
+    let primary = delayed();
+    // Each round has the second that the pulls report, and the one that the site at the address reports.
+    let is_doubted = |rounds: &[(u64, Option<u64>)]| {
+        let mut watch = SiteWatch::new(&primary.history(), at(0));
+        for (round, (pulled, answered)) in (1..).zip(rounds) {
+            let now = at(10_000 * round).instant;
+            assert_eq!(watch.due(&primary, &hearing(&[(STANDBY, at(1000 * pulled).wall)]), now).len(), 1);
+            let answer = answered.map(|second| SiteStanding {
+                contacts: hearing(&[(PRIMARY, at(1000 * second).wall)]),
+                ..SiteStanding::new(STANDBY, &Site::default(), SiteHistory::default(), SiteContacts::default())
+            });
+            watch.on_answer(&primary, STANDBY, answer, now);
+        }
+        watch.verdict(&primary, &SiteContacts::default(), at(90_000)) == SiteVerdict::UnconfirmedStandbys(vec![STANDBY])
+    };
+    assert!(is_doubted(&[(10, None), (20, None), (30, None)]), "a copy hides a dead standby");
+    assert!(is_doubted(&[(10, Some(5)), (20, Some(5)), (30, Some(5))]), "a copy hides a stalled one");
+    assert!(is_doubted(&[(10, None), (20, None), (30, None), (30, None)]), "the copy has stopped too");
+    assert!(!is_doubted(&[(10, None), (20, None), (30, None), (40, Some(39))]), "the standby is back");
+    assert!(!is_doubted(&[(10, Some(10)), (12, None), (12, None), (12, None), (50, None)]), "it restarts");
+}
+
 #[test]
 fn a_primary_asks_each_second_while_a_standby_stands_still() {
     let primary = delayed();
     let mut watch = SiteWatch::new(&primary.history(), at(0));
-    let mut asks = |millis, reached: &[(u64, Hlc)]| watch.due(&primary, reached, at(millis).instant).len();
+    let mut asks = |millis, reached: &[(u64, Hlc)]| watch.due(&primary, &hearing(reached), at(millis).instant).len();
     let reached = [(STANDBY, Hlc(5))];
     assert_eq!([asks(0, &[]), asks(500, &[]), asks(1000, &reached), asks(2000, &reached)], [1, 0, 0, 1]);
 }
@@ -154,7 +182,7 @@ fn a_standby_that_only_copies_stops_a_primary_only_when_that_returns() {
     let (primary, contacts) = (with_copier(delayed()), SiteContacts::default());
     let verdict = |history: &SiteHistory, reached: &[(u64, Hlc)]| {
         let mut watch = SiteWatch::new(history, at(0));
-        watch.due(&primary, reached, at(0).instant);
+        watch.due(&primary, &hearing(reached), at(0).instant);
         watch.on_answer(&primary, STANDBY, Some(promoted(PRIMARY, 1).1), at(1).instant);
         let yields =
             matches!(watch.next_change(&primary, primary.members[0].id(), at(1)), Some(SiteChange::Yield { .. }));

@@ -53,7 +53,12 @@ pub(crate) fn clock_difference(lead: ClockLead) -> String {
 /// The sentence about a dispute with another cluster, with the ways to end it.
 pub(super) fn dispute(verdict: &SiteVerdict) -> Option<String> {
     Some(match verdict {
-        SiteVerdict::Clear | SiteVerdict::Asking => return None,
+        // `add_standby` has the sentence about each of those standbys.
+        SiteVerdict::Clear | SiteVerdict::Asking | SiteVerdict::UnconfirmedStandbys(_) => return None,
+        SiteVerdict::StandbyTwin(address) => format!(
+            "Two standbys have the same ID: this one and the one at {address}. Stop the one that runs on copied disks, or \
+             keep it as a separate copy with `rondo standby detach` there."
+        ),
         SiteVerdict::Replaced => {
             "This cluster takes no writes, because another site has taken over. It says which once most of its voting members run."
                 .to_owned()
@@ -80,7 +85,8 @@ pub(super) fn site_report(
 ) -> SiteReport {
     let (site, history) = (&view.site, view.history());
     // The verdict may be of an earlier role.
-    let verdict = if site.is_primary() { verdict } else { &SiteVerdict::Clear };
+    let is_of_standby = matches!(verdict, SiteVerdict::StandbyTwin(_));
+    let verdict = if site.is_primary() != is_of_standby { verdict } else { &SiteVerdict::Clear };
     let term = history.term_of(site, view.cluster_id);
     let is_promoted = matches!(term.cause, TermCause::Promotion | TermCause::Separation);
     let mut report = SiteReport {
@@ -138,7 +144,7 @@ pub(super) fn site_report(
     }
     for standby in site.listed() {
         let way_back = (standby.release() == Some(Release::TookOver)).then(|| way_back(view, &history));
-        add_standby(&mut report, (standby, way_back), view.options.hold_of(standby), known, now_ms);
+        add_standby(&mut report, (standby, way_back), view.options.hold_of(standby), (known, verdict), now_ms);
     }
     report
 }
@@ -238,14 +244,15 @@ fn add_standby(
     report: &mut SiteReport,
     (standby, way_back): (&Enrolment, Option<String>),
     hold: Duration,
-    known: &LinkProgress,
+    (known, verdict): (&LinkProgress, &SiteVerdict),
     now_ms: u64,
 ) {
     let said = match known {
         LinkProgress::Primary(all) => all.iter().find(|(cluster_id, _)| *cluster_id == standby.cluster_id),
         LinkProgress::Standby { .. } => None,
     };
-    let said = said.filter(|_| standby.release().is_none());
+    let is_unconfirmed = matches!(verdict, SiteVerdict::UnconfirmedStandbys(ids) if ids.contains(&standby.cluster_id));
+    let said = said.filter(|_| standby.release().is_none() && !is_unconfirmed);
     let (as_of, address) = (said.and_then(|(_, as_of)| millis_of(*as_of)), &standby.address);
     let is_close = is_close(as_of, now_ms);
     let remedy = if is_close { "" } else { " `rondo standby status` there says more." };
@@ -253,6 +260,11 @@ fn add_standby(
         _ if standby.release() == Some(Release::Lost) => format!(
             "The standby at {address} {STANDBY_LOST} it was away for longer than its hold, or while a disk here ran low. Copy \
              again with `rondo standby follow --discard` there, or run `rondo standby forget {address}` here."
+        ),
+        _ if is_unconfirmed => format!(
+            "The standby at {address} does not answer or is behind, while a cluster with the same ID copies. If that one \
+             runs on copied disks, stop or detach it. If the standby has a new address, run `rondo standby forget \
+             {address}` here, and repeat `rondo standby follow` there."
         ),
         (Some(as_of), _) => format!("The standby at {address} {}.{remedy}", claim(as_of, now_ms)),
         (None, Some(_)) => format!("The standby at {address} has not reported the end of its first copy.{remedy}"),

@@ -45,7 +45,7 @@ impl SiteWatcher {
                 .into_iter()
                 .for_each(|(cluster_id, answer)| self.watch.on_answer(own, cluster_id, answer, now.instant));
         }
-        for site in self.watch.due(own, &contacts.progress, now.instant) {
+        for site in self.watch.due(own, contacts, now.instant) {
             let own = own.clone();
             self.queries.spawn(async move { (site.cluster_id, ask_site(&own, site).await) });
         }

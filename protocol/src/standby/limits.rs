@@ -124,7 +124,10 @@ pub const BEHIND_AFTER: Duration = Duration::from_secs(60);
 /// How often a primary asks a site that reports no progress for its history, and a standby its primary.
 pub const SILENT_SITE_ASKED_EVERY: Duration = Duration::from_secs(1);
 /// How often any other site is asked.
-pub const SITE_ASKED_EVERY: Duration = Duration::from_secs(10);
+pub const SITE_ASKED_EVERY: Duration = Duration::from_secs(5);
+/// The queries in a row that must fail to confirm new progress of a standby, before the primary doubts that progress. A
+/// standby that stops or starts causes one or two.
+pub const UNCONFIRMED_QUERIES_MAX: u8 = 3;
 /// How long a primary that starts waits for a silent site. An answer needs two round trips, and one of 0.5.0 four.
 pub const SITES_AWAITED_AT_START: Duration = Duration::from_millis(1500);
 /// How long the answer of a site counts.

@@ -91,7 +91,7 @@ impl SiteStanding {
         (answer == proof(cluster_id, own.cluster_id, number)).then_some(standing)
     }
 
-    pub(super) fn progress_of(&self, cluster_id: u64) -> Hlc {
+    pub fn progress_of(&self, cluster_id: u64) -> Hlc {
         self.contacts.progress.iter().find(|(other, _)| *other == cluster_id).map_or(Hlc(0), |(_, time)| *time)
     }
 }

@@ -19,11 +19,16 @@
 //! A *twin* is another cluster with this one's ID, which was started on copies of its disks. The twin that the other
 //! sites do not talk to refuses writes. That is not recorded in the topology: the copy of a single node might reach the
 //! keepers of the original.
+//!
+//! The twin of a standby pulls under the original's ID, so the primary cannot tell their reports apart. It believes the
+//! reported progress only while the site at the standby's addresses confirms it. A standby also asks for its own ID at
+//! those addresses that the primary has for it and that are not its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::limits::{
     SILENT_AFTER, SILENT_SITE_ASKED_EVERY, SITE_ANSWER_COUNTS_FOR, SITE_ASKED_EVERY, SITES_AWAITED_AT_START,
+    UNCONFIRMED_QUERIES_MAX,
 };
 use super::standing::{SiteContacts, SiteStanding};
 use crate::causality::Hlc;
@@ -54,6 +59,8 @@ struct WatchedSite {
     /// True if the last query has got no answer.
     is_silent: bool,
     answer: Option<SiteAnswer>,
+    /// How often a query has failed to confirm new progress since the last one that did, and that progress.
+    unconfirmed: (u8, Hlc),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,6 +87,10 @@ pub enum SiteVerdict {
     EarlierRival(String),
     /// That site claims a later term, and is not trusted.
     LaterRival(String),
+    /// Clusters with these IDs copy, and the sites at the addresses of those standbys do not confirm it.
+    UnconfirmedStandbys(Vec<u64>),
+    /// That site is another standby with this one's ID.
+    StandbyTwin(String),
 }
 
 impl SiteVerdict {
@@ -87,14 +98,22 @@ impl SiteVerdict {
     pub fn holds_writes(&self) -> bool {
         match self {
             SiteVerdict::Asking | SiteVerdict::Replaced | SiteVerdict::Twin(_) => true,
-            SiteVerdict::Clear | SiteVerdict::EarlierRival(_) | SiteVerdict::LaterRival(_) => false,
+            SiteVerdict::Clear
+            | SiteVerdict::EarlierRival(_)
+            | SiteVerdict::LaterRival(_)
+            | SiteVerdict::UnconfirmedStandbys(_)
+            | SiteVerdict::StandbyTwin(_) => false,
         }
     }
 
     pub fn has_rival(&self) -> bool {
         match self {
             SiteVerdict::Twin(_) | SiteVerdict::EarlierRival(_) | SiteVerdict::LaterRival(_) => true,
-            SiteVerdict::Clear | SiteVerdict::Asking | SiteVerdict::Replaced => false,
+            SiteVerdict::Clear
+            | SiteVerdict::Asking
+            | SiteVerdict::Replaced
+            | SiteVerdict::UnconfirmedStandbys(_)
+            | SiteVerdict::StandbyTwin(_) => false,
         }
     }
 
@@ -112,9 +131,10 @@ impl SiteWatch {
         SiteWatch { started: now, sites: BTreeMap::new(), unheard, is_starting: true }
     }
 
-    /// The sites to ask now. `progress` is how far the link with each has come.
-    pub fn due(&mut self, own: &Topology, progress: &[(u64, Hlc)], now: Instant) -> Vec<KnownSite> {
-        let mut known = own.history().sites;
+    /// The sites to ask now. `contacts` are those of this node.
+    pub fn due(&mut self, own: &Topology, contacts: &SiteContacts, now: Instant) -> Vec<KnownSite> {
+        let (mut known, progress) = (own.history().sites, &contacts.progress);
+        known.extend(self.possible_twin(own, contacts));
         self.sites.retain(|cluster_id, _| known.iter().any(|site| site.cluster_id == *cluster_id));
         self.unheard.retain(|cluster_id| progress.iter().all(|(heard, _)| heard != cluster_id));
         self.is_starting &= self.is_asking(own, now);
@@ -129,7 +149,7 @@ impl SiteWatch {
             }
             watched.progress = Some((now, reached));
             // A standby that still copies has not taken over.
-            let is_silent = before.is_none_or(|(_, time)| time == reached);
+            let is_silent = before.is_none_or(|(_, time)| time == reached) || watched.unconfirmed.0 != 0;
             let is_urgent = if own.site.is_primary() { is_silent } else { primary.is_none_or(|id| id == *cluster_id) };
             let is_due = is_urgent || watched.asked_at.is_none_or(|at| at + SITE_ASKED_EVERY <= now);
             watched.asked_at = if is_due { Some(now) } else { watched.asked_at };
@@ -142,6 +162,14 @@ impl SiteWatch {
     pub fn on_answer(&mut self, own: &Topology, cluster_id: u64, standing: Option<SiteStanding>, now: Instant) {
         let watched = self.sites.entry(cluster_id).or_default();
         (watched.has_ended, watched.is_silent) = (true, standing.is_none());
+        let reported = watched.progress.map_or(Hlc(0), |(_, time)| time);
+        let (count, doubted) = watched.unconfirmed;
+        if standing.as_ref().is_some_and(|standing| reported <= standing.progress_of(own.cluster_id).plus(SILENT_AFTER))
+        {
+            watched.unconfirmed = (0, reported);
+        } else if doubted != reported {
+            watched.unconfirmed = (count.saturating_add(1), reported);
+        }
         let Some(standing) = standing else { return };
         let has_copier = own.access.users.iter().any(|user| !user.rights.copies.is_empty());
         let is_trusted = !has_copier || self.unheard.contains(&cluster_id) || own.history().has_had_primary(cluster_id);
@@ -164,7 +192,7 @@ impl SiteWatch {
     /// `contacts` are those of this node.
     pub fn verdict(&self, own: &Topology, contacts: &SiteContacts, now: Now) -> SiteVerdict {
         if !own.site.is_primary() {
-            return SiteVerdict::Clear;
+            return self.standby_twin(own, contacts, now.instant).map_or(SiteVerdict::Clear, SiteVerdict::StandbyTwin);
         }
         let (history, term) = (own.history(), own.term());
         let related = || self.answers(&history, now.instant).filter(|(_, it)| it.standing.history.is_related(&history));
@@ -173,6 +201,10 @@ impl SiteWatch {
         let is_earlier = |standing: &SiteStanding| {
             standing.is_primary && term.replaces(&standing.term) && term.began.plus(2 * SILENT_AFTER) < now.wall
         };
+        let is_unconfirmed =
+            |id: &u64| self.sites.get(id).is_some_and(|site| UNCONFIRMED_QUERIES_MAX <= site.unconfirmed.0);
+        let unconfirmed: Vec<u64> =
+            own.site.enrolled().map(|standby| standby.cluster_id).filter(is_unconfirmed).collect();
         if self.successor(own, &history, now.instant).is_some() {
             SiteVerdict::Replaced
         } else if let Some(found) = related().find(|(_, answer)| self.shows_twin(own, contacts, answer)) {
@@ -184,6 +216,8 @@ impl SiteWatch {
             SiteVerdict::LaterRival(address_of(found))
         } else if let Some(found) = related().find(|(_, answer)| is_earlier(&answer.standing)) {
             SiteVerdict::EarlierRival(address_of(found))
+        } else if !unconfirmed.is_empty() {
+            SiteVerdict::UnconfirmedStandbys(unconfirmed)
         } else {
             SiteVerdict::Clear
         }
@@ -294,6 +328,23 @@ impl SiteWatch {
     fn is_asking(&self, own: &Topology, now: Instant) -> bool {
         let is_open = |site: &KnownSite| self.sites.get(&site.cluster_id).is_none_or(|watched| !watched.has_ended);
         now < self.started.instant + SITES_AWAITED_AT_START && own.history().sites.iter().any(is_open)
+    }
+
+    /// The addresses that the primary has for this standby, and that none of its members advertises.
+    fn possible_twin(&self, own: &Topology, contacts: &SiteContacts) -> Option<KnownSite> {
+        let primary = self.sites.get(&own.site.link()?.cluster_id)?.answer.as_ref()?;
+        let mut site = primary.standing.history.site(own.cluster_id)?.clone();
+        site.addresses.retain(|address| !contacts.addresses.contains(address));
+        Some(site).filter(|site| !site.addresses.is_empty())
+    }
+
+    /// An address of another cluster that has this one's ID, and follows the same primary.
+    fn standby_twin(&self, own: &Topology, contacts: &SiteContacts, now: Instant) -> Option<String> {
+        let SiteAnswer { standing, at, .. } = self.sites.get(&own.cluster_id)?.answer.as_ref()?;
+        let addresses = &standing.contacts.addresses;
+        let is_other = addresses.iter().all(|address| !contacts.addresses.contains(address));
+        let copies = standing.progress_of(own.site.link()?.cluster_id) != Hlc(0);
+        if is_other && copies && now < *at + SITE_ANSWER_COUNTS_FOR { addresses.first().cloned() } else { None }
     }
 
     /// True if the site has copied from this cluster's ID since this node has started, but not from here.

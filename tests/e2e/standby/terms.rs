@@ -120,6 +120,27 @@ fn a_cluster_on_copied_disks_takes_no_writes_until_it_is_detached() {
 }
 
 #[test]
+fn a_standby_on_copied_disks_is_reported_and_does_not_hide_the_loss_of_the_original() {
+    let (_primary, mut standby, mut shell) = linked("");
+    let mut clone = TestCluster::lay_out(1, 1);
+    shell.define("@CLONE", clone.nodes()[0].client);
+    standby.node(0).kill();
+    shell.run(&format!("cp -a {}/n0 {}", standby.directory.path().display(), clone.directory.path().display()));
+    standby.node(0).restart();
+    clone.node(0).launch();
+    shell.wait_for("rondo standby status --addr @CLONE", 6, "Two standbys have the same ID");
+    await_copy(&shell);
+
+    standby.node(0).kill();
+    shell.wait_for("rondo standby status", 6, "a cluster with the same ID copies");
+    shell.expect("rondo standby status --json | tr -d ' '", 0, "\"as_of_unix_ms\":null");
+
+    // The operator keeps the copy.
+    shell.run("rondo standby forget @B && rondo standby follow @A --addr @CLONE");
+    shell.wait_for("rondo standby status", 0, &format!("{} has every write", clone.nodes()[0].client));
+}
+
+#[test]
 fn of_two_promoted_standbys_the_earlier_one_stops() {
     let (mut primary, _first, mut shell) = linked("");
     let second = TestCluster::start(1, 1);
@@ -139,7 +160,7 @@ fn of_two_promoted_standbys_the_earlier_one_stops() {
 #[test]
 #[ignore = "second tier: needs a released program"]
 fn a_site_of_the_last_release_and_one_of_this_version_go_through_a_disaster_and_back() {
-    let Some(folder) = released("75cc1762") else { return };
+    let Some(folder) = released("36835af1") else { return };
     for old in 0..2 {
         let mut sites = [(); 2].map(|()| TestCluster::lay_out(1, 1));
         sites[old].node(0).program = unpack_program(&folder, sites[old].directory.path());

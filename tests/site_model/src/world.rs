@@ -161,7 +161,7 @@ impl World {
         if !site.runs() {
             return;
         }
-        for known in site.watch.due(&site.topology, &site.progress, now.instant) {
+        for known in site.watch.due(&site.topology, &site.contacts(at), now.instant) {
             let (answer, site) = (self.ask(at, &known), &mut self.sites[at]);
             site.watch.on_answer(&site.topology, known.cluster_id, answer, now.instant);
         }

@@ -17,7 +17,7 @@ use crate::limits::{LINK_CONNECT_WITHIN, SITE_ANSWERS_AWAITED, SITE_NODES_ASKED_
 
 /// The standing of `site` for the cluster `own`. `None` if none of its nodes answers in time.
 ///
-/// A node that is cut off from its peers reports an earlier term. So this asks several, and returns the latest answer.
+/// A node that is cut off from its peers reports an earlier state. So this asks several, and returns the latest answer.
 pub async fn ask_site(own: &Topology, KnownSite { cluster_id, addresses }: KnownSite) -> Option<SiteStanding> {
     let (mut asked, began) = (JoinSet::new(), Instant::now());
     for (turn, address) in (0..).zip(addresses) {
@@ -40,7 +40,8 @@ pub async fn ask_site(own: &Topology, KnownSite { cluster_id, addresses }: Known
             until = until.min(Instant::now() + SITE_NODES_ASKED_APART);
         }
     }
-    answers.into_iter().max_by_key(|standing| (standing.history.latest().rank(), standing.term.rank()))
+    let progress = |standing: &SiteStanding| standing.progress_of(own.cluster_id);
+    answers.into_iter().max_by_key(|it| (it.history.latest().rank(), it.term.rank(), progress(it)))
 }
 
 enum NodeAnswer {

@@ -226,11 +226,11 @@ impl SiteLink {
             seen.clone_from(own);
         }
         let contacts = contacts_of(node, own);
-        let (due, verdict) = (watch.due(own, &contacts.progress, now.instant), watch.verdict(own, &contacts, now));
+        let (due, verdict) = (watch.due(own, &contacts, now.instant), watch.verdict(own, &contacts, now));
         let may_propose = hosted.proposed_at.is_none_or(|proposed| proposed + SILENT_SITE_ASKED_EVERY <= at);
         let change = may_propose.then(|| watch.next_change(own, node.id, now)).flatten();
         hosted.proposed_at = change.as_ref().map(|_| at).or(hosted.proposed_at);
-        if matches!(verdict, SiteVerdict::Twin(_)) {
+        if matches!(verdict, SiteVerdict::Twin(_) | SiteVerdict::StandbyTwin(_)) {
             world.broken("standby", format!("{} takes its cluster for a twin", host.seat));
         }
         let notice = SiteNotice { verdict, contacts, ..SiteNotice::default() };
