@@ -56,6 +56,7 @@ pub mod limits;
 mod messages;
 pub(crate) mod operation;
 mod pages;
+mod parting;
 pub(crate) mod receive;
 pub mod record;
 pub mod rights;

@@ -3,8 +3,11 @@
 //! A value is dropped only if the new primary holds it, or holds a version vector that covers it. Neither the absence
 //! of a key nor the time that the standby has claimed proves anything: that claim omits writes that a sloppy quorum has
 //! acknowledged, and depends on clocks. Times only choose the directory of a value that is saved in any case.
+//!
+//! A write goes to `missing` or `deleted` only if the former primary had seen all that the new one holds of its key.
 
 use super::compare::{lacks, live_values};
+use super::parting::shared_until;
 use crate::causality::{Ballot, Hlc};
 use crate::limits::{CLOCK_SKEW_MAX, REQUEST_TIMEOUT_MAX};
 use crate::object::{ConflictPolicy, EncodedObject};
@@ -43,8 +46,9 @@ pub struct UnsentRules {
     /// The times up to which each cluster may have purged tombstones. A tombstone is later than the value it replaces.
     former_horizon: Hlc,
     primary_horizon: Hlc,
-    /// The new primary's own writes are later than this time.
-    writes_from: Hlc,
+    /// The former primary has seen each write of the new one up to the first time, and none after the second.
+    shared_until: Hlc,
+    apart_from: Hlc,
     /// Each write with an earlier time had ended before the time up to which the new primary's copy was complete.
     copied_before: Hlc,
     /// A time that the clocks of both clusters have reached.
@@ -102,9 +106,15 @@ impl UnsentKind {
     }
 }
 
-/// The time of the last write of an object, as its context states it. It is 0 for a register without a value.
+/// The time of the last write of an object, as its context states it.
 pub fn version_time(object: &EncodedObject) -> Hlc {
-    RegisterRecord::of(object).map_or_else(|| object.latest(), |record| record.written.dot.hlc)
+    RegisterRecord::of(object)
+        .map_or_else(|| object.latest(), |record| last_write(record.written, record.accepted).dot.hlc)
+}
+
+/// The ballot of a register's value. Without a value it is that of the last change, which is not before the delete.
+pub fn last_write(written: Ballot, accepted: Ballot) -> Ballot {
+    if written == Ballot::default() { accepted } else { written }
 }
 
 impl Topology {
@@ -116,18 +126,37 @@ impl Topology {
 }
 
 impl UnsentRules {
-    /// The rules for `keyspace` of the cluster `former`.
-    pub fn of(keyspace: &Keyspace, former: &Topology, primary: &Topology, now: Hlc) -> UnsentRules {
+    /// The rules for `keyspace` of the cluster `former`. `history` is that of `primary`.
+    pub fn of(
+        keyspace: &Keyspace,
+        former: &Topology,
+        (primary, history): (&Topology, &SiteHistory),
+        now: Hlc,
+    ) -> UnsentRules {
         let name = &keyspace.name;
         let id_there = primary.site.keyspace_id_of(name);
         let promotion = primary.site.promotion.filter(|promotion| promotion.former == former.cluster_id);
+        let shared_until = shared_until(former, primary, history);
+        let apart_from = primary.site.writes_from.max(history.latest().began).max(former.site.writes_from);
+        let mut primary_horizon = primary.sweeps.horizon.time;
+        // A copy lacks the tombstones that its source had purged. An incomplete one lacks values of any age as well.
+        if promotion.is_none_or(|promotion| promotion.as_of != Hlc(0)) {
+            let is_undated = history.copied_from == Hlc(0) && promotion.is_none();
+            let copied_from = if is_undated { primary.site.writes_from } else { history.copied_from };
+            primary_horizon = primary_horizon.max(copied_from);
+        }
+        // A dropped keyspace leaves no tombstones.
+        if primary.keyspace(name).is_none() {
+            primary_horizon = primary_horizon.max(promotion.map_or(apart_from, |promotion| promotion.as_of));
+        }
         UnsentRules {
             policy: keyspace.policy,
             is_recreated: primary.keyspace(name).is_some()
                 && (id_there.is_none() || id_there != former.site.keyspace_id_of(name)),
             former_horizon: former.sweeps.horizon.time,
-            primary_horizon: primary.sweeps.horizon.time,
-            writes_from: primary.site.writes_from,
+            primary_horizon,
+            shared_until,
+            apart_from,
             copied_before: promotion.map_or(Hlc(0), |it| it.as_of.minus(REQUEST_TIMEOUT_MAX + CLOCK_SKEW_MAX)),
             now,
         }
@@ -142,16 +171,14 @@ impl UnsentRules {
             return None;
         }
         let Some(own) = own else {
-            let copy = held.filter(|held| held.latest() <= self.writes_from)?;
+            let copy = held.filter(|held| held.latest() <= self.apart_from)?;
             let may_be_purged = live_values(copy, now).any(|value| value.dot.hlc <= self.former_horizon);
             return may_be_purged.then_some(UnsentKind::DoubtfulDelete);
         };
         let has_value = live_values(own, now).next().is_some();
         let written = held.and_then(|held| self.written_register(held));
-        let is_later = |written: Ballot| {
-            RegisterRecord::of(own)
-                .is_some_and(|own| written < if own.value.is_some() { own.written } else { own.accepted })
-        };
+        let is_later =
+            |written| RegisterRecord::of(own).is_some_and(|own| written < last_write(own.written, own.accepted));
         let differs = held.is_some_and(|held| !live_values(own, now).eq(live_values(held, now)));
         if !(lacks(held, own, policy, now) || differs && written.is_some_and(is_later)) {
             // Only siblings tell whether the later write has seen this one.
@@ -160,7 +187,10 @@ impl UnsentRules {
             return (has_value && differs && policy != ConflictPolicy::Siblings).then_some(kind);
         }
         // Applying `missing` and `deleted` must undo no write of the new primary.
-        let is_written_there = written.is_none() && held.is_some_and(|held| self.writes_from < held.touched());
+        let is_written_there = match written {
+            Some(written) => !is_later(written) || version_time(own) < written.dot.hlc,
+            None => held.is_some_and(|held| self.has_unseen_write(own, held)),
+        };
         Some(match has_value {
             false if is_written_there => UnsentKind::DoubtfulDelete,
             false => UnsentKind::Deleted,
@@ -170,11 +200,19 @@ impl UnsentRules {
         })
     }
 
+    /// True if `held` may have a write that the former primary had not seen when it wrote `own`.
+    fn has_unseen_write(&self, own: &EncodedObject, held: &EncodedObject) -> bool {
+        let has_concurrent_value = || live_values(held, self.now).any(|value| !own.seen().covers(value.dot));
+        self.shared_until < held.touched()
+            || version_time(own) < version_time(held)
+            || self.policy == ConflictPolicy::Siblings && has_concurrent_value()
+    }
+
     /// The ballot under which a register that the new primary has not written got its state. A read, or a change whose
     /// condition fails, raises the register's ballot there without writing it.
     fn written_register(&self, held: &EncodedObject) -> Option<Ballot> {
         let record = RegisterRecord::of(held).filter(|_| !is_planted(Planted::RefusedChangeIsWrite))?;
-        let is_own = |ballot: Ballot| self.writes_from < ballot.dot.hlc;
+        let is_own = |ballot: Ballot| self.shared_until < ballot.dot.hlc;
         if record.value.is_some() {
             return Some(record.written).filter(|written| !is_own(*written));
         }
@@ -190,7 +228,7 @@ impl UnsentRules {
         let mut old = live_values(own, self.now).filter(|value| value.dot.hlc <= self.primary_horizon);
         match held {
             None => self.is_recreated || old.next().is_some(),
-            Some(held) if held.is_deleted() && self.writes_from < held.touched() => true,
+            Some(held) if held.is_deleted() && self.shared_until < held.touched() => true,
             // A key that is written again after a purge has a new version vector.
             Some(held) => self.policy == ConflictPolicy::Siblings && old.any(|value| !held.seen().covers(value.dot)),
         }
@@ -210,15 +248,15 @@ mod tests {
     /// The promotion was at second 1,000, and nothing is purged.
     fn rules(policy: ConflictPolicy) -> UnsentRules {
         let (former_horizon, primary_horizon) = (Hlc(0), Hlc(0));
-        let (writes_from, now) = (second(1000), second(9000));
         UnsentRules {
             policy,
             is_recreated: false,
             former_horizon,
             primary_horizon,
-            writes_from,
+            shared_until: second(1000),
+            apart_from: second(1000),
             copied_before: Hlc(0),
-            now,
+            now: second(9000),
         }
     }
 
@@ -281,10 +319,12 @@ mod tests {
     fn a_key_that_both_sites_have_written_is_neither_missing_nor_deleted() {
         for policy in POLICIES {
             assert_eq!(rules(policy).judge(Some(&value(3000)), Some(&value(2000))), Some(UnsentKind::Conflict));
-            assert_eq!(rules(policy).judge(Some(&value(3000)), Some(&value(1))), Some(UnsentKind::Missing));
+            let replacing = write(Some(&value(1)), 3000, SiblingKind::Value(b"later"));
+            assert_eq!(rules(policy).judge(Some(&replacing), Some(&value(1))), Some(UnsentKind::Missing));
         }
         let [lww, siblings] = POLICIES.map(rules);
         assert_eq!(siblings.judge(Some(&value(999)), Some(&value(2000))), Some(UnsentKind::Conflict));
+        assert_eq!(siblings.judge(Some(&value(3000)), Some(&value(1))), Some(UnsentKind::Conflict), "it is unseen");
         assert_eq!(lww.judge(Some(&tombstone(3000)), Some(&value(2000))), Some(UnsentKind::DoubtfulDelete));
     }
 

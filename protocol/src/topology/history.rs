@@ -77,7 +77,7 @@ impl Term {
         (self.number, self.began, self.primary)
     }
 
-    pub(super) fn is(&self, other: &Term) -> bool {
+    pub(crate) fn is(&self, other: &Term) -> bool {
         (self.number, self.primary) == (other.number, other.primary)
     }
 

@@ -1,7 +1,9 @@
 //! `rondo standby rejoin` saves each value that it does not find at the new primary.
 
 use super::{await_copy, shell_of};
+use crate::released::{released, unpack_program};
 use crate::support::account::patient;
+use crate::support::shell::Shell;
 use crate::support::{REGISTERS, TestCluster, eventually, http_json};
 
 #[test]
@@ -9,6 +11,7 @@ fn an_import_of_the_missing_values_brings_back_no_key_that_the_new_primary_has_d
     let (mut former, mut promoted) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
     let shell = shell_of(&former, &promoted);
     shell.run("for key in kept overwritten; do rondo put $key old; done && rondo put cart old --keyspace carts");
+    shell.run("rondo keyspace create dropped && rondo put row old --keyspace dropped");
     shell.run("rondo standby follow @A --addr @B");
     await_copy(&shell);
     promoted.node(0).kill();
@@ -17,16 +20,66 @@ fn an_import_of_the_missing_values_brings_back_no_key_that_the_new_primary_has_d
     promoted.node(0).restart();
     shell.wait_for("rondo standby promote --addr @B", 0, "may be missing");
     shell.run("rondo put overwritten later --addr @B && rondo delete cart --keyspace carts --addr @B");
+    shell.run("rondo keyspace drop dropped --yes --addr @B");
     former.node(0).restart();
 
     shell.expect("rondo standby rejoin @B --save unsent", 0, "an import would bring them back");
     let saved = shell.run("cd unsent && grep -o '\"key\":\"[a-z]*' */*");
     let expected = [
         "doubtful/carts.jsonl:\"key\":\"cart",
+        "doubtful/dropped.jsonl:\"key\":\"row",
         "missing/default.jsonl:\"key\":\"unsent",
         "replaced/default.jsonl:\"key\":\"overwritten",
     ];
     assert_eq!(saved.lines().collect::<Vec<_>>(), expected);
+}
+
+/// Loses A, promotes B, and switches to a third site. A and B have both written `cart`, and B has deleted `gone`.
+fn after_a_further_switch() -> ([TestCluster; 3], Shell) {
+    let [mut former, mut promoted, third] = [(); 3].map(|()| TestCluster::start(1, 1));
+    let mut shell = shell_of(&former, &promoted);
+    shell.define("@C", third.nodes()[0].client);
+    shell.run("rondo put calm old && rondo standby follow @A --addr @B");
+    await_copy(&shell);
+    promoted.node(0).kill();
+    shell.run("rondo put calm unsent && for key in cart gone; do rondo put $key unsent --keyspace carts; done");
+    former.node(0).kill();
+    promoted.node(0).restart();
+    shell.wait_for("rondo standby promote --addr @B", 0, "may be missing");
+    shell.run("for key in cart gone; do rondo put $key promoted --keyspace carts --addr @B || exit; done");
+    shell.run("rondo delete gone --keyspace carts --addr @B");
+    shell.run("rondo standby follow @B --addr @C");
+    shell.wait_for("rondo standby switch --addr @C", 0, "has every write");
+    former.node(0).restart();
+    shell.wait_for("rondo standby status", 6, "has taken over");
+    ([former, promoted, third], shell)
+}
+
+fn assert_only_calm_is_imported(shell: &Shell) {
+    assert_eq!(shell.run("rondo get calm --addr @C").trim(), "unsent");
+    assert_eq!(shell.run("rondo get cart --keyspace carts --addr @C").trim(), "promoted");
+    shell.expect("rondo get gone --keyspace carts --addr @C", 1, "");
+}
+
+#[test]
+fn the_import_undoes_no_write_of_a_term_between_the_two_primaries() {
+    let (_sites, shell) = after_a_further_switch();
+    shell.run("rondo standby rejoin @C --save unsent");
+    shell.expect("rondo import unsent --addr @C", 0, "1 of 1");
+    assert_only_calm_is_imported(&shell);
+}
+
+#[test]
+#[ignore = "second tier: needs a released program"]
+fn a_file_of_version_0_6_0_replaces_no_later_write_that_its_lines_show() {
+    let Some(folder) = released("36835af1") else { return };
+    let (sites, shell) = after_a_further_switch();
+    let program = unpack_program(&folder, sites[0].directory.path());
+    shell.expect(&format!("{} standby rejoin @C --save unsent", program.display()), 0, "missing/carts.jsonl: 2 keys");
+    shell.expect("rondo import unsent/missing/carts.jsonl --addr @C", 3, "0 of 2");
+    shell.expect("rondo import unsent --addr @C", 3, "1 of 3");
+    assert_only_calm_is_imported(&shell);
+    shell.expect("rondo import unsent.conflicts.jsonl --addr @C", 0, "2 of 2");
 }
 
 #[test]
@@ -96,16 +149,15 @@ fn the_import_leaves_each_key_that_has_changed_since_the_comparison_and_can_be_r
     shell.expect("rondo standby rejoin @B --save unsent", 0, "has no keyspace late");
 
     run_in_each("for key in busy cleared revived; do rondo put $key newer @IN --addr @B; done");
-    // A deleted register has no version, so it would be as it was compared.
-    shell.run("rondo delete cleared --addr @B && rondo delete cleared --keyspace carts --addr @B");
-    shell.expect("rondo import unsent --dry-run --addr @B", 3, "7 of 16 saved writes would be applied");
+    run_in_each("rondo delete cleared @IN --addr @B");
+    shell.expect("rondo import unsent --dry-run --addr @B", 3, "6 of 16 saved writes would be applied");
     shell.expect("RONDO_PLANTED=ImportIgnoresChange rondo import unsent --dry-run --addr @B", 0, "saved writes would");
     shell.expect("rondo get calm --addr @B", 1, "");
-    shell.expect("rondo import unsent --addr @B", 3, "7 of 16 saved writes applied");
-    shell.expect("rondo import unsent --addr @B", 3, "7 had been applied already");
+    shell.expect("rondo import unsent --addr @B", 3, "6 of 16 saved writes applied");
+    shell.expect("rondo import unsent --addr @B", 3, "6 had been applied already");
     let values =
         run_in_each("echo $(for key in calm busy cleared dropped; do rondo get $key @IN --addr @B; echo; done 2>&-)");
-    assert_eq!(values, "unsent newer\nunsent newer\nunsent newer newer\n");
+    assert_eq!(values, "unsent newer\n".repeat(3));
     shell.expect("rondo add visits 1 --keyspace late --addr @B", 0, "8");
     shell.expect("rondo import unsent/missing/carts.jsonl --keyspace default --addr @B", 2, "of keyspace carts");
 

@@ -3,6 +3,7 @@
 use rondo_client::{Error, Get, Operation, Refusal};
 use rondo_common::exit::Failure;
 use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::view::ConflictPolicy;
 
 use super::chunks::Reject;
 use super::store::Store;
@@ -12,12 +13,19 @@ use crate::transfer::retry::Retrier;
 use crate::transfer::saved_write::{KeyState, SavedWrite};
 use crate::transfer::{ExpiringValue, Record, fence_counter, now_millis};
 
+#[derive(Clone, Copy)]
+pub(super) struct SavedMode {
+    pub(super) backdates: bool,
+    /// False for the files that an operator imports without a review.
+    pub(super) is_reviewed: bool,
+}
+
 pub(super) enum SavedOutcome {
     Stored,
     /// The key has the saved values already.
     Unchanged,
     Expired,
-    /// The key has this state, and not the compared one.
+    /// The key has this state, which is not the compared one, or is later than the saved write.
     Conflict(KeyState),
     Rejected(String),
 }
@@ -27,7 +35,7 @@ impl Store {
     pub(super) fn apply_saved(
         &self,
         writes: Vec<SavedWrite>,
-        backdates: bool,
+        mode: SavedMode,
     ) -> Result<Vec<(SavedWrite, SavedOutcome)>, Failure> {
         let mut outcomes: Vec<Option<SavedOutcome>> = Vec::with_capacity(writes.len());
         for write in &writes {
@@ -38,7 +46,7 @@ impl Store {
             let (open, mut failed) =
                 ((0..writes.len()).filter(|index| outcomes[*index].is_none()).collect(), Vec::new());
             let attempt = |open, round: &mut Round<usize>| {
-                self.apply_once((&writes, open), backdates, &mut outcomes, round);
+                self.apply_once((&writes, open), mode, &mut outcomes, round);
                 Ok(())
             };
             let give_up = |index, error: Error| match error {
@@ -79,7 +87,7 @@ impl Store {
     fn apply_once(
         &self,
         (writes, open): (&[SavedWrite], Vec<usize>),
-        backdates: bool,
+        SavedMode { backdates, is_reviewed }: SavedMode,
         outcomes: &mut [Option<SavedOutcome>],
         round: &mut Round<usize>,
     ) {
@@ -90,10 +98,13 @@ impl Store {
                 own.values.iter().filter(|value| value.expires_at.is_none_or(|at| now < at)).cloned().collect();
             let (own, current) = (KeyState { values, ..*own }, self.state_of(key, &found));
             let has_changed = !primary.has_values(&found.values) || primary.written < current.written;
+            // Version 0.6.0 files some writes as missing that the new primary has replaced.
+            let is_replaced = !is_reviewed && self.shows_later_write(&writes[index]);
             outcomes[index] = Some(match outcomes[index].take() {
                 // An attempt with an unknown outcome has stored it.
                 earlier if own.has_values(&found.values) => earlier.unwrap_or(SavedOutcome::Unchanged),
                 _ if has_changed && !is_planted(Planted::ImportIgnoresChange) => SavedOutcome::Conflict(current),
+                _ if is_replaced => SavedOutcome::Conflict(current),
                 _ if own.values.is_empty() && !writes[index].own.values.is_empty() => SavedOutcome::Expired,
                 _ => {
                     let put = |value: &ExpiringValue| {
@@ -109,6 +120,13 @@ impl Store {
         if !self.is_dry_run {
             round.put(changes, |operations| self.write_backdated(operations, backdates));
         }
+    }
+
+    /// True if the line has a write of the new primary that is later than the saved one.
+    fn shows_later_write(&self, SavedWrite { own, primary, .. }: &SavedWrite) -> bool {
+        // A register without a value has the time of its last refused change, or none.
+        let is_undated = |state: &KeyState| self.keyspace.policy == ConflictPolicy::Register && state.values.is_empty();
+        own.written < primary.written && !is_undated(own) && !is_undated(primary)
     }
 
     fn state_of(&self, key: &[u8], found: &Get) -> KeyState {

@@ -23,7 +23,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::ImportArguments;
-use super::conditional::SavedOutcome;
+use super::conditional::{SavedMode, SavedOutcome};
 use super::input::Input;
 use super::store::Store;
 use crate::connection::admin_client::call;
@@ -36,6 +36,9 @@ use crate::{eprint_line, show};
 
 const OLD_PRIMARY: &str = "rondo: the primary runs version 0.5.0 or earlier. In an lww keyspace, a write of a program at \
     the very moment of the import can be lost";
+
+/// The kinds of writes that are applied without a review.
+const UNREVIEWED: [UnsentKind; 2] = [UnsentKind::Missing, UnsentKind::Deleted];
 
 #[derive(Serialize, Default)]
 struct SavedTally {
@@ -78,7 +81,7 @@ pub(super) fn import_directory(directory: &Path, arguments: &ImportArguments) ->
     }
     let mut import = SavedImport::begin(Some(directory), stem_of(directory), arguments)?;
     let mut files = Vec::new();
-    for kind in [UnsentKind::Missing, UnsentKind::Deleted] {
+    for kind in UNREVIEWED {
         let folder = Some(directory.join(kind.directory())).filter(|folder| names.contains(folder));
         files.extend(
             folder.map(|folder| list(&folder)).transpose().map_err(|error| unusable(&error))?.into_iter().flatten(),
@@ -135,6 +138,9 @@ impl<'a> SavedImport<'a> {
 
     fn apply(&mut self, input: Input) -> Result<(), Failure> {
         let name = input.name().to_owned();
+        let path = std::path::absolute(&name)?;
+        let is_in = |kind: &UnsentKind| path.parent().is_some_and(|folder| folder.ends_with(kind.directory()));
+        let mode = SavedMode { backdates: can_backdate(&self.client), is_reviewed: !UNREVIEWED.iter().any(is_in) };
         let (mut text, mut group, mut bytes) = (BufReader::new(input.into_text()), Vec::new(), 0);
         for number in 1_u64.. {
             let bad = |why: &dyn std::fmt::Display| bad_input(format!("{name}, line {number}: {why}"));
@@ -154,14 +160,14 @@ impl<'a> SavedImport<'a> {
             bytes += write.bytes();
             group.push(write);
             if SAVED_WRITES_MAX <= group.len() || SAVED_WRITES_BYTES <= bytes {
-                self.apply_group(core::mem::take(&mut group))?;
+                self.apply_group(core::mem::take(&mut group), mode)?;
                 bytes = 0;
             }
         }
-        self.apply_group(group)
+        self.apply_group(group, mode)
     }
 
-    fn apply_group(&mut self, group: Vec<SavedWrite>) -> Result<(), Failure> {
+    fn apply_group(&mut self, group: Vec<SavedWrite>, mode: SavedMode) -> Result<(), Failure> {
         let mut by_keyspace = BTreeMap::<String, Vec<SavedWrite>>::new();
         for write in group {
             self.tally.read += 1;
@@ -173,7 +179,7 @@ impl<'a> SavedImport<'a> {
                 self.tally.stored += writes.len() as u64;
                 continue;
             };
-            for (write, outcome) in store.apply_saved(writes, can_backdate(&self.client))? {
+            for (write, outcome) in store.apply_saved(writes, mode)? {
                 self.count(write, outcome)?;
             }
         }
@@ -253,7 +259,7 @@ impl<'a> SavedImport<'a> {
             let counts = [
                 (tally.unchanged, "had been applied already".to_owned()),
                 (tally.expired, "had expired".to_owned()),
-                (tally.conflicts, format!("not applied, because the key has changed since the comparison{place}")),
+                (tally.conflicts, format!("not applied, because the key has a later write{place}")),
                 (tally.rejected, format!("rejected{place}")),
             ];
             for (count, text) in counts.iter().filter(|(count, _)| 0 < *count) {

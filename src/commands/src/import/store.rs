@@ -13,6 +13,7 @@ use rondo_protocol::causality::{Hlc, decode_context};
 use rondo_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::register::Version;
 use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::standby::unsent::last_write;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
 use super::ImportArguments;
@@ -190,9 +191,9 @@ impl Store {
         let token = ObjectKey::new(self.keyspace.name.as_bytes(), key)?.token();
         let context = Bytes::copy_from_slice(context.as_bytes());
         match self.keyspace.policy {
-            ConflictPolicy::Register => {
-                Version::of_context(&context, token).ok().map(|version| version.written.dot.hlc)
-            }
+            ConflictPolicy::Register => Version::of_context(&context, token)
+                .ok()
+                .map(|version| last_write(version.written, version.seen).dot.hlc),
             ConflictPolicy::Lww | ConflictPolicy::Siblings => {
                 decode_context(&context, token).ok().map(|seen| seen.latest())
             }

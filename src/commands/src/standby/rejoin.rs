@@ -73,6 +73,8 @@ pub(crate) struct RejoinArguments {
 struct UnsentWrites {
     former: SiteReader,
     primary: SiteReader,
+    /// The history of the new primary.
+    history: SiteHistory,
     directory: PathBuf,
     files: Mutex<UnsentFiles>,
 }
@@ -107,7 +109,7 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         let primary = SiteReader::open(&Arc::new(there), &addresses).await?;
         Ok::<_, String>((former, primary))
     };
-    let (even_if_promoted, keyspaces) = block_on(async {
+    let (even_if_promoted, keyspaces, theirs) = block_on(async {
         let (former, primary) = open().await?;
         let (own, other) = (&former.layout().topology, &primary.layout().topology);
         let history = history_of(own, own, std::slice::from_ref(&site.address)).await;
@@ -115,7 +117,7 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
         own.check_rejoin(&history, other, &theirs).map_err(|error| error.to_string())?;
         let keyspaces = own.rejoined_keyspaces(&history);
         LinkRight::of_login(&other.access, &link).check_keyspaces(&keyspaces).map_err(|why| why.to_string())?;
-        Ok((own.is_promoted_beside(other), keyspaces))
+        Ok((own.is_promoted_beside(other), keyspaces, theirs))
     })?;
     let directory = prepare(&arguments.save, arguments.resume)?;
     if site.role == "primary" || site.role == "paused" {
@@ -132,7 +134,7 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
     let saved = block_on(async {
         let (former, mut primary) = open().await?;
         primary.keyspaces.clone_from(&keyspaces);
-        Ok(save_unsent(former, primary, &directory).await)
+        Ok(save_unsent(former, (primary, theirs), &directory).await)
     });
     let (UnsentOutcome { files, lost_keyspaces, lost_users, user_changes }, progress) =
         saved.flatten().map_err(stays)?;
@@ -211,7 +213,7 @@ fn prepare(directory: &Path, resumes: bool) -> Result<PathBuf, Failure> {
 /// Saves the unsent writes, or the rest of them if `directory` has a progress file.
 async fn save_unsent(
     mut former: SiteReader,
-    primary: SiteReader,
+    (primary, history): (SiteReader, SiteHistory),
     directory: &Path,
 ) -> Result<(UnsentOutcome, ProgressFile), Failure> {
     let (own, other) = (former.layout(), primary.layout());
@@ -233,7 +235,7 @@ async fn save_unsent(
     };
     let files = Mutex::new(UnsentFiles::open(directory, saved).map_err(|error| unusable(&error))?);
     former.reads_twice = true;
-    let unsent = Arc::new(UnsentWrites { former, primary, directory: directory.to_owned(), files });
+    let unsent = Arc::new(UnsentWrites { former, primary, history, directory: directory.to_owned(), files });
     let save = |comparison: &ComparisonProgress| {
         let files = unsent.files().sync().map_err(|error| unsent.unwritable(&error))?;
         let progress = RejoinProgress { epoch: unsent.former.layout().topology.epoch, comparison, files };
@@ -263,7 +265,7 @@ impl KeyJudge for UnsentWrites {
         for key in keys.into_iter().filter(|key| key.token() <= held.upto) {
             let Some(keyspace) = former.keyspace(&String::from_utf8_lossy(key.keyspace())) else { continue };
             let (name, object) = (&keyspace.name, own.objects.get(key));
-            let rules = UnsentRules::of(&keyspace, former, primary, now);
+            let rules = UnsentRules::of(&keyspace, former, (primary, &self.history), now);
             let Some(kind) = rules.judge(object, held.objects.get(key)) else { continue };
             let (mut own, primary) = (state_of(object, now), state_of(held.objects.get(key), now));
             own.values.retain(|_| !kind.is_delete());

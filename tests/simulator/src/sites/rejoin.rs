@@ -29,7 +29,8 @@ pub(super) fn check(sites: &mut Sites) -> Result<(), Violation> {
         let Some(own) = own else { continue };
         // A member serves no object of a dropped keyspace, although it may still store some.
         let held = held.filter(|_| primary.keyspace(&keyspace.name).is_some());
-        let saved = UnsentRules::of(&keyspace, &former, &primary, now).judge(Some(&own), held.as_ref());
+        let saved =
+            UnsentRules::of(&keyspace, &former, (&primary, &primary.history()), now).judge(Some(&own), held.as_ref());
         let is_same_keyspace = keyspace_id_of(&former, key) == keyspace_id_of(&primary, key);
         let held = held.filter(|_| is_same_keyspace);
         let is_acknowledged =
