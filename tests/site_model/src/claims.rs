@@ -23,6 +23,10 @@ pub enum Claim {
     FollowsAsAsked,
     /// The command that the status advises is accepted, and does not discard.
     WayOn,
+    /// `rejoin` saves each value that the primary lacks. The import replaces only writes that the former site had seen.
+    SavedWrites,
+    /// A site that copies under the ID of another standby is reported, by itself or by the primary.
+    OneStandby,
 }
 
 type Broken = Option<(Claim, String)>;
@@ -46,6 +50,8 @@ impl World {
             })
             .or_else(|| started().find_map(|program| self.check_program(&program, None)))
             .or_else(|| (0..SITES).find_map(|at| self.check_keyspaces(at).or_else(|| self.check_way_on(at))))
+            .or_else(|| (0..SITES).find_map(|at| self.check_standby_twin(at)))
+            .or_else(|| self.check_saved_writes())
     }
 
     fn knows(&self, at: usize, other: usize) -> bool {
@@ -85,6 +91,18 @@ impl World {
         (0..SITES)
             .find(is_witness)
             .map(|other| (Claim::OnePrimary, format!("the clone {at} takes writes, and reaches {other}")))
+    }
+
+    fn check_standby_twin(&self, at: usize) -> Broken {
+        let (site, to) = (&self.sites[at], self.source_of(at)?);
+        let primary = Some(&self.sites[to]).filter(|site| site.topology.site.is_primary())?;
+        let enrolled = site_at(&primary.topology.site.standby(site.id())?.address).filter(|other| *other != at)?;
+        let is_noticed = match self.sites[enrolled].id() == site.id() && self.source_of(enrolled) == Some(to) {
+            true => matches!(site.verdict, SiteVerdict::StandbyTwin(_)),
+            // An operator may have enrolled both, so that the primary also asks this one.
+            false => primary.verdict != SiteVerdict::Clear || self.knows(to, at),
+        };
+        (!is_noticed).then(|| (Claim::OneStandby, format!("{at} copies from {to} in the name of {enrolled}")))
     }
 
     fn check_production(&self, before: &World, step: Step) -> Broken {

@@ -2,7 +2,7 @@
 
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::standby::{RingCoverage, StandbyCursor};
-use rondo_protocol::topology::history::Term;
+use rondo_protocol::topology::history::{SiteHistory, Term};
 use rondo_protocol::topology::site::{
     Enrolment, HandOver, LinkLogin, LinkRequest, LinkStage, PrimaryLink, SiteChange, SiteRole, Succession,
 };
@@ -62,6 +62,9 @@ impl World {
         let cursor = StandbyCursor { epoch: primary.epoch, ..StandbyCursor::default() };
         let link = PrimaryLink { keyspaces, since: site.topology.epoch, ..link_to((primary.cluster_id, to), cursor) };
         site.decide(&TopologyChange::Follow { link: Box::new(link), primary: Box::new(primary.clone()) })?;
+        let history = Box::new(SiteHistory { copied_from: self.now.wall, ..site.topology.history() });
+        site.change(SiteChange::Remember { epoch: site.topology.epoch, history })?;
+        (site.held, site.before_copy) = (0, self.sites[to].held);
         let knows = [(primary.cluster_id, to)].into();
         site.meant = Meant { is_partial, knows, is_clone: site.meant.is_clone, ..self.sites[to].meant.clone() };
         world.sites[to].meant.knows.insert((enrolment.cluster_id, at));
@@ -101,6 +104,7 @@ impl World {
         let epoch = standby.topology.epoch;
         primary.change(SiteChange::LinkRequest(LinkRequest::Pause((id, epoch))))?;
         let SiteRole::Paused(pause) = primary.topology.site.role else { return None };
+        standby.held |= primary.held;
         let link = link_to((id, at), StandbyCursor { epoch, as_of: now, ..StandbyCursor::default() });
         let handover = Box::new(HandOver { pause, writes_from: now, link });
         primary.change(SiteChange::LinkRequest(LinkRequest::HandOver(handover)))?;

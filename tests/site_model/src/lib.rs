@@ -5,6 +5,7 @@
 //! ask and decide until nothing changes. Races within a step are left to the simulator.
 //!
 //! The model keeps its own record of what the operator has asked for, and `claims` judges the sites by that record.
+//! `writes` gives the sites their keys.
 
 mod claims;
 mod commands;
@@ -13,6 +14,7 @@ mod programs;
 mod site;
 mod step;
 mod world;
+mod writes;
 
 use rondo_protocol::planted::{Planted, plant};
 use stateright::{Checker, HasDiscoveries, Model, Property};
@@ -53,6 +55,14 @@ impl SiteSearch {
         let failure = last.and_then(|World { broken, steps, .. }| broken.map(|(claim, what)| (claim, what, steps)));
         SitesSearched { states: checker.unique_state_count(), failure }
     }
+}
+
+/// The first claim that `steps` break, from three empty sites.
+///
+/// # Panics
+/// A step is refused.
+pub fn replay(steps: &[Step]) -> Option<(Claim, String)> {
+    World::after(steps).broken
 }
 
 impl Model for SiteSearch {

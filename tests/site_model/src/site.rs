@@ -14,6 +14,8 @@ use rondo_protocol::topology::site::{SiteChange, SiteRole};
 use rondo_protocol::topology::{Member, Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
+use crate::writes::WriteSet;
+
 /// The data of the cluster that the programs are meant to use.
 pub(crate) const PRODUCTION: u64 = 1;
 /// The keyspace of a standby that follows only one.
@@ -27,6 +29,9 @@ pub(crate) struct Site {
     pub(crate) progress: Vec<(u64, Hlc)>,
     pub(crate) health: Health,
     pub(crate) meant: Meant,
+    pub(crate) held: WriteSet,
+    /// The writes from before its copy began. Its source had purged their tombstones.
+    pub(crate) before_copy: WriteSet,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -69,7 +74,16 @@ impl Site {
             Topology::found((cluster_id, "model"), bits, vec![member], keyspaces, Access::default()).expect("a ring");
         let meant = Meant { data: cluster_id, has_keys: cluster_id == PRODUCTION, ..Meant::default() };
         let watch = SiteWatch::new(&topology.history(), now);
-        Site { topology, watch, verdict: SiteVerdict::Clear, progress: Vec::new(), health: Health::Well, meant }
+        Site {
+            topology,
+            watch,
+            verdict: SiteVerdict::Clear,
+            progress: Vec::new(),
+            health: Health::Well,
+            meant,
+            held: 0,
+            before_copy: 0,
+        }
     }
 
     pub(crate) fn id(&self) -> u64 {

@@ -17,6 +17,7 @@ use crate::claims::Claim;
 use crate::programs::Program;
 use crate::site::{PRODUCTION, Site, site_at};
 use crate::step::{SITES, Step};
+use crate::writes::SiteWrite;
 
 /// The time between two rounds. Each site is asked in each round.
 const ROUND: Duration = Duration::from_secs(10);
@@ -33,6 +34,7 @@ pub struct World {
     /// other data under the same ID, or has become a separate copy unawares.
     pub(crate) misleads_programs: bool,
     pub(crate) backups: Arc<Vec<Site>>,
+    pub(crate) writes: Vec<SiteWrite>,
     pub(crate) now: Now,
     pub(crate) steps: Vec<Step>,
     /// The number of steps after the beginning.
@@ -45,8 +47,17 @@ impl World {
         let now = Now { instant: Instant(0), wall: Hlc::from_millis(1 << 40) };
         let sites = core::array::from_fn(|at| Site::empty(PRODUCTION + at as u64, now));
         let (programs, backups, broken) = (Vec::new(), Arc::default(), None);
-        let mut world =
-            World { sites, programs, misleads_programs: false, backups, now, steps: Vec::new(), depth: 0, broken };
+        let mut world = World {
+            sites,
+            programs,
+            misleads_programs: false,
+            backups,
+            writes: Vec::new(),
+            now,
+            steps: Vec::new(),
+            depth: 0,
+            broken,
+        };
         for step in steps {
             world = world.next(*step).expect("a beginning is possible");
             if world.programs.is_empty() {
@@ -66,6 +77,7 @@ impl World {
         world.misleads_programs |= matches!(step, Step::Clone { .. });
         let early = world.check_start(step);
         let is_settled = world.settle();
+        world.write();
         world.programs.iter_mut().for_each(|program| program.probe(&world.sites));
         let endless = || (!is_settled).then(|| (Claim::WayOn, "the topologies keep changing".to_owned()));
         world.broken = self.broken.clone().or(early).or_else(endless).or_else(|| world.check(self, step));
@@ -143,6 +155,7 @@ impl World {
             enrolled.filter_map(|standby| Some((standby.cluster_id, site_at(&standby.address)?))).collect();
         let is_separate = self.sites[to].topology.history().is_separate();
         self.sites[to].note_progress(id, now);
+        self.sites[at].held |= self.sites[to].held;
         let site = &mut self.sites[at];
         site.note_progress(primary.cluster_id, now);
         site.meant.has_keys = meant.has_keys;
@@ -176,5 +189,9 @@ impl World {
 impl Hash for World {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.sites, &self.programs, self.misleads_programs, self.broken.is_some()).hash(state);
+        // The writes themselves would make each path a state of its own.
+        for site in &self.sites {
+            self.sites.each_ref().map(|other| site.held & !other.held != 0).hash(state);
+        }
     }
 }
