@@ -6,6 +6,7 @@ extern crate rondo_time_limit;
 mod answered_once;
 mod first_contact;
 mod golden_versions;
+mod keeper_votes;
 mod key_listing;
 mod known_objects;
 mod laws;

@@ -22,6 +22,8 @@ mod recovery;
 
 pub use messages::{AgreementMessage, DurableState, TopologyBallot, TopologyVote};
 
+use recovery::BaseRank;
+
 use super::change::is_decided_by_members;
 use super::readmission::readmission_epoch;
 use super::{ChangeError, Member, Topology, TopologyChange, Voters};
@@ -110,6 +112,7 @@ struct Proposal {
     known: Topology,
     /// The topology from which this proposal is derived, by applying the oldest pending change request.
     base: Topology,
+    base_rank: BaseRank,
     /// The topology that results from applying the first pending change to `base`.
     wanted: Topology,
     /// The topology being proposed: `wanted`, or a topology that a voter has accepted in an earlier ballot.
@@ -363,6 +366,7 @@ impl Agreement {
             by,
             known: self.durable_state.topology.clone(),
             base: self.durable_state.topology.clone(),
+            base_rank: BaseRank::of(&self.durable_state.topology, TopologyBallot::default()),
             topology: wanted.clone(),
             wanted,
             taken: TopologyBallot::default(),
@@ -404,7 +408,9 @@ impl Agreement {
                 if taken == TopologyBallot::default() && proposal.known.epoch < topology.epoch {
                     proposal.known = topology.clone();
                 }
-                if proposal.base.epoch < topology.epoch {
+                let rank = BaseRank::of(&topology, taken);
+                if proposal.base_rank < rank {
+                    proposal.base_rank = rank;
                     self.build_on(topology, actions);
                 }
             }

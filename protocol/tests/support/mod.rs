@@ -3,6 +3,8 @@
 
 #![allow(dead_code, reason = "each test binary uses a part of it")]
 
+pub(crate) mod topologies;
+
 use core::num::NonZeroU16;
 use core::time::Duration;
 use std::sync::Arc;

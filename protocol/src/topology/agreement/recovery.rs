@@ -5,8 +5,8 @@
 //! the keepers, or all surviving keepers. A member that has made a Paxos promise for this epoch accepts no earlier
 //! epoch. A keeper that was declared lost therefore cannot get anything decided if it comes back.
 //!
-//! Each member reports the latest topology that it knows from before the recovery. The new topology is based on the
-//! latest of these.
+//! Each member reports the latest topology that it knows or has accepted from before the recovery. The new topology is
+//! based on the one with the highest `BaseRank`.
 
 use super::{Agreement, AgreementAction, NOBODY, Proposal, TopologyBallot};
 use crate::node::NodeId;
@@ -14,6 +14,24 @@ use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::topology::readmission::is_copy;
 use crate::topology::{Member, Topology, TopologyChange, Voters};
+
+/// The order of the topologies on which a recovery may build.
+///
+/// Keepers can have accepted different topologies for one epoch. As in any Paxos round, only the one with the highest
+/// ballot among a majority can be decided.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct BaseRank {
+    epoch: u64,
+    is_decided: bool,
+    ballot: TopologyBallot,
+}
+
+impl BaseRank {
+    /// The rank of a topology that was accepted under `ballot`. The default ballot marks a decided topology.
+    pub(super) fn of(topology: &Topology, ballot: TopologyBallot) -> BaseRank {
+        BaseRank { epoch: topology.epoch, is_decided: ballot == TopologyBallot::default(), ballot }
+    }
+}
 
 impl Agreement {
     /// The nodes that vote on the proposal.
@@ -85,10 +103,14 @@ impl Agreement {
         match by {
             Voters::Keepers => voters.len() / 2 < heard.len(),
             Voters::Members => {
-                let keepers = base.keepers();
-                let agreed = keepers.iter().filter(|keeper| heard.contains(keeper)).count();
-                let left = keepers.iter().filter(|keeper| voters.contains(keeper)).count();
-                known.present().count() / 2 < heard.len() && (keepers.len() / 2 < agreed || agreed == left)
+                let has_keepers_of = |topology: &Topology| {
+                    let keepers = topology.keepers();
+                    let agreed = keepers.iter().filter(|keeper| heard.contains(keeper)).count();
+                    let left = keepers.iter().filter(|keeper| voters.contains(keeper)).count();
+                    keepers.len() / 2 < agreed || agreed == left
+                };
+                // `base` may be only accepted, and the keepers of `known` may have decided another topology instead.
+                known.present().count() / 2 < heard.len() && has_keepers_of(known) && has_keepers_of(base)
             }
             Voters::WhoeverIsLeft => voters.iter().all(|voter| heard.contains(voter)),
         }
