@@ -142,7 +142,6 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
         stage: RegisterStage::Waiting,
         has_turn: false,
         first_sent: None,
-        older: None,
         is_spreading: false,
         outbid: None,
         silent: ReplicaSet::NONE,

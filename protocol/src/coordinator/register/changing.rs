@@ -139,7 +139,7 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
 pub(super) fn write(
     ticket: Ticket,
     ballot: Ballot,
-    (mut record, older): (RegisterRecord, OlderOutcomes),
+    (mut record, mut older): (RegisterRecord, OlderOutcomes),
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
@@ -159,7 +159,7 @@ pub(super) fn write(
     let admits_adding = register.may_add();
     gather(&mut register, admits_adding, operations, cx);
     record.expire(cx.now.wall);
-    register.apply(ballot, &mut record, older, cx);
+    register.apply(ballot, &mut record, &mut older, cx);
     if register.requests.is_empty() {
         let ticket = operations.insert(Operation::Register(register), None);
         return give_up(ticket, Refusal::NotRemembered, operations, cx);
@@ -172,17 +172,17 @@ pub(super) fn write(
         register.requests.drain(1..).for_each(|request| request.succeed(&record, receipt, &key, cx));
     }
     (record.accepted, record.promised) = (ballot, ballot.successor());
-    accept(register, record, true, operations, cx);
+    accept(register, record, Some(older), operations, cx);
 }
 
 impl Register {
     /// Applies the batched requests to `record` in order. Rejected requests are answered and removed from the batch.
-    fn apply(&mut self, ballot: Ballot, record: &mut RegisterRecord, mut older: OlderOutcomes, cx: &mut Context<'_>) {
+    fn apply(&mut self, ballot: Ballot, record: &mut RegisterRecord, older: &mut OlderOutcomes, cx: &mut Context<'_>) {
         let edits_made: EditsMade = self.first_sent.map_or(Ok(None), |first| record.find_edit(EditId(first)));
         // `writer` is the index of the last request in the batch that has written a value.
         let (mut writer, mut place) = (None, 0);
         while let Some(request) = self.requests.get_mut(place) {
-            let effect = match request.apply((record, &mut older), ballot, edits_made, cx.now) {
+            let effect = match request.apply((record, older), ballot, edits_made, cx.now) {
                 Ok(effect) => effect,
                 Err(rejection) => {
                     let request = self.requests.remove(place);
@@ -194,7 +194,7 @@ impl Register {
             // whether a value was written.
             if request.is_edit() && effect != Effect::Nothing {
                 let id = EditId(self.first_sent.unwrap_or(ballot));
-                record.remember_edits(id, ballot, effect == Effect::Written, &mut older);
+                record.remember_edits(id, ballot, effect == Effect::Written, older);
             }
             if effect == Effect::Written
                 && let Some(replaced) = writer.replace(place)
@@ -203,6 +203,5 @@ impl Register {
             }
             place += 1;
         }
-        self.older = Some(older);
     }
 }

@@ -17,7 +17,7 @@ use crate::wire::reply::Refusal;
 pub(super) fn agreed(
     ticket: Ticket,
     record: &RegisterRecord,
-    is_own: bool,
+    older: Option<OlderOutcomes>,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
@@ -26,13 +26,10 @@ pub(super) fn agreed(
             has_majority(&register.plan.quorum) || is_any_planted(),
             "invariant 2: a reply reports a record that no majority has accepted"
         );
-        match register.outbid {
-            Some(ballot) => give_way(&register.key, ballot, cx),
-            None if !is_own => {}
-            None => {
-                let older = register.older.take().unwrap_or_else(|| OlderOutcomes::since(record.forgotten));
-                cx.state.registers.lead(&register.key, record, older);
-            }
+        if let Some(ballot) = register.outbid {
+            give_way(&register.key, ballot, cx);
+        } else if let Some(older) = older {
+            cx.state.registers.lead(&register.key, record, older);
         }
     }
     succeed(ticket, record, operations, cx);

@@ -30,9 +30,6 @@ pub(crate) struct Register {
     /// The ballot under which this operation first proposed its writes to the replicas. Once it is set, the writes may
     /// take effect even if the Paxos attempt fails.
     pub(super) first_sent: Option<Ballot>,
-    /// The outcomes of clients' earlier changes that no longer fit in the register's record. The coordinator keeps them
-    /// to recognize retries.
-    pub(super) older: Option<OlderOutcomes>,
     /// True if the last Paxos round was an accept round. Some replicas may then have stored the new record while others
     /// have not.
     pub(super) is_spreading: bool,
@@ -69,11 +66,11 @@ pub(super) enum RegisterStage {
         ballot: Ballot,
         record: RegisterRecord,
     },
-    /// The Paxos accept phase. `is_own` is true if this operation proposes `record` under its own ballot. It is false
-    /// if a read is writing back an existing record, which keeps its original ballot.
+    /// The Paxos accept phase. `older` has the outcomes that no longer fit in `record`, with which the next change
+    /// recognizes retries. It is `None` if a read writes back an existing record, which keeps its original ballot.
     Accepting {
         record: RegisterRecord,
-        is_own: bool,
+        older: Option<OlderOutcomes>,
     },
 }
 

@@ -94,5 +94,5 @@ pub(super) fn conclude_read(
     cx.state.read_counters.read_mismatches += 1;
     register.outbid = None;
     let record = RegisterRecord { promised: newest.successor(), ..record };
-    accept(register, record, false, operations, cx);
+    accept(register, record, None, operations, cx);
 }

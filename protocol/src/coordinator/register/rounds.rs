@@ -25,12 +25,12 @@ use crate::wire::reply::Refusal;
 pub(super) fn accept(
     mut register: Box<Register>,
     record: RegisterRecord,
-    is_own: bool,
+    older: Option<OlderOutcomes>,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
     let object = record.encode();
-    register.stage = RegisterStage::Accepting { record, is_own };
+    register.stage = RegisterStage::Accepting { record, older };
     let all = register.plan.quorum.replicas();
     ask(register, all, |_| Ask::Accept(object.clone()), operations, cx);
 }
@@ -144,7 +144,7 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
                 let older = OlderOutcomes::since(record.forgotten);
                 write(ticket, ballot, (record, older), operations, cx);
             }
-            RegisterStage::Accepting { record, is_own } => agreed(ticket, &record, is_own, operations, cx),
+            RegisterStage::Accepting { record, older } => agreed(ticket, &record, older, operations, cx),
         };
     }
     if quorum.can_still_be_reached() {
