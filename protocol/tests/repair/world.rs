@@ -24,6 +24,7 @@ use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBi
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::stats::Stats;
 use rondo_protocol::ticket::{Lsn, Ticket};
+use rondo_protocol::topology::Topology;
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::view::{ClusterView, ConflictPolicy};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
@@ -31,6 +32,7 @@ use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 use rondo_protocol::wire::{PeerFrame, PeerVersion, decode_peer, encode_envelope, next_frame};
 
+use crate::support::topologies::{NAMES, NodeSet};
 use crate::support::{self, peer};
 
 pub(crate) const START_MILLIS: u64 = 1_700_000_000_000;
@@ -105,7 +107,7 @@ pub(crate) struct World {
     pub(crate) told: Vec<PeerMessage>,
     /// Nodes that were disconnected because of invalid messages.
     pub(crate) disconnected: Vec<NodeId>,
-    replies: Vec<DataReply>,
+    pub(crate) replies: Vec<DataReply>,
 }
 
 /// Differences from the default world: two nodes, two virtual nodes, and two copies of each key.
@@ -228,6 +230,27 @@ impl Shape {
 }
 
 impl World {
+    /// A node for each member of `topology`, whose epoch is above 1. Only the nodes in `up` have links.
+    pub(crate) fn of(topology: &Topology, up: NodeSet) -> World {
+        let mut world = Shape { nodes: NAMES[..topology.members.len()].into(), bits: 3, ..Shape::default() }.build();
+        world.adopt(topology);
+        let up: Vec<usize> = (0..world.nodes.len()).filter(|node| up & 1 << node != 0).collect();
+        for node in up.iter().copied() {
+            for other in up.iter().filter(|other| **other != node) {
+                world.deliver(node, support::link(world.nodes[*other].id, true));
+            }
+        }
+        world
+    }
+
+    /// Gives all nodes their view of `topology`.
+    pub(crate) fn adopt(&mut self, topology: &Topology) {
+        for node in 0..self.nodes.len() {
+            let view = topology.view(self.nodes[node].id).expect("a ring");
+            self.deliver(node, Event::ViewChanged { view: Arc::new(view) });
+        }
+    }
+
     /// Opens the links between all nodes, and those to the guests.
     pub(crate) fn open_links(&mut self, guests: &[&str]) {
         let ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
@@ -339,6 +362,30 @@ impl World {
 
     pub(crate) fn stats(&self, node: usize) -> Stats {
         self.nodes[node].core.stats()
+    }
+
+    pub(crate) fn core(&self, node: usize) -> &ShardCore {
+        &self.nodes[node].core
+    }
+
+    /// Sends a client's request, and returns the replies of the next 100 ms.
+    pub(crate) fn request(&mut self, node: usize, request: DataRequest) -> Vec<DataReply> {
+        self.deliver(node, support::request(1, self.now.instant, request));
+        self.pass(Duration::from_millis(100));
+        core::mem::take(&mut self.replies)
+    }
+
+    /// True if a put with the defaults of the keyspace `lww` is acknowledged.
+    pub(crate) fn can_put(&mut self, node: usize) -> bool {
+        let (options, value) = (RequestOptions::default(), Bytes::from_static(b"new"));
+        let request = DataRequest::Put { key: key("lww", 0), options, context: Bytes::new(), value };
+        matches!(self.request(node, request)[..], [DataReply::Stored { .. }])
+    }
+
+    /// The same for a get.
+    pub(crate) fn can_get(&mut self, node: usize) -> bool {
+        let request = DataRequest::Get { key: key("lww", 0), options: RequestOptions::default() };
+        matches!(self.request(node, request)[..], [DataReply::Found { .. } | DataReply::NotFound { .. }])
     }
 
     /// A client's put with W = `copies`. Returns the replies.
