@@ -11,6 +11,7 @@ mod key_listing;
 mod known_objects;
 mod laws;
 mod missed_changes;
+mod models;
 mod options;
 mod quorums;
 mod register_changes;

@@ -70,7 +70,7 @@ pub enum Undecided {
 }
 
 /// One node's Paxos state machine for agreeing on topology changes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Agreement {
     me: NodeId,
     life: u64,
@@ -95,7 +95,7 @@ pub struct Agreement {
 }
 
 /// A topology change that was requested at this node and is not decided yet.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct PendingChange {
     id: u64,
     change: TopologyChange,
@@ -103,7 +103,7 @@ struct PendingChange {
 }
 
 /// This node's Paxos proposal for the topology of the next epoch.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Proposal {
     ballot: TopologyBallot,
     by: Voters,
