@@ -102,6 +102,9 @@ pub enum Effect {
     /// Log a failed self-check. For [`crate::repair::SelfCheck::Digest`], also record its tokens on disk as lost, before
     /// a later [`Effect::Healed`].
     CheckFailed(FailedCheck),
+    /// The shard runs on an earlier state of its data, as `witness` has shown. Record all tokens on disk as lost, before
+    /// any further record of the log and before a later [`Effect::Healed`].
+    RolledBack { witness: PeerShard },
     /// Append a record to the log, and insert it into the memtable at once so that later loads see it.
     Append { lsn: Lsn, record: Record },
     /// Close the links to a node that sends invalid messages.

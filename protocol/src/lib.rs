@@ -38,6 +38,7 @@ pub mod register;
 pub mod repair;
 pub mod replica;
 pub mod ring;
+pub(crate) mod rollback;
 pub mod shard_core;
 pub(crate) mod shard_state;
 pub mod standby;

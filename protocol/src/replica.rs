@@ -136,6 +136,9 @@ fn admit(
         if cx.members.epoch() < question.epoch && has_unknown_mark(object, cx) {
             return Err(Refusal::Busy);
         }
+        if cx.state.rollback.suspects(question.peer, cx.now.instant) {
+            return Err(Refusal::Busy);
+        }
         if cx.state.local_replica().is_recovering(group, key.token()) {
             return Err(Refusal::Unreadable);
         }

@@ -4,6 +4,7 @@
 //! Each kind of operation has its own module. All of them share the `Context`.
 
 mod messages;
+mod partners;
 mod queries;
 
 use core::num::NonZeroU16;
@@ -34,6 +35,7 @@ use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
 use crate::repair::{DroppedKeyspaces, self_checks, store_scan};
 use crate::ring::{ObjectKey, Token, TokenRange};
+use crate::rollback::state::RollbackCheck;
 use crate::shard_state::clock_skew::ClockSkew;
 use crate::shard_state::context::{Context, CoreState};
 use crate::shard_state::durability::Durability;
@@ -99,6 +101,7 @@ impl ShardCore {
             replica_counters: ReplicaCounters::default(),
             is_overloaded: false,
             first_contact: FirstContact::default(),
+            rollback: RollbackCheck::default(),
             is_stopping: false,
             stop_notice: StopNotice::default(),
         };
@@ -199,6 +202,7 @@ impl ShardCore {
         let operations = &mut self.operations;
         wake::epoch_ends(operations, cx);
         cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
+        cx.state.rollback.keep(|node| view.ring.node(node).is_some());
         let before = self.members.adopt(Arc::clone(&view));
         let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         let change = ViewChange::new(&before, &view);

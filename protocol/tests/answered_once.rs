@@ -137,6 +137,7 @@ impl World {
                 Effect::Disconnect { .. }
                 | Effect::Healed { .. }
                 | Effect::CheckFailed(_)
+                | Effect::RolledBack { .. }
                 | Effect::KeyInspected { .. }
                 | Effect::Changes { .. }
                 | Effect::Standby { .. } => {}

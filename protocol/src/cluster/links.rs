@@ -37,7 +37,7 @@ use attention::Attention;
 pub use dial_failure::DialFailure;
 use link::Link;
 use route::Route;
-pub use status::LinkState;
+pub use status::{LinkState, Partner};
 use waiting::is_notice;
 
 mod attention;

@@ -142,6 +142,10 @@ impl Plan {
         self.quorum.replicas().has(place)
     }
 
+    pub(crate) fn has_answer_of_peer(&self) -> bool {
+        self.quorum.answers().places().any(|place| self.me != Some(place as u8))
+    }
+
     /// When a value written `now` expires.
     pub(crate) fn expiry(&self, now: Now) -> Option<Hlc> {
         self.lifetime.expiry(now.wall)

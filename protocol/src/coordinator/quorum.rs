@@ -142,6 +142,12 @@ impl Quorum {
         self.ring.replicas.or(self.next.replicas)
     }
 
+    /// The nodes that have answered.
+    #[inline]
+    pub fn answers(&self) -> ReplicaSet {
+        self.answered
+    }
+
     pub fn has_answered(&self, place: usize) -> bool {
         self.answered.has(place)
     }

@@ -95,3 +95,9 @@ pub const TOPOLOGY_TOLD_MAX: usize = 16;
 /// Maximum number of votes on topology changes that a member may have waiting for its disk. Further vote requests get
 /// no answer, and the proposer must repeat them.
 pub const AGREE_ANSWERS_MAX: usize = 32;
+/// The number of recent writes of siblings that a shard remembers if no peer has taken them. A machine that resumes from a
+/// snapshot makes such writes until it notices that its links are dead.
+pub const UNSHARED_WRITES_MAX: usize = 4096;
+/// The number of clock bounds that a shard remembers one by one for each peer. It announces far fewer in the
+/// [`LINK_SILENCE_MAX`] that it takes to notice a dead link.
+pub const ANNOUNCED_BOUNDS_MAX: usize = 64;

@@ -170,8 +170,8 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
 }
 
 /// Retries the writes that got no timestamp because the hybrid clock had reached its persisted limit. Called when that
-/// limit has been raised, or when the disk starts refusing writes.
-fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
+/// limit has been raised, when the disk starts refusing writes, or when the shard's actor is confirmed.
+pub(crate) fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
     for ticket in cx.state.clock.take_waiting() {
         match operations.get_mut(ticket) {
             Some(Operation::Register(_)) => register::woken(ticket, operations, cx),

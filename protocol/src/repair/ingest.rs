@@ -257,6 +257,7 @@ pub(crate) fn ingested(is_whole: bool, imported: Imported, operations: &mut InFl
             repair.counters.repair_objects += imported.records;
             repair.ingest.end_step(&step, is_whole, &imported, bits);
             if !changed.is_empty() {
+                cx.log_progress();
                 feed::serve::filled(&changed.iter().copied().collect::<Vec<_>>(), operations, cx);
             }
             write_next(cx);

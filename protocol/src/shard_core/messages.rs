@@ -20,7 +20,7 @@ use crate::shard_state::context::Context;
 use crate::standby::operation::BatchSender;
 use crate::wire::peer::{PeerMessage, Stamp};
 use crate::wire::reply::Refusal;
-use crate::{coordinator, repair, replica, standby};
+use crate::{coordinator, repair, replica, rollback, standby};
 
 pub(super) fn on_message(
     (from, stamp): (PeerShard, Stamp),
@@ -140,6 +140,10 @@ fn deliver(
             cx.state.late.on_stopping(peer, cx.now.instant);
             cx.send_back(peer, PeerMessage::StoppingNoted);
         }
+        PeerMessage::KnownBounds { announced, received } => {
+            rollback::on_known_bounds(peer, (&announced, received), operations, cx);
+        }
+        PeerMessage::Bound { bound } => cx.state.rollback.on_bound(peer, bound),
         PeerMessage::StoppingNoted => cx.state.stop_notice.forget(peer),
         PeerMessage::RegRead { ticket, key, is_whole } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Read { is_whole }, operations, cx);

@@ -39,6 +39,7 @@ use crate::repair::trims::state::Trims;
 use crate::repair::{DroppedKeyspaces, LocalReplica};
 use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange};
+use crate::rollback::state::RollbackCheck;
 use crate::standby::state::StandbyState;
 use crate::stats::{ReadCounters, ReplicaCounters, RequestCounters, WriteCounters};
 use crate::ticket::{Lsn, Ticket};
@@ -94,6 +95,7 @@ pub(crate) struct CoreState {
     /// True while the store cannot keep up with writes. New writes are then refused.
     pub(crate) is_overloaded: bool,
     pub(crate) first_contact: FirstContact,
+    pub(crate) rollback: RollbackCheck,
     pub(crate) is_stopping: bool,
     pub(crate) stop_notice: StopNotice,
 }
@@ -269,6 +271,13 @@ impl Context<'_> {
             let lsn = self.state.durability.count_append();
             self.effects.push(Effect::Append { lsn, record: Record::HlcBound(bound) });
             self.state.durability.park(lsn, Waiter::Bound(bound));
+        }
+    }
+
+    /// Raises the bound after a change that has no record in the log, so that the peers notice if a rollback undoes it.
+    pub(crate) fn log_progress(&mut self) {
+        if self.state.durability.check_append(false).is_ok() {
+            self.raise_bound();
         }
     }
 

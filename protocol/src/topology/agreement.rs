@@ -92,6 +92,8 @@ pub struct Agreement {
     asked_until: Instant,
     /// True if this node listens at the address that the topology records for it.
     is_in_place: bool,
+    /// True if this node may have forgotten a vote, because its data directory was rolled back.
+    is_rolled_back: bool,
 }
 
 /// A topology change that was requested at this node and is not decided yet.
@@ -142,11 +144,16 @@ impl Agreement {
             proposal: None,
             asked_until: Instant(0),
             is_in_place: true,
+            is_rolled_back: false,
         }
     }
 
     pub fn set_in_place(&mut self, is_in_place: bool) {
         self.is_in_place = is_in_place;
+    }
+
+    pub fn set_rolled_back(&mut self, is_rolled_back: bool) {
+        self.is_rolled_back = is_rolled_back;
     }
 
     /// The ID of this node's data directory.
@@ -331,7 +338,7 @@ impl Agreement {
         } else {
             let Some(own) = self.durable_state.topology.member(self.me) else { return false };
             return match own.disk == self.durable_state.disk {
-                true => is_recovery || self.keepers().contains(&self.me),
+                true => is_recovery || self.keepers().contains(&self.me) && !self.is_rolled_back,
                 false => epoch == readmission_epoch(known) && self.may_be_readmitted(own),
             };
         }

@@ -14,6 +14,7 @@ use crate::repair::messages::{
 };
 use crate::repair::{NodeDigest, TreeNode};
 use crate::ring::{ObjectKey, ReplicaGroup, Ring, TokenRange, VNode};
+pub use crate::rollback::announced::AnnouncedBounds;
 use crate::ticket::{Lsn, Ticket};
 use crate::topology::AgreementMessage;
 use crate::wire::PeerVersion;
@@ -308,6 +309,17 @@ pub enum PeerMessage {
         is_first: bool,
         objects: Vec<KeyedObject>,
     },
+    /// The first message on each link. It shows to both sides whether one of them has been rolled back.
+    KnownBounds {
+        /// The clock bounds that the sender remembers announcing to the receiver.
+        announced: AnnouncedBounds,
+        /// The last one that the receiver has announced to the sender, or 0.
+        received: Hlc,
+    },
+    /// Announces the latest clock bound that is durable in the sender's log.
+    Bound {
+        bound: Hlc,
+    },
 }
 
 impl PeerMessage {
@@ -332,6 +344,7 @@ impl PeerMessage {
             | PeerMessage::Page { .. } => PeerVersion::Six,
             PeerMessage::WantScanStatus { .. } | PeerMessage::ScanStatus { .. } => PeerVersion::Seven,
             PeerMessage::CopyBatch { .. } => PeerVersion::Eight,
+            PeerMessage::KnownBounds { .. } | PeerMessage::Bound { .. } => PeerVersion::Nine,
             _ => PeerVersion::One,
         }
     }
@@ -392,6 +405,8 @@ impl PeerMessage {
             | PeerMessage::Missed
             | PeerMessage::Stopping
             | PeerMessage::StoppingNoted
+            | PeerMessage::KnownBounds { .. }
+            | PeerMessage::Bound { .. }
             | PeerMessage::Alive { .. }
             | PeerMessage::Gossip { .. }
             | PeerMessage::Agree { .. }

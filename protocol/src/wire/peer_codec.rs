@@ -258,4 +258,6 @@ messages! {
     Called { ticket, status, body }
     Quotas { report }
     CopyBatch { ticket, group, is_first, objects }
+    KnownBounds { announced, received }
+    Bound { bound }
 }

@@ -24,6 +24,8 @@ numbered! {
         Seven = 7,
         /// Adds to a comparison whether the source must read its store, and adds the batches of a standby.
         Eight = 8,
+        /// Adds the bounds that reveal a rollback, the leases on presence, and the conflicts of writes.
+        Nine = 9,
     }
 }
 
@@ -46,7 +48,7 @@ newtypes!(NamedFeatures);
 impl PeerVersion {
     /// The lowest version that this code supports.
     pub const LOWEST: PeerVersion = PeerVersion::One;
-    pub const HIGHEST: PeerVersion = PeerVersion::Eight;
+    pub const HIGHEST: PeerVersion = PeerVersion::Nine;
 
     /// The highest supported version between `lowest` and `highest`, if there is one.
     pub fn common(lowest: u8, highest: u8) -> Option<PeerVersion> {

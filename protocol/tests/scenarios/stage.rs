@@ -362,6 +362,7 @@ impl Stage {
                 | Effect::DropRanges { .. }
                 | Effect::Export { .. }
                 | Effect::CheckFailed(_)
+                | Effect::RolledBack { .. }
                 | Effect::Healed { .. } => {}
             }
         }

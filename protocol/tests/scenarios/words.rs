@@ -50,6 +50,7 @@ impl Names<'_> {
             Effect::DropRanges { ranges, .. } => format!("drop {}", ranges.len()),
             Effect::Export { .. } => "export".to_owned(),
             Effect::Healed { .. } => "healed".to_owned(),
+            Effect::RolledBack { .. } => "rolled back".to_owned(),
             Effect::CheckFailed(failed) => format!("failed check {}", failed.check.word()),
             Effect::Standby { .. } => "standby".to_owned(),
             Effect::Disconnect { peer } => format!("disconnect {}", (self.node)(peer.node)),

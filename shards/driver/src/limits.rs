@@ -101,6 +101,8 @@ pub const BACKLOG_TROUBLE_AFTER: Duration = Duration::from_secs(300);
 /// Interval at which the repair cursors are saved. After a crash, repair resumes from the saved positions, so it
 /// rechecks the keys written since the last save.
 pub const CURSORS_SAVE_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which the clock bounds of the peers are saved, if they have changed. Each save syncs a file.
+pub const PEER_BOUNDS_SAVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval at which a shard checks whether its saved repair cursors need an early save. This is also the minimum time
 /// between saves, each of which syncs a file.
 pub const CURSORS_LOOK_INTERVAL: Duration = Duration::from_millis(250);

@@ -68,10 +68,7 @@ pub(crate) fn find(
             if topology.named(&config.name).is_some_and(|own| ![disk, saved.disk, saved.replaces].contains(&own.disk)) {
                 return Err(superseded(&config.name));
             }
-            // With the new topology saved, nothing would show that the copy has missed sweeps.
-            if saved.topology.sweeps.are_outdated_by(topology.sweeps) {
-                wound_all_shards(config)?;
-            }
+            wound_all_shards(config)?;
             let durable_state = DurableState::of_copy(saved, disk, &config.name, topology);
             // Save the new state first: this must happen before the copied directory is marked as this node's own.
             write_topology(&config.data, &config.keyring(), &durable_state.encode())?;
@@ -118,10 +115,11 @@ pub(crate) fn find(
     Ok(StartTopology { is_founding: is_founder && !is_saved, durable_state, command, tls })
 }
 
-/// Makes each shard compare all its keys before it serves them, because they may have been deleted and purged since.
+/// Makes each shard compare all its keys before it serves them, because the original may have taken later writes.
 fn wound_all_shards(config: &NodeConfig) -> Result<(), StartError> {
     tracing::warn!(
-        "the data directory is an outdated copy of this node's data; running a full repair from the other replicas"
+        "the data directory is a copy, which may lack later writes; the node serves its keys again when it has compared \
+         them with the other replicas"
     );
     let identity = Identity::read(&config.data)?;
     (0..identity.shards).try_for_each(|shard| {

@@ -9,6 +9,7 @@ use crate::deadline::RemoteClock;
 use crate::limits::LINK_FAILURES_LONG;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::ticket::Ticket;
+use crate::wire::PeerVersion;
 
 /// The state of the connection to one shard of a peer.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -25,7 +26,28 @@ pub struct LinkState {
     pub opened: u64,
 }
 
+/// A shard of another node to which a link stays open.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Partner {
+    pub peer: PeerShard,
+    pub is_reachable: bool,
+    /// True if a link is open.
+    pub is_linked: bool,
+    /// True if its node has last spoken a version without [`PeerVersion::Nine`].
+    pub is_older: bool,
+}
+
 impl Links {
+    /// The partners of this shard, in ascending order.
+    pub fn partners(&self) -> impl Iterator<Item = Partner> {
+        self.routes.iter().filter(|(_, route)| route.is_kept).map(|(peer, route)| Partner {
+            peer: *peer,
+            is_reachable: route.is_reachable(),
+            is_linked: route.link.is_some(),
+            is_older: self.last_version(peer.node).is_some_and(|version| version < PeerVersion::Nine),
+        })
+    }
+
     /// Returns this shard's estimate of the monotonic clock of `node`. The estimate is reset when that node restarts.
     /// Deadlines sent to the node are expressed in its clock.
     pub fn clock(&self, node: NodeId) -> RemoteClock {
@@ -44,7 +66,7 @@ impl Links {
     }
 
     /// The protocol version that `node` had at its latest handshake with this shard.
-    pub fn last_version(&self, node: NodeId) -> Option<crate::wire::PeerVersion> {
+    pub fn last_version(&self, node: NodeId) -> Option<PeerVersion> {
         self.last_abilities(node).map(|abilities| abilities.version)
     }
 

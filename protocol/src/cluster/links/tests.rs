@@ -441,7 +441,8 @@ fn a_peer_of_version_1_hears_nothing_that_it_does_not_know() {
             | PeerVersion::Five
             | PeerVersion::Six
             | PeerVersion::Seven
-            | PeerVersion::Eight => (vec![call(1), message(2), call(3)], 0),
+            | PeerVersion::Eight
+            | PeerVersion::Nine => (vec![call(1), message(2), call(3)], 0),
         };
         assert_eq!((heard, desk.links.dropped(), desk.links.version(link)), (expected, dropped, version));
     }

@@ -70,6 +70,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
             size_of_val(&gossip.versions[..]) + size_of_val(&gossip.news[..]) + size_of_val(&gossip.wanted[..])
         }
         PeerMessage::Quotas { report } => size_of_val(&report.users[..]) + size_of_val(&report.keyspaces[..]),
+        PeerMessage::KnownBounds { announced, .. } => size_of_val(announced.later.as_slice()),
         PeerMessage::Agree { word } => word.payload_bytes(),
         PeerMessage::Call { body, .. } | PeerMessage::Called { body, .. } => body.len(),
         PeerMessage::Fetched { .. }
@@ -86,6 +87,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::Missed
         | PeerMessage::Stopping
         | PeerMessage::StoppingNoted
+        | PeerMessage::Bound { .. }
         | PeerMessage::Alive { .. } => 0,
     }
 }

@@ -325,6 +325,9 @@ impl Put {
     /// Asks the replicas that lack the write to fetch it.
     fn notify_missed(&self, cx: &mut Context<'_>) {
         cx.state.write_counters.copies_withheld += u64::from(self.resend.withheld_count());
+        if self.plan.policy == ConflictPolicy::Siblings && !self.plan.has_answer_of_peer() {
+            cx.state.rollback.note_unshared(&self.key);
+        }
         missed::notify(&self.plan, &self.key, cx);
     }
 

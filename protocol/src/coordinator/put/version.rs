@@ -7,6 +7,7 @@ use crate::event::LoadResult;
 use crate::limits::SIBLINGS_WARN;
 use crate::object::{EncodedObject, SiblingKind};
 use crate::planted::{Planted, is_any_planted, is_planted};
+use crate::rollback;
 use crate::shard_state::context::Context;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
@@ -40,8 +41,8 @@ fn earliest_time_after(seen: &VersionVector, cx: &Context<'_>) -> Hlc {
 }
 
 impl Put {
-    /// Assigns the write its dot and builds the key's new object. Returns `None` if the hybrid clock has reached its
-    /// upper bound; the write must then wait until a higher bound is on disk.
+    /// Assigns the write its dot and builds the key's new object. Returns `None` if the write must wait: until
+    /// a higher bound of the clock is on disk, or until the peers have confirmed the shard's actor.
     pub(super) fn make(
         &self,
         current: Option<&LoadResult>,
@@ -61,6 +62,9 @@ impl Put {
         {
             cx.state.future_keys.on_met(before.latest());
             return Err(Refusal::ClockSkew);
+        }
+        if self.plan.policy == ConflictPolicy::Siblings && !rollback::confirm_actor(cx) {
+            return Ok(None);
         }
         if !self.plan.is_by_replica() {
             cx.state.clock.stand_in(cx.now);

@@ -128,5 +128,8 @@ numbered! {
         ScanStatus = 0xb1,
         /// Since peer version 8: the opcode of `PeerMessage::CopyBatch`.
         CopyBatch = 0xb2,
+        /// Since peer version 9: the opcode of `PeerMessage::KnownBounds`.
+        KnownBounds = 0xb3,
+        Bound = 0xb4,
     }
 }

@@ -267,6 +267,7 @@ impl Control {
     ) {
         let (now, me, epoch) = (cx.now.instant, cx.core.view().me, cx.core.epoch());
         let mut actions = Vec::new();
+        self.agreement.set_rolled_back(cx.core.is_rolled_back());
         act(&mut self.agreement, now, &mut actions);
         let mut actions = VecDeque::from(actions);
         while let Some(action) = actions.pop_front() {

@@ -7,6 +7,7 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 use std::sync::Arc;
 
+use rondo_protocol::cluster::links::Partner;
 use rondo_protocol::cluster::{KnownAddresses, LinkAction, Links};
 use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::Instant;
@@ -45,6 +46,10 @@ impl PeerLinks {
     #[inline]
     pub(crate) fn links(&self) -> &Links {
         &self.links
+    }
+
+    pub(crate) fn partners(&self) -> Vec<Partner> {
+        self.links.partners().collect()
     }
 
     #[inline]

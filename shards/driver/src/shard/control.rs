@@ -85,6 +85,9 @@ impl Shard {
     /// Receives the result of [`Output::Keep`](crate::Output::Keep): whether the consensus state was saved durably.
     pub fn kept(&mut self, now: Now, is_durable: bool, out: &mut Outputs) {
         self.with_control(now, out, |control, cx| control.on_saved(cx, is_durable));
+        if !self.log.is_sealing() {
+            self.core.log_progress(now, &mut self.effects);
+        }
     }
 
     /// Returns the latest decided topology that this node knows. Returns `None` on all shards but the first.

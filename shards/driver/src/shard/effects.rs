@@ -118,6 +118,7 @@ impl Shard {
             Effect::Export { ticket, ask } => self.bulk.export(ticket, &ask, &self.store),
             Effect::Healed { votes } => wounds::clear(self.index, votes, &mut self.store, &mut self.core),
             Effect::CheckFailed(failed) => self.record_failed_check(now, failed),
+            Effect::RolledBack { witness } => self.record_rollback(now, witness),
             Effect::Append { lsn, record } => self.append(lsn, record),
             Effect::Disconnect { peer } => {
                 self.peers.update(|links, actions| links.disconnect(peer, now.instant, actions))

@@ -33,6 +33,7 @@
 mod control;
 mod effects;
 mod own_copies;
+mod partners;
 mod peer_messages;
 mod peers;
 mod reads;
@@ -90,6 +91,7 @@ use crate::store::delete_flush::DeleteFlush;
 
 use crate::store::maintenance::Maintenance;
 use crate::store::overwrites::Floor;
+use crate::store::peer_bounds::BoundSaver;
 use crate::store::shortcuts::{Shortcut, ShortcutRecorder};
 use crate::store::sibling_keys::SiblingKeys;
 use crate::store::thread::StoreThread;
@@ -130,6 +132,7 @@ pub struct Shard {
     catalogue: CatalogueJobs,
     compression: CompressionSender,
     cursor_saver: CursorSaver,
+    bound_saver: BoundSaver,
     delete_flush: DeleteFlush,
     drop_marking: DropMarking,
     sibling_keys: SiblingKeys,
@@ -173,6 +176,7 @@ impl Shard {
         let ShardParts { index, introduction, actor, view, durable_state, recovered, directory, repair, now } = parts;
         let cursor_saver = CursorSaver::new(&recovered.manifest, now);
         let cursors = cursor_saver.find(&recovered.values);
+        let bound_saver = BoundSaver::load(&recovered.values, now);
         let sibling_keys = SiblingKeys::load(&recovered.values);
         let suspected = SuspectedRange::load(&recovered.values);
         let Recovered { store, manifest, .. } = recovered;
@@ -197,6 +201,8 @@ impl Shard {
         });
         core.set_recorded_losses(losses_of(store.wounds()));
         suspected.saved().into_iter().for_each(|tokens| core.resume_suspicion(tokens));
+        let has_lost_past = recovered.report.is_fresh || store.wounds().iter().any(partners::explains_earlier_bound);
+        core.await_partners(now, &peers.partners(), bound_saver.saved(), has_lost_past);
         if !recovered.report.is_fresh {
             probe::reach(Probe::ShardRestarted);
             core.await_first_contact();
@@ -221,6 +227,7 @@ impl Shard {
             jobs: Jobs::new(index, &manifest, directory),
             maintenance: Maintenance::default(),
             cursor_saver,
+            bound_saver,
             delete_flush: DeleteFlush::default(),
             drop_marking: DropMarking::default(),
             catalogue: CatalogueJobs::default(),

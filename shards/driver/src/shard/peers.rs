@@ -27,13 +27,13 @@ use crate::output::Outputs;
 impl Shard {
     /// Registers a link that a peer has opened to this shard, after [`Shard::judge`] has accepted the peer.
     pub fn accept_link(&mut self, now: Now, caller: Caller) -> Ticket {
-        self.peers.update(|links, actions| links.accept(caller, now.instant, actions))
+        self.open_link(now, caller, |links, caller, actions| links.accept(caller, now.instant, actions))
     }
 
     /// Registers an established outgoing link to shard `to` of a peer. `answer` describes the shard that actually
     /// answered, which differs from `to` if the peer has fewer shards than assumed.
     pub fn dial_succeeded(&mut self, now: Now, to: PeerShard, answer: Caller) -> Ticket {
-        self.peers.update(|links, actions| links.dial_succeeded(to, answer, now.instant, actions))
+        self.open_link(now, answer, |links, answer, actions| links.dial_succeeded(to, answer, now.instant, actions))
     }
 
     /// Handles a failed connection attempt to shard `to`.

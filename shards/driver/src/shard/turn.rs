@@ -49,6 +49,8 @@ impl Shard {
         self.wake(now, out);
         self.core.announce_stop(now, &mut self.effects);
         if self.peers.look_if_due(now.instant) {
+            self.inform_partners(now);
+            self.perform_all(now, out);
             self.look_at_members(now, out);
         }
         self.save_suspected_range(false);
@@ -59,6 +61,7 @@ impl Shard {
             self.cache_checks.sample_if_due(now.instant, store);
         }
         self.cursor_saver.save_if_due(now.instant, core, store_thread);
+        self.bound_saver.save_if_due(now.instant, core, store_thread);
         self.sibling_keys.save(now.instant, false, core.view(), store_thread);
         self.catalogue.tick(now, *phase, (store, core.foreign_keys()), store_thread);
         self.delete_flush.flush_if_due(now.instant, core.keyspaces_removed(), self.checkpoint.finished_at(), store);
@@ -132,6 +135,7 @@ impl Shard {
         self.drain();
         self.save_suspected_range(true);
         self.cursor_saver.save(&self.core, &mut self.store_thread);
+        self.bound_saver.save(&self.core, &mut self.store_thread);
         self.sibling_keys.save(self.peers.looked_at(), true, self.core.view(), &mut self.store_thread);
         self.phase = ShardPhase::Stopping;
     }

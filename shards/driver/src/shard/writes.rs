@@ -17,13 +17,15 @@ use crate::phase::ShardPhase;
 impl Shard {
     /// Starts the next task of the writer and of the housekeeper, if they are idle.
     pub(super) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
+        let may_write = !self.has_unrecorded_rollback();
         let Shard { log, store, checkpoint, throttle, disk, device, .. } = self;
         let phase = self.phase;
         if log.is_sealing() || log.give_up(now.instant, phase) {
             return;
         }
-        if let Some(task) =
-            log.begin_writer_task(now, &mut WriterInputs { phase, store, checkpoint, throttle, disk, device })
+        if may_write
+            && let Some(task) =
+                log.begin_writer_task(now, &mut WriterInputs { phase, store, checkpoint, throttle, disk, device })
         {
             out.push(Output::Log(LogTask::Writer(task)));
         }
@@ -46,7 +48,11 @@ impl Shard {
                 self.counters.wal_syncs += 1;
                 self.counters.wal_bytes += bytes as u64;
                 self.store.committed(upto);
+                let bound = self.core.durable_bound();
                 self.handle(now, Event::Durable { upto }, out);
+                if bound != self.core.durable_bound() {
+                    self.inform_partners(now);
+                }
             }
             LogDone::Refused(WriteFailure { batch, error }, attempt) => {
                 self.log.refused(batch);

@@ -12,6 +12,7 @@ pub(crate) mod delete_flush;
 
 pub(crate) mod maintenance;
 pub(crate) mod overwrites;
+pub(crate) mod peer_bounds;
 pub(crate) mod scans;
 pub(crate) mod shortcuts;
 pub(crate) mod sibling_keys;
