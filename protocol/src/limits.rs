@@ -169,6 +169,11 @@ pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
 /// The time after which a write without a quorum is sent to fallback nodes, if a sloppy quorum is allowed.
 pub const FALLBACK_AFTER: Duration = Duration::from_millis(100);
 
+/// The most by which the repeated version of a write may be later than its first one. A version that was acknowledged
+/// before the write is at most twice [`CLOCK_SKEW_MAX`] later: that far ahead of a clock that is itself that far ahead.
+/// The rest is time for the first round.
+pub const WRITE_REPEATED_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_mul(3);
+
 /// This node compares its clock with a peer's only if a message from that peer has arrived within this time.
 pub const CLOCK_HEARD_WITHIN: Duration = Duration::from_secs(10);
 /// The time window for estimating a peer's clock offset. The estimate uses the least delayed message in the window. The

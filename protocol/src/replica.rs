@@ -27,7 +27,7 @@ use crate::ring::{ObjectKey, ReplicaGroup};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
-use crate::wire::peer::FetchAnswer;
+use crate::wire::peer::{FetchAnswer, WriteTerms};
 use crate::wire::reply::Refusal;
 use merge::{Merge, MergeSource, PulledBy};
 use peer_request::PeerRequest;
@@ -58,13 +58,13 @@ pub(crate) fn fetch(
 /// Handles a replicated write from a coordinator, by merging it into the local store. The second element of `object` is
 /// the key's stored object, if the caller already has it; this saves a load.
 pub(crate) fn replicate(
-    question: PeerRequest,
+    (question, terms): (PeerRequest, WriteTerms),
     key: ObjectKey,
     object: (EncodedObject, Option<LoadResult>),
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    merge(MergeSource::Peer(question), key, object, operations, cx);
+    merge(MergeSource::Peer(question, terms), key, object, operations, cx);
 }
 
 /// Merges an object that a pull or a read repair has fetched.
@@ -129,7 +129,7 @@ fn admit(
 ) -> Result<(ConflictPolicy, ReplicaGroup), Refusal> {
     let (keyspace, group) = cx.members.place(key.borrowed()).ok_or(Refusal::UnknownKeyspace)?;
     let policy = keyspace.policy;
-    if let MergeSource::Peer(question) = merge_source {
+    if let MergeSource::Peer(question, _) = merge_source {
         if question.epoch < cx.members.epoch() {
             return Err(Refusal::EpochTooOld);
         }

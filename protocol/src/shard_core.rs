@@ -395,6 +395,7 @@ impl ShardCore {
 
 /// Finishes the current event by delivering the results that this shard's operations have queued for each other.
 fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
+    wake::begin_next_rounds(operations, cx);
     flow::finish_event(operations, cx);
     register::finish_event(operations, cx);
     while key_list::finish_event(operations, cx) {

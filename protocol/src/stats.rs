@@ -79,6 +79,8 @@ pub struct Stats {
     pub busy: u64,
     /// Writes that had to wait for another write to the same key.
     pub writers_queued: u64,
+    /// Writes that made a second version, because a replica had one that the first did not replace.
+    pub writes_repeated: u64,
     /// Writes that flow control has held before they started.
     pub writes_held: u64,
     /// Copies that were not sent, because their replica was left behind.
@@ -199,7 +201,8 @@ counters! {
 
 counters! {
     /// Counters of the writes that this shard applies and replicates.
-    WriteCounters: lww_discarded, siblings_warned, writers_queued, writes_held, copies_withheld, copies_missed
+    WriteCounters: lww_discarded, siblings_warned, writers_queued, writes_repeated, writes_held, copies_withheld,
+        copies_missed
 }
 
 counters! {

@@ -183,7 +183,7 @@ impl World {
             && let Some(key) = self.keys.first().cloned()
             && let Some((object, _)) = self.stored.get(key.routed()).cloned()
         {
-            let event = self.message(from, PeerMessage::Replicate { ticket, key, object });
+            let event = self.message(from, PeerMessage::Replicate { ticket, key, object, terms: Default::default() });
             self.pending.push(event);
         }
     }

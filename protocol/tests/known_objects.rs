@@ -34,7 +34,12 @@ fn object(node: &str, millis: u64) -> EncodedObject {
 
 fn write(index: u32, object: &EncodedObject) -> PeerMessage {
     let key = ObjectKey::new(b"default", b"city").expect("a good key");
-    PeerMessage::Replicate { ticket: Ticket { index, generation: 0 }, key, object: object.clone() }
+    PeerMessage::Replicate {
+        ticket: Ticket { index, generation: 0 },
+        key,
+        object: object.clone(),
+        terms: Default::default(),
+    }
 }
 
 /// Returns the appended objects, and the tickets of the requested loads.

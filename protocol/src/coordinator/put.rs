@@ -12,6 +12,8 @@
 //! A write that is still waiting after [`crate::limits::REQUEST_STUCK_AFTER`] is passed on to another replica, if one is
 //! in time ([`super::forward::pass_on`]).
 //!
+//! A write that must replace all earlier versions is repeated once if a replica has one that it does not ([`conflict`]).
+//!
 //! Before the append the write has had no effect, and a refusal guarantees that. After the append, the write either
 //! gets W acknowledgements or has an unknown outcome. A delete is a put of a tombstone.
 //!
@@ -22,6 +24,7 @@
 //! reported as sloppy, even if enough replicas acknowledge it. The coordinator learns only after the reply which
 //! replicas lack the write.
 
+mod conflict;
 pub(crate) mod operation;
 mod resend;
 mod version;
@@ -37,6 +40,7 @@ use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
+use conflict::Order;
 use operation::{Put, PutStage, WhenStuck};
 use resend::Resend;
 use version::{check_possible, retimed_context};
@@ -79,6 +83,7 @@ pub(crate) fn start(
         Err(refusal) => cx.refuse(requester, refusal),
         Ok(seen) => {
             let put = Put {
+                order: Order::new(&plan, &seen, value.is_none()),
                 requester,
                 plan,
                 key,
@@ -99,10 +104,14 @@ pub(crate) fn start(
     }
 }
 
-/// Handles a topology change for a write that is already in the log. Acknowledgements from the old epoch do not count
-/// in the new one, so the write selects its replicas again and is sent to them under a new operation ID.
-pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(Operation::Put(Put { requester, plan, key, stage, .. })) = operations.remove(ticket) else { return };
+/// Begins another round of a write that has had an effect, after a conflict or a change of the topology. Earlier
+/// acknowledgements do not count in it, so the write selects its replicas again and gets a new ticket.
+#[cold]
+pub(crate) fn next_round(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Put(Put { requester, plan, key, stage, mut order, .. })) = operations.remove(ticket) else {
+        return;
+    };
+    order.forget_conflicts();
     let Ok(plan) = Plan::new(
         key.borrowed(),
         Access::Write,
@@ -119,10 +128,17 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     }
-    let put = Put { requester, plan, key, stage, resend: Resend::default(), when_stuck: WhenStuck::Waits };
+    let is_repeating = matches!(stage, PutStage::Repeating { .. });
+    // Only a node whose copy counts may create a version.
+    if is_repeating && plan.me.is_none() {
+        return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
+    }
+    let put = Put { requester, plan, key, stage, order, resend: Resend::default(), when_stuck: WhenStuck::Waits };
     let wake = put.next_wake(cx);
     let ticket = operations.insert(Operation::Put(put), Some(wake));
-    if let Some(Operation::Put(put)) = operations.get_mut(ticket) {
+    if is_repeating {
+        key_queue::begin(ticket, operations, cx);
+    } else if let Some(Operation::Put(put)) = operations.get_mut(ticket) {
         let progress = put.replicate(ticket, cx);
         operations.settle(ticket, progress);
     }

@@ -5,6 +5,7 @@
 
 use super::in_flight::{InFlight, Operation};
 use super::kind::late_answer;
+use crate::causality::{ActorId, Hlc};
 use crate::coordinator::key_list;
 use crate::event::{LoadResult, ScannedPage};
 use crate::key_list::replica as held_keys;
@@ -54,6 +55,22 @@ pub(crate) fn replicated(
     let progress = match operations.get_mut(ticket) {
         Some(operation) => operation.on_replicated(ticket, (peer.node, epoch), outcome, cx),
         None => late_answer(cx),
+    };
+    operations.settle(ticket, progress);
+}
+
+/// Delivers a replica's report that a write does not replace its versions.
+#[cold]
+pub(crate) fn conflict(
+    ticket: Ticket,
+    (peer, epoch): (PeerShard, u64),
+    seen: &[(ActorId, Hlc)],
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let progress = match operations.get_mut(ticket) {
+        Some(Operation::Put(put)) => put.on_conflict(ticket, (peer.node, epoch), seen, cx),
+        Some(_) | None => late_answer(cx),
     };
     operations.settle(ticket, progress);
 }

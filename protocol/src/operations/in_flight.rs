@@ -38,6 +38,8 @@ pub(crate) struct InFlight {
     /// Operations that were ended right after their reply, instead of waiting for the remaining replicas. This happens
     /// when too many other operations are already waiting.
     cut_short: Vec<Operation>,
+    /// The operations whose progress is [`Progress::NextRound`].
+    between_rounds: Vec<Ticket>,
 }
 
 impl InFlight {
@@ -53,6 +55,7 @@ impl InFlight {
             write_bytes: 0,
             replied: 0,
             cut_short: Vec::new(),
+            between_rounds: Vec::new(),
         }
     }
 
@@ -126,6 +129,7 @@ impl InFlight {
                 let operation = self.remove(ticket);
                 return self.cut_short.extend(operation);
             }
+            Progress::NextRound => return self.between_rounds.push(ticket),
             Progress::Settled => {}
         }
         if self.operations.discard(ticket) {
@@ -138,6 +142,12 @@ impl InFlight {
     #[inline]
     pub(crate) fn take_cut_short(&mut self) -> Option<Operation> {
         self.cut_short.pop()
+    }
+
+    /// Returns the ticket of an operation that must begin another round.
+    #[inline]
+    pub(crate) fn take_between_rounds(&mut self) -> Option<Ticket> {
+        self.between_rounds.pop()
     }
 
     /// Replaces the operation of `ticket` and returns the old one.

@@ -12,5 +12,8 @@ pub(crate) enum Progress {
     /// The reply has been sent. The operation keeps waiting for the remaining replicas, unless
     /// [`crate::limits::REPLIED_IN_FLIGHT_MAX`] operations are already waiting in this state.
     Replied,
+    /// The operation begins another round at the end of the event. It gets a new ticket, so that late answers to this
+    /// round do not count.
+    NextRound,
     Settled,
 }

@@ -116,7 +116,7 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
             // Skip operations that are already planned for the new epoch. A restart earlier in this loop can move an
             // operation to a later slot, so the loop meets it again.
             Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.members.epoch()) => {}
-            Some(Operation::Put(put)) if !put.is_waiting() => put::view_changed(ticket, operations, cx),
+            Some(Operation::Put(put)) if !put.is_waiting() => put::next_round(ticket, operations, cx),
             Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
             Some(Operation::Register(_)) => register::view_changed(ticket, operations, cx),
             Some(Operation::KeyList(_)) => key_list::view_changed(ticket, operations, cx),
@@ -190,6 +190,14 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
         let Some(operation) = operations.get_mut(ticket) else { continue };
         let progress = operation.on_epoch_end(cx);
         operations.settle(ticket, progress);
+    }
+}
+
+/// Begins the next round of each operation that has asked for one during the current event.
+#[inline]
+pub(crate) fn begin_next_rounds(operations: &mut InFlight, cx: &mut Context<'_>) {
+    while let Some(ticket) = operations.take_between_rounds() {
+        put::next_round(ticket, operations, cx);
     }
 }
 

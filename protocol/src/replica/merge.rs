@@ -14,13 +14,14 @@ use crate::ring::{ObjectKey, ReplicaGroup, TokenRange};
 use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::view::ConflictPolicy;
+use crate::wire::peer::WriteTerms;
 use crate::wire::reply::Refusal;
 
 /// Where an object to be merged comes from.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum MergeSource {
     /// The coordinator of a write, which waits for an acknowledgement.
-    Peer(PeerRequest),
+    Peer(PeerRequest, WriteTerms),
     /// The object was fetched by an anti-entropy repair session of this shard.
     Pull(PulledBy),
     /// The object comes from a read repair. If the merge fails, anti-entropy repair runs for the whole replica group.
@@ -56,7 +57,7 @@ impl MergeSource {
     /// Tells the requester of the merge whether the object is durable or was refused.
     pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
-            MergeSource::Peer(question) => question.reply(outcome, cx),
+            MergeSource::Peer(question, _) => question.reply(outcome, cx),
             MergeSource::Pull(PulledBy { ticket, index, .. }) => cx.report_merged(ticket, Some(index), outcome),
             MergeSource::ReadRepair(Some(group)) if outcome.is_err() => {
                 cx.report_missed(group);
@@ -93,7 +94,7 @@ impl Merge {
         // While the key was being loaded, its keyspace may have been dropped or given another replication factor.
         let Some(group) = cx.members.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
         self.group = group;
-        if let MergeSource::Peer(question) = self.merge_source
+        if let MergeSource::Peer(question, _) = self.merge_source
             && question.epoch < cx.members.epoch()
         {
             return self.refuse(Refusal::EpochTooOld, cx);
@@ -105,6 +106,7 @@ impl Merge {
         if let Err(refusal) = cx.check_merge(&self.object, has_version) {
             return self.refuse(refusal, cx);
         }
+        let mut conflict = None;
         let (merged, lsn_known) = match current.as_deref() {
             Some(LoadResult::Unreadable) => return self.refuse(Refusal::Unreadable, cx),
             // Refuse the write, because the local copy is lost. An acknowledgement would imply that this replica also
@@ -112,7 +114,7 @@ impl Merge {
             Some(LoadResult::Lost)
                 if matches!(
                     self.merge_source,
-                    MergeSource::Peer(_) | MergeSource::WriteBack(_) | MergeSource::Standby(_)
+                    MergeSource::Peer(..) | MergeSource::WriteBack(_) | MergeSource::Standby(_)
                 ) =>
             {
                 return self.refuse(Refusal::Unreadable, cx);
@@ -146,11 +148,22 @@ impl Merge {
                 if is_rewritten && let Err(refusal) = cx.check_append(&merged) {
                     return self.refuse(refusal, cx);
                 }
+                // In last-write-wins a changed object is the received one, which saves comparing their bytes.
+                if let MergeSource::Peer(question, WriteTerms { reports_conflict: true, .. }) = self.merge_source
+                    && (is_unchanged || self.policy != ConflictPolicy::Lww)
+                    && merged != self.object
+                {
+                    conflict = Some((question, merged.seen()));
+                }
                 (merged, (is_unchanged && !is_rewritten).then_some(*lsn))
             }
         };
         cx.state.replica_counters.replicated_in += 1;
         let lsn = lsn_known.unwrap_or_else(|| self.append(merged, current.take(), cx));
+        if let Some((question, seen)) = conflict {
+            question.report_conflict(&seen, cx);
+            return Progress::Settled;
+        }
         // A pull waits for the log itself, once for many objects.
         if self.is_pulled() || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
     }
@@ -175,9 +188,10 @@ impl Merge {
         }
         let pull = match self.merge_source {
             MergeSource::Pull(pull) => Some(pull.ticket),
-            MergeSource::Peer(_) | MergeSource::ReadRepair(_) | MergeSource::WriteBack(_) | MergeSource::Standby(_) => {
-                None
-            }
+            MergeSource::Peer(..)
+            | MergeSource::ReadRepair(_)
+            | MergeSource::WriteBack(_)
+            | MergeSource::Standby(_) => None,
         };
         if is_planted(Planted::RefusedCopyCounts) {
             self.merge_source.reply(Ok(()), cx);

@@ -1,5 +1,6 @@
 //! The identity of a peer's request, which its answer repeats.
 
+use crate::causality::VersionVector;
 use crate::node::PeerShard;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -29,5 +30,11 @@ impl PeerRequest {
         let outcome = if self.is_outdated(cx) { Err(Refusal::EpochTooOld) } else { outcome };
         cx.state.replica_counters.busy += u64::from(outcome == Err(Refusal::Busy));
         cx.send_back(self.peer, PeerMessage::Replicated { ticket: self.ticket, outcome });
+    }
+
+    /// Answers that a replicated object does not replace all of the versions `seen`.
+    #[cold]
+    pub(crate) fn report_conflict(self, seen: &VersionVector, cx: &mut Context<'_>) {
+        cx.send_back(self.peer, PeerMessage::WriteConflict { ticket: self.ticket, seen: seen.entries().collect() });
     }
 }

@@ -117,8 +117,11 @@ fn deliver(
 ) {
     let question = |ticket| PeerRequest { peer, ticket, epoch };
     match message {
-        PeerMessage::Replicate { ticket, key, object } => {
-            replica::replicate(question(ticket), key, (object, known), operations, cx);
+        PeerMessage::Replicate { ticket, key, object, terms } => {
+            replica::replicate((question(ticket), terms), key, (object, known), operations, cx);
+        }
+        PeerMessage::WriteConflict { ticket, seen } => {
+            answers::conflict(ticket, (peer, epoch), &seen, operations, cx);
         }
         PeerMessage::CopyBatch { ticket, group, is_first, objects } => {
             standby::receive::begin(BatchSender::Peer(question(ticket)), (group, is_first), objects, operations, cx);

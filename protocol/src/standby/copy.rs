@@ -164,7 +164,7 @@ fn send(copy: BatchCopy, (is_first, is_single): (bool, bool), operations: &mut I
     let own = copy.plan.place(copy.plan.coordinator, cx).filter(|own| copy.plan.is_replica(*own));
     let message = || match &objects[..] {
         [KeyedObject { key, object }] if is_single => {
-            PeerMessage::Replicate { ticket, key: key.clone(), object: object.clone() }
+            PeerMessage::Replicate { ticket, key: key.clone(), object: object.clone(), terms: Default::default() }
         }
         _ => PeerMessage::CopyBatch { ticket, group, is_first, objects: objects.clone() },
     };

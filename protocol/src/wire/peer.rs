@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::causality::{Ballot, Hlc};
+use crate::causality::{ActorId, Ballot, Hlc};
 use crate::encoding::{fields, kinds, optional};
 use crate::key_list::messages::{KeyAnswer, KeyAsk};
 use crate::node::NodeId;
@@ -44,6 +44,15 @@ pub enum PeerMessage {
         ticket: Ticket,
         key: ObjectKey,
         object: EncodedObject,
+        /// Links before version 9 omit them.
+        terms: WriteTerms,
+    },
+    /// The answer to a `Replicate` that asks for conflicts, if the replica has a version that the object does not replace.
+    /// The replica has merged the object, but the result need not be durable.
+    WriteConflict {
+        ticket: Ticket,
+        /// The version vector of the merged object.
+        seen: Vec<(ActorId, Hlc)>,
     },
     /// The answer to `Replicate`. After a refusal nothing has changed.
     Replicated {
@@ -344,7 +353,9 @@ impl PeerMessage {
             | PeerMessage::Page { .. } => PeerVersion::Six,
             PeerMessage::WantScanStatus { .. } | PeerMessage::ScanStatus { .. } => PeerVersion::Seven,
             PeerMessage::CopyBatch { .. } => PeerVersion::Eight,
-            PeerMessage::KnownBounds { .. } | PeerMessage::Bound { .. } => PeerVersion::Nine,
+            PeerMessage::KnownBounds { .. } | PeerMessage::Bound { .. } | PeerMessage::WriteConflict { .. } => {
+                PeerVersion::Nine
+            }
             _ => PeerVersion::One,
         }
     }
@@ -390,6 +401,7 @@ impl PeerMessage {
             | PeerMessage::HintsTaken { group, .. } => Some(group.vnode),
             PeerMessage::ListKeys { ask, .. } => ask.vnodes.first().copied(),
             PeerMessage::Replicated { .. }
+            | PeerMessage::WriteConflict { .. }
             | PeerMessage::Fetched { .. }
             | PeerMessage::Forwarded { .. }
             | PeerMessage::RegVote { .. }
@@ -416,6 +428,15 @@ impl PeerMessage {
         }
     }
 }
+
+/// The checks that the coordinator of a write asks of a node that receives its copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct WriteTerms {
+    /// True if the write must replace all versions that the node has. It otherwise answers `WriteConflict`.
+    pub reports_conflict: bool,
+}
+
+fields!(WriteTerms: reports_conflict);
 
 /// The answer of a replica to a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]

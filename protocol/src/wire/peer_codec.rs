@@ -124,6 +124,7 @@ pub fn encode_envelope(
 /// supports are written.
 fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Vec<u8>) {
     match message {
+        PeerMessage::Replicate { terms, .. } if PeerVersion::Nine <= version => terms.append(out),
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => cover.append(out),
         PeerMessage::Alive { echo } if PeerVersion::Seven <= version => echo.append(out),
@@ -155,6 +156,7 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
 /// Reads what [`append_later_fields`] has appended.
 fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &mut Reader) -> Result<(), DecodeError> {
     match message {
+        PeerMessage::Replicate { terms, .. } if PeerVersion::Nine <= version => *terms = reader.read("terms")?,
         PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => *cover = reader.read("cursor")?,
         PeerMessage::Alive { echo } if PeerVersion::Seven <= version => *echo = reader.read("echo")?,
@@ -224,7 +226,8 @@ messages! {
     Missed {}
     Stopping {}
     StoppingNoted {}
-    Replicate { ticket, key, object }
+    Replicate { ticket, key, object; terms }
+    WriteConflict { ticket, seen }
     Replicated { ticket, outcome }
     Fetch { ticket, digest_only, key; cover }
     Fetched { ticket, answer }

@@ -458,7 +458,16 @@ fn world_with_a_hint() -> (World, Shape, rondo_protocol::ring::ObjectKey, HintMa
         Vec::new()
     });
     world.open_links(&shape.guests);
-    world.say("g1", 0, PeerMessage::Replicate { ticket: TICKET, key: key.clone(), object: version(3, -1000, 10) });
+    world.say(
+        "g1",
+        0,
+        PeerMessage::Replicate {
+            ticket: TICKET,
+            key: key.clone(),
+            object: version(3, -1000, 10),
+            terms: Default::default(),
+        },
+    );
     let group = ReplicaGroup { vnode: view.ring.vnode(key.token()), copies: Copies::steady(2) };
     world.say("g1", 0, compare(group, vec![TreeNode::WHOLE]));
     world.pass(Duration::from_millis(10));
@@ -536,7 +545,16 @@ fn a_hint_at_a_node_that_is_not_even_a_fallback_finds_its_way() {
     });
     let mut world = shape.build();
     world.open_links(&shape.guests);
-    world.say("a", 0, PeerMessage::Replicate { ticket: TICKET, key: key.clone(), object: version(3, -1000, 10) });
+    world.say(
+        "a",
+        0,
+        PeerMessage::Replicate {
+            ticket: TICKET,
+            key: key.clone(),
+            object: version(3, -1000, 10),
+            terms: Default::default(),
+        },
+    );
     world.pass(Duration::from_secs(11));
     assert_eq!((world.stats(0).hints_taken, world.stats(0).hints_handed_over), (1, 1));
     assert!(world.nodes[0].holds(&key).is_none() && world.nodes[1].holds(&key).is_some());

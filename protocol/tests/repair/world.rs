@@ -399,7 +399,7 @@ impl World {
 
     /// Writes an object at one node through its log, as a coordinator's copy does.
     pub(crate) fn write(&mut self, node: usize, key: ObjectKey, object: EncodedObject) {
-        let message = PeerMessage::Replicate { ticket: Ticket::from_u64(0), key, object };
+        let message = PeerMessage::Replicate { ticket: Ticket::from_u64(0), key, object, terms: Default::default() };
         let stamp = Stamp::new(self.nodes[node].core.epoch(), self.now);
         self.deliver(node, Event::Message { from: peer(NodeId::of_name("coordinator")), stamp, message });
     }

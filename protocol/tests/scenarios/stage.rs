@@ -272,7 +272,7 @@ impl Stage {
                     }
                     "replicate" => {
                         let object = self.object(key, rest.first().ok_or("which object?")?)?;
-                        PeerMessage::Replicate { ticket, key: self.key(key)?, object }
+                        PeerMessage::Replicate { ticket, key: self.key(key)?, object, terms: Default::default() }
                     }
                     _ => {
                         let request = Box::new(self.request(verb, key, rest)?);

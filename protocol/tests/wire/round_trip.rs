@@ -155,7 +155,7 @@ fn any_peer_message() -> impl Strategy<Value = PeerMessage> {
         let ticket = Ticket::from_u64(number);
         let fetched = |answer| PeerMessage::Fetched { ticket, answer };
         match choice {
-            0 => PeerMessage::Replicate { ticket, key, object },
+            0 => PeerMessage::Replicate { ticket, key, object, terms: Default::default() },
             1 => PeerMessage::Replicated { ticket, outcome: Ok(()) },
             2 => PeerMessage::Replicated { ticket, outcome: Err(refusal) },
             3 => PeerMessage::Fetch { ticket, key, digest_only: number % 2 == 0, cover: None },

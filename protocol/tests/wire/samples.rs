@@ -983,7 +983,7 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let refused = DataReply::Refused { refusal: Refusal::NotEnoughReplicas, retry_after: None };
     vec![
         ("replicate", "REPLICATE default/city", {
-            PeerMessage::Replicate { ticket, key: city.clone(), object: one.clone() }
+            PeerMessage::Replicate { ticket, key: city.clone(), object: one.clone(), terms: Default::default() }
         }),
         ("replicated", "REPLICATED: durable", PeerMessage::Replicated { ticket, outcome: Ok(()) }),
         ("replicated_refused", "REPLICATED: refused, the disk failed", {

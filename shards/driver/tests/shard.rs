@@ -148,7 +148,11 @@ fn a_stored_copy_keeps_no_buffer_of_its_link() {
         let (mut out, key) = (Outputs::new(), key("key"));
         let received = Bytes::copy_from_slice(object_of_b(&vec![7; value_bytes]).bytes());
         let object = EncodedObject::decode(received.clone()).expect("an object");
-        shard.handle(NOW, message(PeerMessage::Replicate { ticket: Ticket::from_u64(0), key, object }), &mut out);
+        shard.handle(
+            NOW,
+            message(PeerMessage::Replicate { ticket: Ticket::from_u64(0), key, object, terms: Default::default() }),
+            &mut out,
+        );
         end_turn(&mut shard, &mut log, &mut out);
         assert!(Lsn(0) < shard.store().committed_lsn(), "the copy is stored");
         assert!(received.is_unique(), "a value of {value_bytes} bytes");
@@ -267,7 +271,11 @@ fn slow_syncs_lower_the_spare_rate_only_if_they_serve_requests() {
             }
             // This bypasses the link, so the shard does not count it as a peer's request.
             let (ticket, object) = (rondo_protocol::ticket::Ticket::from_u64(0), object_of_b(b"v"));
-            shard.handle(now, message(PeerMessage::Replicate { ticket, key, object }), &mut out);
+            shard.handle(
+                now,
+                message(PeerMessage::Replicate { ticket, key, object, terms: Default::default() }),
+                &mut out,
+            );
             while !shard.is_log_idle() {
                 shard.end_turn(now, &mut out);
                 now.instant = now.instant + Duration::from_millis(3 * number);

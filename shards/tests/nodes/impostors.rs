@@ -103,6 +103,7 @@ fn intrusion(cluster_id: u64, epoch: u64, name: &str) -> Vec<u8> {
         ticket: Ticket { index: 0, generation: 0 },
         key: key_of("kept"),
         object: object.expect("it is small").object,
+        terms: Default::default(),
     };
     call_with(cluster_id, epoch, name, &[message])
 }

@@ -117,6 +117,11 @@ pub(super) const REQUESTS: &[Family] = &[
         Shard(|s| s.stats.writers_queued),
     ),
     counter(
+        "rondo_writes_repeated_total",
+        "Writes that took a second round, because a replica had a version that the first did not replace",
+        Shard(|s| s.stats.writes_repeated),
+    ),
+    counter(
         "rondo_lww_discarded_total",
         "Concurrent versions dropped by last-write-wins",
         Shard(|s| s.stats.lww_discarded),

@@ -55,6 +55,7 @@ impl Windows {
             PeerMessage::Replicated { ticket, outcome } => {
                 window.on_answer(*ticket, *outcome == Err(Refusal::Busy), now);
             }
+            PeerMessage::WriteConflict { ticket, .. } => window.on_answer(*ticket, false, now),
             PeerMessage::RegVote { ticket, vote: vote @ (Vote::Taken | Vote::Promised(_) | Vote::Refused(_)) } => {
                 window.on_answer(*ticket, *vote == Vote::Refused(Refusal::Busy), now);
             }

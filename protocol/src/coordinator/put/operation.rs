@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::conflict::Order;
 use super::resend::Resend;
 use crate::causality::VersionVector;
 use crate::coordinator::late_replicas::LateRank;
@@ -21,7 +22,7 @@ use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
 use crate::view::ConflictPolicy;
-use crate::wire::peer::PeerMessage;
+use crate::wire::peer::{PeerMessage, WriteTerms};
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
 
@@ -31,6 +32,7 @@ pub(crate) struct Put {
     pub(crate) plan: Plan,
     pub(super) key: ObjectKey,
     pub(super) stage: PutStage,
+    pub(super) order: Order,
     pub(super) resend: Resend,
     pub(super) when_stuck: WhenStuck,
 }
@@ -51,6 +53,8 @@ pub(super) enum PutStage {
     /// The write is appended as log record `lsn` and is being replicated. `object` is the key's full state including
     /// the write. `begun` is the time of the append, `own_at` the time at which the local copy became durable.
     Storing { object: EncodedObject, lsn: Lsn, begun: Instant, own_at: Option<Instant> },
+    /// The first version has met a conflict, and the second one is not in the log yet. It replaces the versions `seen`.
+    Repeating { seen: VersionVector, value: Option<Bytes> },
     /// The requester has its reply, but some replicas have not answered yet.
     Replied,
 }
@@ -62,6 +66,7 @@ impl Put {
         match &self.stage {
             PutStage::Waiting { context, value, .. } => context.len() + value.as_ref().map_or(0, Bytes::len),
             PutStage::Storing { object, .. } => object.bytes().len(),
+            PutStage::Repeating { value, .. } => value.as_ref().map_or(0, Bytes::len),
             PutStage::Replied => 0,
         }
     }
@@ -110,11 +115,20 @@ impl Put {
         Some((vec![requester], request))
     }
 
-    /// Returns the key to write, and whether its stored object must be loaded first. Returns `None` if the write is
-    /// already in the log.
+    /// Returns the key to write, and whether its stored object must be loaded first. Returns `None` if no version is to
+    /// be made.
     pub(crate) fn wants(&self) -> Option<(&ObjectKey, bool)> {
-        let PutStage::Waiting { seen, .. } = &self.stage else { return None };
+        let (seen, _) = self.next_version()?;
         Some((&self.key, self.needs_load(seen)))
+    }
+
+    /// The versions that the next one replaces, and its value. `None` if the write's version is in the log.
+    #[inline]
+    pub(super) fn next_version(&self) -> Option<(&VersionVector, &Option<Bytes>)> {
+        match &self.stage {
+            PutStage::Waiting { seen, value, .. } | PutStage::Repeating { seen, value } => Some((seen, value)),
+            PutStage::Storing { .. } | PutStage::Replied => None,
+        }
     }
 
     /// True if the stored object must be loaded before the write. A last-write-wins write without a causal context
@@ -149,14 +163,14 @@ impl Put {
 
     /// Sends the object to all other replicas and waits for the local disk. Unreachable replicas count as failed.
     pub(super) fn replicate(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
-        let PutStage::Storing { object, lsn, .. } = &self.stage else { return Progress::Waits };
-        let (me, lsn) = (self.plan.me.map(usize::from), *lsn);
+        let PutStage::Storing { lsn, .. } = self.stage else { return Progress::Waits };
+        let me = self.plan.me.map(usize::from);
         for place in self.plan.quorum.replicas().places().filter(|place| Some(*place) != me) {
             let peer = cx.peer_at(&self.plan, place);
             if peer.is_some_and(|peer| cx.state.flow.windows.withholds(peer, cx.now.instant)) {
                 self.resend.withhold(place);
                 self.plan.quorum.record_failure(place);
-            } else if !push(&self.plan, place, (ticket, &self.key, object), cx) {
+            } else if !self.push(place, ticket, cx) {
                 self.plan.quorum.record_failure(place);
             }
         }
@@ -174,10 +188,12 @@ impl Put {
     /// Sends the write to fallback nodes until the write quorum can be reached. It is sent to at least `more` fallback
     /// nodes in any case, if that many are available.
     fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
-        let PutStage::Storing { object, .. } = &self.stage else { return };
+        if !matches!(self.stage, PutStage::Storing { .. }) {
+            return;
+        }
         while !self.plan.quorum.can_still_be_reached() || 0 < more {
             let Some(place) = self.plan.add_fallback(cx) else { return };
-            if push(&self.plan, place, (ticket, &self.key, object), cx) {
+            if self.push(place, ticket, cx) {
                 more = more.saturating_sub(1);
             } else {
                 self.plan.quorum.record_failure(place);
@@ -264,7 +280,7 @@ impl Put {
         }
         let progress = match self.stage {
             PutStage::Waiting { .. } => self.refuse(Refusal::DeadlinePassed, cx),
-            PutStage::Storing { .. } | PutStage::Replied => self.give_up(cx),
+            PutStage::Storing { .. } | PutStage::Repeating { .. } | PutStage::Replied => self.give_up(cx),
         };
         (progress, self.plan.deadline)
     }
@@ -272,21 +288,33 @@ impl Put {
     /// Stops waiting for replicas to acknowledge a write that is already in the log. If the requester has no reply yet,
     /// it gets the outcome "unknown".
     pub(crate) fn give_up(&mut self, cx: &mut Context<'_>) -> Progress {
-        if let PutStage::Storing { begun, own_at, .. } = self.stage {
-            cx.answer_after(begun, own_at, self.requester, DataReply::Unknown { receipt: self.plan.receipt() });
+        let unknown = DataReply::Unknown { receipt: self.plan.receipt() };
+        match self.stage {
+            PutStage::Storing { begun, own_at, .. } => cx.answer_after(begun, own_at, self.requester, unknown),
+            PutStage::Repeating { .. } => cx.answer(self.requester, unknown),
+            PutStage::Waiting { .. } | PutStage::Replied => {}
         }
         self.notify_missed(cx);
         Progress::Settled
     }
 
-    /// Refuses a write that has had no effect, and ends it.
+    /// Ends a write that cannot make its version. It is refused, unless it has made a first one.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
+        if !self.is_waiting() {
+            return self.give_up(cx);
+        }
         cx.refuse(self.requester, refusal);
         Progress::Settled
     }
 
     /// Replies as soon as the outcome is certain, and ends when every replica has answered or failed.
-    fn conclude(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+    pub(super) fn conclude(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        if self.next_version().is_some() {
+            return Progress::Waits;
+        }
+        if self.order.has_conflicts() && !self.plan.quorum.is_reached() && self.repeat_if_due(cx) {
+            return Progress::NextRound;
+        }
         if !self.plan.quorum.can_still_be_reached() {
             self.send_withheld(ticket, cx);
         }
@@ -300,7 +328,7 @@ impl Put {
         let mut progress = Progress::Waits;
         if !matches!(self.stage, PutStage::Replied) {
             let is_reached = quorum.is_reached();
-            if self.is_waiting() || !is_reached && quorum.can_still_be_reached() {
+            if !is_reached && quorum.can_still_be_reached() {
                 return Progress::Waits;
             }
             let (receipt, token_low) = (self.plan.receipt(), self.key.token().low32());
@@ -313,9 +341,12 @@ impl Put {
                 let reply = if is_reached { stored } else { DataReply::Unknown { receipt } };
                 cx.answer_after(begun, own_at, self.requester, reply);
             }
+            if self.order.has_conflicts() {
+                self.settle_conflicts();
+            }
             progress = Progress::Replied;
         }
-        if quorum.is_complete() {
+        if self.plan.quorum.is_complete() {
             self.notify_missed(cx);
             progress = Progress::Settled;
         }
@@ -340,14 +371,13 @@ impl Put {
         self.notify_missed(cx);
         Progress::Settled
     }
-}
 
-/// Sends the write to the node at index `place` of the preference list. Returns false if that node is unreachable.
-pub(super) fn push(
-    plan: &Plan,
-    place: usize,
-    (ticket, key, object): (Ticket, &ObjectKey, &EncodedObject),
-    cx: &mut Context<'_>,
-) -> bool {
-    cx.send(plan, place, PeerMessage::Replicate { ticket, key: key.clone(), object: object.clone() })
+    /// Sends the version to the node at index `place` of the preference list. Returns false if that node is unreachable.
+    #[inline]
+    pub(super) fn push(&self, place: usize, ticket: Ticket, cx: &mut Context<'_>) -> bool {
+        let PutStage::Storing { object, .. } = &self.stage else { return false };
+        let terms = WriteTerms { reports_conflict: self.order.is_checked };
+        let message = PeerMessage::Replicate { ticket, key: self.key.clone(), object: object.clone(), terms };
+        cx.send(&self.plan, place, message)
+    }
 }

@@ -6,9 +6,9 @@
 //! and the replica's answer does not count. Either side learns of the newer epoch from the other's message, and adopts
 //! it within milliseconds. So a write that needs such a replica waits for that, and does not end as unknown.
 //!
-//! If the coordinator is the one that is behind, [`super::view_changed`] sends the write in the new epoch.
+//! If the coordinator is the one that is behind, [`super::next_round`] sends the write in the new epoch.
 
-use super::operation::{Put, PutStage, push};
+use super::operation::{Put, PutStage};
 use crate::limits::{BROKEN_LINK_AWAITED_FOR, EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, WINDOW_BUSY_PAUSE};
 use crate::node::PeerShard;
 use crate::now::Instant;
@@ -118,11 +118,10 @@ impl Put {
 
     /// Sends the write again to `peer`, if it still waits for that shard's answer.
     pub(crate) fn resend_to(&self, peer: PeerShard, ticket: Ticket, cx: &mut Context<'_>) {
-        let PutStage::Storing { object, .. } = &self.stage else { return };
         let Some(place) = self.plan.place_asked(peer.node, cx) else { return };
         let is_silent = !self.plan.quorum.has_answered(place) && !self.plan.quorum.failed().has(place);
         if is_silent && cx.peer_at(&self.plan, place) == Some(peer) {
-            push(&self.plan, place, (ticket, &self.key, object), cx);
+            self.push(place, ticket, cx);
         }
     }
 
@@ -136,10 +135,12 @@ impl Put {
 
     /// Sends the write to the nodes in `places`, unless it has replied already.
     fn send_again(&mut self, places: ReplicaSet, ticket: Ticket, cx: &mut Context<'_>) {
-        let PutStage::Storing { object, .. } = &self.stage else { return };
+        if !matches!(self.stage, PutStage::Storing { .. }) {
+            return;
+        }
         self.plan.quorum.ask_again(places);
         for place in places.places() {
-            if !push(&self.plan, place, (ticket, &self.key, object), cx) {
+            if !self.push(place, ticket, cx) {
                 self.plan.quorum.record_failure(place);
             }
         }

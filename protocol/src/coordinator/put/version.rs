@@ -1,6 +1,6 @@
 //! Turns a write into a version: checks that the write is allowed, assigns its dot, and builds the key's new object.
 
-use super::operation::{Put, PutStage};
+use super::operation::Put;
 use crate::causality::{ClockError, Dot, Hlc, VersionVector};
 use crate::coordinator::plan::Plan;
 use crate::event::LoadResult;
@@ -48,7 +48,7 @@ impl Put {
         current: Option<&LoadResult>,
         cx: &mut Context<'_>,
     ) -> Result<Option<EncodedObject>, Refusal> {
-        let PutStage::Waiting { seen, value, .. } = &self.stage else { return Ok(None) };
+        let Some((seen, value)) = self.next_version() else { return Ok(None) };
         check_possible(&self.plan, value.is_none(), cx)?;
         let before = match current {
             Some(LoadResult::Lost | LoadResult::Unreadable) if self.needs_load(seen) => {

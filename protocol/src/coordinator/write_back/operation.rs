@@ -42,7 +42,12 @@ impl WriteBack {
 
     pub(super) fn replicate(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         for place in self.plan.quorum.replicas().places() {
-            let message = || PeerMessage::Replicate { ticket, key: self.key.clone(), object: self.object.clone() };
+            let message = || PeerMessage::Replicate {
+                ticket,
+                key: self.key.clone(),
+                object: self.object.clone(),
+                terms: Default::default(),
+            };
             if self.plan.me.map(usize::from) == Some(place) {
                 self.plan.quorum.record_answer(place);
             } else if !cx.send(&self.plan, place, message()) {

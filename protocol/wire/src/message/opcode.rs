@@ -131,5 +131,6 @@ numbered! {
         /// Since peer version 9: the opcode of `PeerMessage::KnownBounds`.
         KnownBounds = 0xb3,
         Bound = 0xb4,
+        WriteConflict = 0xb5,
     }
 }

@@ -71,7 +71,12 @@ mod tests {
         let dot = Dot { hlc: Hlc(1), actor: ActorId { node: NodeId::of_name("a"), incarnation: Incarnation(1) } };
         let (seen, value) = (VersionVector::default(), SiblingKind::Value(b"value"));
         let made = EncodedObject::put(None, ConflictPolicy::Lww, dot, &seen, value, &mut BytesMut::new());
-        PeerMessage::Replicate { ticket: Ticket::from_u64(0), key: key(), object: made.expect("it is small").object }
+        PeerMessage::Replicate {
+            ticket: Ticket::from_u64(0),
+            key: key(),
+            object: made.expect("it is small").object,
+            terms: Default::default(),
+        }
     }
 
     /// A busy shard with one copy that waits.

@@ -99,7 +99,12 @@ pub fn message(message: PeerMessage) -> Event {
 
 /// Node b sends its version of a key.
 pub fn replicate(name: &str) -> Event {
-    message(PeerMessage::Replicate { ticket: Ticket::from_u64(0), key: key(name), object: object_of_b(b"v") })
+    message(PeerMessage::Replicate {
+        ticket: Ticket::from_u64(0),
+        key: key(name),
+        object: object_of_b(b"v"),
+        terms: Default::default(),
+    })
 }
 
 /// A version that node b has written.
