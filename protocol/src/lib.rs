@@ -30,6 +30,7 @@ pub mod event;
 pub mod hot_keys;
 pub mod key_list;
 pub mod key_queue;
+pub(crate) mod leases;
 pub mod limits;
 pub(crate) mod membership;
 pub(crate) mod operations;

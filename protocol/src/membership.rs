@@ -99,6 +99,16 @@ impl Membership {
         self.place(key.borrowed()).map(|(_, group)| group)
     }
 
+    /// The shard of `node` that owns `vnode`, whether or not it is reachable.
+    pub(crate) fn shard_at(&self, node: NodeId, vnode: VNode) -> PeerShard {
+        PeerShard { node, shard: self.view.ring.bits().shard_of(vnode, self.shards_of(node)) }
+    }
+
+    /// The number of shards of `node`. Like the links, it assumes that of this node until it knows better.
+    pub(crate) fn shards_of(&self, node: NodeId) -> NonZeroU16 {
+        self.reach.shards(node).unwrap_or(self.shards)
+    }
+
     /// Can the shard of `node` that owns `vnode` be reached?
     #[inline]
     pub(crate) fn is_reachable(&self, node: NodeId, vnode: VNode) -> bool {

@@ -42,13 +42,13 @@ pub(crate) fn fetch(
     cx: &mut Context<'_>,
 ) {
     let covered_at = is_covered.then(|| (cx.members.view().ring.vnode(key.token()), cx.state.durability.appended()));
-    let serve = ServeFetch { question, digest_only, found: None, covered_at };
+    let group = cx.members.group(key);
+    let doubt = group.and_then(|group| cx.state.doubt(group, cx.members, cx.now.instant));
+    let serve = ServeFetch { question, digest_only, found: None, covered_at, doubt };
     if !operations.has_room() || question.epoch < cx.members.epoch() {
         return serve.answer(FetchAnswer::Refused(Refusal::Busy), cx);
     }
-    let is_recovering =
-        cx.members.group(key).is_some_and(|group| cx.state.local_replica().is_recovering(group, key.token()));
-    if is_recovering {
+    if group.is_some_and(|group| cx.state.local_replica().is_recovering(group, key.token())) {
         return serve.answer(FetchAnswer::Refused(Refusal::Unreadable), cx);
     }
     let ticket = operations.insert(Operation::ServeFetch(serve), Some(cx.now.instant + PEER_WAIT_MAX));

@@ -21,6 +21,7 @@ use crate::coordinator::{flow, forward, key_inspection, key_list, register, writ
 use crate::effect::Effects;
 use crate::event::{ClientRequest, Event, LoadResult, OwnCopy};
 use crate::hot_keys::HotKeys;
+use crate::leases::state::Leases;
 use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
@@ -102,6 +103,7 @@ impl ShardCore {
             is_overloaded: false,
             first_contact: FirstContact::default(),
             rollback: RollbackCheck::default(),
+            leases: Leases::new(boot.salt),
             is_stopping: false,
             stop_notice: StopNotice::default(),
         };
@@ -203,6 +205,7 @@ impl ShardCore {
         wake::epoch_ends(operations, cx);
         cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
         cx.state.rollback.keep(|node| view.ring.node(node).is_some());
+        cx.state.leases.adopt(&view);
         let before = self.members.adopt(Arc::clone(&view));
         let cx = &mut Context { now, members: &self.members, state: &mut self.state, effects };
         let change = ViewChange::new(&before, &view);

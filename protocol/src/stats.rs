@@ -26,6 +26,8 @@ pub struct Stats {
     pub reads_shed: u64,
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
+    /// Rounds in which reads have asked stand-ins, because their replicas may have lacked a write.
+    pub reads_searched: u64,
     pub read_mismatches: u64,
     /// Key names, of any keyspace, that this replica has read for key listings.
     pub list_scanned_keys: u64,
@@ -196,7 +198,7 @@ counters! {
 counters! {
     /// Counters of the reads that this shard coordinates.
     ReadCounters: read_hedges, read_hedges_saved, reads_shed, reads_shared, read_mismatches, reads_with_cursor,
-        reads_covered, covers_checked, cover_misses, list_scanned_keys, watch_gets, watch_write_backs
+        reads_covered, covers_checked, cover_misses, list_scanned_keys, reads_searched, watch_gets, watch_write_backs
 }
 
 counters! {

@@ -2,6 +2,7 @@
 
 use crate::access::Access;
 use crate::causality::Hlc;
+use crate::limits::STAND_INS_MAX;
 use crate::node::NodeId;
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
@@ -180,6 +181,33 @@ impl ClusterView {
         }
         placement.next = self.left_of(nodes, placement.next);
         placement
+    }
+
+    /// The nodes that may stand in for the replicas of `group`, as indexes into the nodes of its placement.
+    pub(crate) fn stand_ins(&self, group: ReplicaGroup) -> ReplicaSet {
+        let Placement { nodes, ring, next } = self.placement(group);
+        let is_free = |place: &usize| !ring.or(next).has(*place) && !self.written_off.contains(&nodes[*place]);
+        (0..nodes.len()).filter(is_free).take(STAND_INS_MAX).collect()
+    }
+
+    /// True if the loss of any one rack leaves one of `nodes`. A ring of fewer than three racks cannot promise that, so
+    /// there it is always true.
+    pub(crate) fn outlasts_rack(&self, nodes: impl Iterator<Item = NodeId>) -> bool {
+        let rack_of = |node: NodeId| self.ring.node(node).map(|node| &node.rack);
+        // A preference list begins with one node of each rack.
+        let [first, second, third, ..] = *self.ring.preference_list(VNode(0)) else { return true };
+        if rack_of(third) == rack_of(first) || rack_of(third) == rack_of(second) {
+            return true;
+        }
+        let mut racks = nodes.map(rack_of);
+        let one = racks.next();
+        racks.any(|other| Some(other) != one)
+    }
+
+    /// True if the nodes at `places` could acknowledge a write of `group` by themselves, at the level of a majority.
+    pub(crate) fn could_hold_write(&self, group: ReplicaGroup, places: ReplicaSet) -> bool {
+        let Placement { nodes, ring, .. } = self.placement(group);
+        ring.count() / 2 < places.count() && self.outlasts_rack(places.places().map(|place| nodes[place]))
     }
 
     /// Returns the virtual nodes for which at least one keyspace has no quorum. `answers` tells whether a replica is

@@ -162,7 +162,7 @@ impl World {
                     (_, Some(object)) if digest_only => FetchAnswer::Digest(object.digest()),
                     (_, Some(object)) => FetchAnswer::Object(object),
                 };
-                PeerMessage::Fetched { ticket, answer }
+                PeerMessage::Fetched { ticket, answer, doubt: None }
             }
             PeerMessage::Forward { ticket, request } => {
                 if let DataRequest::Put { value, .. } = &*request {

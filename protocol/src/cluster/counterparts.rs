@@ -14,7 +14,7 @@ use crate::view::ClusterView;
 /// Returns the shards of other nodes that are responsible for some of the same virtual nodes as the local shard `own`.
 /// `shards` is this node's shard count.
 ///
-/// A remote shard maps to true if it and `own` both store a replica of the same virtual node.
+/// A remote shard maps to true if it and `own` are both replicas or stand-ins of the same virtual node.
 pub(super) fn counterparts(
     view: &ClusterView,
     own: ShardIndex,
@@ -32,9 +32,11 @@ pub(super) fn counterparts(
         |copies: Copies, more: Copies| Copies { ring: copies.ring.max(more.ring), next: copies.next.max(more.next) };
     let copies = view.copies().fold(Copies::default(), most);
     for vnode in view.ring.bits().vnodes_of(own, shards) {
-        let replicas = view.replicas(ReplicaGroup { vnode, copies });
-        if replicas.clone().any(|node| node == view.me) {
-            let others = replicas.filter(|node| *node != view.me);
+        let group = ReplicaGroup { vnode, copies };
+        let stand_ins = view.stand_ins(group).places().map(|place| view.nodes_of(vnode)[place]);
+        let holders: Vec<NodeId> = view.replicas(group).chain(stand_ins).collect();
+        if holders.contains(&view.me) {
+            let others = holders.into_iter().filter(|node| *node != view.me);
             all.extend(
                 others.map(|node| (PeerShard { node, shard: view.ring.bits().shard_of(vnode, shards_of(node)) }, true)),
             );

@@ -1,5 +1,5 @@
-//! Forwards a write from a node that has no usable copy of the key. The target is the least late reachable replica. If there
-//! is none and a sloppy quorum is allowed, the target is the first fallback node, which may be this node.
+//! Forwards a write from a node that has no usable copy of the key. The target is the least late reachable replica. If all
+//! replicas are unreachable and a sloppy quorum is allowed, the target is the first fallback node, which may be this node.
 //!
 //! A replica whose own disk holds a write up *passes it on* in the same way, but only to replicas that are in time. If
 //! they refuse it, it comes back and waits for the disk. If all disks are slow, the unanswered write soon makes each
@@ -44,7 +44,7 @@ pub(crate) fn start(
     cx: &mut Context<'_>,
 ) {
     match requester {
-        Requester::Client(_) if plan.is_possible(cx) => {}
+        Requester::Client(_) if plan.is_write_possible(cx) => {}
         Requester::Client(_) => return cx.refuse(requester, Refusal::NotEnoughReplicas),
         // A peer forwarded this write, unaware that this replica is still repairing lost data. Refuse it, so that
         // the peer chooses another one.
@@ -112,13 +112,12 @@ fn stand_in(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let place = plan.place(cx.members.view().me, cx).filter(|place| plan.is_sloppy && !plan.is_replica(*place));
-    let Some(place) = place else { return cx.refuse(requester, Refusal::NotEnoughReplicas) };
+    if !plan.stand_in_here(cx) {
+        return cx.refuse(requester, Refusal::NotEnoughReplicas);
+    }
     if let Err(refusal) = cx.state.local_replica().check_hint_space(plan.group, request.payload_bytes()) {
         return cx.refuse(requester, refusal);
     }
-    plan.quorum.add_fallback(place);
-    plan.me = u8::try_from(place).ok();
     put::start(requester, request, plan, WhenStuck::Waits, operations, cx);
 }
 

@@ -15,6 +15,8 @@
 //! versions, but cannot prove that a key is absent. Concurrent gets of one key can share an answer: see
 //! [`super::sharing`].
 //!
+//! Replicas that may lack a write of stand-ins say so. The get then asks those nodes too, and begins again: see [`doubts`].
+//!
 //! A replica that would have to read its copy from the disk may answer that it has nothing new instead: see [`cover`].
 //!
 //! A get on behalf of a watch waits for the local copy even if the other replicas form a quorum. If the answers differ,
@@ -22,9 +24,11 @@
 
 mod asking;
 mod cover;
+mod doubts;
 pub(crate) mod operation;
+pub(crate) mod search;
 
-use super::plan::Plan;
+use super::plan::{Access, Plan};
 use super::requester::Requester;
 use crate::event::OwnCopy;
 use crate::limits::KEY_COPIED_AFTER;
@@ -33,9 +37,12 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::ObjectKey;
 use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
+use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 use cover::Covers;
+use doubts::Doubts;
 use operation::{Get, Hedge};
+use search::Search;
 
 /// Starts a get whose replicas, quorum and deadline are already selected. If a get of the same key is in progress and
 /// can share its answer, the new get joins that one instead. `own` is the local copy, if it is known already.
@@ -60,12 +67,52 @@ pub(crate) fn start(
         cx.state.read_counters.reads_shed += 1;
         return cx.refuse(requester, Refusal::Busy);
     }
+    begin((requester, Vec::new()), (key, own), plan, None, operations, cx);
+}
+
+/// Continues the get of `ticket` with a search, or a search that has ended with another round of its get.
+#[cold]
+pub(crate) fn next_round(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    match operations.remove(ticket) {
+        Some(Operation::Get(get)) => {
+            let deadline = get.plan.deadline;
+            let ticket = operations.insert(Operation::Search(Box::new(Search::new(get))), Some(deadline));
+            let Some(Operation::Search(search)) = operations.get_mut(ticket) else { return };
+            let progress = search.ask(ticket, cx);
+            operations.settle(ticket, progress);
+        }
+        Some(Operation::Search(search)) => {
+            let Search { requester, joined, key, plan, doubts, .. } = *search;
+            let (local, now) = (cx.state.local_replica(), cx.now);
+            match Plan::new(key.borrowed(), Access::Read, plan.options, now.instant, cx.members, local, now) {
+                Ok(plan) if plan.is_possible(cx) => {
+                    begin((requester, joined), (key, None), plan, Some(doubts), operations, cx);
+                }
+                Ok(_) | Err(_) => {
+                    joined.into_iter().chain([requester]).for_each(|each| cx.refuse(each, Refusal::NotEnoughReplicas));
+                }
+            }
+        }
+        Some(_) | None => {}
+    }
+}
+
+/// Asks the replicas. `doubts` has the results of an earlier search.
+#[inline]
+fn begin(
+    (requester, joined): (Requester, Vec<Requester>),
+    (key, own): (ObjectKey, Option<OwnCopy>),
+    plan: Plan,
+    doubts: Option<Box<Doubts>>,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
     let may_hedge = 1 < plan.quorum.replicas().count() && !is_planted(Planted::NoHedge);
     let delay = if may_hedge { cx.state.late.hedging.delay() } else { KEY_COPIED_AFTER };
     let wake = plan.deadline.min(cx.now.instant + delay);
     let get = Get {
         requester,
-        joined: Vec::new(),
+        joined,
         key,
         plan,
         asked: ReplicaSet::NONE,
@@ -83,11 +130,15 @@ pub(crate) fn start(
         refusal: Refusal::NotEnoughReplicas,
         other_epoch: ReplicaSet::NONE,
         covers: Covers::default(),
+        doubts,
         bypasses_own: false,
     };
     let ticket = operations.insert(Operation::Get(get), Some(wake));
     let Some(Operation::Get(get)) = operations.get_mut(ticket) else { return };
-    cx.state.sharing.note(&get.key, ticket);
+    // A search has begun before the gets that would join.
+    if get.doubts.is_none() {
+        cx.state.sharing.note(&get.key, ticket);
+    }
     get.begin_asking(own, ticket, cx);
     if get.plan.quorum.is_reached() {
         let progress = get.advance(ticket, cx);

@@ -21,6 +21,7 @@ pub(crate) mod register;
 pub(crate) mod requester;
 pub(crate) mod sharing;
 pub(crate) mod shedding;
+pub(crate) mod stand_ins;
 pub(crate) mod write_back;
 
 use crate::access::GuardedAction;

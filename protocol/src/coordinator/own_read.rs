@@ -42,7 +42,7 @@ use crate::ring::KeyRef;
 use crate::shard_core::ShardCore;
 use crate::ticket::Lsn;
 use crate::view::{ConflictPolicy, Keyspace};
-use crate::wire::peer::Stamp;
+use crate::wire::peer::{Doubt, Stamp};
 use crate::wire::reply::Receipt;
 use crate::wire::request::RequestOptions;
 use core::time::Duration;
@@ -125,6 +125,15 @@ impl ShardCore {
         epoch == self.view().epoch
             && self.members().owns(key)
             && self.members().place(key).is_some_and(|(_, group)| is_complete(group))
+    }
+
+    /// The doubt that must go with an answer to a fetch of `key`.
+    #[inline]
+    pub fn doubt_of(&self, now: Now, key: KeyRef<'_>) -> Option<Doubt> {
+        if self.state().leases.is_sure(now.instant) {
+            return None;
+        }
+        self.state().doubt(self.members().place(key)?.1, self.members(), now.instant)
     }
 
     /// Validates the cursor of a peer's fetch. Returns the local record up to which the peer has merged everything of

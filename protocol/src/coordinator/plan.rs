@@ -151,33 +151,6 @@ impl Plan {
         self.lifetime.expiry(now.wall)
     }
 
-    /// Can the quorum be reached with the fallbacks that are reachable?
-    pub(crate) fn is_possible(&self, cx: &Context<'_>) -> bool {
-        let missing = usize::from(self.quorum.missing());
-        missing == 0 || self.fallbacks(cx).take(missing).count() == missing
-    }
-
-    /// Adds the next reachable fallback to the quorum. `None` if there is none, or if the quorum is strict.
-    pub(crate) fn add_fallback(&mut self, cx: &Context<'_>) -> Option<usize> {
-        let place = self.fallbacks(cx).next()?;
-        self.quorum.add_fallback(place);
-        if self.nodes(cx.members.view())[place] == cx.members.view().me {
-            self.me = u8::try_from(place).ok();
-        }
-        Some(place)
-    }
-
-    /// The preference list indexes of the reachable fallbacks that were not asked yet, possibly including this node.
-    fn fallbacks(&self, cx: &Context<'_>) -> impl Iterator<Item = usize> {
-        let members = cx.members;
-        let vnode = self.group.vnode;
-        let passed_over = self.quorum.replicas().or(self.quorum.fallbacks());
-        let nodes = if self.is_sloppy { self.nodes(members.view()) } else { &[] };
-        let may_be =
-            move |(place, node): &(usize, &NodeId)| !passed_over.has(*place) && members.is_reachable(**node, vnode);
-        nodes.iter().enumerate().filter(may_be).map(|(place, _)| place)
-    }
-
     /// True unless this node coordinates the request as a fallback node, which stands in for an unavailable replica.
     pub(crate) fn is_by_replica(&self) -> bool {
         self.me.is_none_or(|me| self.is_replica(me.into()))

@@ -4,7 +4,7 @@
 //! ```text
 //! waiting (for the key queue, a load, a clock bound) ──► storing ──W copies durable──► replied ──N answers, or the deadline──► over
 //!    ╰──deadline, too few reachable, disk, ...──► refused    │ ╰──deadline, too few left──► unknown
-//!                                                            ╰──a replica fails, or 100 ms──► fallbacks are asked
+//!                                                            ╰──most replicas are away──► stand-ins are asked
 //! ```
 //! A write first waits for earlier writes of its key, for the stored object and for a timestamp, as far as needed. It
 //! replies once W of the N replicas have stored it durably, and then waits for the others until its deadline.
@@ -20,9 +20,9 @@
 //! A replica in another epoch does not count, a busy one refuses its copy, and one that flow control has left behind may
 //! get none. If the quorum needs such a replica, the write is sent to it later ([`resend`]).
 //!
-//! In a sloppy quorum one fallback node may stand in for each missing copy. A write that a fallback coordinates is
-//! reported as sloppy, even if enough replicas acknowledge it. The coordinator learns only after the reply which
-//! replicas lack the write.
+//! In a sloppy quorum other nodes may [stand in](super::stand_ins) for absent replicas. A write that a stand-in
+//! coordinates is reported as sloppy, even if enough replicas acknowledge it. The coordinator learns only after the reply
+//! which replicas lack the write.
 
 mod conflict;
 pub(crate) mod operation;
@@ -36,6 +36,7 @@ use crate::causality::decode_context;
 use crate::key_queue;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::planted::{Planted, is_planted};
+use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::reply::{DataReply, Refusal};
@@ -88,6 +89,7 @@ pub(crate) fn start(
                 plan,
                 key,
                 stage: PutStage::Waiting { context, seen, value },
+                absent: ReplicaSet::NONE,
                 resend: Resend::default(),
                 when_stuck,
             };
@@ -104,15 +106,17 @@ pub(crate) fn start(
     }
 }
 
-/// Begins another round of a write that has had an effect, after a conflict or a change of the topology. Earlier
-/// acknowledgements do not count in it, so the write selects its replicas again and gets a new ticket.
+/// Begins another round of a write that has had an effect, after a conflict, or a change of the topology or of the
+/// absent replicas. Earlier acknowledgements do not count in it, so the write selects its replicas again and gets a
+/// new ticket.
 #[cold]
 pub(crate) fn next_round(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Put(Put { requester, plan, key, stage, mut order, .. })) = operations.remove(ticket) else {
         return;
     };
     order.forget_conflicts();
-    let Ok(plan) = Plan::new(
+    let is_stand_in = !plan.is_by_replica();
+    let Ok(mut plan) = Plan::new(
         key.borrowed(),
         Access::Write,
         plan.options,
@@ -128,12 +132,16 @@ pub(crate) fn next_round(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     }
+    if is_stand_in {
+        plan.stand_in_here(cx);
+    }
     let is_repeating = matches!(stage, PutStage::Repeating { .. });
     // Only a node whose copy counts may create a version.
     if is_repeating && plan.me.is_none() {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     }
-    let put = Put { requester, plan, key, stage, order, resend: Resend::default(), when_stuck: WhenStuck::Waits };
+    let (absent, resend) = (ReplicaSet::NONE, Resend::default());
+    let put = Put { requester, plan, key, stage, order, absent, resend, when_stuck: WhenStuck::Waits };
     let wake = put.next_wake(cx);
     let ticket = operations.insert(Operation::Put(put), Some(wake));
     if is_repeating {

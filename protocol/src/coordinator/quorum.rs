@@ -77,7 +77,18 @@ impl Quorum {
 
     /// True if the replicas' answers alone reach the quorum, without counting fallback nodes.
     pub fn is_strict(&self) -> bool {
-        [self.ring, self.next].iter().all(|side| side.required <= self.answered.and(side.replicas).count())
+        self.replicas_suffice(self.answered)
+    }
+
+    /// True if the replicas among `answers` would form the quorum.
+    pub fn replicas_suffice(&self, answers: ReplicaSet) -> bool {
+        [self.ring, self.next].iter().all(|side| side.required <= answers.and(side.replicas).count())
+    }
+
+    /// The nodes that were asked and have not failed.
+    #[inline]
+    pub fn hoped(&self) -> ReplicaSet {
+        self.asked().without(self.failed)
     }
 
     /// Can the nodes that were asked and have not failed still make up the quorum?
@@ -89,7 +100,7 @@ impl Quorum {
     /// How many more nodes must be asked before the quorum can be reached.
     #[inline]
     pub fn missing(&self) -> u8 {
-        self.lacking(self.asked().without(self.failed))
+        self.lacking(self.hoped())
     }
 
     /// How many more answers are required.

@@ -101,3 +101,15 @@ pub const UNSHARED_WRITES_MAX: usize = 4096;
 /// The number of clock bounds that a shard remembers one by one for each peer. It announces far fewer in the
 /// [`LINK_SILENCE_MAX`] that it takes to notice a dead link.
 pub const ANNOUNCED_BOUNDS_MAX: usize = 64;
+/// The number of nodes that may stand in for the replicas of a key: the next ones in its preference list. A get can miss
+/// a write while any two of them are unreachable, so more would cost more gets than they save puts.
+pub const STAND_INS_MAX: usize = 3;
+/// How long a node takes no write without a replica that has asked for a lease. It is about the time that the failure
+/// detector needs, so a write waits longer only if the replica has closed its links.
+pub const LEASE_TIME: Duration = Duration::from_millis(1500);
+/// The time by which a replica ends a lease early. It covers clocks whose rates differ by ten times the assumed error.
+pub const LEASE_MARGIN: Duration = Duration::from_millis(15);
+/// The interval at which a replica renews its leases, so that two requests in a row may be late.
+pub const LEASE_INTERVAL: Duration = LINK_ALIVE_INTERVAL;
+/// The most groups with hints that a lease lists. With more, the replica doubts all of its groups.
+pub const LEASE_GROUPS_MAX: usize = 1024;

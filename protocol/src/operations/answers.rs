@@ -15,7 +15,7 @@ use crate::repair::{pull, read_repair, store_scan};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::watch::serve as watch;
-use crate::wire::peer::FetchAnswer;
+use crate::wire::peer::{Doubt, FetchAnswer};
 use crate::wire::reply::Refusal;
 
 /// Delivers what the store holds for a key.
@@ -73,6 +73,16 @@ pub(crate) fn conflict(
         Some(_) | None => late_answer(cx),
     };
     operations.settle(ticket, progress);
+}
+
+/// Delivers the doubt that comes with a replica's answer to a fetch.
+#[cold]
+pub(crate) fn doubted(ticket: Ticket, peer: PeerShard, doubt: Doubt, operations: &mut InFlight, cx: &Context<'_>) {
+    if let Some(Operation::Get(get)) = operations.get_mut(ticket)
+        && let Some(place) = get.plan.place(peer.node, cx)
+    {
+        get.note_doubt(place, doubt);
+    }
 }
 
 /// Delivers a replica's answer to a fetch.

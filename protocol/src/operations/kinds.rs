@@ -8,6 +8,7 @@ use super::progress::Progress;
 use crate::coordinator::flow::held_write::HeldWrite;
 use crate::coordinator::forward::operation::Forward;
 use crate::coordinator::get::operation::Get;
+use crate::coordinator::get::search::Search;
 use crate::coordinator::key_inspection::operation::KeyInspection;
 use crate::coordinator::key_list::operation::KeyList;
 use crate::coordinator::missed::Outstanding;
@@ -72,6 +73,42 @@ impl OperationKind for Get {
     #[inline]
     fn on_link_down(&mut self, ticket: Ticket, node: NodeId, cx: &mut Context<'_>) -> Progress {
         self.link_down(ticket, node, cx)
+    }
+}
+
+impl OperationKind for Box<Search> {
+    fn key_plan(&self) -> Option<&Plan> {
+        Some(&self.plan)
+    }
+
+    fn into_restart(self) -> Option<(Vec<Requester>, DataRequest)> {
+        Some(self.into_request())
+    }
+
+    fn on_loaded(&mut self, ticket: Ticket, found: LoadResult, cx: &mut Context<'_>) -> Progress {
+        self.loaded(ticket, found, cx)
+    }
+
+    fn on_durable(&mut self, _ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        self.durable(cx)
+    }
+
+    fn on_fetched(
+        &mut self,
+        _ticket: Ticket,
+        from: (NodeId, u64),
+        answer: FetchAnswer,
+        cx: &mut Context<'_>,
+    ) -> Progress {
+        self.fetched(from, answer, cx)
+    }
+
+    fn on_link_down(&mut self, _ticket: Ticket, node: NodeId, cx: &mut Context<'_>) -> Progress {
+        self.link_down(node, cx)
+    }
+
+    fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.give_up(cx)
     }
 }
 

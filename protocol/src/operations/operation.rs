@@ -5,6 +5,7 @@ use super::progress::Progress;
 use crate::coordinator::flow::held_write::HeldWrite;
 use crate::coordinator::forward::operation::Forward;
 use crate::coordinator::get::operation::Get;
+use crate::coordinator::get::search::Search;
 use crate::coordinator::key_inspection::operation::KeyInspection;
 use crate::coordinator::key_list::operation::KeyList;
 use crate::coordinator::missed::Outstanding;
@@ -38,6 +39,8 @@ use crate::wire::request::DataRequest;
 #[derive(Debug)]
 pub(crate) enum Operation {
     Get(Get),
+    /// The round of a get that asks the nodes which may have a write that its replicas lack.
+    Search(Box<Search>),
     /// A put or delete that this shard coordinates.
     Put(Put),
     /// A write that flow control has not started yet.
@@ -91,6 +94,7 @@ macro_rules! each_kind {
     ($operation:expr, $kind:ident => $call:expr) => {
         match $operation {
             Operation::Get($kind) => $call,
+            Operation::Search($kind) => $call,
             Operation::Put($kind) => $call,
             Operation::Held($kind) => $call,
             Operation::Forward($kind) => $call,

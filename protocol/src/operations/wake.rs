@@ -10,7 +10,7 @@ use core::num::NonZeroU16;
 
 use super::in_flight::{InFlight, Operation};
 use crate::coordinator::plan::Plan;
-use crate::coordinator::{flow, forward, key_list, put, register, start_over};
+use crate::coordinator::{flow, forward, get, key_list, put, register, start_over};
 use crate::event::DiskState;
 use crate::key_queue;
 use crate::node::PeerShard;
@@ -117,7 +117,7 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
             // operation to a later slot, so the loop meets it again.
             Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.members.epoch()) => {}
             Some(Operation::Put(put)) if !put.is_waiting() => put::next_round(ticket, operations, cx),
-            Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
+            Some(Operation::Get(_) | Operation::Search(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
             Some(Operation::Register(_)) => register::view_changed(ticket, operations, cx),
             Some(Operation::KeyList(_)) => key_list::view_changed(ticket, operations, cx),
             Some(operation) => {
@@ -134,7 +134,9 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
 pub(crate) fn lost(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let progress = match operations.get_mut(ticket) {
         Some(Operation::Put(put)) if !put.is_waiting() => put.give_up(cx),
-        Some(Operation::Get(_) | Operation::Put(_)) => return start_over(ticket, operations, cx),
+        Some(Operation::Get(_) | Operation::Search(_) | Operation::Put(_)) => {
+            return start_over(ticket, operations, cx);
+        }
         Some(operation) => operation.refuse(Refusal::Unreadable, cx),
         None => return,
     };
@@ -197,7 +199,10 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
 #[inline]
 pub(crate) fn begin_next_rounds(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(ticket) = operations.take_between_rounds() {
-        put::next_round(ticket, operations, cx);
+        match operations.get_mut(ticket) {
+            Some(Operation::Put(_)) => put::next_round(ticket, operations, cx),
+            Some(_) | None => get::next_round(ticket, operations, cx),
+        }
     }
 }
 

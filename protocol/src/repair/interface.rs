@@ -117,6 +117,24 @@ impl RepairState {
     }
 }
 
+/// Leases.
+impl RepairState {
+    /// See [`super::hints::state::Hints::unfetched_by`].
+    pub(crate) fn unfetched_hints(&self, node: NodeId) -> Option<impl Iterator<Item = ReplicaGroup>> {
+        self.hints.unfetched_by(node)
+    }
+
+    /// True if some group is still to be pulled from `peer`, whose node has `shards` shards.
+    pub(crate) fn is_behind_shard(&self, peer: PeerShard, shards: NonZeroU16) -> bool {
+        self.scheduler.is_behind_shard(peer, shards)
+    }
+
+    /// Queues pulls from `peer`, which has taken writes without this replica.
+    pub(crate) fn on_writes_missed(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
+        self.scheduler.returned(peer, shards, now);
+    }
+}
+
 /// Cursors.
 impl RepairState {
     /// Advances the cursors of `group` ahead of the periodic pulls.

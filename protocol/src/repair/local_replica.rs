@@ -51,6 +51,11 @@ impl<'a> LocalReplica<'a> {
         !self.is_recovering(group, token) && self.repair.scheduler.votes(group.vnode)
     }
 
+    /// True if the replica `source` may have writes of `group` that this one has missed.
+    pub(crate) fn is_behind(self, group: ReplicaGroup, source: NodeId) -> bool {
+        self.repair.scheduler.lacks_writes_of(group, source)
+    }
+
     /// True if `vnode` may have been written after log record `lsn`.
     #[inline]
     pub(crate) fn has_changed(self, vnode: VNode, lsn: Lsn) -> bool {

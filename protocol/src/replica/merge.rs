@@ -4,6 +4,7 @@
 use super::peer_request::PeerRequest;
 use crate::coordinator::write_back::operation::WriteBackStep;
 use crate::event::LoadResult;
+use crate::leases;
 use crate::limits::SIBLINGS_WARN;
 use crate::object::EncodedObject;
 use crate::operations::progress::Progress;
@@ -105,6 +106,12 @@ impl Merge {
         };
         if let Err(refusal) = cx.check_merge(&self.object, has_version) {
             return self.refuse(refusal, cx);
+        }
+        if let MergeSource::Peer(question, WriteTerms { absent, .. }) = self.merge_source
+            && !absent.is_empty()
+            && (question.epoch != cx.members.epoch() || !leases::take_without(group, absent, cx))
+        {
+            return self.refuse(Refusal::Busy, cx);
         }
         let mut conflict = None;
         let (merged, lsn_known) = match current.as_deref() {

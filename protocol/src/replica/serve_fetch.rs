@@ -7,7 +7,7 @@ use crate::operations::progress::Progress;
 use crate::ring::VNode;
 use crate::shard_state::context::Context;
 use crate::ticket::{Lsn, Ticket};
-use crate::wire::peer::{FetchAnswer, PeerMessage};
+use crate::wire::peer::{Doubt, FetchAnswer, PeerMessage};
 use crate::wire::reply::Refusal;
 
 /// A replica read in progress: loads one object for a coordinator on another node.
@@ -20,6 +20,8 @@ pub(crate) struct ServeFetch {
     /// Set if the coordinator checks a covered answer: the key's virtual node, and the end of the log at the time of
     /// the request. The cursor covers the loaded object unless that virtual node has been written since.
     pub(super) covered_at: Option<(VNode, Lsn)>,
+    /// The doubt from before the load. A later one may miss that a write has arrived in between.
+    pub(super) doubt: Option<Doubt>,
 }
 
 impl ServeFetch {
@@ -63,6 +65,9 @@ impl ServeFetch {
     pub(super) fn answer(&self, answer: FetchAnswer, cx: &mut Context<'_>) {
         let is_outdated = self.question.is_outdated(cx);
         let answer = if is_outdated { FetchAnswer::Refused(Refusal::EpochTooOld) } else { answer };
-        cx.send_back(self.question.peer, PeerMessage::Fetched { ticket: self.question.ticket, answer });
+        cx.send_back(
+            self.question.peer,
+            PeerMessage::Fetched { ticket: self.question.ticket, answer, doubt: self.doubt },
+        );
     }
 }

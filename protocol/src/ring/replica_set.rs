@@ -1,11 +1,21 @@
 //! A set of nodes, each identified by its index in a key's preference list.
 
+use crate::encoding::newtypes;
+
 /// A bit set of indexes into a key's preference list. It is wide enough for a ring change, when the list holds the
 /// replicas of both the current and the next ring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReplicaSet(u32);
 
 const _: () = assert!(2 * crate::limits::REPLICAS_MAX <= u32::BITS as usize);
+
+newtypes!(ReplicaSet);
+
+impl FromIterator<usize> for ReplicaSet {
+    fn from_iter<I: IntoIterator<Item = usize>>(places: I) -> ReplicaSet {
+        ReplicaSet(places.into_iter().fold(0, |set, place| set | 1 << place))
+    }
+}
 
 impl ReplicaSet {
     pub const NONE: ReplicaSet = ReplicaSet(0);

@@ -6,7 +6,10 @@ use crate::event::LoadResult;
 use crate::key_list::messages::KeyAnswer;
 use crate::key_list::replica as held_keys;
 use crate::key_list::scan::KeyAsker;
-use crate::limits::{COMPARE_PARTS_MAX, FILL_DICTIONARIES_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX};
+use crate::leases::state::Grant;
+use crate::limits::{
+    COMPARE_PARTS_MAX, FILL_DICTIONARIES_MAX, LEASE_GROUPS_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX,
+};
 use crate::node::PeerShard;
 use crate::operations::answers;
 use crate::operations::in_flight::InFlight;
@@ -20,7 +23,7 @@ use crate::shard_state::context::Context;
 use crate::standby::operation::BatchSender;
 use crate::wire::peer::{PeerMessage, Stamp};
 use crate::wire::reply::Refusal;
-use crate::{coordinator, repair, replica, rollback, standby};
+use crate::{coordinator, leases, repair, replica, rollback, standby};
 
 pub(super) fn on_message(
     (from, stamp): (PeerShard, Stamp),
@@ -99,6 +102,7 @@ fn is_within_limits(message: &PeerMessage, bits: VNodeBits) -> bool {
         PeerMessage::WantPage { group, ask, .. } => {
             is_part_of(group.vnode, ask.tokens) && ask.dictionaries.len() <= FILL_DICTIONARIES_MAX
         }
+        PeerMessage::Lease { hinted, .. } => hinted.len() <= LEASE_GROUPS_MAX && hinted.is_sorted(),
         PeerMessage::Compare { parts, .. } => parts.len() <= COMPARE_PARTS_MAX,
         PeerMessage::Want { wanted, .. } => {
             let known: usize = wanted.iter().map(|wanted| wanted.known.len()).sum();
@@ -137,7 +141,12 @@ fn deliver(
         PeerMessage::Replicated { ticket, outcome } => {
             answers::replicated(ticket, (peer, epoch), outcome, operations, cx)
         }
-        PeerMessage::Fetched { ticket, answer } => answers::fetched(ticket, (peer, epoch), answer, operations, cx),
+        PeerMessage::Fetched { ticket, answer, doubt } => {
+            if let Some(doubt) = doubt {
+                answers::doubted(ticket, peer, doubt, operations, cx);
+            }
+            answers::fetched(ticket, (peer, epoch), answer, operations, cx);
+        }
         PeerMessage::Forwarded { ticket, reply } => forward::answered(ticket, peer, reply, operations, cx),
         PeerMessage::Stopping => {
             cx.state.late.on_stopping(peer, cx.now.instant);
@@ -147,6 +156,11 @@ fn deliver(
             rollback::on_known_bounds(peer, (&announced, received), operations, cx);
         }
         PeerMessage::Bound { bound } => cx.state.rollback.on_bound(peer, bound),
+        PeerMessage::WantLease { asked_at } => leases::grant(peer, asked_at, cx),
+        PeerMessage::Lease { asked_at, absences, hinted, is_complete } => {
+            let grant = Grant { asked_at, absences, hinted: is_complete.then_some(hinted) };
+            leases::on_lease((peer, epoch), grant, operations, cx);
+        }
         PeerMessage::StoppingNoted => cx.state.stop_notice.forget(peer),
         PeerMessage::RegRead { ticket, key, is_whole } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Read { is_whole }, operations, cx);

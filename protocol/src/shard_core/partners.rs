@@ -1,4 +1,5 @@
-//! The exchange of a shard with its partners, which no request starts. [`crate::rollback`] has the rules.
+//! The exchange of a shard with its partners, which no request starts. [`crate::rollback`] and [`crate::leases`] have the
+//! rules.
 
 use bytes::Bytes;
 
@@ -8,10 +9,10 @@ use crate::cluster::links::Partner;
 use crate::effect::Effects;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
-use crate::rollback;
 use crate::rollback::state::RollbackCheck;
 use crate::shard_state::context::Context;
 use crate::wire::peer::PeerMessage;
+use crate::{leases, rollback};
 
 impl ShardCore {
     /// Begins the exchange. `saved` comes from [`ShardCore::saved_bounds`]. `has_lost_past` is true if the shard knows
@@ -19,10 +20,12 @@ impl ShardCore {
     pub fn await_partners(&mut self, now: Instant, partners: &[Partner], saved: Bytes, has_lost_past: bool) {
         let bound = (!has_lost_past).then_some(self.state.clock.bound());
         self.state.rollback = RollbackCheck::begin(bound, saved, partners, now);
+        self.state.leases.begin(now);
     }
 
     /// Returns the message that must be the first on a new link to `peer`.
     pub fn open_link(&mut self, peer: PeerShard) -> PeerMessage {
+        self.state.leases.open_link(peer);
         self.state.rollback.open_link(peer)
     }
 
@@ -35,6 +38,7 @@ impl ShardCore {
             cx.state.rollback.end_repair(now.instant);
         }
         rollback::announce(partners, &mut self.operations, cx);
+        leases::renew(partners, cx);
         finish_event(&mut self.operations, cx);
     }
 

@@ -25,6 +25,7 @@ use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::event::LoadResult;
 use crate::hot_keys::HotKeys;
 use crate::key_list::messages::KeyAnswer;
+use crate::leases::state::Leases;
 use crate::limits::{BUSY_RETRY_AFTER, HEDGE_DELAY_MIN};
 use crate::membership::Membership;
 use crate::node::PeerShard;
@@ -47,7 +48,7 @@ use crate::trouble::{Trouble, Troubles};
 use crate::view::ConflictPolicy;
 use crate::watch::feed::feeds::Feeds;
 use crate::watch::watches::Watches;
-use crate::wire::peer::PeerMessage;
+use crate::wire::peer::{Doubt, PeerMessage};
 use crate::wire::reply::{DataReply, Refusal};
 
 /// The state of a shard, apart from its membership and its operations in progress.
@@ -96,6 +97,7 @@ pub(crate) struct CoreState {
     pub(crate) is_overloaded: bool,
     pub(crate) first_contact: FirstContact,
     pub(crate) rollback: RollbackCheck,
+    pub(crate) leases: Leases,
     pub(crate) is_stopping: bool,
     pub(crate) stop_notice: StopNotice,
 }
@@ -390,6 +392,12 @@ impl CoreState {
     #[inline]
     pub(crate) fn local_replica(&self) -> LocalReplica<'_> {
         LocalReplica::new(&self.repair)
+    }
+
+    /// The nodes that may have acknowledged a write of `group` without this replica, if they are a quorum.
+    #[inline]
+    pub(crate) fn doubt(&self, group: ReplicaGroup, members: &Membership, now: Instant) -> Option<Doubt> {
+        if self.leases.is_sure(now) { None } else { self.leases.doubt(group, members, self.local_replica(), now) }
     }
 
     /// Checks that the state of the disk and the clock skew allow this shard to write.

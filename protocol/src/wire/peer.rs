@@ -13,6 +13,7 @@ use crate::repair::messages::{
     ChangeAnswer, ChangeAsk, FillPage, HintMark, PageAsk, RecordPage, RepairCursor, SourceState, StartOffer, Wanted,
 };
 use crate::repair::{NodeDigest, TreeNode};
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{ObjectKey, ReplicaGroup, Ring, TokenRange, VNode};
 pub use crate::rollback::announced::AnnouncedBounds;
 use crate::ticket::{Lsn, Ticket};
@@ -74,6 +75,8 @@ pub enum PeerMessage {
         /// The request ID, copied from the request that this message answers.
         ticket: Ticket,
         answer: FetchAnswer,
+        /// Set if the replica may lack a write that stand-ins have taken. Links before version 9 omit it.
+        doubt: Option<Doubt>,
     },
     /// Asks the receiver to coordinate this write, because the sender has no usable copy of the key. The request's
     /// deadline uses the local shard's clock, and is converted to the receiver's clock when the message is encoded.
@@ -329,6 +332,20 @@ pub enum PeerMessage {
     Bound {
         bound: Hlc,
     },
+    /// Asks the receiver to take no write without the sender, for [`crate::limits::LEASE_TIME`].
+    WantLease {
+        /// The sender's clock; the answer repeats it.
+        asked_at: Instant,
+    },
+    Lease {
+        asked_at: Instant,
+        /// 0 if the sender has taken no write without the receiver since its start. Each such write changes it.
+        absences: u64,
+        /// The groups in which the sender has hints that the receiver has not fetched.
+        hinted: Vec<ReplicaGroup>,
+        /// False if any group may have such hints, because they are too many to list or not counted yet.
+        is_complete: bool,
+    },
 }
 
 impl PeerMessage {
@@ -353,9 +370,11 @@ impl PeerMessage {
             | PeerMessage::Page { .. } => PeerVersion::Six,
             PeerMessage::WantScanStatus { .. } | PeerMessage::ScanStatus { .. } => PeerVersion::Seven,
             PeerMessage::CopyBatch { .. } => PeerVersion::Eight,
-            PeerMessage::KnownBounds { .. } | PeerMessage::Bound { .. } | PeerMessage::WriteConflict { .. } => {
-                PeerVersion::Nine
-            }
+            PeerMessage::KnownBounds { .. }
+            | PeerMessage::Bound { .. }
+            | PeerMessage::WriteConflict { .. }
+            | PeerMessage::WantLease { .. }
+            | PeerMessage::Lease { .. } => PeerVersion::Nine,
             _ => PeerVersion::One,
         }
     }
@@ -419,6 +438,8 @@ impl PeerMessage {
             | PeerMessage::StoppingNoted
             | PeerMessage::KnownBounds { .. }
             | PeerMessage::Bound { .. }
+            | PeerMessage::WantLease { .. }
+            | PeerMessage::Lease { .. }
             | PeerMessage::Alive { .. }
             | PeerMessage::Gossip { .. }
             | PeerMessage::Agree { .. }
@@ -434,9 +455,23 @@ impl PeerMessage {
 pub struct WriteTerms {
     /// True if the write must replace all versions that the node has. It otherwise answers `WriteConflict`.
     pub reports_conflict: bool,
+    /// The replicas for which stand-ins count. The node refuses the copy while it has a lease out to one of them.
+    pub absent: ReplicaSet,
 }
 
-fields!(WriteTerms: reports_conflict);
+fields!(WriteTerms: reports_conflict, absent);
+
+/// The nodes that may have acknowledged a write which a replica lacks, as indexes into the preference list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Doubt {
+    pub nodes: ReplicaSet,
+    /// Those of `nodes` with which the replica has not caught up since it was away. It has merely lost contact with the
+    /// others.
+    pub owing: ReplicaSet,
+}
+
+fields!(Doubt: nodes, owing);
+optional!(Doubt);
 
 /// The answer of a replica to a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]

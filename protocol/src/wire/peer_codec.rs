@@ -125,6 +125,7 @@ pub fn encode_envelope(
 fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Vec<u8>) {
     match message {
         PeerMessage::Replicate { terms, .. } if PeerVersion::Nine <= version => terms.append(out),
+        PeerMessage::Fetched { doubt, .. } if PeerVersion::Nine <= version => doubt.append(out),
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => cover.append(out),
         PeerMessage::Alive { echo } if PeerVersion::Seven <= version => echo.append(out),
@@ -157,6 +158,7 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
 fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &mut Reader) -> Result<(), DecodeError> {
     match message {
         PeerMessage::Replicate { terms, .. } if PeerVersion::Nine <= version => *terms = reader.read("terms")?,
+        PeerMessage::Fetched { doubt, .. } if PeerVersion::Nine <= version => *doubt = reader.read("doubt")?,
         PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
         PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => *cover = reader.read("cursor")?,
         PeerMessage::Alive { echo } if PeerVersion::Seven <= version => *echo = reader.read("echo")?,
@@ -230,7 +232,7 @@ messages! {
     WriteConflict { ticket, seen }
     Replicated { ticket, outcome }
     Fetch { ticket, digest_only, key; cover }
-    Fetched { ticket, answer }
+    Fetched { ticket, answer; doubt }
     Forward { ticket, request }
     Forwarded { ticket, reply }
     Stale { key, holder }
@@ -263,4 +265,6 @@ messages! {
     CopyBatch { ticket, group, is_first, objects }
     KnownBounds { announced, received }
     Bound { bound }
+    WantLease { asked_at }
+    Lease { asked_at, absences, hinted, is_complete }
 }

@@ -264,7 +264,7 @@ fn unsolicited_answers_end_no_operation() {
                 unknown: Vec::new(),
                 lsns: Vec::new(),
             },
-            PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing },
+            PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing, doubt: None },
         ]
     };
     // The guest answers each replication first as if it were another request.

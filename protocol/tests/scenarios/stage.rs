@@ -237,7 +237,7 @@ impl Stage {
                     },
                     _ => return Err("what was fetched?".to_owned()),
                 };
-                self.send_message(node, PeerMessage::Fetched { ticket, answer })
+                self.send_message(node, PeerMessage::Fetched { ticket, answer, doubt: None })
             }
             [node, "forwarded", key, what] => {
                 let ticket = self.ticket(node, key)?;

@@ -81,9 +81,9 @@ fn answer(effect: Effect, now: Now, held: &LoadResult, done: &mut u64) -> Option
     let message = match (message, held) {
         (PeerMessage::Replicate { ticket, .. }, _) => PeerMessage::Replicated { ticket, outcome: Ok(()) },
         (PeerMessage::Fetch { ticket, .. }, LoadResult::Object { object, .. }) => {
-            PeerMessage::Fetched { ticket, answer: FetchAnswer::Digest(object.digest()) }
+            PeerMessage::Fetched { ticket, answer: FetchAnswer::Digest(object.digest()), doubt: None }
         }
-        (PeerMessage::Fetch { ticket, .. }, _) => PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing },
+        (PeerMessage::Fetch { ticket, .. }, _) => PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing, doubt: None },
         _ => return None,
     };
     Some(Event::Message { from: to, stamp: Stamp::new(epoch, now), message })

@@ -153,7 +153,7 @@ fn any_peer_message() -> impl Strategy<Value = PeerMessage> {
     let parts = (any::<u64>(), any_key(), any_object(), any_refusal(), any_data(), any_reply(), 0..10u8);
     parts.prop_map(|(number, key, (object, ..), refusal, request, (reply, _), choice)| {
         let ticket = Ticket::from_u64(number);
-        let fetched = |answer| PeerMessage::Fetched { ticket, answer };
+        let fetched = |answer| PeerMessage::Fetched { ticket, answer, doubt: None };
         match choice {
             0 => PeerMessage::Replicate { ticket, key, object, terms: Default::default() },
             1 => PeerMessage::Replicated { ticket, outcome: Ok(()) },

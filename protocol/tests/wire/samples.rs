@@ -745,7 +745,7 @@ fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
     let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let fetch = |cover| PeerMessage::Fetch { ticket, key: key("city"), digest_only: true, cover };
-    let fetched = |answer| PeerMessage::Fetched { ticket, answer };
+    let fetched = |answer| PeerMessage::Fetched { ticket, answer, doubt: None };
     let one = object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]);
     vec![
         ("fetch_5", "FETCH in version 5, without a cursor", fetch(None)),
@@ -971,7 +971,7 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
     let city = key("city");
     let one = object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]);
-    let fetched = |answer| PeerMessage::Fetched { ticket, answer };
+    let fetched = |answer| PeerMessage::Fetched { ticket, answer, doubt: None };
     let forward = DataRequest::Put {
         key: city.clone(),
         // 251 ms are left. The conversion subtracts up to one for the difference between the rates of the clocks.

@@ -96,6 +96,11 @@ pub(super) const REQUESTS: &[Family] = &[
         Shard(|s| s.stats.read_hedges_saved),
     ),
     counter(
+        "rondo_reads_searched_total",
+        "Further rounds of reads whose replicas may have lacked a write that stand-ins had taken",
+        Shard(|s| s.stats.reads_searched),
+    ),
+    counter(
         "rondo_reads_shed_total",
         "Reads that were refused under overload, because their answer would have come after their timeout",
         Shard(|s| s.stats.reads_shed),

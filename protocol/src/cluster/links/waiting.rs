@@ -72,6 +72,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Quotas { report } => size_of_val(&report.users[..]) + size_of_val(&report.keyspaces[..]),
         PeerMessage::KnownBounds { announced, .. } => size_of_val(announced.later.as_slice()),
         PeerMessage::WriteConflict { seen, .. } => size_of_val(seen.as_slice()),
+        PeerMessage::Lease { hinted, .. } => size_of_val(hinted.as_slice()),
         PeerMessage::Agree { word } => word.payload_bytes(),
         PeerMessage::Call { body, .. } | PeerMessage::Called { body, .. } => body.len(),
         PeerMessage::Fetched { .. }
@@ -89,6 +90,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::Stopping
         | PeerMessage::StoppingNoted
         | PeerMessage::Bound { .. }
+        | PeerMessage::WantLease { .. }
         | PeerMessage::Alive { .. } => 0,
     }
 }

@@ -80,13 +80,10 @@ impl Forward {
         if self.is_passed_on() {
             return ForwardTarget::Here;
         }
-        if !self.plan.is_sloppy || self.shared_refusal.is_some() {
+        if !self.plan.is_sloppy || self.shared_refusal.is_some() || !self.plan.reachable(replicas, cx).is_empty() {
             return ForwardTarget::Nobody;
         }
-        for place in 0..self.plan.nodes(cx.members.view()).len() {
-            if self.tried.has(place) || self.plan.is_replica(place) {
-                continue;
-            }
+        for place in cx.members.view().stand_ins(self.plan.group).without(self.tried).places() {
             if self.plan.nodes(cx.members.view())[place] == cx.members.view().me {
                 return ForwardTarget::Here;
             }

@@ -40,6 +40,9 @@ impl Get {
     pub(super) fn begin_asking(&mut self, own: Option<OwnCopy>, ticket: Ticket, cx: &mut Context<'_>) {
         self.covers.is_starting = true;
         if let Some(me) = self.plan.me.map(usize::from) {
+            if let Some(doubt) = cx.state.doubt(self.plan.group, cx.members, cx.now.instant) {
+                self.note_doubt(me, doubt);
+            }
             if let Some(own) = own {
                 self.asked.set(me);
                 self.asked_whole.set(me);

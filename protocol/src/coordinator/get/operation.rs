@@ -1,6 +1,7 @@
 //! The state machine of one get: counts and merges the answers of the replicas, and replies.
 
 use super::cover::Covers;
+use super::doubts::{Certainty, Doubts};
 use crate::coordinator::flow::obstacle::is_any_silent;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::requester::Requester;
@@ -60,6 +61,7 @@ pub(crate) struct Get {
     /// The replicas whose answer came from another epoch, and that have not been asked again.
     pub(super) other_epoch: ReplicaSet,
     pub(super) covers: Covers,
+    pub(super) doubts: Option<Box<Doubts>>,
     /// True if the get has asked only peers at its start, because the local disk was overdue.
     pub(super) bypasses_own: bool,
 }
@@ -294,6 +296,12 @@ impl Get {
             return self.give_up(self.refusal, cx);
         }
         if self.plan.quorum.is_reached() && !self.whole.is_empty() && awaited_own.is_none() {
+            let certainty = self.certainty(cx);
+            match certainty {
+                Certainty::Complete | Certainty::Partial => {}
+                Certainty::NeedsSearch => return Progress::NextRound,
+                Certainty::Refused => return self.give_up(Refusal::NotEnoughReplicas, cx),
+            }
             let latency = cx.now.instant - self.begun;
             cx.state.late.hedging.note(latency);
             cx.state.shedding.note(latency, cx.now.instant);
@@ -308,7 +316,7 @@ impl Get {
             }
             self.note_covers(ticket, cx);
             self.notify_stale_replicas(cx);
-            let reply = self.reply(cx);
+            let reply = self.reply(certainty, cx);
             for requester in &self.joined {
                 cx.answer_after(self.begun, self.own_at, *requester, reply.clone());
             }
@@ -378,17 +386,23 @@ impl Get {
         }
     }
 
-    fn reply(&mut self, cx: &mut Context<'_>) -> DataReply {
-        let receipt = self.plan.receipt();
+    fn reply(&mut self, certainty: Certainty, cx: &mut Context<'_>) -> DataReply {
+        let mut receipt = self.plan.receipt();
+        let has_replicas = receipt.strict;
+        receipt.strict &= certainty == Certainty::Complete;
+        if let Some(found) = self.doubts.take().and_then(|doubts| doubts.found) {
+            let merged = self.object.as_ref().map(|known| known.merge(&found, self.plan.policy, &mut cx.state.arena));
+            self.object = merged.or(Some(found));
+        }
         let token_low = self.key.token().low32();
         let object = match self.object.take().map(|object| cx.with_expiry_applied(object)).transpose() {
             Ok(object) => object,
             Err(refusal) => return refused(refusal),
         };
         match object {
-            // Only a strict quorum may report a key as absent. A fallback node in a sloppy quorum cannot know whether
+            // Only a quorum of replicas may report a key as absent. A fallback node in a sloppy quorum cannot know whether
             // the key has a value.
-            object if !receipt.strict && object.as_ref().is_none_or(EncodedObject::is_deleted) => {
+            object if !has_replicas && object.as_ref().is_none_or(EncodedObject::is_deleted) => {
                 DataReply::Refused { refusal: Refusal::NotEnoughReplicas, retry_after: None }
             }
             // The merged object may be too large for a reply, because each replica accepted its versions independently.

@@ -102,7 +102,7 @@ impl Put {
         // The first version replaces all that this node has, even before it is durable.
         let mut answers = self.plan.quorum.answers().or(conflicts.nodes);
         self.plan.me.into_iter().for_each(|me| answers.set(me.into()));
-        if !self.plan.quorum.suffice(answers) {
+        if !self.plan.holds_write(answers, self.absent, cx) {
             return false;
         }
         let own = object.seen();

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 
 use super::conflict::Order;
-use super::resend::Resend;
+use super::resend::{Pause, Resend};
 use crate::causality::VersionVector;
 use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::missed;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::requester::Requester;
 use crate::event::LoadResult;
+use crate::leases;
 use crate::limits::{FALLBACK_AFTER, PEER_WAIT_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -33,6 +34,8 @@ pub(crate) struct Put {
     pub(super) key: ObjectKey,
     pub(super) stage: PutStage,
     pub(super) order: Order,
+    /// The replicas for which stand-ins count in this round.
+    pub(super) absent: ReplicaSet,
     pub(super) resend: Resend,
     pub(super) when_stuck: WhenStuck,
 }
@@ -164,6 +167,12 @@ impl Put {
     /// Sends the object to all other replicas and waits for the local disk. Unreachable replicas count as failed.
     pub(super) fn replicate(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         let PutStage::Storing { lsn, .. } = self.stage else { return Progress::Waits };
+        if !self.plan.quorum.failed().is_empty()
+            && let Some(absence) = self.plan.absence(cx)
+            && leases::take_without(self.plan.group, absence.replicas, cx)
+        {
+            self.absent = absence.replicas;
+        }
         let me = self.plan.me.map(usize::from);
         for place in self.plan.quorum.replicas().places().filter(|place| Some(*place) != me) {
             let peer = cx.peer_at(&self.plan, place);
@@ -180,18 +189,18 @@ impl Put {
             false => self.conclude(ticket, cx),
         };
         match progress {
-            Progress::Waits if self.resend.has_reserve() => Progress::WaitsUntil(self.next_wake(cx)),
+            Progress::Waits if self.has_reserve() => Progress::WaitsUntil(self.next_wake(cx)),
             progress => progress,
         }
     }
 
-    /// Sends the write to fallback nodes until the write quorum can be reached. It is sent to at least `more` fallback
-    /// nodes in any case, if that many are available.
-    fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
-        if !matches!(self.stage, PutStage::Storing { .. }) {
+    /// Sends the write to stand-ins until its quorum can be reached, and to at least `more` of them, as far as there are
+    /// any.
+    fn ask_stand_ins(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
+        if self.absent.is_empty() || !matches!(self.stage, PutStage::Storing { .. }) {
             return;
         }
-        while !self.plan.quorum.can_still_be_reached() || 0 < more {
+        while !self.may_succeed(cx) || 0 < more {
             let Some(place) = self.plan.add_fallback(cx) else { return };
             if self.push(place, ticket, cx) {
                 more = more.saturating_sub(1);
@@ -201,13 +210,22 @@ impl Put {
         }
     }
 
-    /// Returns when the write's timer should fire next. That is after [`FALLBACK_AFTER`] if fallback nodes or
-    /// replicas in reserve could replace slow replicas, and at the latest at the write's deadline.
+    /// True if the nodes that were asked and have not failed can complete the quorum.
+    #[inline]
+    fn may_succeed(&self, cx: &Context<'_>) -> bool {
+        self.plan.holds_write(self.plan.quorum.hoped(), self.absent, cx)
+    }
+
+    /// True if other nodes could replace slow ones.
+    #[inline]
+    fn has_reserve(&self) -> bool {
+        self.resend.has_reserve() || !self.absent.is_empty()
+    }
+
+    /// Returns when the write's timer should fire next: after [`FALLBACK_AFTER`] if other nodes could replace slow ones,
+    /// and at the latest at the write's deadline.
     pub(super) fn next_wake(&self, cx: &Context<'_>) -> Instant {
-        let replicas = usize::from(self.plan.quorum.replicas().count());
-        let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(cx.members.view()).len();
-        let soon = cx.now.instant + FALLBACK_AFTER;
-        if may_fall_back || self.resend.has_reserve() { soon.min(self.plan.deadline) } else { self.plan.deadline }
+        if self.has_reserve() { self.plan.deadline.min(cx.now.instant + FALLBACK_AFTER) } else { self.plan.deadline }
     }
 
     pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
@@ -262,17 +280,22 @@ impl Put {
         self.conclude(ticket, cx)
     }
 
-    /// Handles the write's timer: sends the write to fallback nodes in place of slow replicas, or ends it at its
+    /// Handles the write's timer: sends the write to other nodes in place of slow ones, or ends it at its
     /// deadline. Also returns the next wake-up time.
     pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> (Progress, Instant) {
         if cx.now.instant < self.plan.deadline {
-            if self.resend_after_pause(ticket, cx) {
-                return (self.conclude(ticket, cx), self.next_wake(cx));
-            }
             let is_storing = matches!(self.stage, PutStage::Storing { .. });
+            match self.resend.take_pause() {
+                Some(Pause::BeforeRound) if is_storing => return (Progress::NextRound, self.plan.deadline),
+                Some(Pause::BeforeResend) => {
+                    self.resend_after_pause(ticket, cx);
+                    return (self.conclude(ticket, cx), self.next_wake(cx));
+                }
+                Some(Pause::BeforeRound) | None => {}
+            }
             if is_storing {
                 self.send_withheld(ticket, cx);
-                self.ask_fallbacks(ticket, self.plan.quorum.outstanding(), cx);
+                self.ask_stand_ins(ticket, self.plan.quorum.outstanding(), cx);
                 self.resend_beside_silent(ticket, cx);
             }
             let again = self.is_waiting().then(|| cx.now.instant + REQUEST_STUCK_AFTER);
@@ -312,24 +335,11 @@ impl Put {
         if self.next_version().is_some() {
             return Progress::Waits;
         }
-        if self.order.has_conflicts() && !self.plan.quorum.is_reached() && self.repeat_if_due(cx) {
-            return Progress::NextRound;
-        }
-        if !self.plan.quorum.can_still_be_reached() {
-            self.send_withheld(ticket, cx);
-        }
-        if !self.plan.quorum.can_still_be_reached() {
-            if let Some(at) = self.begin_pause(cx) {
-                return Progress::WaitsUntil(at);
-            }
-            self.ask_fallbacks(ticket, 0, cx);
-        }
-        let quorum = &self.plan.quorum;
         let mut progress = Progress::Waits;
         if !matches!(self.stage, PutStage::Replied) {
-            let is_reached = quorum.is_reached();
-            if !is_reached && quorum.can_still_be_reached() {
-                return Progress::Waits;
+            let is_reached = self.plan.holds_write(self.plan.quorum.answers(), self.absent, cx);
+            if !is_reached && let Some(progress) = self.pursue_quorum(ticket, cx) {
+                return progress;
             }
             let (receipt, token_low) = (self.plan.receipt(), self.key.token().low32());
             if let PutStage::Storing { object, begun, own_at, .. } =
@@ -351,6 +361,20 @@ impl Put {
             progress = Progress::Settled;
         }
         progress
+    }
+
+    /// Does what a write without its quorum can still do. `None` if that is nothing.
+    #[inline]
+    fn pursue_quorum(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Option<Progress> {
+        if self.order.has_conflicts() && self.repeat_if_due(cx) {
+            return Some(Progress::NextRound);
+        }
+        if self.may_succeed(cx) {
+            return Some(Progress::Waits);
+        }
+        self.send_withheld(ticket, cx);
+        self.ask_stand_ins(ticket, 0, cx);
+        if self.may_succeed(cx) { Some(Progress::Waits) } else { self.begin_pause(cx).map(Progress::WaitsUntil) }
     }
 
     /// Asks the replicas that lack the write to fetch it.
@@ -376,7 +400,7 @@ impl Put {
     #[inline]
     pub(super) fn push(&self, place: usize, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let PutStage::Storing { object, .. } = &self.stage else { return false };
-        let terms = WriteTerms { reports_conflict: self.order.is_checked };
+        let terms = WriteTerms { reports_conflict: self.order.is_checked, absent: self.absent };
         let message = PeerMessage::Replicate { ticket, key: self.key.clone(), object: object.clone(), terms };
         cx.send(&self.plan, place, message)
     }

@@ -9,7 +9,7 @@
 //! If the coordinator is the one that is behind, [`super::next_round`] sends the write in the new epoch.
 
 use super::operation::{Put, PutStage};
-use crate::limits::{BROKEN_LINK_AWAITED_FOR, EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, WINDOW_BUSY_PAUSE};
+use crate::limits::{BROKEN_LINK_AWAITED_FOR, EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, FALLBACK_AFTER, WINDOW_BUSY_PAUSE};
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -30,8 +30,15 @@ pub(super) struct Resend {
     retries: u8,
     /// The replicas that have got no copy, because they are left behind.
     withheld: ReplicaSet,
-    /// True while the write's timer is set for the next retry.
-    is_pausing: bool,
+    /// Set while the write's timer is set for the next retry.
+    pause: Option<Pause>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Pause {
+    BeforeResend,
+    /// Other replicas are absent than the write has named, or their leases have not lapsed.
+    BeforeRound,
 }
 
 impl Resend {
@@ -54,6 +61,10 @@ impl Resend {
         }
     }
 
+    pub(super) fn take_pause(&mut self) -> Option<Pause> {
+        self.pause.take()
+    }
+
     pub(super) fn withhold(&mut self, place: usize) {
         self.withheld.set(place);
     }
@@ -70,39 +81,37 @@ impl Resend {
 
 impl Put {
     /// Returns the time at which to send the write again, if the nodes that may be asked again could complete its
-    /// quorum. Fallbacks are preferred to nodes that are overloaded or cut off, and after some retries also to those in
-    /// another epoch.
+    /// quorum, or if a round with other stand-ins could.
     pub(super) fn begin_pause(&mut self, cx: &Context<'_>) -> Option<Instant> {
-        self.resend.forget_cut_off(cx.now.instant);
+        let now = cx.now.instant;
+        self.resend.forget_cut_off(now);
         let Resend { other_epoch, overloaded, cut_off, cut_off_until, retries, .. } = self.resend;
-        let suffice = |asked_again: ReplicaSet| {
-            let mut hoped = self.plan.quorum;
-            hoped.ask_again(asked_again);
-            hoped.can_still_be_reached()
-        };
+        let suffice = |asked_again| self.plan.holds_write(self.plan.quorum.hoped().or(asked_again), self.absent, cx);
         let awaits_epoch = retries < EPOCH_RETRIES_MAX && suffice(other_epoch);
-        let is_last_hope = || suffice(other_epoch.or(overloaded).or(cut_off)) && !self.plan.is_possible(cx);
         let pause = EPOCH_RETRY_AFTER * (1 << retries.min(EPOCH_RETRIES_MAX - 1));
-        let at = cx.now.instant + if awaits_epoch { pause } else { pause.max(WINDOW_BUSY_PAUSE) };
+        let at = now + if awaits_epoch { pause } else { pause.max(WINDOW_BUSY_PAUSE) };
         let at = if cut_off.is_empty() { at } else { at.min(cut_off_until) };
-        self.resend.is_pausing = matches!(self.stage, PutStage::Storing { .. })
-            && (awaits_epoch || is_last_hope())
-            && at < self.plan.deadline
-            && !is_planted(Planted::NewEpochFailsPut);
-        self.resend.is_pausing.then_some(at)
+        let absence = self.plan.absence(cx);
+        let needs_round = absence.map_or(ReplicaSet::NONE, |absence| absence.replicas) != self.absent;
+        let (pause, at) = if needs_round {
+            // The replicas may return before their leases lapse.
+            (Pause::BeforeRound, absence.map_or(now, |absence| absence.from.clamp(now, now + FALLBACK_AFTER)))
+        } else if suffice(other_epoch.or(overloaded).or(cut_off)) && !is_planted(Planted::NewEpochFailsPut) {
+            (Pause::BeforeResend, at)
+        } else {
+            return None;
+        };
+        self.resend.pause = Some(pause);
+        (at < self.plan.deadline).then_some(at)
     }
 
-    /// Sends the write again after the pause that [`Put::begin_pause`] has begun. Returns false if there is none.
-    pub(super) fn resend_after_pause(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
+    /// Sends the write again after a [`Pause::BeforeResend`].
+    pub(super) fn resend_after_pause(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
         let resend = &mut self.resend;
-        if !core::mem::take(&mut resend.is_pausing) {
-            return false;
-        }
         resend.retries = EPOCH_RETRIES_MAX.min(resend.retries + 1);
         let places = core::mem::take(&mut resend.other_epoch).or(core::mem::take(&mut resend.overloaded));
         let places = places.or(resend.cut_off.and(self.plan.quorum.failed()));
         self.send_again(places, ticket, cx);
-        true
     }
 
     /// Sends the write again to the nodes that have refused it for a passing reason, because the others are slow: they

@@ -15,7 +15,7 @@ use crate::wire::reply::Refusal;
 /// Checks the preconditions of a write that can change while it waits: disk, clock, reachable replicas and deadline.
 pub(super) fn check_possible(plan: &Plan, is_tombstone: bool, cx: &Context<'_>) -> Result<(), Refusal> {
     cx.state.check_write(is_tombstone, cx.now)?;
-    if !plan.is_possible(cx) {
+    if !plan.is_write_possible(cx) {
         return Err(Refusal::NotEnoughReplicas);
     }
     if plan.deadline <= cx.now.instant {

@@ -143,6 +143,12 @@ impl Hints {
         self.held.get(&group).is_some_and(|held| self.bytes_max < held.bytes)
     }
 
+    /// The groups with hints that `node` has not fetched, in ascending order. `None` until the hints are counted.
+    pub(crate) fn unfetched_by(&self, node: NodeId) -> Option<impl Iterator<Item = ReplicaGroup>> {
+        let unfetched = self.held.iter().filter(move |(_, held)| !held.is_handed_to(node));
+        (self.count == Count::Done).then(|| unfetched.map(|(group, _)| *group))
+    }
+
     pub(crate) fn mark(&self) -> HintMark {
         self.mark
     }

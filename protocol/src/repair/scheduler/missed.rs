@@ -6,7 +6,7 @@ use core::num::NonZeroU16;
 use super::unreachable::Coordinator;
 use super::{BehindCause, RepairScheduler};
 use crate::limits::{AUDIT_SOURCE_AWAITED_FOR, COMPARE_AFTER_LOSS};
-use crate::node::PeerShard;
+use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::ring::ReplicaGroup;
 
@@ -39,6 +39,17 @@ impl RepairScheduler {
     pub(crate) fn missed_something(&mut self, now: Instant) {
         self.note_cause(BehindCause::ReplicasChanged);
         (0..self.pairs.len()).for_each(|place| self.fall_behind(place, now));
+    }
+
+    /// True if `source` is a replica of `group`, and may have writes of it that this replica has missed.
+    pub(crate) fn lacks_writes_of(&self, group: ReplicaGroup, source: NodeId) -> bool {
+        self.place(group, source).is_some_and(|place| !self.pairs[place].is_pulled())
+    }
+
+    /// Like [`RepairScheduler::lacks_writes_of`], for any group of `peer`.
+    pub(crate) fn is_behind_shard(&self, peer: PeerShard, shards: NonZeroU16) -> bool {
+        let mut behind = self.pairs.iter().filter(|pair| pair.source == peer.node && !pair.is_pulled());
+        0 < self.tally.behind && behind.any(|pair| self.bits.shard_of(pair.group.vnode, shards) == peer.shard)
     }
 
     /// Records that `peer` is coordinating a Paxos write to a key that it does not replicate. Such a peer may

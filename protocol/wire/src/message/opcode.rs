@@ -132,5 +132,7 @@ numbered! {
         KnownBounds = 0xb3,
         Bound = 0xb4,
         WriteConflict = 0xb5,
+        WantLease = 0xb6,
+        Lease = 0xb7,
     }
 }

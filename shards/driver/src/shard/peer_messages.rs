@@ -91,7 +91,8 @@ impl Shard {
         if let PeerMessage::Fetch { ticket, key, digest_only, cover } = &mut message
             && let Some(answer) = self.answer_fetch(now, (from, stamp), (*ticket, key), *digest_only, cover)
         {
-            let answer = PeerMessage::Fetched { ticket: *ticket, answer };
+            let answer =
+                PeerMessage::Fetched { ticket: *ticket, answer, doubt: self.core.doubt_of(now, key.borrowed()) };
             return self.peers.send_at_once(from, stamp.epoch, answer, now.instant, out);
         }
         match message {
