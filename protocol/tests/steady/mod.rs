@@ -83,7 +83,9 @@ fn answer(effect: Effect, now: Now, held: &LoadResult, done: &mut u64) -> Option
         (PeerMessage::Fetch { ticket, .. }, LoadResult::Object { object, .. }) => {
             PeerMessage::Fetched { ticket, answer: FetchAnswer::Digest(object.digest()), doubt: None }
         }
-        (PeerMessage::Fetch { ticket, .. }, _) => PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing, doubt: None },
+        (PeerMessage::Fetch { ticket, .. }, _) => {
+            PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing, doubt: None }
+        }
         _ => return None,
     };
     Some(Event::Message { from: to, stamp: Stamp::new(epoch, now), message })

@@ -54,6 +54,11 @@ pub enum Fault {
     Clone { nodes: Vec<Seat> },
     /// Cuts the power of a node. It continues on the copy made earlier, which gets a new ID.
     RollBack { node: Seat },
+    /// Like `RollBack`, but the directory keeps its ID and its incarnation, as with a snapshot of the machine. It is
+    /// skipped unless all partners have seen a later state.
+    Revert { node: Seat },
+    /// All members in the rack of this node lose their power and their data directories.
+    LoseRack { node: Seat },
     /// These nodes write their memtables to the sorted stores, as before a backup.
     Checkpoint { nodes: Vec<Seat> },
     /// Corrupts all objects in a node's sorted stores. The node notices only when it reads them.
@@ -213,6 +218,10 @@ pub enum FaultKind {
     Cloned,
     /// A node continued on an earlier state of its directory.
     RolledBack,
+    /// A node continued on a snapshot, which only its peers can tell from its latest state.
+    Reverted,
+    /// All nodes of a rack lost their directories at once.
+    LostRack,
     /// A stored object was corrupted.
     Rot,
     /// A crash lost unsynced bytes.

@@ -5,6 +5,7 @@
 
 mod churn;
 mod lags;
+mod outages;
 
 use core::time::Duration;
 
@@ -70,6 +71,7 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     if profile.has_lags {
         lags::draw(profile, random, end, &mut script);
     }
+    outages::draw(profile, random, end, &mut script);
     script.sort_by_key(|step| step.at);
     script.iter_mut().for_each(|step| step.at = Instant::from_millis(step.at.millis()));
     script.retain(|step| step.at < end);

@@ -75,6 +75,8 @@ pub struct Node {
     pub has_left: bool,
     /// Whether the next start finds that the data directory is a copy.
     pub is_copy: bool,
+    /// The shards that run on a snapshot, and have not noticed that yet.
+    pub unaware: Vec<bool>,
     /// A saved copy of the data directory.
     copy: Option<Copy>,
     identity: Identity,
@@ -123,6 +125,9 @@ struct Copy {
     sorted: Vec<SharedStore>,
     catalogues: Vec<MemoryHome>,
     durable_state: Option<DurableState>,
+    identity: Identity,
+    /// The clock bound in the log of each shard. It is known once the shard has recovered from that log.
+    bounds: Vec<Option<Hlc>>,
 }
 
 /// The durable identity, as the data directory keeps it.
@@ -162,6 +167,7 @@ impl Node {
             knocks_at: Instant(0),
             has_left: false,
             is_copy: false,
+            unaware: vec![false; count],
             copy: None,
             identity: Identity::default(),
             dealt: 0,
@@ -251,7 +257,28 @@ impl Node {
         let disks = self.disks.iter().map(SimDisk::copy).collect();
         let sorted = self.sorted.iter().map(SharedStore::copy).collect();
         let catalogues = self.catalogues.iter().map(MemoryHome::copy).collect();
-        self.copy = Some(Copy { disks, sorted, catalogues, durable_state: self.durable_state.clone() });
+        let (durable_state, bounds) = (self.durable_state.clone(), vec![None; self.disks.len()]);
+        self.copy = Some(Copy { disks, sorted, catalogues, durable_state, identity: self.identity, bounds });
+    }
+
+    /// Records the clock bound with which a shard starts, if that is its first start since the copy.
+    pub fn note_recovered_bound(&mut self, shard: usize, bound: Hlc) {
+        if let Some(copy) = &mut self.copy {
+            copy.bounds[shard].get_or_insert(bound);
+        }
+    }
+
+    /// The clock bound of a shard in the saved copy.
+    pub fn bound_of_copy(&self, shard: usize) -> Option<Hlc> {
+        self.copy.as_ref()?.bounds[shard]
+    }
+
+    /// Restores the saved copy with its identity, so that nothing on the machine shows the change.
+    pub fn revert(&mut self) {
+        let Some(identity) = self.copy.as_ref().map(|copy| copy.identity) else { return };
+        self.put_copy_back();
+        self.identity = identity;
+        self.unaware.fill(true);
     }
 
     /// Whether the saved copy is of the current data directory. The cluster refuses a copy of a former one.
@@ -267,7 +294,7 @@ impl Node {
 
     /// Restores the saved copy. The node starts with a new incarnation.
     pub fn put_copy_back(&mut self) {
-        let Some(Copy { disks, sorted, catalogues, durable_state }) = self.copy.take() else { return };
+        let Some(Copy { disks, sorted, catalogues, durable_state, .. }) = self.copy.take() else { return };
         self.catalogues = catalogues;
         (self.disks, self.sorted, self.durable_state) = (disks, sorted, durable_state);
         self.identity.is_clean = false;

@@ -5,6 +5,7 @@
 
 mod churn;
 mod faults;
+mod outages;
 mod settings;
 mod workloads;
 
@@ -18,6 +19,7 @@ use crate::random::{Permille, Random};
 use crate::store_cost::PageSize;
 
 pub use faults::{DiskMix, NetworkMix, StepWeights};
+pub use outages::Outages;
 pub use workloads::{RegisterMix, WorkloadMix};
 
 /// The parameters that a seed determines before the run begins.
@@ -44,6 +46,7 @@ pub struct Profile {
     pub clones: bool,
     /// Whether one node continues on an earlier state of its directory.
     pub rolls_back: bool,
+    pub outages: Outages,
     pub network: NetworkMix,
     pub disk: DiskMix,
     /// Each node's wall clock is off by up to this much from the start.
@@ -152,6 +155,7 @@ impl Profile {
             loses_files: false,
             clones: false,
             rolls_back: false,
+            outages: Outages::None,
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             rewinds_clocks: false,
@@ -198,9 +202,7 @@ impl Profile {
         self.loses_files = random.happens(Permille(300)) && self.survives_losses && !self.loses_nothing;
         // Copies that also have new addresses need an operator to restore their votes.
         self.clones = random.happens(Permille(300)) && self.survives_losses && !self.steps.has(&[FaultKind::Moved]);
-        if random.happens(Permille(200)) && self.survives_losses && !self.loses_nothing {
-            self.roll_back();
-        }
+        self.rolls_back = random.happens(Permille(200)) && self.survives_losses && !self.loses_nothing;
         // Earlier versions cannot read a topology with compression.
         self.compresses = random.happens(Permille(400)) && !self.has_old_peers;
         // The other runs have none, because pulls could hide mistakes of hints and read repair.
@@ -215,15 +217,6 @@ impl Profile {
         self.moves_between_faults = true;
         self.step_gap = MILLI * 3000;
         self.workload.spread_over(Duration::from_secs(20));
-    }
-
-    /// Rolls one directory back. Until that replica has caught up, a majority may lack a write. So no keys move, and no
-    /// watcher runs.
-    fn roll_back(&mut self) {
-        (self.rolls_back, self.has_watchers, self.has_feeds) = (true, false, false);
-        [FaultKind::NewRing, FaultKind::NewRack, FaultKind::Replaced]
-            .into_iter()
-            .for_each(|kind| self.steps.set(kind, 0));
     }
 
     /// Makes the rollbacks so long that sweeps pass between a copy and its return, while many keys are deleted for good.
@@ -293,6 +286,7 @@ impl Profile {
             loses_files: false,
             clones: false,
             rolls_back: false,
+            outages: Outages::None,
             network: NetworkMix { latency: (MILLI / 10, MILLI), held_max: MILLI * 3000, ..NetworkMix::default() },
             disk: DiskMix { latency: (MILLI / 10, MILLI), kept: Permille(0), garbled: Permille(0), piece_bytes: 4096 },
             clock_skew: Duration::ZERO,
@@ -367,6 +361,8 @@ impl Profile {
             (FaultKind::LostFile, self.loses_files),
             (FaultKind::Cloned, self.clones),
             (FaultKind::RolledBack, self.rolls_back),
+            (FaultKind::Reverted, self.outages == Outages::Reverts),
+            (FaultKind::LostRack, self.outages == Outages::Racks),
             (FaultKind::Compression, self.compresses),
             (FaultKind::OldPeer, self.has_old_peers),
             (FaultKind::Lag, self.has_lags),

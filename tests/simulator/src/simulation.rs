@@ -58,6 +58,8 @@ const SIZE_EVERY: u64 = 10;
 /// The share of seeds in which the ring changes without a pause, and the share of the others that have lags.
 const CHURNS: Permille = Permille(400);
 const LAGS: Permille = Permille(400);
+/// The share of the seeds without churn that have long faults of machines and racks.
+const OUTAGES: Permille = Permille(300);
 /// Answered writes and reads that a single run must have.
 const RUN_ANSWERS_MIN: u64 = 3;
 
@@ -109,6 +111,8 @@ pub fn profile_of(seed: u64) -> Profile {
     // The loss of most keepers needs a ring at rest, and is too rare to give way.
     if random.happens(CHURNS) && !profile.steps.has(&[FaultKind::Recovered]) {
         profile.churn(&mut random);
+    } else if random.happens(OUTAGES) && !profile.steps.has(&[FaultKind::Recovered]) {
+        profile.add_outages(&mut random);
     } else if profile.rolls_back && random.happens(Permille(700)) {
         profile.outlive_deletes();
     }

@@ -5,6 +5,9 @@
 //! decides whether the value must still be present. In the last-write-wins keyspace, it means that the returned version
 //! has the same dot or a greater one.
 //!
+//! A read of a majority whose receipt says `strict` must also have seen the writes that stand-ins have taken. Without a
+//! partition, that holds for any receipt.
+//!
 //! A refused write must have no effect: no replica ever logs it.
 //!
 //! After the faults are healed, every read must see every acknowledged write, including sloppy ones.
@@ -30,9 +33,16 @@ pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
 }
 
 /// The dot of a write, if the write took effect.
+///
+/// A write has several if it was repeated after a conflict, or forwarded twice. In last-write-wins it is then the greatest
+/// one that the reply names, and otherwise the first.
 pub fn dot_of(evidence: &Evidence<'_>, key: Key, id: OpId) -> Option<Dot> {
-    // A write that was forwarded to two coordinators has two dots. The first causally precedes the acknowledged one.
-    evidence.dots.of_write(key, id).map(|(dot, _)| dot).next()
+    let dots = || evidence.dots.of_write(key, id).map(|(dot, _)| dot);
+    let named = match &evidence.history.operation(id).outcome {
+        Outcome::Written { seen, .. } if key.lww => dots().filter(|dot| seen.covers(*dot)).last(),
+        _ => None,
+    };
+    named.or_else(|| dots().next())
 }
 
 fn acknowledged_writes(evidence: &Evidence<'_>, key: Key) -> Result<Vec<(OpId, Dot)>, Violation> {

@@ -25,7 +25,7 @@ impl Evidence<'_> {
             .filter(move |(_, birth)| birth.purge_at.is_some_and(|purge_at| Some(purge_at) <= horizon));
         let covering = deletes.filter(move |(dot, birth)| match key.lww {
             true => version <= *dot,
-            false => version == *dot || in_view(self, *dot, birth).covers(version),
+            false => version == *dot || in_view(self, birth).covers(version),
         });
         covering.map(|(_, birth)| birth.writer)
     }

@@ -26,6 +26,8 @@ pub struct Birth {
     pub purge_at: Option<Hlc>,
     /// The object's version vector, including the new dot.
     pub seen: VersionVector,
+    /// The versions of the object, including the new one.
+    pub siblings: Vec<Dot>,
 }
 
 #[derive(Debug, Default)]
@@ -123,7 +125,8 @@ impl Dots {
         let expiry = sibling.and_then(|sibling| sibling.kind.expires_at());
         let expired = expiry.and_then(|expiry| expiry.expiry_after(CLOCK_SKEW_MAX)).map(|expired| expired.max(dot.hlc));
         let purge_at = if tombstone { Some(dot.hlc) } else { expired };
-        self.births.insert((key, dot), Birth { purge_at, writer, made, tombstone, seen: object.seen() });
+        let siblings = object.siblings().map(|sibling| sibling.dot).collect();
+        self.births.insert((key, dot), Birth { purge_at, writer, made, tombstone, seen: object.seen(), siblings });
         Ok(())
     }
 

@@ -21,6 +21,8 @@ use crate::history::{History, Key, OpId, Operation};
 #[derive(Clone, Debug)]
 pub struct KeyLoss {
     pub node: Seat,
+    /// The node that the fault has aimed at. The losses of a rack have one origin, and count as that of one node.
+    pub origin: Seat,
     pub key: Key,
     /// The versions that the node held.
     pub held: VersionVector,
@@ -100,6 +102,11 @@ impl Losses {
         self.open.iter().chain(&self.repaired).any(|loss| (loss.node, loss.key) == (node, key))
     }
 
+    /// Whether any node has ever lost its copy of `key`.
+    pub fn has_hit_key(&self, key: Key) -> bool {
+        self.open.iter().chain(&self.repaired).any(|loss| loss.key == key)
+    }
+
     /// Whether this write may be lost, although it was acknowledged.
     pub fn excuses(&self, id: OpId) -> bool {
         self.excused.contains(&id)
@@ -121,5 +128,5 @@ fn is_on_majority(write: &Operation) -> bool {
 }
 
 fn count_nodes<'a>(losses: impl Iterator<Item = &'a KeyLoss>) -> usize {
-    losses.map(|loss| loss.node).collect::<BTreeSet<_>>().len()
+    losses.map(|loss| loss.origin).collect::<BTreeSet<_>>().len()
 }

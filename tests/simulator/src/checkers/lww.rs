@@ -2,8 +2,8 @@
 //!
 //! - A read returns exactly the write whose dot its context names, unless that write may have expired.
 //! - Of two acknowledged writes to a key, the later has the greater dot if its context covered the earlier, or if all
-//!   replicas acknowledged the earlier and only replicas acknowledged the later. Neither case depends on clocks. If all
-//!   clocks agree, it suffices that the later write started after the earlier was acknowledged.
+//!   replicas acknowledged the earlier and only replicas acknowledged the later, or if it started after the earlier was
+//!   acknowledged and their quorums meet. No case depends on clocks. If all clocks agree, the quorums need not meet.
 //! - In the end, every read of all replicas returns the greatest dot that any replica holds, and no acknowledged write
 //!   has a greater one.
 
@@ -54,15 +54,17 @@ fn check_order(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
         for (later_id, later, later_dot) in &written {
             // A fallback node does not know the versions that the replicas hold.
             let is_known = later.is_strict() && earlier.is_on_all() && !evidence.losses.excuses(*earlier_id);
-            let on_all = is_known && earlier.is_before(later) && !evidence.is_rolled_back(earlier, later);
+            let on_all = is_known && earlier.is_before(later);
+            let by_quorum = evidence.must_replace((*earlier_id, earlier), later);
             let in_view = later.context.covers(*earlier_dot) && earlier_id != later_id;
             let by_clock = evidence.clocks_agree && earlier.is_before(later);
-            if (on_all || in_view || by_clock) && later_dot <= earlier_dot {
+            if (on_all || in_view || by_quorum || by_clock) && later_dot <= earlier_dot {
                 return Err(broken(format!(
                     "{later_id} ({later_dot:?}) loses against {earlier_id} ({earlier_dot:?}) on {key}, which {}",
                     match (in_view, on_all) {
                         (true, _) => "it was made to replace",
                         (false, true) => "all replicas had before",
+                        (false, false) if by_quorum => "a quorum had acknowledged before",
                         (false, false) => "was acknowledged before by equal clocks",
                     },
                 )));

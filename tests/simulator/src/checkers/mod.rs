@@ -38,7 +38,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
 
 use crate::fault::Seat;
-use crate::history::{History, Key, Operation};
+use crate::history::{History, Key, OpId, Operation};
 use dots::Dots;
 use losses::Losses;
 
@@ -75,8 +75,10 @@ pub struct Evidence<'a> {
     pub copies: &'a [Copy],
     /// The losses of stored data, and the writes that they excuse.
     pub losses: &'a Losses,
-    /// When a data directory was rolled back.
-    pub rolled_back_at: Option<Instant>,
+    /// Whether all nodes have always spoken the current version of the peer protocol.
+    pub is_upgraded: bool,
+    /// Whether the network has delivered every message between two running nodes, in time.
+    pub is_connected: bool,
     /// The times at which the ring was replaced.
     pub ring_changes: &'a [Instant],
     /// Each sweep horizon and the time at which it took effect. Tombstones up to the horizon may be purged.
@@ -95,16 +97,27 @@ impl Evidence<'_> {
     /// Whether the read must have seen this write. After a ring change, the new replicas have only the writes that a
     /// majority of the old ones had; other writes reach them later.
     pub fn must_meet(&self, write: &Operation, read: &Operation) -> bool {
-        let is_left_behind =
-            self.ring_changes.iter().any(|at| write.started <= *at && *at <= read.ended.unwrap_or(*at));
-        let is_kept = (write.is_of_most() || !is_left_behind) && !self.is_rolled_back(write, read) && !read.is_cut_off;
-        self.healed_at <= read.started || write.meets(read) && is_kept
+        let is_kept = (write.is_of_most() || !self.has_ring_changed(write, read)) && !read.is_cut_off;
+        self.healed_at <= read.started || write.meets(read) && is_kept || self.must_find_stand_ins(write, read)
     }
 
-    /// Whether `later` may have met a replica that had lost `write` in a rollback and had not caught up.
-    pub fn is_rolled_back(&self, write: &Operation, later: &Operation) -> bool {
-        let is_between = |at: Instant| write.started <= at && at <= later.ended.unwrap_or(at);
-        self.rolled_back_at.is_some_and(is_between) && later.started < self.healed_at
+    /// Whether the read must have seen this write, although stand-ins have taken it. Without a partition that holds
+    /// whatever its receipt says.
+    fn must_find_stand_ins(&self, write: &Operation, read: &Operation) -> bool {
+        let are_of_most = write.is_of_most() && read.is_of_most() && 1 < write.replicas;
+        let has_all_copies = !self.has_ring_changed(write, read) && !self.losses.has_hit_key(write.key);
+        let is_promised = read.is_strict() || self.is_connected && !write.is_strict();
+        self.is_upgraded && are_of_most && has_all_copies && is_promised
+    }
+
+    /// Whether the write `later` must replace `earlier`, because it began afterwards and their quorums share a replica.
+    pub fn must_replace(&self, (id, earlier): (OpId, &Operation), later: &Operation) -> bool {
+        let is_kept = (earlier.is_of_most() || !self.has_ring_changed(earlier, later)) && !self.losses.excuses(id);
+        self.is_upgraded && earlier.is_before(later) && earlier.meets(later) && is_kept
+    }
+
+    fn has_ring_changed(&self, write: &Operation, later: &Operation) -> bool {
+        self.ring_changes.iter().any(|at| write.started <= *at && *at <= later.ended.unwrap_or(*at))
     }
 }
 

@@ -104,7 +104,7 @@ impl HistoryBuilder {
 
     /// Records that a node loses its copy of `key`, while other replicas hold `elsewhere`.
     fn lose(&mut self, node: usize, key: Key, held: VersionVector, elsewhere: &[VersionVector]) {
-        let loss = KeyLoss { node: Seat(node), key, held, elsewhere: elsewhere.to_vec() };
+        let loss = KeyLoss { node: Seat(node), origin: Seat(node), key, held, elsewhere: elsewhere.to_vec() };
         self.losses.record_and_excuse(loss, &self.history, &self.dots);
     }
 
@@ -113,7 +113,8 @@ impl HistoryBuilder {
             history: &self.history,
             dots: &self.dots,
             copies: &self.copies,
-            rolled_back_at: None,
+            is_upgraded: true,
+            is_connected: false,
             ring_changes: &[],
             horizons: &[],
             is_swept: false,
@@ -212,7 +213,7 @@ fn a_loss_is_survivable_if_a_majority_has_acknowledged_each_write_or_another_rep
     for (required, is_elsewhere, is_survivable) in [(QUORUM, false, true), (1, true, true), (1, false, false)] {
         let (told, held) = missed_write(required);
         let elsewhere = vec![if is_elsewhere { held.clone() } else { nothing() }];
-        let loss = KeyLoss { node: Seat(0), key: LWW, held, elsewhere };
+        let loss = KeyLoss { node: Seat(0), origin: Seat(0), key: LWW, held, elsewhere };
         assert_eq!(loss.is_survivable(&told.history, &told.dots), is_survivable, "W = {required}");
     }
 }

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use clap::ValueEnum;
 
-use super::{DiskMix, NetworkMix, Profile, RegisterMix, SmallLimits, StepWeights, WorkloadMix};
+use super::{DiskMix, NetworkMix, Outages, Profile, RegisterMix, SmallLimits, StepWeights, WorkloadMix};
 use crate::fault::{self, FaultKind};
 use crate::random::Permille;
 use crate::store_cost::PageSize;
@@ -46,7 +46,8 @@ impl Profile {
             site, shards, joining, racks, vnode_bits, loses_nothing, survives_losses, loses_files, clones, rolls_back,
             clock_skew, clock_jump, rewinds_clocks, retimes, steps, step_gap, redis_clients, has_watchers, has_feeds,
             sweep_interval, is_cold, checks_status, checks_replicas, has_costs, has_old_peers, small_limits, page,
-            fill_bytes_a_second, compresses, pull_gap, has_early_steps, moves_between_faults, has_lags, churns;
+            fill_bytes_a_second, compresses, pull_gap, has_early_steps, moves_between_faults, has_lags, churns,
+            outages;
             network, disk, workload, registers
         } = self);
         settings!(
@@ -129,6 +130,16 @@ macro_rules! plain_values {
 }
 
 plain_values!(bool, u8, u16, u32, u64, usize, NonZeroU64);
+
+impl Value for Outages {
+    fn to_text(&self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    fn parse(words: &[&str]) -> Result<Self, String> {
+        Outages::from_str(exactly::<1>(words)?[0], true)
+    }
+}
 
 impl Value for Permille {
     fn to_text(&self) -> String {

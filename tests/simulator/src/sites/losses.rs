@@ -1,6 +1,6 @@
 //! The conditions of the claims of two sites: which writes a loss of data may have taken from a majority.
 //!
-//! One loss at a time excuses nothing. Losses that overlap, and a rollback, affect only the writes that were sent before
+//! One loss at a time excuses nothing. Losses that overlap affect only the writes that were sent before
 //! them. A standby has no excuse once an operator has declared its loss, or has made it copy again.
 
 use rondo_protocol::ring::ObjectKey;
@@ -51,10 +51,7 @@ impl SiteLosses {
         for (site, world) in worlds.iter_mut().enumerate() {
             let unaffected = if site == standby { &mut self.of_standby } else { &mut self.of_primary };
             match world.majority_loss.take() {
-                Some(MajorityLoss::Rollback) => {
-                    unaffected.held_from = sent;
-                    self.undropped_before[site] = self.dropped_before[site];
-                }
+                Some(MajorityLoss::Rollback) => self.undropped_before[site] = self.dropped_before[site],
                 Some(MajorityLoss::Overlapping) => *unaffected = Unaffected { held_from: sent, kept_from: sent },
                 None => {}
             }

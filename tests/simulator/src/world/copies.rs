@@ -1,9 +1,10 @@
-//! The faults in which a node continues on a copy of its data directory, and recognises it as a copy.
+//! The faults in which a node continues on a copy of its data directory.
 //!
-//! A *clone* is a copy of the newest state, as after a move to another disk. It excuses nothing. A *rollback* returns to
-//! an earlier copy. The node then serves stale data until it has caught up, and has forgotten its promises for
-//! registers. All else must hold, and in the end no write is lost.
+//! A *clone* is a copy of the newest state, as after a move to another disk. A *rollback* returns to an earlier copy. The
+//! node recognises both as copies. A *revert* returns to a snapshot, which only the peers can tell from the newest state.
+//! The last two are losses of that node's data, and excuse no more than a lost disk.
 
+use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::topology::{DurableState, Member};
 use rondo_storage::{Wound, Wounds};
 
@@ -11,6 +12,8 @@ use super::{MajorityLoss, World};
 use crate::cluster::original;
 use crate::disk::Work;
 use crate::fault::{DiskMode, FaultKind, Seat};
+use crate::node::Node;
+use crate::shard::SimShard;
 
 impl World {
     /// Cuts the power of these machines, and replaces their data directories with copies.
@@ -35,15 +38,41 @@ impl World {
         if !is_possible || !self.has_keepers_without(Some(seat)) || !self.admit_loss(seat, &self.history.keys()) {
             return;
         }
-        self.crash(&[seat]);
-        let node = &mut self.nodes[seat.0];
-        node.put_copy_back();
-        node.become_copy();
-        self.dots.forget_clocks(node.id);
-        (self.rolled_back_at, self.has_lost_majority) = (Some(self.now()), true);
-        self.majority_loss = Some(MajorityLoss::Rollback);
-        self.passing.on_rollback();
+        self.lose_past(seat, Node::put_copy_back);
+        self.nodes[seat.0].become_copy();
         self.coverage.met(FaultKind::RolledBack);
+    }
+
+    /// Like [`World::roll_back`], for a snapshot of the machine.
+    pub(super) fn revert(&mut self, seat: Seat) {
+        let is_possible = self.nodes[seat.0].has_copy() && self.is_recorded(seat) && self.have_seen_later_state(seat);
+        if is_possible && self.has_keepers_without(Some(seat)) && self.admit_loss(seat, &self.history.keys()) {
+            self.lose_past(seat, Node::revert);
+            self.coverage.met(FaultKind::Reverted);
+        }
+    }
+
+    fn lose_past(&mut self, seat: Seat, put_back: fn(&mut Node)) {
+        self.lose_registers(seat);
+        self.crash(&[seat]);
+        put_back(&mut self.nodes[seat.0]);
+        self.dots.forget_clocks(self.cluster.id(seat));
+        self.majority_loss.get_or_insert(MajorityLoss::Rollback);
+        self.passing.on_rollback();
+    }
+
+    /// Whether each partner of each shard of a serving machine has seen a later state of it than the saved copy.
+    fn have_seen_later_state(&self, seat: Seat) -> bool {
+        let node = &self.nodes[seat.0];
+        let is_seen = |(index, shard): (usize, &SimShard)| {
+            let own = PeerShard { node: node.id, shard: ShardIndex(index as u16) };
+            shard.driver.links().partners().all(|partner| {
+                let shards = self.nodes[self.cluster.seat(partner.peer.node).0].shards();
+                let seen = shards.get(usize::from(partner.peer.shard.0)).map(|other| other.core().bound_of(own));
+                node.bound_of_copy(index).is_some_and(|bound| Some(bound) < seen)
+            })
+        };
+        node.serving().is_some() && node.shards().iter().enumerate().all(is_seen)
     }
 
     /// Gives a starting node's directory a new ID if it is a copy, with the newest topology that a member can tell it.
@@ -57,13 +86,10 @@ impl World {
         // A node that is no member any more learns that as any other node does.
         let newest = newest.filter(|topology| topology.member(self.cluster.id(seat)).is_some());
         let topology = newest.unwrap_or(&stored.topology).clone();
-        if stored.topology.sweeps.are_outdated_by(topology.sweeps) {
-            self.nodes[seat.0].disks.iter().for_each(|disk| disk.set_mode(DiskMode::Healthy));
-            let wound = |disk| -> Work<_> {
-                Box::pin(async move { Wounds::add_stopped(&disk, Wound::of_new_directory(0)).await })
-            };
-            self.change_stopped_disks(seat, wound);
-        }
+        self.nodes[seat.0].disks.iter().for_each(|disk| disk.set_mode(DiskMode::Healthy));
+        let wound =
+            |disk| -> Work<_> { Box::pin(async move { Wounds::add_stopped(&disk, Wound::of_new_directory(0)).await }) };
+        self.change_stopped_disks(seat, wound);
         let state = DurableState::of_copy(stored, self.random.draw(), &seat.to_string(), topology);
         self.nodes[seat.0].disk = state.disk;
         state

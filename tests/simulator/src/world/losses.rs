@@ -4,6 +4,7 @@
 //! cluster must survive it. It then excuses nothing.
 
 use rondo_protocol::causality::VersionVector;
+use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::ObjectKey;
 use rondo_storage::{StorageError, Wounds};
 
@@ -29,8 +30,47 @@ impl World {
         }
         self.lose_registers(seat);
         if self.nodes[seat.0].serving().is_some() {
-            self.crash(&[seat]);
             self.coverage.met(FaultKind::LostDisk);
+        }
+        self.empty_disk(seat);
+    }
+
+    /// Destroys the data directories of all members in the rack of `seat`, if the cluster must survive that. It counts as
+    /// one loss, so it excuses no write that a majority of nodes has acknowledged, with or without stand-ins.
+    pub(super) fn lose_rack(&mut self, seat: Seat) {
+        self.close_repaired_losses();
+        let latest = self.cluster.latest();
+        let Some(rack) = latest.member(self.cluster.id(seat)).map(|member| &member.rack) else { return };
+        let is_lost = |node: NodeId| latest.member(node).is_some_and(|member| member.rack == *rack);
+        let members = self.cluster.members();
+        let lost: Vec<Seat> = members.iter().copied().filter(|member| is_lost(self.cluster.id(*member))).collect();
+        let keepers = latest.keepers();
+        let has_keepers = 2 * keepers.iter().filter(|keeper| is_lost(**keeper)).count() < keepers.len();
+        let is_at_rest = |member: &Seat| {
+            let is_recovering = matches!(self.nodes[member.0].state, NodeState::Recovering { .. });
+            self.is_recorded(*member) && self.knows_latest(*member) && !is_recovering
+        };
+        let is_repaired = self.losses.open().next().is_none() && self.lost_registers.is_empty();
+        if !has_keepers || !is_repaired || !members.iter().all(is_at_rest) {
+            return;
+        }
+        for member in &lost {
+            for key in self.history.keys() {
+                let loss = KeyLoss { origin: seat, ..self.loss_of(*member, key) };
+                self.losses.record_and_excuse(loss, &self.history, &self.dots);
+            }
+        }
+        for member in lost {
+            self.forget_durable_copies(member);
+            self.lost_registers.insert(member);
+            self.empty_disk(member);
+        }
+        self.coverage.met(FaultKind::LostRack);
+    }
+
+    fn empty_disk(&mut self, seat: Seat) {
+        if self.nodes[seat.0].serving().is_some() {
+            self.crash(&[seat]);
         }
         let (node, mix) = (&mut self.nodes[seat.0], self.profile.disk);
         let disks = (0..node.shards.get()).map(|_| SimDisk::new(mix, self.random.fork())).collect();
@@ -116,6 +156,13 @@ impl World {
 
     /// Closes the losses that their nodes have repaired.
     pub(crate) fn close_repaired_losses(&mut self) {
+        for node in &mut self.nodes {
+            for index in 0..node.shards().len() {
+                let core = node.shards()[index].core();
+                let has_noticed = core.is_rolled_back() || 0 < core.stats().vnodes_healed;
+                node.unaware[index] &= !has_noticed;
+            }
+        }
         let (cluster, nodes) = (&self.cluster, &self.nodes);
         self.losses.close(|seat, key| is_intact(cluster, &nodes[seat.0], &key.object_key()));
         let registers: Vec<ObjectKey> = self.register_keys().collect();
@@ -128,10 +175,6 @@ impl World {
 
     /// Records that a machine is about to lose its copies of `keys`. Returns false if the fault must be skipped.
     pub(super) fn admit_loss(&mut self, seat: Seat, keys: &[Key]) -> bool {
-        // A node that was rolled back does not report when it has repaired its loss.
-        if self.rolled_back_at.is_some() {
-            return false;
-        }
         // The history has none of the keys of two sites, so it cannot tell that one of them would lose its only copy.
         let view = self.cluster.latest_view();
         if self.profile.site.is_some() && view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1) {
@@ -166,7 +209,7 @@ impl World {
             *other != node && is_durable && !self.losses.open().any(|open| open == (*other, key))
         });
         let elsewhere = others.into_iter().filter_map(|other| self.versions_at(other, &object_key)).collect();
-        KeyLoss { node, key, held, elsewhere }
+        KeyLoss { node, origin: node, key, held, elsewhere }
     }
 
     /// The versions of a key that a node holds. `None` unless it serves.
@@ -178,7 +221,7 @@ impl World {
 
     /// Records that a machine loses register state. If another machine has not yet recovered from such a loss, a
     /// majority may have lost the state.
-    fn lose_registers(&mut self, seat: Seat) {
+    pub(super) fn lose_registers(&mut self, seat: Seat) {
         self.lost_registers.insert(seat);
         if 1 < self.lost_registers.len() {
             self.has_lost_majority = true;
@@ -195,10 +238,11 @@ impl World {
     }
 }
 
-/// Whether a node serves, has no wound in the virtual node of `key`, and has no damaged record of it.
+/// Whether a node serves, has no wound or unnoticed revert in the virtual node of `key`, and no damaged record of it.
 fn is_intact(cluster: &Cluster, node: &Node, key: &ObjectKey) -> bool {
     let index = usize::from(cluster.owning_shard(node.seat, key).0);
     node.shards().get(index).is_some_and(|shard| !shard.is_wounded_at(key))
+        && !node.unaware[index]
         && !node.sorted[index].directory().has_unreadable_files()
         && node.sorted[index].is_readable(key.token(), key.routed())
 }

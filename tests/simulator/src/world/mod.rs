@@ -54,7 +54,7 @@ use crate::fault::{Fault, FaultKind, Seat};
 use crate::history::History;
 use crate::network::Network;
 use crate::node::Node;
-use crate::profile::Profile;
+use crate::profile::{Outages, Profile};
 use crate::random::Random;
 use crate::registers::Registers;
 use crate::schedule::Schedule;
@@ -101,8 +101,6 @@ pub struct World {
     lost_registers: BTreeSet<Seat>,
     /// Whether a majority of the replicas may have lost agreed register state.
     pub(crate) has_lost_majority: bool,
-    /// When a data directory was rolled back. No data is destroyed after that.
-    pub(crate) rolled_back_at: Option<Instant>,
     /// The times at which the ring was replaced.
     pub(crate) ring_changes: Vec<Instant>,
     /// The epoch in which that has happened last.
@@ -237,7 +235,6 @@ impl World {
             losses: Losses::default(),
             lost_registers: BTreeSet::new(),
             has_lost_majority: false,
-            rolled_back_at: None,
             majority_loss: None,
             ring_changes: Vec::new(),
             ring_epoch: 0,
@@ -310,6 +307,7 @@ impl World {
             || profile.loses_files
             || profile.clones
             || profile.rolls_back
+            || profile.outages != Outages::None
             || profile.churns;
         let clocks_agree = profile.clock_skew.is_zero() && !restarts;
         Evidence {
@@ -317,7 +315,8 @@ impl World {
             dots: &self.dots,
             copies,
             losses: &self.losses,
-            rolled_back_at: self.rolled_back_at,
+            is_upgraded: !profile.has_old_peers,
+            is_connected: profile.outages == Outages::Restarts,
             ring_changes: &self.ring_changes,
             horizons: &self.horizons,
             is_swept,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use rondo_driver::{Introduction, Shard as Driver, ShardJob, ShardParts};
 use rondo_protocol::Event;
+use rondo_protocol::causality::Hlc;
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::repair::{RepairCommand, RepairLimits};
 use rondo_protocol::topology::TopologyChange;
@@ -121,6 +122,8 @@ impl World {
             Fault::Copy { node } => self.nodes[node.0].copy_directory(),
             Fault::Clone { nodes } => self.clone_directories(nodes),
             Fault::RollBack { node } => self.roll_back(*node),
+            Fault::Revert { node } => self.revert(*node),
+            Fault::LoseRack { node } => self.lose_rack(*node),
             Fault::PutBack { node } => {
                 self.forget_durable_copies(*node);
                 self.nodes[node.0].put_copy_back();
@@ -323,6 +326,7 @@ impl World {
             format!("{}/{}: {:?}", of.seat, of.shard.0, recovered.report)
         });
         let (repair, wal) = (self.repair_limits(), self.wal_limits());
+        self.nodes[of.seat.0].note_recovered_bound(index, Hlc(recovered.store.hlc_bound()));
         let named = self.nodes.iter().map(|node| node.address.as_str().into()).collect();
         let node = &mut self.nodes[of.seat.0];
         let parts = ShardParts {
