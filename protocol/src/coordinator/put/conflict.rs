@@ -109,7 +109,8 @@ impl Put {
         let own = own.entries().map(|(actor, hlc)| Dot { hlc, actor });
         let seen = conflicts.seen.iter().copied().chain(own).collect();
         let value = object.siblings().find_map(|sibling| sibling.kind.value());
-        self.stage = PutStage::Repeating { seen, value: value.map(|value| object.bytes().slice_ref(value)) };
+        let expiry = object.siblings().find_map(|sibling| sibling.kind.expires_at());
+        self.stage = PutStage::Repeating { seen, value: value.map(|value| object.bytes().slice_ref(value)), expiry };
         self.order = Order { is_checked: false, conflicts: None };
         cx.state.write_counters.writes_repeated += 1;
         true

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::conflict::Order;
 use super::resend::{Pause, Resend};
-use crate::causality::VersionVector;
+use crate::causality::{Hlc, VersionVector};
 use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::missed;
 use crate::coordinator::plan::Plan;
@@ -57,7 +57,7 @@ pub(super) enum PutStage {
     /// the write. `begun` is the time of the append, `own_at` the time at which the local copy became durable.
     Storing { object: EncodedObject, lsn: Lsn, begun: Instant, own_at: Option<Instant> },
     /// The first version has met a conflict, and the second one is not in the log yet. It replaces the versions `seen`.
-    Repeating { seen: VersionVector, value: Option<Bytes> },
+    Repeating { seen: VersionVector, value: Option<Bytes>, expiry: Option<Hlc> },
     /// The requester has its reply, but some replicas have not answered yet.
     Replied,
 }
@@ -129,7 +129,7 @@ impl Put {
     #[inline]
     pub(super) fn next_version(&self) -> Option<(&VersionVector, &Option<Bytes>)> {
         match &self.stage {
-            PutStage::Waiting { seen, value, .. } | PutStage::Repeating { seen, value } => Some((seen, value)),
+            PutStage::Waiting { seen, value, .. } | PutStage::Repeating { seen, value, .. } => Some((seen, value)),
             PutStage::Storing { .. } | PutStage::Replied => None,
         }
     }

@@ -1,6 +1,6 @@
 //! Turns a write into a version: checks that the write is allowed, assigns its dot, and builds the key's new object.
 
-use super::operation::Put;
+use super::operation::{Put, PutStage};
 use crate::causality::{ClockError, Dot, Hlc, VersionVector};
 use crate::coordinator::plan::Plan;
 use crate::event::LoadResult;
@@ -78,7 +78,11 @@ impl Put {
                     cx.members.view().sweeps.latest.time < dot.hlc || is_any_planted(),
                     "invariant 3 of sweeps: {dot:?} is not later than the latest sweep"
                 );
-                let kind = match (value.as_deref(), self.plan.expiry(cx.now)) {
+                let expiry = match self.stage {
+                    PutStage::Repeating { expiry, .. } => expiry,
+                    PutStage::Waiting { .. } | PutStage::Storing { .. } | PutStage::Replied => self.plan.expiry(cx.now),
+                };
+                let kind = match (value.as_deref(), expiry) {
                     (Some(value), Some(expiry)) => SiblingKind::Expiring(value, expiry),
                     (Some(value), None) => SiblingKind::Value(value),
                     (None, _) => SiblingKind::Tombstone,

@@ -37,7 +37,9 @@ pub fn check(evidence: &Evidence<'_>) -> Result<u64, Violation> {
 /// Whether this version may have expired before the read ended.
 pub fn may_be_over(evidence: &Evidence<'_>, birth: &Birth, read: &Operation) -> bool {
     let ended = read.ended.unwrap_or(read.until) + evidence.clock_difference;
-    expiry(evidence, birth).is_some_and(|expiry| expiry <= ended)
+    // A repeated write keeps the expiry of its first version.
+    let mut versions = evidence.dots.of_write(read.key, birth.writer);
+    versions.any(|(_, birth)| expiry(evidence, birth).is_some_and(|expiry| expiry <= ended))
 }
 
 /// The expiry time of a version, assuming exact clocks.
