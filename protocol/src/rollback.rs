@@ -10,6 +10,7 @@
 //!
 //! A comparison with the current bound would fail, because a peer that knows nothing may connect first, and its writes
 //! raise that bound. The memory of a machine may be reverted too, so every link is checked, and not only the first.
+//! A shard that has written and restarted before it meets a peer recognises the bound by its saved downtimes.
 //!
 //! Invariants:
 //!
@@ -44,12 +45,13 @@ pub(crate) fn on_known_bounds(
     cx: &mut Context<'_>,
 ) {
     cx.state.rollback.check_peer(peer, announced, cx.now.instant);
-    if !cx.state.rollback.check_own(peer, received, cx.now.instant) {
+    let was_down = cx.state.feeds.is_foreign_bound(received);
+    if !cx.state.rollback.check_own(peer, (received, was_down), cx.now.instant) {
         on_rollback(peer, operations, cx);
     }
     // A peer may have saved its old bound but not the next announcement. It must not find a loss twice.
-    if cx.state.clock.bound() < received {
-        cx.log_progress();
+    if cx.state.clock.bound() < received && cx.state.durability.check_append(false).is_ok() {
+        cx.raise_bound();
     }
     release_writes(operations, cx);
 }

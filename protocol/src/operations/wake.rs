@@ -34,6 +34,7 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
             Waiter::Operation(ticket) => ticket,
             Waiter::Bound(bound) => {
                 cx.state.clock.raise_bound(bound, cx.now.instant);
+                cx.state.feeds.on_bound_durable(bound);
                 cx.renew_bound_on_slow_disk();
                 retry_waiting(operations, cx);
                 continue;

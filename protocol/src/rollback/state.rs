@@ -96,12 +96,14 @@ impl RollbackCheck {
         }
     }
 
-    /// Returns false if `peer` has `received` a bound that this shard does not remember.
-    pub(super) fn check_own(&mut self, peer: PeerShard, received: Hlc, now: Instant) -> bool {
+    /// Returns false if `peer` has `received` a bound that this shard does not remember. `was_down` is true if the data
+    /// directory was not in use at that time.
+    pub(super) fn check_own(&mut self, peer: PeerShard, (received, was_down): (Hlc, bool), now: Instant) -> bool {
+        let is_foreign = was_down && self.at_start != AnnouncedBounds::AFTER_LOSS;
         let exchange = self.exchange(peer);
         exchange.has_checked = true;
         exchange.awaits_bound = true;
-        let is_remembered = exchange.announced.includes(received);
+        let is_remembered = exchange.announced.includes(received) && !is_foreign;
         self.unchecked.retain(|partner| partner.peer != peer);
         if !is_remembered {
             self.found_at = Some(now);
@@ -165,6 +167,11 @@ impl RollbackCheck {
             unchanged => unchanged,
         };
         self.actor != before && matches!(before, ActorCheck::Awaited { .. })
+    }
+
+    /// True from the start until the reachable partners have checked this shard.
+    pub(crate) fn awaits_checks(&self) -> bool {
+        matches!(self.actor, ActorCheck::Awaited { .. })
     }
 
     /// Records that no peer has taken a sibling of `key`.

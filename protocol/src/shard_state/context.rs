@@ -270,17 +270,23 @@ impl Context<'_> {
     /// Appends a new upper bound for the hybrid clock to the log, if one is needed.
     pub(crate) fn raise_bound(&mut self) {
         if let Some(bound) = self.state.clock.take_bound_to_append(self.now) {
-            let lsn = self.state.durability.count_append();
-            self.effects.push(Effect::Append { lsn, record: Record::HlcBound(bound) });
-            self.state.durability.park(lsn, Waiter::Bound(bound));
+            self.append_bound(bound);
         }
     }
 
-    /// Raises the bound after a change that has no record in the log, so that the peers notice if a rollback undoes it.
+    /// Raises the bound by one step after a change that has no record in the log, so that the peers notice if a rollback
+    /// undoes it. The wall clock stays out of it, because a wrong one would stop the writes of a shard that had none.
     pub(crate) fn log_progress(&mut self) {
         if self.state.durability.check_append(false).is_ok() {
-            self.raise_bound();
+            let bound = self.state.clock.take_step_to_append();
+            self.append_bound(bound);
         }
+    }
+
+    fn append_bound(&mut self, bound: Hlc) {
+        let lsn = self.state.durability.count_append();
+        self.effects.push(Effect::Append { lsn, record: Record::HlcBound(bound) });
+        self.state.durability.park(lsn, Waiter::Bound(bound));
     }
 
     /// If the disk is slow, logs the hybrid clock's next timestamp limit in advance, even if there are no writes. A

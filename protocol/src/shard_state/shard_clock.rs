@@ -221,6 +221,12 @@ impl ShardClock {
         Some(self.bound_appended)
     }
 
+    /// Returns the least bound that is higher than all logged ones. The caller must append it to the log.
+    pub(crate) fn take_step_to_append(&mut self) -> Hlc {
+        self.bound_appended = Hlc(self.bound_appended.0.saturating_add(1));
+        self.bound_appended
+    }
+
     /// Lets the clock advance up to the new upper limit `bound`. Called when the bound's log record has become durable.
     pub(crate) fn raise_bound(&mut self, bound: Hlc, now: Instant) {
         self.clock.raise_bound(bound);

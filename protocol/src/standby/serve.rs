@@ -82,6 +82,9 @@ fn admit(query: &PullQuery, cx: &Context<'_>) -> Result<(), Refusal> {
     if cx.state.standby.is_in_grace(view, cx.now.instant) || cx.state.future_keys.has_unretimed(view) {
         return Err(Refusal::Busy);
     }
+    if cx.state.rollback.awaits_checks() {
+        return Err(Refusal::Busy);
+    }
     // A replica that has lost data must not count either: it may lack a write that it has acknowledged.
     let is_asked = |group: ReplicaGroup| view.ring.bits().tokens(group.vnode).intersection(query.tokens).is_some();
     if cx.state.local_replica().is_recovering_any(view, is_asked) { Err(Refusal::Unreadable) } else { Ok(()) }

@@ -38,7 +38,7 @@ impl Losses {
                 tracing::info!(
                     shard,
                     vnodes = vnodes.len(),
-                    "the data directory is new: fetching its data from the other replicas"
+                    "the data directory is new or outdated: fetching its data from the other replicas"
                 );
             }
             self.losses = losses;

@@ -114,6 +114,18 @@ impl Feeds {
         self.timeline.downtimes.on_issued(watermark);
     }
 
+    pub(crate) fn on_bound_durable(&mut self, bound: Hlc) {
+        if self.is_foreign_bound(bound) {
+            self.timeline.downtimes.on_issued(bound);
+        }
+    }
+
+    /// True if this data directory has never had the clock bound `bound`. The single steps from the bound of a start
+    /// stay within a millisecond.
+    pub(crate) fn is_foreign_bound(&self, bound: Hlc) -> bool {
+        self.was_down_at(bound) && self.was_down_at(Hlc(bound.0.saturating_sub(Hlc::from_millis(1).0)))
+    }
+
     /// True if this data directory was not in use at `time`.
     pub(super) fn was_down_at(&self, time: Hlc) -> bool {
         self.timeline.downtimes.contains(time)
