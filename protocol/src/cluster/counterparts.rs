@@ -8,6 +8,7 @@ use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use crate::node::{NodeId, PeerShard, ShardIndex};
+use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{Copies, ReplicaGroup, VNodeBits};
 use crate::view::ClusterView;
 
@@ -33,7 +34,9 @@ pub(super) fn counterparts(
     let copies = view.copies().fold(Copies::default(), most);
     for vnode in view.ring.bits().vnodes_of(own, shards) {
         let group = ReplicaGroup { vnode, copies };
-        let stand_ins = view.stand_ins(group).places().map(|place| view.nodes_of(vnode)[place]);
+        // Keys with a single replica have no leases.
+        let stand_ins = if 1 < copies.ring { view.stand_ins(group) } else { ReplicaSet::NONE };
+        let stand_ins = stand_ins.places().map(|place| view.nodes_of(vnode)[place]);
         let holders: Vec<NodeId> = view.replicas(group).chain(stand_ins).collect();
         if holders.contains(&view.me) {
             let others = holders.into_iter().filter(|node| *node != view.me);
@@ -78,9 +81,9 @@ mod tests {
     #[test]
     fn ten_nodes_of_sixteen_shards_need_one_link_for_each_pair_of_counterparts() {
         // docs/spec/wire.md names these numbers.
-        assert_eq!(counts(10, 16, 16), (144, 100));
+        assert_eq!(counts(10, 16, 16), (144, 144));
         assert_eq!(counts(3, 1, 1), (2, 2));
-        assert_eq!(counts(100, 16, 16), (1584, 52));
+        assert_eq!(counts(100, 16, 16), (1584, 163));
     }
 
     #[test]

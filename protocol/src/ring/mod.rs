@@ -3,7 +3,7 @@
 mod even_shards;
 mod next_ring;
 mod plan;
-pub(crate) mod replica_set;
+pub mod replica_set;
 
 pub use even_shards::bits_for_even_shards;
 pub use next_ring::NextRing;

@@ -10,6 +10,7 @@ use rondo_protocol::ring::{ObjectKey, VNodeBits};
 use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
+use rondo_protocol::wire::request::QuorumKind;
 
 use crate::fault::Seat;
 use crate::history::Key;
@@ -37,10 +38,11 @@ impl Cluster {
         let founders = profile.shards.len() - profile.joining;
         let members = (0..founders).map(|seat| member(Seat(seat), first_disk(Seat(seat)), profile.racks)).collect();
         let bits = VNodeBits::new(profile.vnode_bits).expect("profiles have 1 to 16 bits");
+        let quorum = if profile.has_sloppy_keyspaces() { QuorumKind::Sloppy } else { QuorumKind::Strict };
         let keyspaces = vec![
-            Keyspace::new("lww", REPLICAS, ConflictPolicy::Lww),
+            Keyspace { quorum, ..Keyspace::new("lww", REPLICAS, ConflictPolicy::Lww) },
             Keyspace::new(registers::KEYSPACE, REPLICAS, ConflictPolicy::Register),
-            Keyspace::new("siblings", REPLICAS, ConflictPolicy::Siblings),
+            Keyspace { quorum, ..Keyspace::new("siblings", REPLICAS, ConflictPolicy::Siblings) },
         ];
         let founded = Topology::found((profile.site.unwrap_or(1), "sim"), bits, members, keyspaces, Access::default())
             .expect("the names n1, n2, … make a ring");

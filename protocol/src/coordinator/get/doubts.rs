@@ -16,7 +16,7 @@ use crate::coordinator::requester::Requester;
 use crate::object::EncodedObject;
 use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
-use crate::view::ConflictPolicy;
+use crate::view::{ConflictPolicy, Keyspace};
 use crate::wire::peer::Doubt;
 use crate::wire::request::QuorumKind;
 
@@ -92,13 +92,14 @@ impl Get {
         }
     }
 
-    /// True for a client's get of a majority, in a keyspace whose writes may have stand-ins.
+    /// True for a client's get of a majority, if it or its keyspace allows stand-ins.
     fn must_find_stand_ins(&self, cx: &Context<'_>) -> bool {
         let (view, quorum) = (cx.members.view(), &self.plan.quorum);
+        let is_sloppy = |keyspace: &Keyspace| keyspace.quorum == QuorumKind::Sloppy;
         matches!(self.requester, Requester::Client(_))
             && self.plan.policy != ConflictPolicy::Register
             && quorum.copies().max(2) / 2 < quorum.required()
             && view.site.is_primary()
-            && view.keyspace(self.key.keyspace()).is_some_and(|keyspace| keyspace.quorum != QuorumKind::Strict)
+            && (self.plan.is_sloppy || view.keyspace(self.key.keyspace()).is_some_and(is_sloppy))
     }
 }

@@ -10,8 +10,7 @@ use crate::history::Outcome;
 /// Checks every acknowledged put and delete of the siblings keyspace.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys().into_iter().filter(|key| !key.lww) {
-        let views: Vec<_> =
-            evidence.dots.of_key(key).map(|(dot, birth)| (dot, in_view(evidence, dot, birth))).collect();
+        let views: Vec<_> = evidence.dots.of_key(key).map(|(dot, birth)| (dot, in_view(evidence, birth))).collect();
         for (id, write) in evidence.history.of_key(key) {
             let Outcome::Written { seen, .. } = &write.outcome else { continue };
             if !evidence.dots.of_write(key, id).any(|(dot, _)| seen.covers(dot)) {

@@ -77,6 +77,7 @@ pub struct Evidence<'a> {
     pub losses: &'a Losses,
     /// Whether all nodes have always spoken the current version of the peer protocol.
     pub is_upgraded: bool,
+    pub has_sloppy_keyspaces: bool,
     /// Whether the network has delivered every message between two running nodes, in time.
     pub is_connected: bool,
     /// The times at which the ring was replaced.
@@ -107,7 +108,8 @@ impl Evidence<'_> {
         let are_of_most = write.is_of_most() && read.is_of_most() && 1 < write.replicas;
         let has_all_copies = !self.has_ring_changed(write, read) && !self.losses.has_hit_key(write.key);
         let is_promised = read.is_strict() || self.is_connected && !write.is_strict();
-        self.is_upgraded && are_of_most && has_all_copies && is_promised
+        let allows_stand_ins = read.is_sloppy || self.has_sloppy_keyspaces;
+        self.is_upgraded && allows_stand_ins && are_of_most && has_all_copies && is_promised
     }
 
     /// Whether the write `later` must replace `earlier`, because it began afterwards and their quorums share a replica.

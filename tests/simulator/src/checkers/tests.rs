@@ -114,6 +114,7 @@ impl HistoryBuilder {
             dots: &self.dots,
             copies: &self.copies,
             is_upgraded: true,
+            has_sloppy_keyspaces: true,
             is_connected: false,
             ring_changes: &[],
             horizons: &[],

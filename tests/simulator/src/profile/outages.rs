@@ -24,6 +24,11 @@ pub enum Outages {
 }
 
 impl Profile {
+    /// Whether the keyspaces allow stand-ins by default. Each request still names its own kind of quorum.
+    pub fn has_sloppy_keyspaces(&self) -> bool {
+        self.workload.sloppy != Permille(0)
+    }
+
     /// Makes the seed one with long faults, on a ring at rest.
     pub fn add_outages(&mut self, random: &mut Random) {
         self.outages = *random.pick(&Outages::value_variants()[1..]);

@@ -316,6 +316,7 @@ impl World {
             copies,
             losses: &self.losses,
             is_upgraded: !profile.has_old_peers,
+            has_sloppy_keyspaces: profile.has_sloppy_keyspaces(),
             is_connected: profile.outages == Outages::Restarts,
             ring_changes: &self.ring_changes,
             horizons: &self.horizons,
