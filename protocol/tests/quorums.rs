@@ -72,8 +72,8 @@ fn a_get_ignores_the_answer_of_a_node_that_it_has_not_asked() {
     else {
         panic!("{:?}", world.told);
     };
-    world.say("n3", 0, PeerMessage::Fetched { ticket, answer: FetchAnswer::Object(version(1, -1000, 4)) });
-    world.say("n2", 0, PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing });
+    world.say("n3", 0, PeerMessage::Fetched { ticket, answer: FetchAnswer::Object(version(1, -1000, 4)), doubt: None });
+    world.say("n2", 0, PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing, doubt: None });
     world.pass(Duration::from_millis(1));
     assert!(matches!(world.replies[..], [DataReply::NotFound { .. }]), "{:?}", world.replies);
 }

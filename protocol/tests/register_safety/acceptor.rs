@@ -37,7 +37,7 @@ impl Node {
 }
 
 fn prepare(round: u64) -> PeerMessage {
-    PeerMessage::RegPrepare { ticket: TICKET, key: key(), ballot: ballot(round) }
+    PeerMessage::RegPrepare { ticket: TICKET, key: key(), ballot: ballot(round), adds_nothing: false }
 }
 
 fn accept(round: u64) -> PeerMessage {
@@ -128,6 +128,11 @@ fn a_promise_keeps_the_record_and_holds_against_a_copy() {
     let mut node = Node::new(&registers(0b111));
     node.ask(accept(3));
     node.ask(prepare(9));
-    node.ask(PeerMessage::Replicate { ticket: TICKET, key: key(), object: record(5, "pear").encode() });
+    node.ask(PeerMessage::Replicate {
+        ticket: TICKET,
+        key: key(),
+        object: record(5, "pear").encode(),
+        terms: Default::default(),
+    });
     assert_eq!(node.ask(read(false)), [Vote::Held(ballot(3))]);
 }

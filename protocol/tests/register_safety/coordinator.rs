@@ -390,7 +390,10 @@ fn only_an_overwritten_put_loses_its_version_and_each_retry_gets_the_same() {
     let put = |client| change(client, Condition::Always, Action::Put(Bytes::from_static(b"plum")));
     let failing = change(3, Condition::Absent, Action::Delete);
     let mut node = Node::new(&registers(0b111));
-    [change(4, Condition::Always, Action::Delete), put(1), put(2), failing].into_iter().for_each(|it| node.change(it));
+    // A batch that begins with a delete would admit no put.
+    [put(7), change(4, Condition::Always, Action::Delete), put(1), put(2), failing]
+        .into_iter()
+        .for_each(|it| node.change(it));
     let agreed = node.agree(&Vote::Nothing);
     // These join one batch behind a change that fails.
     [change(5, Condition::Absent, Action::Delete), put(6), put(1)].into_iter().for_each(|it| node.change(it));
@@ -402,7 +405,7 @@ fn only_an_overwritten_put_loses_its_version_and_each_retry_gets_the_same() {
         _ => None,
     });
     let replaced = agreed.written.replaced();
-    assert_eq!(versions.collect::<Vec<_>>(), [Ballot::default(), replaced, agreed.written, last, replaced]);
+    assert_eq!(versions.collect::<Vec<_>>(), [replaced, Ballot::default(), replaced, agreed.written, last, replaced]);
 }
 
 #[test]

@@ -461,7 +461,10 @@ impl World {
                     Effect::Disconnect { peer } => self.disconnected.push(peer.node),
                     Effect::CheckFailed(failed) => self.nodes[node].failed_checks.push(failed.check),
                     Effect::Reply { reply, .. } => self.replies.push(reply),
-                    Effect::KeyInspected { .. } | Effect::Changes { .. } | Effect::Standby { .. } => {}
+                    Effect::KeyInspected { .. }
+                    | Effect::Changes { .. }
+                    | Effect::Standby { .. }
+                    | Effect::RolledBack { .. } => {}
                     Effect::Load { .. }
                     | Effect::Scan { .. }
                     | Effect::ScanSince { .. }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! nodes n1 n2 n3                    the members (own racks); the core is of n1
+//! racks a b c a | sloppy keyspaces  the rack of each of them; the default quorum, which is otherwise strict
 //! shards 2 | bound low              before anything happens: shards of each node; a clock bound that must be raised
 //! key k [in sib] on n1 n2 n3        names a key whose preference list begins so (keyspaces: lww, sib, both N = 3)
 //! object old k v=1 at -500 [by n2] [until 200]   names a version written 500 ms ago, which expires in 200 ms
@@ -16,17 +17,21 @@
 //! view 2 [k on n2 n3 n4]            the cluster looks different; the key may live elsewhere now
 //! n2 clock +600 | n2 epoch 2        of what n2 says from now on
 //! n2 replicated k[@1] ok|Busy       answers the last (or first) replicate of k to n2
+//! n2 conflicts k[@1] <object>       answers it with a version that the write does not replace
 //! n2 fetched k nothing|digest <object>|<object>|Busy     n2 forwarded k <object>|Busy
 //! announce stop | peers awaited|released | n2 notes stop | n2 stops      the notice of a stop, from both sides
 //! n2 never got k                    the last forwarded write of k was not sent
 //! n2 finds k behind n3              a read of n2 has found this replica behind
-//! n2 asks fetch|fetch-digest|replicate k [<object>]      n2 asks put k v=1 w=2
+//! n2 asks fetch|fetch-digest|replicate k [<object> [checked] [without n3]]      n2 asks put k v=1 w=2
 //! quietly 3 client ...              three times, effects not looked at
 //! expect send n2 replicate k v=1    in any order, but all of them; `expect nothing`; `in 2` behind it: planned in epoch 2
 //! stats late_answers=1
 //! ```
+//! [`partners`] has further lines.
 
-use std::collections::{HashMap, VecDeque};
+mod partners;
+
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -42,11 +47,11 @@ use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, SiblingKind};
 use rondo_protocol::repair::RepairCommand;
-use rondo_protocol::ring::{ObjectKey, Ring, TokenRange, VNodeBits};
+use rondo_protocol::ring::{ObjectKey, Ring, RingNode, TokenRange, VNodeBits};
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::ticket::{Lsn, Origin, Ticket};
-use rondo_protocol::view::{ClusterView, ConflictPolicy};
-use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage, Stamp};
+use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
+use rondo_protocol::wire::peer::{Doubt, FetchAnswer, PeerMessage, Stamp, WriteTerms};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{DataRequest, Level, QuorumKind, RequestOptions};
 
@@ -59,6 +64,12 @@ type Played<T = ()> = Result<T, String>;
 
 pub(crate) struct Stage {
     nodes: Vec<String>,
+    racks: Vec<String>,
+    quorum: QuorumKind,
+    unlinked: HashSet<String>,
+    has_partners: bool,
+    /// The doubt of the next answer, by node.
+    doubts: HashMap<String, Doubt>,
     shards: NonZeroU16,
     is_bound_low: bool,
     /// Records appended before the first event.
@@ -88,6 +99,11 @@ impl Default for Stage {
     fn default() -> Stage {
         Stage {
             nodes: Vec::new(),
+            racks: Vec::new(),
+            quorum: QuorumKind::Strict,
+            unlinked: HashSet::new(),
+            has_partners: false,
+            doubts: HashMap::new(),
             shards: NonZeroU16::MIN,
             is_bound_low: false,
             lsn_offset: 0,
@@ -114,7 +130,12 @@ impl Stage {
     pub(crate) fn play(&mut self, line: &str) -> Played {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
-            ["nodes", ..] => self.nodes = words[1..].iter().map(|name| (*name).to_owned()).collect(),
+            ["nodes", ..] => {
+                self.nodes = words[1..].iter().map(|name| (*name).to_owned()).collect();
+                self.racks = self.nodes.clone();
+            }
+            ["racks", ..] => self.racks = words[1..].iter().map(|name| (*name).to_owned()).collect(),
+            ["sloppy", "keyspaces"] => self.quorum = QuorumKind::Sloppy,
             ["shards", count] => self.shards = number(count)?,
             ["bound", "low"] => self.is_bound_low = true,
             ["key", name, "in", keyspace, "on", ..] => return self.name_key(name, keyspace, &words[5..]),
@@ -220,11 +241,15 @@ impl Stage {
                 let view = self.view(number(epoch)?, ring)?;
                 self.deliver(Event::ViewChanged { view })
             }
-            ["wait", millis] => self.wait(Duration::from_millis(number(millis)?)),
+            ["wait", millis] => self.wait_with_ticks(Duration::from_millis(number(millis)?)),
             [node, "replicated", key, outcome] => {
                 let ticket = self.ticket(node, key)?;
                 let outcome = if outcome == "ok" { Ok(()) } else { Err(refusal(outcome)?) };
                 self.send_message(node, PeerMessage::Replicated { ticket, outcome })
+            }
+            [node, "conflicts", key, object] => {
+                let (ticket, seen) = (self.ticket(node, key)?, self.object(key, object)?.seen().entries().collect());
+                self.send_message(node, PeerMessage::WriteConflict { ticket, seen })
             }
             [node, "fetched", key, ref what @ ..] => {
                 let ticket = self.ticket(node, key)?;
@@ -237,7 +262,8 @@ impl Stage {
                     },
                     _ => return Err("what was fetched?".to_owned()),
                 };
-                self.send_message(node, PeerMessage::Fetched { ticket, answer, doubt: None })
+                let doubt = self.doubts.remove(node);
+                self.send_message(node, PeerMessage::Fetched { ticket, answer, doubt })
             }
             [node, "forwarded", key, what] => {
                 let ticket = self.ticket(node, key)?;
@@ -272,7 +298,9 @@ impl Stage {
                     }
                     "replicate" => {
                         let object = self.object(key, rest.first().ok_or("which object?")?)?;
-                        PeerMessage::Replicate { ticket, key: self.key(key)?, object, terms: Default::default() }
+                        let terms =
+                            WriteTerms { reports_conflict: rest.contains(&"checked"), absent: self.places(key, rest)? };
+                        PeerMessage::Replicate { ticket, key: self.key(key)?, object, terms }
                     }
                     _ => {
                         let request = Box::new(self.request(verb, key, rest)?);
@@ -281,7 +309,7 @@ impl Stage {
                 };
                 self.send_message(node, message)
             }
-            _ => Err("no such line".to_owned()),
+            _ => self.exchange(words),
         }
     }
 
@@ -294,6 +322,11 @@ impl Stage {
     }
 
     fn change_link(&mut self, node: &str, is_up: bool) -> Played {
+        if is_up {
+            self.unlinked.remove(node);
+        } else {
+            self.unlinked.insert(node.to_owned());
+        }
         let (node, shards) = (NodeId::of_name(node), self.shards);
         let mut peers = (0..shards.get()).map(|shard| PeerShard { node, shard: ShardIndex(shard) });
         peers.try_for_each(|peer| self.deliver(Event::LinkChanged { peer, shards, is_up }))
@@ -426,11 +459,13 @@ impl Stage {
 
     fn view(&self, epoch: u64, ring: Ring) -> Played<Arc<ClusterView>> {
         let me = self.nodes.first().ok_or("nodes first")?;
-        Ok(support::view(epoch, me, ring, support::keyspaces(3)))
+        let keyspaces = support::keyspaces(3).into_iter().map(|keyspace| Keyspace { quorum: self.quorum, ..keyspace });
+        Ok(support::view(epoch, me, ring, keyspaces.collect()))
     }
 
     fn ring(&self) -> Ring {
-        support::ring(VNodeBits::new(8).expect("8 is between 1 and 16"), &self.nodes)
+        let nodes = self.nodes.iter().zip(&self.racks).map(|(name, rack)| RingNode::new(name, rack)).collect();
+        Ring::lay_out(VNodeBits::new(8).expect("8 is between 1 and 16"), nodes).expect("a good list")
     }
 
     /// A ring in which these nodes keep `key`.
@@ -605,7 +640,7 @@ fn refusal(word: &str) -> Played<Refusal> {
     named.ok_or_else(|| format!("no refusal {word}"))
 }
 
-/// True for repair traffic. Scenarios ignore it: it is continuous, and they test requests.
+/// True for repair traffic and requests for leases. Scenarios ignore them, because they are continuous.
 fn is_healing(effect: &Effect) -> bool {
     match effect {
         Effect::Scan { keyspace: None, .. } | Effect::Healed { .. } => true,
@@ -617,6 +652,7 @@ fn is_healing(effect: &Effect) -> bool {
                     | PeerMessage::Compare { .. }
                     | PeerMessage::Compared { .. }
                     | PeerMessage::HintsHeld { .. }
+                    | PeerMessage::WantLease { .. }
             )
         }
         _ => false,

@@ -59,14 +59,24 @@ impl Names<'_> {
 
     fn message(&self, message: &PeerMessage) -> String {
         match message {
-            PeerMessage::Replicate { key, object, .. } => {
-                format!("replicate {} {}", (self.key)(key.key()), versions(object))
+            PeerMessage::Replicate { key, object, terms, .. } => {
+                let absent =
+                    if terms.absent.is_empty() { String::new() } else { format!(" absent={}", terms.absent.count()) };
+                format!("replicate {} {}{absent}", (self.key)(key.key()), versions(object))
+            }
+            PeerMessage::WriteConflict { .. } => "conflict".to_owned(),
+            PeerMessage::Bound { .. } => "bound".to_owned(),
+            PeerMessage::Lease { absences, hinted, .. } => {
+                format!("lease{} hinted={}", if *absences == 0 { "" } else { " absent" }, hinted.len())
             }
             PeerMessage::Replicated { outcome: Ok(()), .. } => "replicated ok".to_owned(),
             PeerMessage::Replicated { outcome: Err(refusal), .. } => format!("replicated {refusal:?}"),
             PeerMessage::Fetch { key, digest_only: true, .. } => format!("fetch-digest {}", (self.key)(key.key())),
             PeerMessage::Fetch { key, digest_only: false, .. } => format!("fetch {}", (self.key)(key.key())),
-            PeerMessage::Fetched { answer, .. } => format!("fetched {}", fetched(answer)),
+            PeerMessage::Fetched { answer, doubt: None, .. } => format!("fetched {}", fetched(answer)),
+            PeerMessage::Fetched { answer, doubt: Some(doubt), .. } => {
+                format!("fetched {} doubted={} owing={}", fetched(answer), doubt.nodes.count(), doubt.owing.count())
+            }
             PeerMessage::Forward { request, .. } => match &**request {
                 DataRequest::Get { key, .. } => format!("forward get {}", (self.key)(key.key())),
                 DataRequest::Put { key, .. } => format!("forward put {}", (self.key)(key.key())),

@@ -35,7 +35,7 @@ use rondo_protocol::watch::{ChangesFilter, ChangesQuery, ChangesReply, Notificat
 use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
 use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, MemberIndex, News, NodeDetails, NodeState};
 use rondo_protocol::wire::hello::HelloLogin;
-use rondo_protocol::wire::peer::{CoverAsk, FetchAnswer, PeerMessage, Stamp};
+use rondo_protocol::wire::peer::{AnnouncedBounds, CoverAsk, Doubt, FetchAnswer, PeerMessage, Stamp, WriteTerms};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Level, QuorumKind, RequestOptions};
 use rondo_protocol::wire::*;
@@ -662,24 +662,69 @@ pub fn peer_samples() -> Vec<Sample> {
     let latest = latest.chain(peer_messages_5().into_iter().map(|message| (PeerVersion::Five, message)));
     let latest = latest.chain(peer_messages_6().into_iter().map(|message| (PeerVersion::Six, message)));
     let latest = latest.chain(peer_messages_7().into_iter().map(|message| (PeerVersion::Seven, message)));
-    let compare_8 = PeerMessage::Compare {
-        ticket: Ticket { index: 3, generation: 9 },
-        group: GROUP,
-        parts: vec![TreeNode::WHOLE],
-        reads_store: true,
-    };
-    let latest = latest.chain([(PeerVersion::Eight, ("compare_8", "COMPARE in version 8, from the store", compare_8))]);
-    let objects = vec![KeyedObject { key: key("city"), object: object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]) }];
-    let batch =
-        PeerMessage::CopyBatch { ticket: Ticket { index: 3, generation: 9 }, group: GROUP, is_first: true, objects };
-    let latest =
-        latest.chain([(PeerVersion::Eight, ("copy_batch", "COPY_BATCH with one object of a first copy", batch))]);
+    let latest = latest.chain(peer_messages_8().into_iter().map(|message| (PeerVersion::Eight, message)));
+    let latest = latest.chain(peer_messages_9().into_iter().map(|message| (PeerVersion::Nine, message)));
     for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));
         all.push(Sample { name, comment, frame, meaning });
     }
     all
+}
+
+/// The messages that only version 9 has, or encodes in another way.
+fn peer_messages_9() -> Vec<(&'static str, &'static str, PeerMessage)> {
+    let (ticket, asked_at) = (Ticket { index: 3, generation: 9 }, CLOCK);
+    let places = |places: &[usize]| places.iter().copied().collect();
+    vec![
+        (
+            "replicate_9",
+            "REPLICATE in version 9: conflicts are reported, and the second and third replica are absent",
+            {
+                let terms = WriteTerms { reports_conflict: true, absent: places(&[1, 2]) };
+                PeerMessage::Replicate {
+                    ticket,
+                    key: key("city"),
+                    object: object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]),
+                    terms,
+                }
+            },
+        ),
+        (
+            "fetched_9",
+            "FETCHED in version 9: nothing, with a doubt of the third and fourth node, of which the fourth is owed",
+            {
+                let doubt = Some(Doubt { nodes: places(&[2, 3]), owing: places(&[3]) });
+                PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing, doubt }
+            },
+        ),
+        ("known_bounds", "KNOWN_BOUNDS: announced up to 1000, and 2000; received 3000", {
+            let announced = AnnouncedBounds { upto: Hlc(1000), later: vec![Hlc(2000)] };
+            PeerMessage::KnownBounds { announced, received: Hlc(3000) }
+        }),
+        ("bound", "BOUND 4000", PeerMessage::Bound { bound: Hlc(4000) }),
+        ("write_conflict", "WRITE_CONFLICT with one version", {
+            PeerMessage::WriteConflict { ticket, seen: vec![(ActorId::from_u64(ACTOR_A), Hlc(HLC_1))] }
+        }),
+        ("want_lease", "WANT_LEASE", PeerMessage::WantLease { asked_at }),
+        ("lease", "LEASE after writes without the receiver, with hints in virtual node 5", {
+            PeerMessage::Lease { asked_at, absences: 7, hinted: vec![GROUP], is_complete: true }
+        }),
+    ]
+}
+
+/// The messages that only version 8 has, or encodes in another way.
+fn peer_messages_8() -> Vec<(&'static str, &'static str, PeerMessage)> {
+    let ticket = Ticket { index: 3, generation: 9 };
+    vec![
+        ("compare_8", "COMPARE in version 8, from the store", {
+            PeerMessage::Compare { ticket, group: GROUP, parts: vec![TreeNode::WHOLE], reads_store: true }
+        }),
+        ("copy_batch", "COPY_BATCH with one object of a first copy", {
+            let objects = vec![KeyedObject { key: key("city"), object: object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]) }];
+            PeerMessage::CopyBatch { ticket, group: GROUP, is_first: true, objects }
+        }),
+    ]
 }
 
 /// The messages that only version 2 has, or encodes in another way.

@@ -10,6 +10,7 @@ mod partition;
 mod registers;
 mod restart;
 mod retime;
+mod reverts;
 pub mod self_checks;
 mod single_faults;
 mod size;
