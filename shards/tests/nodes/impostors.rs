@@ -194,11 +194,15 @@ fn whoever_takes_the_address_of_a_lost_member_is_told_nothing() {
         let session = ServerConnection::new(Arc::clone(&tls.server)).expect("a connection");
         let mut link = StreamOwned::new(session, socket);
         link.conn.complete_io(&mut link.sock).ok()?;
-        Some(link)
+        let mut received = BytesMut::new();
+        assert!(matches!(receive(&mut link, &mut received), PeerFrame::Proof(_)));
+        match receive(&mut link, &mut received) {
+            PeerFrame::Hello(_) => Some(link),
+            // The invitation to rejoin describes only its sender.
+            PeerFrame::Join(invitation) if invitation.member.name == "a" => None,
+            other => panic!("{other:?}"),
+        }
     });
-    let mut received = BytesMut::new();
-    assert!(matches!(receive(&mut link, &mut received), PeerFrame::Proof(_)));
-    assert!(matches!(receive(&mut link, &mut received), PeerFrame::Hello(_)));
     let mut welcome = Vec::new();
     PeerWelcome { version: PeerVersion::HIGHEST, greeting: greeting(first.view().epoch, "b") }.encode(&mut welcome);
     link.write_all(&welcome).expect("it reads");

@@ -472,7 +472,7 @@ mod tests {
     #[test]
     fn a_failing_disk_is_named_in_place_of_its_loss() {
         let text = "The disk of n1 is failing, and writes are refused there.";
-        check([(&[Trouble::DataLost, Trouble::DiskFailing], IN_SYNC)], 0, text, "mount it again");
+        check([(&[Trouble::DataLost, Trouble::DiskFailing], IN_SYNC)], 0, text, "Check the kernel log");
     }
 
     #[test]

@@ -35,7 +35,7 @@ fn delete_by_grpc(node: &TestNode, keyspace: &str, key: &str) {
 fn a_cluster_that_starts_on_full_disks_takes_deletes_of_every_policy_on_every_port() {
     let Some(volume) = made(|| Volume::create(1024, &[])) else { return };
     let mut cluster = TestCluster::lay_out(3, 1);
-    cluster.configure("[[keyspace]]\nname = \"db0\"\npolicy = \"register\"\n");
+    cluster.configure("redis-flush = true\n[[keyspace]]\nname = \"db0\"\npolicy = \"register\"\n");
     for node in 0..3 {
         cluster.node(node).set("--data", &volume.path().join(format!("n{node}")).display().to_string());
     }
@@ -95,6 +95,9 @@ fn deletes_of_large_registers_free_a_disk_without_any_space() {
     for key in &keys {
         connection.set::<_, _, ()>(key, vec![7u8; 900_000]).expect("stored");
     }
+    // A checkpoint that ends later would free the space of the log.
+    assert!(patient.node().order(&["scrub", "--share", "100"]).status.success());
+    patient.survive(|| {});
     let _filler = volume.fill(0);
     patient.put_until_refused("refused", 1000, &[Refusal::DiskFull]);
     patient.survive(|| {});

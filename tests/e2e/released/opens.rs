@@ -8,7 +8,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::stored::{StoredCluster, new_program};
-use super::table::archives;
+use super::table::{Site, archives};
 use super::{FIRST, released};
 use crate::support::redis::replies;
 use crate::support::{eventually, skip};
@@ -115,15 +115,25 @@ pub fn check_quotas(cluster: &mut StoredCluster) {
 pub fn check_split_and_switch(cluster: &mut StoredCluster) {
     let status = cluster.run(new_program(), "shop", "cluster status --json --admin n1/admin.sock");
     assert_eq!(serde_json::from_slice::<Value>(&status.stdout).expect("JSON")["vnodes"], 32);
-    switch_to_standby(cluster);
+    let standby = await_standby(cluster);
+    cluster.said(new_program(), &format!("standby switch --admin {}", standby.admin));
+    check_alone(cluster, standby);
 }
 
-/// The standby catches up, takes over, and has all keys.
-pub fn switch_to_standby(cluster: &mut StoredCluster) {
+/// The standby catches up, and has all keys.
+pub fn check_standby(cluster: &mut StoredCluster) {
+    let standby = await_standby(cluster);
+    check_alone(cluster, standby);
+}
+
+fn await_standby(cluster: &StoredCluster) -> Site {
     let standby = cluster.archive.standby.expect("the archive has one");
     let status = || cluster.run(new_program(), "shop", &format!("standby status --admin {}", standby.admin));
     assert!(eventually(|| status().status.success()), "{:?}", status());
-    cluster.said(new_program(), &format!("standby switch --admin {}", standby.admin));
+    standby
+}
+
+fn check_alone(cluster: &mut StoredCluster, standby: Site) {
     cluster.kill(cluster.archive.primary);
     cluster.site = standby;
     cluster.check(new_program(), &cluster.archive.content());

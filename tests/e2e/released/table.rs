@@ -192,7 +192,7 @@ pub fn archives() -> Vec<Archive> {
             late: late_content(1501..=1600, &short, &[]),
             backup: Some(LATEST_OF_SITE),
             loadgen: &["verify --record acks.log", "report run-1.json run-2.json"],
-            check_more: opens::switch_to_standby,
+            check_more: opens::check_standby,
             ..plain.clone()
         },
         // The hold of this standby may have ended, so it need not catch up.

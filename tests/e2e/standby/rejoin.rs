@@ -150,11 +150,11 @@ fn the_import_leaves_each_key_that_has_changed_since_the_comparison_and_can_be_r
 
     run_in_each("for key in busy cleared revived; do rondo put $key newer @IN --addr @B; done");
     run_in_each("rondo delete cleared @IN --addr @B");
-    shell.expect("rondo import unsent --dry-run --addr @B", 3, "6 of 16 saved writes would be applied");
+    shell.expect("rondo import unsent --dry-run --addr @B", 3, "7 of 16 saved writes would be applied");
     shell.expect("RONDO_PLANTED=ImportIgnoresChange rondo import unsent --dry-run --addr @B", 0, "saved writes would");
     shell.expect("rondo get calm --addr @B", 1, "");
-    shell.expect("rondo import unsent --addr @B", 3, "6 of 16 saved writes applied");
-    shell.expect("rondo import unsent --addr @B", 3, "6 had been applied already");
+    shell.expect("rondo import unsent --addr @B", 3, "7 of 16 saved writes applied");
+    shell.expect("rondo import unsent --addr @B", 3, "7 had been applied already");
     let values =
         run_in_each("echo $(for key in calm busy cleared dropped; do rondo get $key @IN --addr @B; echo; done 2>&-)");
     assert_eq!(values, "unsent newer\n".repeat(3));
