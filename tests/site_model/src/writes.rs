@@ -9,6 +9,7 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::causality::{ActorId, Ballot, Dot};
 use rondo_protocol::object::{ConflictPolicy, EncodedObject, SiblingKind};
+use rondo_protocol::planted::{Planted, is_any_planted, is_planted};
 use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::standby::unsent::{UnsentKind, UnsentRules};
 use rondo_protocol::view::Keyspace;
@@ -54,6 +55,10 @@ impl World {
 
     /// Checks what `rejoin` would save at each site that may run it, now or as soon as it reaches the other.
     pub(crate) fn check_saved_writes(&self) -> Option<(Claim, String)> {
+        // This check takes most of the time, and the searches for other planted bugs do not need it.
+        if is_any_planted() && !is_planted(Planted::RejoinTrustsAbsence) {
+            return None;
+        }
         let mut pairs = (0..SITES).flat_map(|at| (0..SITES).map(move |to| (at, to)));
         pairs.find_map(|(at, to)| {
             let what = self.find_wrong_key(&self.sites[at], &self.sites[to])?;

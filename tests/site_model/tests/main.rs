@@ -34,6 +34,7 @@ fn saved_writes_destroy_none_after_long_histories() {
 #[ignore = "second tier: slow"]
 fn each_planted_bug_breaks_its_claim() {
     let bugs = [
+        (Planted::RejoinTrustsAbsence, Claim::SavedWrites),
         (Planted::ReplacedPrimaryWrites, Claim::OnePrimary),
         (Planted::WritesBeforeAsking, Claim::OnePrimary),
         (Planted::FormerSitesForgotten, Claim::OnePrimary),
