@@ -43,6 +43,11 @@ impl Passing {
     pub(super) fn on_rollback(&mut self) {
         self.undone_drop = self.dropped;
     }
+
+    /// Whether `key` may have returned with a rolled back directory, which M8 does not cover.
+    pub(super) fn may_have_returned(&self, key: &ObjectKey) -> bool {
+        self.undone_drop != Instant(0) && key.keyspace() == KEYSPACE.as_bytes()
+    }
 }
 
 impl World {
