@@ -120,7 +120,7 @@ struct Step {
     answer: Answer,
 }
 
-/// What happens to the messages that a receiver returns to the sender.
+/// The treatment of the messages that a receiver returns to the sender.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Answer {
     Prompt,

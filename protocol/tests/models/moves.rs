@@ -49,7 +49,7 @@ struct Tables {
     abilities: HashMap<([NodeSet; 2], NodeSet), Abilities>,
 }
 
-/// What real cores achieve if only some nodes are up.
+/// The outcomes of real cores if only some nodes are up.
 #[derive(Clone, Copy)]
 struct Abilities {
     can_put: bool,

@@ -27,7 +27,7 @@ use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 
-/// What a write knows of its order relative to earlier ones.
+/// The conflicts of a write with earlier ones.
 #[derive(Debug)]
 pub(super) struct Order {
     /// True if the nodes must report conflicts in this round.
