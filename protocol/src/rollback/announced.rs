@@ -33,6 +33,14 @@ impl AnnouncedBounds {
         self.later.last().copied().unwrap_or(self.upto)
     }
 
+    /// After a loss, takes the bound that the peer has `received` for an own announcement. The peer returns it until a
+    /// new one reaches it.
+    pub(super) fn adopt_after_loss(&mut self, received: Hlc) {
+        if self.upto == AnnouncedBounds::AFTER_LOSS {
+            self.upto = received;
+        }
+    }
+
     pub(super) fn add(&mut self, bound: Hlc) {
         if self.upto == AnnouncedBounds::AFTER_LOSS {
             self.upto = bound;

@@ -112,13 +112,14 @@ impl RollbackCheck {
                 exchange.announced = AnnouncedBounds::upto(self.at_start);
             }
         }
+        self.exchange(peer).announced.adopt_after_loss(received);
         is_remembered
     }
 
     /// Returns true, and records the announcement, if `peer` should get `bound`.
     pub(super) fn take_announcement(&mut self, peer: PeerShard, bound: Hlc) -> bool {
         let Some(exchange) = self.peers.get_mut(&peer) else { return false };
-        let is_due = exchange.has_checked && (exchange.awaits_bound || exchange.announced.latest() != bound);
+        let is_due = exchange.has_checked && (exchange.awaits_bound || exchange.announced.latest() < bound);
         if is_due {
             exchange.announced.add(bound);
             exchange.awaits_bound = false;
@@ -202,5 +203,24 @@ impl RollbackCheck {
         let announced = AnnouncedBounds::upto(self.at_start);
         let fresh = Exchange { announced, received: Hlc(0), has_checked: false, awaits_bound: false };
         self.peers.entry(peer).or_insert(fresh)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::ShardIndex;
+
+    #[test]
+    fn the_bound_of_a_lost_disk_is_no_rollback_if_the_first_announcement_is_lost() {
+        let (peer, now) = (PeerShard { node: NodeId(2), shard: ShardIndex(0) }, Instant(0));
+        let mut check = RollbackCheck::begin(None, Bytes::new(), &[], now);
+        let of_lost_disk = (Hlc(900), false);
+        assert!(check.check_own(peer, of_lost_disk, now));
+        assert!(check.take_announcement(peer, Hlc(0)));
+        check.open_link(peer);
+        assert!(check.check_own(peer, of_lost_disk, now));
+        assert!(!check.is_rolled_back());
+        assert!(!check.check_own(peer, (Hlc(901), false), now), "no life of this shard has announced it");
     }
 }
