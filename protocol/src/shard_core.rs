@@ -75,7 +75,7 @@ impl ShardCore {
         let state = CoreState {
             repair: RepairState::new(&boot),
             read_repairs: ReadRepairs::default(),
-            dropped_keyspaces: DroppedKeyspaces::new(&boot.view),
+            dropped_keyspaces: DroppedKeyspaces::new(&boot),
             trims: Trims::new(boot.repair.sweep_interval),
             future_keys: FutureSearches::default(),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),

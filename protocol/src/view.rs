@@ -7,8 +7,10 @@ use crate::node::NodeId;
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
-use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
-use crate::topology::{CompressedKeyspace, Quotas, Site, Sweeps, TimeCorrections, TopologyOptions, UsedFeatures};
+use crate::ring::{Copies, NextRing, ObjectKey, ReplicaGroup, Ring, VNode};
+use crate::topology::{
+    CompressedKeyspace, FreedName, Quotas, Site, Sweeps, TimeCorrections, TopologyOptions, UsedFeatures,
+};
 pub use rondo_wire::view::{ConflictPolicy, Keyspace, KeyspaceOptions, Keyspaces};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -322,6 +324,24 @@ impl ClusterView {
         let Sweeps { latest, horizon, .. } = self.sweeps;
         let until = if is_planted(Planted::GoneAtFirstSweep) { latest.time } else { horizon.time };
         purge_at <= until && purge_at != Hlc::default()
+    }
+
+    /// True if each intact replica has `object`, unless it was replaced, deleted or dropped with its keyspace.
+    pub(crate) fn is_old(&self, key: &ObjectKey, object: &EncodedObject) -> bool {
+        let is_of_former_keyspace =
+            |freed: &FreedName| object.touched() <= freed.time && freed.name.as_bytes() == key.keyspace();
+        object.touched() <= self.sweeps.swept.time || self.freed_names().iter().any(is_of_former_keyspace)
+    }
+
+    pub fn freed_names(&self) -> &[FreedName] {
+        self.options.freed_names.as_deref().unwrap_or_default()
+    }
+
+    /// True if a shard that goes from this view to a `later` one has missed something in which each member takes part:
+    /// two sweeps, or the drop of a keyspace. It then runs on an earlier state of its data.
+    pub fn is_outdated_by(&self, later: &ClusterView) -> bool {
+        let is_missed = |freed: &FreedName| !self.freed_names().contains(freed) && !self.dropped.contains(&freed.name);
+        self.sweeps.are_outdated_by(later.sweeps) || later.freed_names().iter().any(is_missed)
     }
 
     /// The time that each new version must pass.

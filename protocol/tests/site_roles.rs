@@ -230,7 +230,7 @@ fn following(own: &Topology, primary: &Topology) -> Topology {
         TopologyChange::SetOptions { known: TopologyOptions::default(), wanted },
         TopologyChange::Site(SiteChange::Fence),
         TopologyChange::Follow { link, primary: Box::new(primary.clone()) },
-        TopologyChange::FreeNames { epoch: own.epoch + 3 },
+        TopologyChange::FreeNames { epoch: own.epoch + 3, time: Hlc(0) },
         TopologyChange::Mirror(Box::new(primary.clone())),
     ];
     changes.iter().fold(own.clone(), |own, change| own.amended(change).expect("a valid change"))

@@ -30,7 +30,7 @@ fn a_change_that_rests_on_a_check_is_refused_in_any_later_epoch() {
     for (topology, change) in [
         (&still, TopologyChange::Sweep { epoch: still.epoch, time: Hlc(9) }),
         (&still, TopologyChange::RetractSweep { epoch: still.epoch, time: Hlc(9) }),
-        (&still, TopologyChange::FreeNames { epoch: still.epoch }),
+        (&still, TopologyChange::FreeNames { epoch: still.epoch, time: Hlc(0) }),
         (&still, TopologyChange::Split { epoch: still.epoch, bits: 1 }),
         (&moving, TopologyChange::Finish { epoch: moving.epoch }),
         (&moving, TopologyChange::SuspendMove { epoch: moving.epoch }),
@@ -93,7 +93,7 @@ fn a_directory_that_has_missed_two_sweeps_is_outdated() {
 fn the_name_of_a_dropped_keyspace_is_taken_until_its_keys_are_gone() {
     let dropped = after(&owned_by(3, 0b111), TopologyChange::DropKeyspace { name: "lww".to_owned() });
     assert!(matches!(dropped.amended(&create("lww")), Err(ChangeError::KeysLeft { .. })));
-    after(&after(&dropped, TopologyChange::FreeNames { epoch: dropped.epoch }), create("lww"));
+    after(&after(&dropped, TopologyChange::FreeNames { epoch: dropped.epoch, time: Hlc(0) }), create("lww"));
 }
 
 #[test]

@@ -67,9 +67,9 @@
 //! # Old objects
 //!
 //! A loss can bring deleted objects back, after the other replicas have purged their tombstones. An object is *old* if it
-//! predates the sweep before the last. Every intact replica has all old objects that are still alive. So a replica takes
-//! none from a holder, and none from a wounded source unless it knows no intact one. A wounded replica removes those that
-//! an intact source lacks.
+//! predates the sweep before the last, or the time at which the name of its keyspace became free. Every intact replica has
+//! all old objects that are still alive. So a replica takes none from a holder, and none from a wounded source unless it
+//! knows no intact one. A wounded replica removes those that an intact source lacks.
 
 mod behind_cause;
 mod change_scan;
@@ -149,7 +149,7 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.repair.fingerprints.bytes() == 0 {
         cx.state.repair.scheduler.skip_quiet_pairs(cx.now.instant);
     }
-    while cx.state.repair.may_pull() && !cx.state.is_stopping {
+    while cx.state.repair.may_pull() && !cx.state.dropped_keyspaces.delays_pulls() && !cx.state.is_stopping {
         let Some(task) = cx.state.repair.scheduler.next(cx.now.instant) else { break };
         pull::begin(task, None, operations, cx);
     }
@@ -210,7 +210,7 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Returns the time at which repair next has work to do. [`proceed`] must be called by then.
 pub(crate) fn next_deadline(repair: &RepairState, dropped: &DroppedKeyspaces) -> Option<Instant> {
-    let pulls = if repair.may_pull() { repair.scheduler.next_at() } else { None };
+    let pulls = if repair.may_pull() && !dropped.delays_pulls() { repair.scheduler.next_at() } else { None };
     let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
     let removal = is_removal_due(repair, dropped).then_some(Instant(0));
     let hints = repair.scheduler.next_hints_at().filter(|_| repair.may_pull_hints());
@@ -241,8 +241,8 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
     repair.sources.keep(|node| view.ring.node(node).is_some());
     repair.keyspaces.clear();
     repair.fingerprints.excuse_all();
-    // Objects that counted as purged count again.
-    if view.sweeps.horizon.time < before.sweeps.horizon.time {
+    // Objects that counted as purged, or were in no keyspace, may count again.
+    if view.sweeps.horizon.time < before.sweeps.horizon.time || cx.state.dropped_keyspaces.delays_pulls() {
         repair.fingerprints.forget_all(view.ring.bits());
     }
     cx.state.dropped_keyspaces.adopt(before, view);

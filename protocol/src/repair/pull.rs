@@ -198,7 +198,7 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
         }
         Step::Survey => {
             pull.stage = PullStage::Surveying;
-            Task::survey(cx.state.repair.wounds.touch(group.vnode).then(|| cx.members.view().sweeps.swept.time))
+            Task::survey(cx.state.repair.wounds.touch(group.vnode))
         }
         Step::Name(scan) => {
             pull.stage = PullStage::Naming;

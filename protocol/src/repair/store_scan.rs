@@ -422,15 +422,15 @@ impl StoreScan {
                 objects.push(keyed);
                 lsns.push(found.lsn);
             }
-            Task::Doubt { marks, until, .. } => {
-                let is_old = found.object.is_some_and(|object| object.touched() <= *until);
+            Task::Doubt { marks, .. } => {
+                let is_old = found.object.is_some_and(|object| cx.members.view().is_old(&found.key, &object));
                 if marks.contains(&mark) && is_old && cx.may_remove() {
                     probe::reach(Probe::ResurrectedObjectRemoved);
                     cx.remove(self.group, &found.key);
                 }
             }
             Task::Forget { removal, .. } => return hints::forget(self.group, *removal, &found.key, cx),
-            Task::Survey(survey) => return survey.add(found),
+            Task::Survey(survey) => return survey.add(found, cx.members.view()),
             Task::Export(_)
             | Task::RefuseCursor
             | Task::Start

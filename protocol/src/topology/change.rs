@@ -97,6 +97,8 @@ pub enum TopologyChange {
     FreeNames {
         /// The topology epoch in which the check passed that no member still has keys of the dropped keyspaces.
         epoch: u64,
+        /// A time after all their objects, which all clocks have passed.
+        time: Hlc,
     },
     /// Starts the next round of tombstone expiry ([`super::sweeps`]). All members must be fully repaired and hold no
     /// hints.
@@ -236,10 +238,9 @@ impl Topology {
             TopologyChange::CreateKeyspace(keyspace) => topology.create(keyspace)?,
             TopologyChange::AlterKeyspace { known, wanted } => topology.alter(known, wanted)?,
             TopologyChange::DropKeyspace { name } => topology.drop_keyspace(name)?,
-            TopologyChange::FreeNames { epoch } => {
+            TopologyChange::FreeNames { epoch, time } => {
                 check_plan(*epoch, self.epoch)?;
-                topology.compressed.retain(|known| !self.dropped.contains(&known.name));
-                topology.dropped.clear();
+                topology.free_names(*time);
             }
             TopologyChange::Sweep { epoch, time } => {
                 check_plan(*epoch, self.epoch)?;
@@ -266,6 +267,8 @@ impl Topology {
         if topology.next != self.next {
             topology.options.move_suspended_in = None;
         }
+        let swept = topology.sweeps.swept.time;
+        topology.retain_freed_names(|time| swept < time);
         topology.remove_spent_corrections();
         topology.remove_unowned_quotas();
         topology.assign_keyspace_ids();

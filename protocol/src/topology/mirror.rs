@@ -87,6 +87,7 @@ impl Topology {
         let link = PrimaryLink { since: self.epoch, mirrored: primary.epoch, ..link.clone() };
         self.site = Site { term: primary.site.term, role: SiteRole::Standby(Box::new(link)), ..Site::default() };
         self.options.history = None;
+        self.options.freed_names = None;
         self.take_settings(primary)
     }
 

@@ -8,6 +8,7 @@
 
 use core::time::Duration;
 
+use super::FreedName;
 use super::history::SiteHistory;
 use super::site::Enrolment;
 use super::time_corrections::DecidedCorrection;
@@ -32,6 +33,8 @@ tagged! {
         history: Box<SiteHistory> = 9,
         /// The most bytes a second that this cluster takes from its primary while it is a standby.
         copy_bytes_a_second: u64 = 10,
+        /// The names of keyspaces that have become free since the second-latest sweep, oldest first. Not empty.
+        freed_names: Vec<FreedName> = 11,
     }
 }
 

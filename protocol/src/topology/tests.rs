@@ -784,7 +784,9 @@ fn standby_of(primary: &Topology) -> Topology {
     });
     let linked =
         fenced.amended(&TopologyChange::Follow { link, primary: Box::new(primary.clone()) }).expect("it is fenced");
-    let freed = linked.amended(&TopologyChange::FreeNames { epoch: linked.epoch }).expect("it is the current epoch");
+    let freed = linked
+        .amended(&TopologyChange::FreeNames { epoch: linked.epoch, time: Hlc(0) })
+        .expect("it is the current epoch");
     freed.amended(&TopologyChange::Mirror(Box::new(primary.clone()))).expect("it lacks the keyspace")
 }
 

@@ -31,6 +31,7 @@ impl Topology {
         known.push(DecidedCorrection { epoch: self.epoch, correction });
         let Sweeps { latest, swept, horizon } = &mut self.sweeps;
         [latest, swept, horizon].into_iter().for_each(|sweep| sweep.time = sweep.time.min(time));
+        self.retain_freed_names(|freed| freed <= time);
         Ok(())
     }
 

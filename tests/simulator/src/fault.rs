@@ -111,6 +111,8 @@ pub enum Fault {
     Bandwidth { kbits: NonZeroU64 },
     /// Drops a test keyspace with all its keys, or creates it again.
     RenewKeyspace,
+    /// Every key of that keyspace is written or read through every node.
+    VisitAll { writes: bool },
     /// Adds or removes a user, while an unauthorized node tries to join.
     ChangeUsers,
     /// Aborts the ring change in progress.

@@ -142,7 +142,7 @@ impl World {
         let primary = self.sites[to].topology.for_other_site();
         let site = &mut self.sites[at];
         if !site.topology.dropped.is_empty() {
-            site.decide(&TopologyChange::FreeNames { epoch: site.topology.epoch });
+            site.decide(&TopologyChange::FreeNames { epoch: site.topology.epoch, time: Hlc(0) });
         }
         if link_problem(&site.topology, &primary).is_some() {
             site.decide(&TopologyChange::Mirror(Box::new(primary.clone())));

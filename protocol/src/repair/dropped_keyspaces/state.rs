@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::boot::Boot;
 use crate::view::ClusterView;
 
 /// The progress of removing the keys of dropped keyspaces.
@@ -14,6 +15,8 @@ pub(crate) struct DroppedKeyspaces {
     begun: Option<Bytes>,
     /// True if that removal reads all key names, and so covers the other dropped keyspaces too.
     reads_all: bool,
+    /// True if one of these names is free already, because the data directory was rolled back.
+    has_free_name: bool,
     /// The number of keyspaces whose removal has ended since the start.
     removed: u64,
 }
@@ -23,12 +26,18 @@ fn name_of(name: &str) -> Bytes {
 }
 
 impl DroppedKeyspaces {
-    /// Queues all dropped keyspaces for removal. Progress is not persisted, so removal starts over after a restart.
-    pub(crate) fn new(view: &ClusterView) -> DroppedKeyspaces {
-        DroppedKeyspaces {
-            owed: view.dropped.iter().map(|name| name_of(name)).collect(),
-            ..DroppedKeyspaces::default()
+    /// Queues all dropped keyspaces for removal. Progress is not persisted, so removal starts over after a restart. A
+    /// shard with a loss may also have keys under the names that are free already.
+    pub(crate) fn new(boot: &Boot) -> DroppedKeyspaces {
+        let view = &boot.view;
+        let mut dropped = DroppedKeyspaces::default();
+        dropped.owed.extend(view.dropped.iter().map(|name| name_of(name)));
+        if !boot.wounded.is_empty() {
+            let freed = view.freed_names().iter().map(|freed| name_of(&freed.name));
+            dropped.owed.extend(freed.filter(|name| view.keyspace(name).is_none()));
         }
+        dropped.note_free_names(view);
+        dropped
     }
 
     /// Queues the data of newly dropped keyspaces for removal, by comparing the cluster views `before` and `view`. A
@@ -39,6 +48,18 @@ impl DroppedKeyspaces {
         let vanished = before.keyspaces.iter().map(|keyspace| &keyspace.name);
         let vanished = vanished.filter(|name| view.keyspace(name.as_bytes()).is_none());
         self.owed.extend(dropped.chain(vanished).map(|name| name_of(name)));
+        self.note_free_names(view);
+    }
+
+    fn note_free_names(&mut self, view: &ClusterView) {
+        let is_free = |name: &Bytes| !view.dropped.iter().any(|dropped| dropped.as_bytes() == name);
+        self.has_free_name = self.owed.iter().chain(&self.begun).any(is_free);
+    }
+
+    /// True if the shard may still have keys under a name that a new keyspace can take. It pulls nothing meanwhile: its
+    /// wounds must last, so that repair doubts the keys that are left by then.
+    pub(in crate::repair) fn delays_pulls(&self) -> bool {
+        self.has_free_name && !self.are_gone()
     }
 
     /// True if a keyspace is queued, and none is being removed.

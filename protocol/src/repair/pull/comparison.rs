@@ -157,8 +157,7 @@ impl Pull {
     }
 
     /// True if this repair session should delete old local objects that the source replica lacks. This replica must
-    /// have lost data, and the source must be an intact replica in the current ring. "Old" means unchanged since the
-    /// second-to-last round of tombstone garbage collection.
+    /// have lost data, and the source must be an intact replica in the current ring.
     ///
     /// Every intact replica has received all objects of that age. If the source lacks one, it has since been replaced
     /// or purged. The local copy was then resurrected by the data loss.

@@ -65,12 +65,11 @@ pub(crate) fn on_objects(
     if !is_news {
         return fail(ticket, operations, cx);
     }
-    let until = cx.members.view().sweeps.swept.time;
     pull.drop_untrusted(&mut objects, cx);
     debug_assert!(
         pull.source_state.is_some_and(|first| first.is_whole)
             || cx.state.repair.wounds.touch(group.vnode)
-            || objects.iter().all(|keyed| cx.members.view().sweeps.swept.time < keyed.object.touched())
+            || objects.iter().all(|keyed| !cx.members.view().is_old(&keyed.key, &keyed.object))
             || is_any_planted(),
         "invariant 5 of sweeps: an intact replica takes an old object from a wounded one"
     );
@@ -79,7 +78,7 @@ pub(crate) fn on_objects(
     }
     if pull.has_doubts(cx) && !unknown.is_empty() {
         pull.stage = PullStage::Doubting { objects };
-        let task = Task::Doubt { parts, marks: unknown.into_iter().collect(), until };
+        let task = Task::Doubt { parts, marks: unknown.into_iter().collect() };
         return store_scan::begin(ScanRequester::Pull(step), group, task, operations, cx);
     }
     take_in(ticket, objects, operations, cx);
@@ -196,14 +195,13 @@ impl Pull {
     pub(super) fn drop_untrusted(&mut self, objects: &mut Vec<KeyedObject>, cx: &Context<'_>) {
         if !objects.is_empty() && !self.takes_old(cx) {
             let count = objects.len();
-            objects.retain(|keyed| cx.members.view().sweeps.swept.time < keyed.object.touched());
+            objects.retain(|keyed| !cx.members.view().is_old(&keyed.key, &keyed.object));
             // The old objects of a replica are taken once it is intact again, so no cursor may pass them.
             self.has_gaps |= objects.len() < count && self.task.urgency != Urgency::Hints;
         }
     }
 
-    /// True if this repair session accepts old objects from its source replica. "Old" means unchanged since the
-    /// second-to-last round of tombstone garbage collection.
+    /// True if this repair session accepts old objects from its source replica.
     ///
     /// If the source has lost data, its old objects may be resurrected deletes. They are then accepted only if this
     /// replica has lost data too and knows no intact replica of the current ring. A replica of the next ring alone may

@@ -19,6 +19,7 @@ use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, TokenRange};
 use crate::ticket::{Lsn, Ticket};
+use crate::view::ClusterView;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ScanRequester {
@@ -52,8 +53,8 @@ pub(crate) enum Task {
         left: u16,
     },
     /// Deletes objects that a data loss has resurrected. The scan covers the Merkle tree nodes `parts`. It deletes each
-    /// object whose hash is in `marks`, unless the object has changed since `until`.
-    Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
+    /// object whose hash is in `marks`, if the object is old.
+    Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64> },
     /// Reads raw stored records for a peer that is filling an empty range in bulk.
     Export(RecordExport),
     /// Reads nothing. Tells the replica that requested an incremental repair that its cursor is invalid.
@@ -98,8 +99,8 @@ impl Task {
         Task::Compare(DigestSums::new(group, parts, estimate_max, trust))
     }
 
-    pub(crate) fn survey(doubted_until: Option<Hlc>) -> Task {
-        Task::Survey(Survey { doubted_until, ..Survey::default() })
+    pub(crate) fn survey(has_doubts: bool) -> Task {
+        Task::Survey(Survey { has_doubts, ..Survey::default() })
     }
 
     pub(crate) fn list(parts: Vec<TreeNode>) -> Task {
@@ -110,7 +111,7 @@ impl Task {
     pub(super) fn reads_objects(&self) -> bool {
         match self {
             Task::Changes(scan) => scan.reads_objects(),
-            Task::Survey(survey) => survey.doubted_until.is_some(),
+            Task::Survey(survey) => survey.has_doubts,
             Task::Give { .. } | Task::Doubt { .. } | Task::FindFuture => true,
             Task::Compare(_)
             | Task::List { .. }
@@ -153,8 +154,8 @@ impl Task {
 /// The local objects of a group that may need a fill.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Survey {
-    /// Set after a loss: an object that is unchanged since then may be a resurrected one, which only a comparison finds.
-    doubted_until: Option<Hlc>,
+    /// True after a loss: an old object may be a resurrected one, which only a comparison finds.
+    has_doubts: bool,
     objects: usize,
     /// The record before the earliest of them.
     pub(crate) before: Option<Lsn>,
@@ -164,8 +165,8 @@ pub(crate) struct Survey {
 
 impl Survey {
     /// Counts an object. Returns false if the scan can stop.
-    pub(super) fn add(&mut self, ScannedObject { lsn, object, .. }: ScannedObject) -> bool {
-        let is_doubted = self.doubted_until.is_some_and(|until| object.is_none_or(|object| object.touched() <= until));
+    pub(super) fn add(&mut self, ScannedObject { key, lsn, object, .. }: ScannedObject, view: &ClusterView) -> bool {
+        let is_doubted = self.has_doubts && object.is_none_or(|object| view.is_old(&key, &object));
         let before = Lsn(lsn.0.saturating_sub(1));
         self.objects += 1;
         self.before = Some(self.before.map_or(before, |known| known.min(before)));

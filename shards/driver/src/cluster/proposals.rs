@@ -180,7 +180,7 @@ impl Proposals {
         {
             Some(TopologyChange::SuspendMove { epoch: view.epoch })
         } else if has_dropped && topology.members.iter().all(is_settled) {
-            Some(TopologyChange::FreeNames { epoch: view.epoch })
+            sweep_time.map(|time| TopologyChange::FreeNames { epoch: view.epoch, time })
         } else {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
             let remove = left.map(|place| TopologyChange::Remove { name: topology.members[place].name.clone() });
@@ -193,7 +193,10 @@ impl Proposals {
             return None;
         };
         let since = *self.ready_since.get_or_insert(now.instant);
-        if since + CONCLUDE_AFTER * rank as u32 <= now.instant {
+        // The time of a freed name must pass the last writes of a clock that is ahead.
+        let margin =
+            if matches!(change, TopologyChange::FreeNames { .. }) { CLOCK_SKEW_MAX * 2 } else { Duration::ZERO };
+        if since + margin + CONCLUDE_AFTER * rank as u32 <= now.instant {
             self.ready_since = None;
             if let TopologyChange::SuspendMove { .. } = change {
                 self.suspension.defer(now.instant);

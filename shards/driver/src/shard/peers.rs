@@ -12,7 +12,7 @@ use rondo_protocol::cluster::{Links, handshake};
 use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::topology::{Sweeps, Topology};
+use rondo_protocol::topology::Topology;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::{PeerAbilities, PeerGreeting, PeerHello, PeerReject, PeerVersion};
@@ -59,39 +59,32 @@ impl Shard {
         }
         self.peers.update(|links, actions| links.adopt(Arc::clone(view), now.instant, actions));
         self.control.iter_mut().for_each(|control| control.adopt(view, now.instant));
-        let (before, has_new_compression) = (self.view().sweeps, self.view().compressed != view.compressed);
-        if self.view().dropped != view.dropped {
+        let before = Arc::clone(self.core.view());
+        if before.dropped != view.dropped {
             self.drop_marking = DropMarking::Removing;
         }
         self.handle(now, Event::ViewChanged { view: Arc::clone(view) }, out);
         self.catalogue.observe_foreign(self.core.foreign_keys());
-        self.look_for_old_copy(now, before, out);
+        if before.sweeps.horizon != view.sweeps.horizon {
+            self.notify_horizon();
+        }
+        if before.is_outdated_by(view) {
+            self.repair_old_copy(now, out);
+        }
         self.sibling_keys.forget_dropped(self.core.view());
-        if has_new_compression {
+        if before.compressed != view.compressed {
             self.compression.send(self.core.view(), &mut self.store_thread);
             self.maintenance.expect_rewrite();
         }
     }
 
-    /// Checks whether this node runs on an outdated copy of its data directory. Called after a topology change.
-    /// `before` is the previous topology's record of tombstone sweeps.
-    ///
-    /// Every member must take part in a sweep. So if this node has missed the second-to-last sweep, its directory must
-    /// be an old copy. That copy may hold objects that were deleted since, so the node fetches all data again from the
-    /// other replicas.
-    fn look_for_old_copy(&mut self, now: Now, before: Sweeps, out: &mut Outputs) {
-        let known = self.view().sweeps;
-        if known.horizon != before.horizon {
-            self.notify_horizon();
-        }
-        if before.are_outdated_by(known) {
-            tracing::warn!(
-                shard = self.index.0,
-                "the data directory is an outdated copy of this node's data; running a full repair from the other \
-                 replicas"
-            );
-            self.add_wounds(now, vec![Wound::of_new_directory(now.wall.millis() / 1000)], out);
-        }
+    /// Fetches all data again, because the data directory may hold objects that were deleted since.
+    fn repair_old_copy(&mut self, now: Now, out: &mut Outputs) {
+        tracing::warn!(
+            shard = self.index.0,
+            "the data directory is an outdated copy of this node's data; running a full repair from the other replicas"
+        );
+        self.add_wounds(now, vec![Wound::of_new_directory(now.wall.millis() / 1000)], out);
     }
 
     /// Records that a message was dropped because its link's send buffer was full.

@@ -84,6 +84,7 @@ impl fmt::Display for Fault {
             }
             Fault::Bandwidth { kbits } => write!(f, "bandwidth {kbits}kbit/s"),
             Fault::RenewKeyspace => write!(f, "renew-keyspace"),
+            Fault::VisitAll { writes } => write!(f, "visit-all {}", if *writes { "writes" } else { "reads" }),
             Fault::ChangeUsers => write!(f, "change-users"),
             Fault::Abort => write!(f, "abort"),
             Fault::Detour { node } => write!(f, "detour {node}"),
@@ -161,6 +162,7 @@ impl Fault {
             }
             ("bandwidth", [rate]) => Ok(Fault::Bandwidth { kbits: number(unit(rate, "kbit/s")?)? }),
             ("renew-keyspace", []) => Ok(Fault::RenewKeyspace),
+            ("visit-all", [kind @ ("writes" | "reads")]) => Ok(Fault::VisitAll { writes: *kind == "writes" }),
             ("change-users", []) => Ok(Fault::ChangeUsers),
             ("abort", []) => Ok(Fault::Abort),
             ("detour", [node]) => Ok(Fault::Detour { node: seat(node)? }),
@@ -297,6 +299,7 @@ mod tests {
             "lag n2 flushed 1500ms",
             "runs n2 unreadable",
             "read-one n2",
+            "visit-all reads",
             "when DropBegun after 0ms lag here answer 900ms after 20ms split",
         ] {
             let words: Vec<&str> = line.split_whitespace().collect();

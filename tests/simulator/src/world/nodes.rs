@@ -179,6 +179,7 @@ impl World {
             Fault::StoreCost(cost) => self.store_cost = *cost,
             Fault::Bandwidth { kbits } => self.network.set_bandwidth(*kbits),
             Fault::RenewKeyspace => self.renew_keyspace(),
+            Fault::VisitAll { writes } => self.visit_all(*writes),
             Fault::ChangeUsers => self.change_users(),
             Fault::Abort => self.abort(),
             Fault::Detour { node } => self.take_detour(*node),

@@ -4,6 +4,7 @@
 //! simulation does not wait for its reply.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::access::Principal;
@@ -35,8 +36,10 @@ pub(crate) struct Passing {
     visits: Vec<(Instant, Option<Instant>)>,
     dropped: Instant,
     created: Instant,
-    /// The last drop before a data directory was rolled back. M8 does not cover the keys from before it.
+    /// The last drop before a data directory was rolled back.
     undone_drop: Instant,
+    /// The nodes that have lost data.
+    losers: BTreeSet<Seat>,
 }
 
 impl Passing {
@@ -44,9 +47,13 @@ impl Passing {
         self.undone_drop = self.dropped;
     }
 
-    /// Whether `key` may have returned with a rolled back directory, which M8 does not cover.
-    pub(super) fn may_have_returned(&self, key: &ObjectKey) -> bool {
-        self.undone_drop != Instant(0) && key.keyspace() == KEYSPACE.as_bytes()
+    pub(super) fn on_loss(&mut self, seat: Seat) {
+        self.losers.insert(seat);
+    }
+
+    /// The time from which M8 covers the writes of former keyspaces. It needs an intact replica to undo a rollback.
+    fn covered_from(&self) -> Instant {
+        if self.losers.len() < 2 { Instant(0) } else { self.undone_drop }
     }
 }
 
@@ -128,7 +135,8 @@ impl World {
         if origin.1 != HOME {
             return false;
         }
-        let (now, Passing { visits, dropped, created, undone_drop }) = (self.schedule.now(), &mut self.passing);
+        let (now, covered_from) = (self.schedule.now(), self.passing.covered_from());
+        let Passing { visits, dropped, created, .. } = &mut self.passing;
         let visit = &mut visits[origin.0 as usize];
         match reply {
             DataReply::Stored { .. } => visit.1 = Some(now),
@@ -138,7 +146,7 @@ impl World {
                     .siblings()
                     .filter_map(|sibling| core::str::from_utf8(sibling.kind.value()?).ok()?.parse().ok());
                 let is_former =
-                    |number: &usize| visits[*number].1.is_some_and(|stored| (*undone_drop..*dropped).contains(&stored));
+                    |number: &usize| visits[*number].1.is_some_and(|stored| (covered_from..*dropped).contains(&stored));
                 if let Some(former) = numbers.into_iter().find(is_former) {
                     let what = format!("visit {} found what visit {former} has left in a former keyspace", origin.0);
                     self.broken("passing", what);

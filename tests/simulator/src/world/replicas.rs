@@ -1,7 +1,7 @@
 //! Gathers the state of the shards for the [checks at each step](crate::checkers::replicas).
 
 use rondo_protocol::repair::EndedPull;
-use rondo_protocol::ring::{ObjectKey, TokenRange};
+use rondo_protocol::ring::TokenRange;
 
 use super::{ShardLife, World};
 use crate::checkers::Violation;
@@ -44,6 +44,7 @@ impl World {
 
     /// Records that a node is about to lose data.
     pub(super) fn forget_durable_copies(&mut self, seat: Seat) {
+        self.passing.on_loss(seat);
         self.durable_copies.retain(|(owner, _), _| *owner != seat);
     }
 
@@ -82,11 +83,7 @@ impl World {
                 continue;
             }
             let objects = other.objects(tokens);
-            // Such a key was in no replica group while its keyspace did not exist, so its leaf may lack it.
-            let keys = objects.keys().filter_map(|key| ObjectKey::from_routed(key.1.clone()));
-            let returned: Vec<ObjectKey> = keys.filter(|key| self.passing.may_have_returned(key)).collect();
-            let mut leaves = claims.cached_leaves(group);
-            leaves.retain(|leaf| !returned.iter().any(|key| leaf.tokens.contains(key.token())));
+            let leaves = claims.cached_leaves(group);
             check_leaves(&leaves, group, &objects, view).map_err(|found| {
                 Violation::new(found.checker, format!("has pulled beside {seat}, which {}", found.what))
             })?;
