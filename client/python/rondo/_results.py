@@ -30,7 +30,7 @@ class Written:
     """The result of a put or delete, which is on disk at W nodes."""
 
     context: bytes | None
-    """The context for the next write. None if the key has siblings that this writer has not seen: read them first."""
+    """The context for the next write, which keeps unseen siblings. None if a batch's reply had no space for it."""
     versions: int
     """The number of values that the key has after the write."""
 

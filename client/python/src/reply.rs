@@ -128,9 +128,7 @@ fn outcome_object(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>
             ("Entry", fields).into_bound_py_any(py)
         }
         Outcome::Written(Written { context, versions, .. }) => {
-            // Return the causal context only if the key has at most one version. With several, the next put would use
-            // the context to overwrite concurrent values that the caller has never read.
-            let context = (versions <= 1 && !context.is_empty()).then(|| bytes_of(&context));
+            let context = (!context.is_empty()).then(|| bytes_of(&context));
             ("Written", (context, versions)).into_bound_py_any(py)
         }
         Outcome::Change(Change { is_made, value, context, .. }) => {

@@ -76,7 +76,10 @@ def test_update_and_compare_and_set_keep_an_expiry_if_asked(either, key):
 def test_no_context_covers_a_sibling_that_its_owner_has_not_seen(either, key):
     carts = either.using("carts", w="all")
     assert carts.put(key, "apples").context
-    assert carts.put(key, "pears") == rondo.Written(context=None, versions=2)
+    pears = carts.put(key, "pears")
+    assert pears.versions == 2
+    assert carts.delete(key, context=pears.context).versions == 1
+    assert carts.put(key, "pears").versions == 2
     with pytest.raises(rondo.SiblingsError):
         carts.get(key)
     assert carts.update(key, lambda values: b",".join(sorted(values))) == b"apples,pears"
