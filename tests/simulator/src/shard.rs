@@ -18,7 +18,7 @@ use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
+use rondo_protocol::ring::{ObjectKey, Token, TokenRange, VNode};
 use rondo_protocol::shard_core::ShardCore;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
@@ -175,17 +175,22 @@ impl SimShard {
         objects
     }
 
-    /// Whether stored data is damaged or lost, and not yet repaired. The shard itself may not know that yet.
-    pub fn is_damaged(&self) -> bool {
-        self.sorted.is_damaged()
-            || self.core().wounded_vnodes().next().is_some()
-            || !self.driver.store().wounds().is_empty()
+    /// The tokens whose data is damaged or lost, and not yet repaired. The shard itself may not know that yet.
+    pub fn damaged_tokens(&self) -> Vec<TokenRange> {
+        let mut ranges = self.sorted.damaged_tokens();
+        ranges.extend(self.driver.store().wounds().iter().map(Wound::tokens));
+        ranges
     }
 
-    /// Returns a test of whether the data of a token is damaged or lost, and not yet repaired.
+    /// Returns a test for [`SimShard::damaged_tokens`].
     pub fn damage(&self) -> impl Fn(Token) -> bool + use<> {
-        let (ranges, wounds) = (self.sorted.damaged_tokens(), self.driver.store().wounds().clone());
-        move |token| wounds.covers(token).is_some() || ranges.iter().any(|range| range.contains(token))
+        let ranges = self.damaged_tokens();
+        move |token| ranges.iter().any(|range| range.contains(token))
+    }
+
+    /// True if the core repairs a loss in `vnode`.
+    pub fn is_wounded(&self, vnode: VNode) -> bool {
+        self.core().wounded_vnodes().any(|wounded| wounded == vnode)
     }
 
     /// Reads these keys as a scrub does, and reports the unreadable ones to the driver as wounds.

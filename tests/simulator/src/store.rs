@@ -51,8 +51,6 @@ struct State {
     content: Option<((u64, u64), Arc<Content>)>,
     /// The tokens of the records that this content lacks, because the store cannot read them.
     unreadable: Vec<TokenRange>,
-    /// The files in which a record was corrupted.
-    rotten: Vec<String>,
 }
 
 impl State {
@@ -72,7 +70,6 @@ impl State {
             begun_step: None,
             content: None,
             unreadable: Vec::new(),
-            rotten: Vec::new(),
         }
     }
 
@@ -96,8 +93,7 @@ impl State {
     }
 
     fn reopen(&mut self, lives: usize) {
-        let rotten = core::mem::take(&mut self.rotten);
-        *self = State { rotten, ..State::open(self.directory.clone(), self.limits, lives) };
+        *self = State::open(self.directory.clone(), self.limits, lives);
     }
 }
 
@@ -146,8 +142,7 @@ impl SharedStore {
     /// Another one with the same in it.
     pub fn copy(&self) -> SharedStore {
         let state = self.state();
-        let copy =
-            State { rotten: state.rotten.clone(), ..State::open(state.directory.copy(), state.limits, state.lives) };
+        let copy = State::open(state.directory.copy(), state.limits, state.lives);
         SharedStore(Arc::new(Mutex::new(copy)))
     }
 
@@ -163,21 +158,8 @@ impl SharedStore {
         let mut state = self.state();
         let found = locate(&state.runs, token, routed);
         found.iter().for_each(|(file, offset)| state.directory.rot(file, offset + AT));
-        state.rotten.extend(found.map(|(file, _)| file));
         state.runs.forget_read_ahead();
         state.backups = BackupChain::default();
-    }
-
-    /// Whether some records are damaged or cannot be read. It reads no file that is corrupt, so that the store still has to
-    /// find that by itself.
-    pub fn is_damaged(&self) -> bool {
-        let state = &mut *self.state();
-        state.rotten.retain(|path| state.directory.with_contents(|contents| contents.open(path).is_ok()));
-        if !state.rotten.is_empty() || state.directory.has_unreadable_files() {
-            return true;
-        }
-        state.content();
-        state.has_gaps()
     }
 
     /// The tokens of the records and blocks that [`SharedStore::content`] lacks, because they are damaged.

@@ -5,7 +5,7 @@ use rondo_protocol::ring::TokenRange;
 
 use super::{ShardLife, World};
 use crate::checkers::Violation;
-use crate::checkers::replicas::{ShardVersion, check_leaves, check_memory, first_missing, group_of};
+use crate::checkers::replicas::{ShardVersion, StoredKey, check_leaves, check_memory, first_missing, group_of};
 use crate::fault::Seat;
 use crate::shard::SimShard;
 
@@ -58,7 +58,7 @@ impl World {
 
     fn judge_pull(&self, of: ShardLife, shard: &SimShard, pull: EndedPull) -> Result<(), Violation> {
         let (node, view, group) = (&self.nodes[of.seat.0], shard.driver.view(), pull.group);
-        if node.sorted[usize::from(of.shard.0)].is_damaged() || !view.has(group) {
+        if !view.has(group) {
             return Ok(());
         }
         let tokens = view.ring.bits().tokens(group.vnode);
@@ -66,11 +66,13 @@ impl World {
         let owner = |seat: Seat| view.ring.bits().shard_of(group.vnode, self.cluster.shards(seat));
 
         let source = self.cluster.seat(pull.source);
+        let unreadable = node.sorted[usize::from(of.shard.0)].damaged_tokens();
+        let is_checked = |key: &StoredKey| {
+            group_of(key, view) == Some(group) && !unreadable.iter().any(|range| range.contains(key.0))
+        };
         if let Some(copies) = self.durable_copies.get(&(source, owner(source))).filter(|_| pull.is_source_intact) {
             let owed = copies.before(node.true_instant(pull.begun), tokens);
-            if let Some(what) =
-                first_missing(owed.filter(|(key, _)| group_of(key, view) == Some(group)), &own, &evidence)
-            {
+            if let Some(what) = first_missing(owed.filter(|(key, _)| is_checked(key)), &own, &evidence) {
                 return Err(Violation::new("pulls", format!("lacks {what} after its pull from {source}")));
             }
         }
@@ -79,18 +81,25 @@ impl World {
             let seat = self.cluster.seat(replica);
             let Some(other) = self.nodes[seat.0].shards().get(usize::from(owner(seat).0)) else { continue };
             let claims = other.core().repair_claims();
-            if other.driver.view().epoch != view.epoch || other.is_damaged() || claims.is_changing_in_bulk() {
+            if other.driver.view().epoch != view.epoch || other.is_wounded(group.vnode) || claims.is_changing_in_bulk()
+            {
                 continue;
             }
             let objects = other.objects(tokens);
-            let leaves = claims.cached_leaves(group);
+            let damaged = other.damaged_tokens();
+            let mut leaves = claims.cached_leaves(group);
+            leaves.retain(|leaf| damaged.iter().all(|range| range.intersection(leaf.tokens).is_none()));
             check_leaves(&leaves, group, &objects, view).map_err(|found| {
                 Violation::new(found.checker, format!("has pulled beside {seat}, which {}", found.what))
             })?;
-            let cursor = shard.core().repair_claims().cursor(group, replica).filter(|_| !shard.is_damaged());
+            if shard.is_wounded(group.vnode) {
+                continue;
+            }
+            let cursor = shard.core().repair_claims().cursor(group, replica);
             let Some(upto) = cursor.and_then(|cursor| claims.covered_by(group, cursor)) else { continue };
+            let is_damaged = shard.damage();
             let covered =
-                objects.iter().filter(|(key, stored)| stored.lsn <= upto && group_of(key, view) == Some(group));
+                objects.iter().filter(|(key, stored)| stored.lsn <= upto && is_checked(key) && !is_damaged(key.0));
             if let Some(what) = first_missing(covered.map(|(key, stored)| (key, &stored.object)), &own, &evidence) {
                 return Err(Violation::new("cursors", format!("lacks {what}, which its cursor for {seat} covers")));
             }
