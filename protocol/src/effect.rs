@@ -141,8 +141,6 @@ pub struct ExportAsk {
     pub keyspaces: Vec<String>,
     /// The page ends with the record that reaches this size.
     pub bytes_max: usize,
-    /// False if all records must be plain.
-    pub keeps_compression: bool,
 }
 
 /// One replica's copy of a key, as reported to an operator who inspects that key.

@@ -41,11 +41,6 @@ pub enum Event {
         stamp: Stamp,
         message: PeerMessage,
     },
-    /// This shard's request to a peer was not sent, because the peer's protocol version does not support that request.
-    PeerTooOld {
-        ticket: Ticket,
-        peer: PeerShard,
-    },
     /// The peer has lost its link to this shard, perhaps with messages, and has opened a new one.
     LinkReplaced {
         peer: PeerShard,

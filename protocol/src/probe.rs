@@ -32,8 +32,6 @@ probes! {
     CursorRefused,
     /// The round leaves out a pull, because its source has written nothing.
     QuietPairSkipped,
-    /// A pull has a cursor, but the link to its source has a version without cursors.
-    CursorAtOldPeer,
     /// A scan takes the names of its keyspaces from the catalogue, and searches for each key.
     KeyspacesSearched,
     ObjectsAnswerFull,
@@ -96,7 +94,6 @@ probes! {
     /// A member of a standby copies a range of a silent member.
     CopierTakenOver,
     StandbyCopyRefused,
-    StandbyCopiesSingly,
     StandbyImportBegun,
     StandbyImportHidden,
     StandbyPullRests,

@@ -148,7 +148,6 @@ impl ShardCore {
             Event::Changes(request) => crate::watch::begin(*request, operations, cx),
             Event::Standby { origin, task } => standby::begin(origin, *task, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
-            Event::PeerTooOld { ticket, peer } => answers::peer_too_old(ticket, peer, operations, cx),
             Event::LinkReplaced { peer } => wake::link_replaced(peer, operations, cx),
             Event::NotForwarded { ticket, peer } => forward::not_sent(ticket, peer, operations, cx),
             Event::Loaded { ticket, found } => answers::loaded(ticket, found, operations, cx),

@@ -10,9 +10,7 @@ use rondo_protocol::topology::{
     ChangeError, ClusterSettings, DurableState, Member, Topology, TopologyChange, TopologyOptions, UsedFeatures,
 };
 use rondo_protocol::view::{ConflictPolicy, Keyspace, KeyspaceOptions};
-use rondo_protocol::wire::{
-    DecodeError, NamedFeatures, PeerAbilities, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame,
-};
+use rondo_protocol::wire::{DecodeError, NamedFeatures, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame};
 use rondo_wire::encoding::{Field, TaggedFields, read_body, tagged};
 
 tagged! {
@@ -73,12 +71,8 @@ fn set(wanted: TopologyOptions) -> TopologyChange {
     TopologyChange::SetOptions { known: TopologyOptions::default(), wanted }
 }
 
-fn this_build() -> PeerAbilities {
-    PeerAbilities { version: PeerVersion::HIGHEST, features: UsedFeatures::offered() }
-}
-
 /// Checks `change` at n1, to which n2 has stated `abilities`.
-fn checked(change: TopologyChange, abilities: Option<PeerAbilities>) -> Result<TopologyChange, ChangeError> {
+fn checked(change: TopologyChange, abilities: Option<NamedFeatures>) -> Result<TopologyChange, ChangeError> {
     founded().with_members_checked(change, NodeId::of_name("n1"), |_| abilities)
 }
 
@@ -132,18 +126,15 @@ fn a_topology_that_needs_a_feature_of_a_later_version_is_refused() {
 }
 
 #[test]
-fn no_option_is_set_while_a_member_is_too_old_or_unknown() {
-    let options = KeyspaceOptions { unknown: unknown() };
-    let create = TopologyChange::CreateKeyspace(Keyspace { options, ..Keyspace::new("new", 1, ConflictPolicy::Lww) });
-    for change in [set(with_unknown_options().options), create] {
-        let released = PeerAbilities::of_version(PeerVersion::Six);
-        assert!(matches!(checked(change.clone(), Some(released)), Err(ChangeError::OldMember { .. })));
-        assert_eq!(checked(change.clone(), None), Err(ChangeError::UnknownVersion { name: "n2".to_owned() }));
-        let change = checked(change, Some(this_build())).expect("n2 has all features");
-        assert!(founded().amended(&change).is_ok_and(|topology| topology.features().check("n3", released).is_err()));
-        let joined = founded().amended(&TopologyChange::Join(member("n3"))).expect("it joins");
-        assert_eq!(joined.amended(&change), Err(ChangeError::UncheckedMember { name: "n3".to_owned() }));
-    }
+fn no_option_is_set_while_a_member_lacks_its_feature() {
+    let change = set(TopologyOptions { hold_max_seconds: Some(9), ..TopologyOptions::default() });
+    assert!(matches!(checked(change.clone(), Some(NamedFeatures::NONE)), Err(ChangeError::OldMember { .. })));
+    assert!(checked(change.clone(), None).is_ok(), "every member has the features of 0.6.0");
+    let change = checked(change, Some(UsedFeatures::offered())).expect("n2 has all features");
+    let used = founded().amended(&change).expect("all members were checked").features();
+    assert!(used.check("n3", NamedFeatures::NONE).is_err());
+    let joined = founded().amended(&TopologyChange::Join(member("n3"))).expect("it joins");
+    assert_eq!(joined.amended(&change), Err(ChangeError::UncheckedMember { name: "n3".to_owned() }));
     let plain = TopologyChange::CreateKeyspace(Keyspace::new("new", 1, ConflictPolicy::Lww));
     assert_eq!(checked(plain.clone(), None), Ok(plain));
 }
@@ -163,7 +154,7 @@ fn a_join_request_names_its_features_beside_its_version() {
         cluster_id: 0,
         former: 0,
         member: member("n3"),
-        version: Some(PeerVersion::Seven),
+        version: Some(PeerVersion::LOWEST),
         features: NamedFeatures::bit(0).and(NamedFeatures::bit(23)),
     };
     let mut bytes = Vec::new();
@@ -200,12 +191,12 @@ fn an_absent_standby_is_overdue_after_its_hold_or_the_limit_whichever_is_shorter
 
 #[test]
 fn a_node_of_the_same_version_that_does_not_name_a_feature_lacks_it() {
-    let silent = PeerAbilities::of_version(PeerVersion::HIGHEST);
+    let silent = NamedFeatures::NONE;
     let refusal = checked(hold_limit(10), Some(silent)).expect_err("n2 would not apply the limit");
     assert!(refusal.to_string().contains("n2 does not support a limit on the hold of standbys"), "{refusal}");
     let limited = founded().amended(&hold_limit(10)).expect("a valid change");
     assert!(limited.needs_newer_version_than(&with_unknown_options()));
     assert!(limited.features().check("n3", silent).is_err());
-    assert_eq!(limited.features().check("n3", this_build()), Ok(()));
+    assert_eq!(limited.features().check("n3", UsedFeatures::offered()), Ok(()));
     assert_eq!(with_unknown_options().features().check("n3", silent), Ok(()));
 }

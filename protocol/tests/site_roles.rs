@@ -4,7 +4,7 @@ use rondo_protocol::access::{Access, PasswordHash, Rights, User};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::VNodeBits;
-use rondo_protocol::standby::standing::{SiteContacts, SiteStanding, standing_query, takeover_proof};
+use rondo_protocol::standby::standing::{SiteContacts, SiteStanding, standing_query};
 use rondo_protocol::standby::watch::{SiteVerdict, SiteWatch};
 use rondo_protocol::standby::{RingCoverage, StandbyCursor};
 use rondo_protocol::topology::history::SiteHistory;
@@ -97,24 +97,6 @@ fn with_copier(mut primary: Topology) -> Topology {
     let rights = Rights { copies: vec!["*".to_owned()], ..Rights::default() };
     primary.access.users.push(User { name: "link".to_owned(), password: PasswordHash::of(b"link"), rights });
     primary
-}
-
-#[test]
-fn a_standby_of_0_5_0_stops_a_primary_only_by_the_proof_of_its_own_successor() {
-    let primary = delayed();
-    let proved = |id, former, term| {
-        SiteStanding::of_takeover_proof(&primary, STANDBY, &takeover_proof(id, &promoted(former, term).0))
-    };
-    assert_eq!(proved(99, PRIMARY, 1), None, "another cluster has the address");
-    assert_eq!(proved(STANDBY, 99, 1), None, "it has replaced another primary");
-    assert_eq!(proved(STANDBY, PRIMARY, 0), None, "this cluster has taken over since");
-
-    let mut watch = SiteWatch::new(&primary.history(), at(0));
-    watch.on_answer(&primary, STANDBY, proved(STANDBY, PRIMARY, 1), at(1).instant);
-    let change = watch.next_change(&primary, primary.members[0].id(), at(1)).expect("a proof");
-    let replaced = changed(&primary, change).expect("a change");
-    assert_eq!(replaced.site.role, SiteRole::Fenced);
-    assert_eq!(changed(&replaced, SiteChange::Unfence), Err(SiteError::Replaced { address: "b:7600".to_owned() }));
 }
 
 #[test]

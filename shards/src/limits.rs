@@ -150,10 +150,6 @@ pub const PORT_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 pub const ASKED_AT_ONCE: usize = 64;
 /// Maximum number of addresses of one name in `join` that are asked, each on its own thread.
 pub const SEED_ADDRESSES_MAX: usize = 16;
-/// Maximum number of joining nodes whose version a member probes or remembers, each with a thread. Others wait.
-pub const VERSION_PROBES_MAX: usize = 64;
-/// How long the result of such a probe is used. An unreachable node is probed again afterwards.
-pub const VERSION_PROBE_COUNTS_FOR: Duration = Duration::from_secs(5);
 /// The pause between two attempts of a new node to join the cluster.
 pub const JOIN_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// How long a new node without `join` listens for calls of members before it founds a cluster. A member dials an

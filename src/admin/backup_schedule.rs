@@ -59,33 +59,26 @@ fn checked(lifecycle: &Lifecycle, params: ScheduleParams) -> Result<TopologyChan
     if usize::from(u8::MAX) < to.to_string().len() {
         return bad("the path or URL of the backup target has more than 255 bytes; choose a shorter one");
     }
-    let disks = check_members(lifecycle, &to)?;
+    check_members(lifecycle, &to)?;
     let (to, offset_seconds, since_millis) = (to.to_string(), at_seconds % every_seconds, unix_millis());
     let schedule = BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis };
-    Ok(TopologyChange::Checked { disks, change: Box::new(TopologyChange::SetBackups(Some(schedule))) })
+    Ok(TopologyChange::SetBackups(Some(schedule)))
 }
 
-/// Checks that the cluster's members can write backups to `to`. Members that are down are skipped, unless the cluster
-/// has no backup schedule yet. In that case all members must answer, to prove that none runs version 0.1.0. That
-/// version cannot read a topology that contains a schedule. Returns the data directories of the members considered.
-fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<Vec<u64>, Refusal> {
+/// Checks that the cluster's members can write backups to `to`. Members that are down are skipped.
+fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
     // Check the backup target from this node before asking the others. The check initialises a new backup repository,
     // and only one member should do that.
     check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;
-    let seen = lifecycle.with_node(|node| Some((node.topology()?, node.status())));
-    let (topology, status) = seen.flatten().ok_or_else(silent)?;
-    let mut peers: Vec<_> = status.peers.iter().filter(|peer| !status.view.written_off.contains(&peer.node)).collect();
-    peers.retain(|peer| peer.is_up || topology.backups.is_none());
+    let status = lifecycle.with_node(Node::status).ok_or_else(silent)?;
+    let peers: Vec<_> = status.peers.iter().filter(|peer| peer.is_up).collect();
     let answers = ask(lifecycle, CallKind::CheckTarget, peers.iter().map(|peer| (peer.node, json!({ "to": to }))));
     let problem = |(peer, answer): (&&rondo_shards::PeerStatus, Result<Value, CallError>)| {
         answer.err().map(|error| format!("{}: {error}", peer.name))
     };
     let problems: Vec<String> = peers.iter().zip(answers).filter_map(problem).collect();
-    // The status may be older than the topology, and lack a member.
-    let is_considered = |id| id == status.view.me || status.peers.iter().any(|peer| peer.node == id);
-    let considered = topology.members.iter().filter(|member| is_considered(member.id()));
     match problems.is_empty() {
-        true => Ok(considered.map(|member| member.disk).collect()),
+        true => Ok(()),
         false => Err(conflict(format!(
             "nothing was changed, because not all members can back up to {to}: {}",
             problems.join("; ")

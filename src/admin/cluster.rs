@@ -37,7 +37,7 @@ use rondo_protocol::wire::PeerVersion;
 use rondo_shards::{Node, NodeStatus, PeerStatus};
 use serde_json::json;
 
-use super::compression::CompressionChange;
+use super::compression;
 use super::context::Admin;
 use super::params::Params;
 use super::refusals::{Refusal, conflict, refusal, silent};
@@ -172,11 +172,10 @@ fn execute(insight: &Insight, node: &Node, topology: Topology, params: ClusterPa
         ClusterParams::CreateKeyspace(params) => {
             let keyspace = keyspace_of(&params, None)?;
             let (policy, users) = (Some(policy_word(keyspace.policy).to_owned()), users_of(&params.name));
-            let compression =
-                CompressionChange::ordered(node, &topology, (&params.name, params.compression.as_deref()))?;
+            let compression = compression::ordered(&topology, &params.name, params.compression.as_deref())?;
             let CommittedChange { epoch, can_lose } =
                 commit_change(node, &topology, TopologyChange::CreateKeyspace(keyspace))?;
-            let epoch = compression.map_or(Ok(epoch), |change| change.commit(node))?;
+            let epoch = compression.map_or(Ok(epoch), |change| decide(node, change))?;
             CREATE_KEYSPACE.respond(&CreatedKeyspace { epoch, can_lose, policy, users })
         }
         ClusterParams::DropKeyspace { name } => {
@@ -207,7 +206,7 @@ fn alter_keyspace(
     let goal = topology.amended(&change).map_err(conflict)?.goal();
     let space = ClusterSpace::ask(insight, node, topology);
     let mut plan = move_plan(&space, &goal, &node.status())?;
-    let compression = CompressionChange::ordered(node, topology, (&params.name, params.compression.as_deref()))?;
+    let compression = compression::ordered(topology, &params.name, params.compression.as_deref())?;
     let expanded = (compression.is_some() && topology.is_compressed(&params.name)).then_some(params.name.as_str());
     if adds_copies {
         plan.space = space.for_move(&goal, expanded)?;
@@ -218,7 +217,7 @@ fn alter_keyspace(
     }
     let can_lose = Some(tolerance_after(node, topology, &change)?);
     let epoch = if is_same && compression.is_some() { topology.epoch } else { decide(node, change)? };
-    let epoch = compression.map_or(Ok(epoch), |change| change.commit(node))?;
+    let epoch = compression.map_or(Ok(epoch), |change| decide(node, change))?;
     Ok(MovePlan { epoch: Some(epoch), can_lose, ..plan })
 }
 
@@ -339,42 +338,6 @@ fn has_other_disk(topology: &Topology, peer: &PeerStatus) -> bool {
 fn is_there(node: &Node, name: &str) -> bool {
     let status = node.status();
     status.name == name || status.peers.iter().any(|peer| peer.name == name && peer.is_up)
-}
-
-/// Checks that all members can read a topology with compressed keyspaces or quotas, which versions up to 0.2.0 cannot.
-/// `purpose` completes the error message. Returns `change`, restricted to these members.
-///
-/// For a quota, a member that is down passes if it was new enough at its last link. The limit or suspension of a user may be
-/// urgent, so for that it also passes if its version is unknown. Should it return with an old one, it is refused until it is
-/// upgraded.
-pub(super) fn check_versions(
-    node: &Node,
-    topology: &Topology,
-    change: TopologyChange,
-    purpose: &str,
-) -> Result<TopologyChange, Refusal> {
-    let (view, peers) = (node.view(), node.status().peers);
-    let is_urgent = matches!(change, TopologyChange::SetQuota(QuotaChange::User { .. }));
-    let is_quota = matches!(change, TopologyChange::SetQuota(_));
-    let passes = |peer: &PeerStatus| {
-        is_quota && peer.version.map_or(is_urgent && !peer.is_up, |version| PeerVersion::Five <= version)
-    };
-    let is_asked = |member: &&Member| {
-        let is_known = member.id() == view.me || peers.iter().any(|peer| peer.node == member.id() && passes(peer));
-        !topology.has_further_parts() && !is_known && !view.written_off.contains(&member.id())
-    };
-    let others = || topology.members.iter().filter(is_asked);
-    let answers = ask_from(node, CallKind::CheckVersion, others().map(|member| (member.id(), json!({}))));
-    let failed =
-        others().zip(answers).filter_map(|(member, answer)| Some(format!("{}: {}", member.name, answer.err()?)));
-    let disks = topology.members.iter().map(|member| member.disk).collect();
-    match failed.collect::<Vec<_>>().as_slice() {
-        [] => Ok(TopologyChange::Checked { disks, change: Box::new(change) }),
-        failed => Err(conflict(format!(
-            "nothing was changed: to {purpose}, all members must be running, with version 0.3.0 or later; {}",
-            failed.join("; ")
-        ))),
-    }
 }
 
 /// Gets the members to agree on `change`, and returns the new epoch. Waits, with a time limit, until all reachable

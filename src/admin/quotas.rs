@@ -10,7 +10,7 @@ use rondo_protocol::access::ANONYMOUS;
 use rondo_protocol::topology::{ChangeError, KeyspaceQuota, QuotaChange, Topology, TopologyChange, UserQuota};
 use rondo_shards::Node;
 
-use super::cluster::{check_versions, decide};
+use super::cluster::decide;
 use super::context::Admin;
 use super::params::Params;
 use super::refusals::{Refusal, conflict, silent};
@@ -76,7 +76,7 @@ pub(super) fn set_quota(node: &Node, change: QuotaChange) -> Result<(), Refusal>
     if topology.amended(&change).map_err(conflict)?.quotas == topology.quotas {
         return Ok(());
     }
-    decide(node, check_versions(node, &topology, change, "set a quota or suspend a user")?).map(drop)
+    decide(node, change).map(drop)
 }
 
 fn quota_list(node: &Node) -> Result<Response, Refusal> {

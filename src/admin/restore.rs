@@ -17,7 +17,7 @@ use rondo_shards::{Node, is_authority};
 use serde_json::{Value, json};
 
 use super::cluster::{check_space, decide};
-use super::compression::CompressionChange;
+use super::compression;
 use super::context::Admin;
 use super::params::{CommandEffects, Params};
 use super::quotas::set_quota;
@@ -108,7 +108,7 @@ fn restore_keyspace(
     if known.as_ref().is_some_and(|known| !params.replaces || known.policy != wanted.policy) {
         return Ok(false);
     }
-    let compression = CompressionChange::checked(node, &topology, &wanted.name, is_compressed)?;
+    let compression = compression::change_to(&topology, &wanted.name, is_compressed);
     let adds_copies = known.as_ref().is_some_and(|known| known.replicas < wanted.replicas);
     let change = match known {
         None => Some(TopologyChange::CreateKeyspace(wanted)),
@@ -118,7 +118,7 @@ fn restore_keyspace(
         check_space(insight, node, &topology, change)?;
     }
     let altered = change.map(|change| decide(node, change)).transpose()?;
-    Ok(compression.map(|change| change.commit(node)).transpose()?.or(altered).is_some())
+    Ok(compression.map(|change| decide(node, change)).transpose()?.or(altered).is_some())
 }
 
 fn merged(known: &Access, restored: &Access, params: &RestoreParams) -> Access {

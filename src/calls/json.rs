@@ -35,15 +35,6 @@ pub(crate) fn ask(
     answers(questions.into_iter().map(|question| lifecycle.with_node(|node| call(node, kind, question))).collect())
 }
 
-/// Like [`ask`], for a caller that holds the node.
-pub(crate) fn ask_from(
-    node: &Node,
-    kind: CallKind,
-    questions: impl IntoIterator<Item = (NodeId, Value)>,
-) -> Vec<Result<Value, CallError>> {
-    answers(questions.into_iter().map(|question| Some(call(node, kind, question))).collect())
-}
-
 /// Sends `question` to all `members`, and runs `meanwhile` before it waits for their answers.
 pub(crate) fn ask_meanwhile<T>(
     node: &Node,

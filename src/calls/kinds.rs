@@ -27,7 +27,7 @@ pub(crate) enum CallKind {
     /// Starts a job that removes expired backups. The request is a `PruneParams`, and the response holds the job's ID
     /// in the field `job`.
     Prune = 7,
-    /// Proves that the called node runs version 0.3.0 or later. Request and response are empty JSON objects.
+    /// Members of 0.6.0 send it before they turn on compression or a quota. Request and response are empty JSON objects.
     CheckVersion = 8,
     /// Asks for the called node's part of a report ([`crate::insight`]). The request is a [`Question`].
     Insight = 9,

@@ -41,6 +41,9 @@ pub fn judge(
 ) -> Result<PeerVersion, PeerReject> {
     let me = view.ring.node(view.me).map_or("?", |node| &node.name);
     let (name, caller) = (&hello.name, hello.greeting.from.node);
+    if hello.version_max < PeerVersion::LOWEST as u8 {
+        return Err(PeerReject::too_old(name));
+    }
     let Some(version) = PeerVersion::common(hello.version_min, hello.version_max) else {
         let (lowest, highest) = (PeerVersion::LOWEST as u8, PeerVersion::HIGHEST as u8);
         let message =
@@ -126,8 +129,8 @@ mod tests {
     #[test]
     fn a_link_speaks_the_highest_version_that_both_sides_know() {
         check(|_| {}, Ok(PeerVersion::HIGHEST));
-        check(|hello| hello.version_max = 1, Ok(PeerVersion::One));
-        check(|hello| hello.version_max = 2, Ok(PeerVersion::Two));
+        check(|hello| hello.version_max = 7, Err(RejectReason::Version));
+        check(|hello| hello.version_max = 8, Ok(PeerVersion::Eight));
         check(|hello| hello.version_max = 99, Ok(PeerVersion::HIGHEST));
         check(
             |hello| (hello.version_min, hello.version_max) = (PeerVersion::HIGHEST as u8 + 1, 99),

@@ -32,7 +32,7 @@ use crate::slab::Slab;
 use crate::ticket::Ticket;
 use crate::view::ClusterView;
 use crate::wire::peer::{PeerMessage, Stamp};
-use crate::wire::{PeerAbilities, PeerGreeting, PeerVersion};
+use crate::wire::{NamedFeatures, PeerGreeting, PeerVersion};
 use attention::Attention;
 pub use dial_failure::DialFailure;
 use link::Link;
@@ -131,7 +131,7 @@ struct Node {
     clock: RemoteClock,
     client_addr: Option<Arc<str>>,
     /// The protocol version of the latest link to the node, and the features that the node has named on it.
-    abilities: Option<PeerAbilities>,
+    abilities: Option<(PeerVersion, NamedFeatures)>,
     /// True if the node has refused a dial without TLS; see [`Links::has_refused_plain`].
     has_refused: bool,
 }
@@ -286,11 +286,6 @@ impl Links {
     /// too, the flag is cleared, because the refusals may have another cause.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
-    }
-
-    /// The protocol version of the link to a shard, if there is one.
-    pub fn version_of(&self, peer: PeerShard) -> Option<PeerVersion> {
-        self.routes.get(&peer)?.link.map(|link| self.version(link))
     }
 
     /// Records that bytes have arrived on the connection `link`. `words` summarizes the complete messages received, if

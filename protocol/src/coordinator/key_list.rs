@@ -55,7 +55,6 @@ pub(super) fn start(
         silent: Vec::new(),
         refusing: Vec::new(),
         refusal: Refusal::NotEnoughReplicas,
-        too_old: Vec::new(),
     };
     ask(Box::new(list), operations, cx);
 }
@@ -224,13 +223,6 @@ pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlig
     if list.round.asked.iter().any(|asked| asked.peer == peer && asked.is_awaited) {
         on_failed_replica(ticket, operations, cx);
     }
-}
-
-/// Handles a `peer` whose software is too old to list keys: repeats the listing's current requests without that node.
-pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(mut list) = take(ticket, operations) else { return };
-    list.too_old.push(peer.node);
-    ask(list, operations, cx);
 }
 
 /// Restarts the current round of a key listing if the topology epoch has changed.

@@ -58,9 +58,6 @@ pub const GOSSIP_ROUND_MIN: Duration = Duration::from_secs(1);
 pub const GOSSIP_ROUND_PER_NODE: Duration = Duration::from_millis(3);
 /// The interval at which a member gossips its state again even if unchanged, per cluster member. The total is at least
 /// `GOSSIP_ROUND_MIN`. It grows with the cluster, because every state is sent to all members.
-///
-/// Versions up to 0.3.0 suspect a member whose state is older than 70 ms per member, or more in clusters below 500
-/// members. This interval and the ten rounds that a state may need to arrive must not exceed that.
 pub const GOSSIP_SAY_AGAIN_PER_NODE: Duration = Duration::from_millis(40);
 /// Maximum number of member states that one gossip message carries, and that it requests. The rest follow later.
 pub const GOSSIP_NEWS_MAX: usize = 256;

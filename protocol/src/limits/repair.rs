@@ -66,7 +66,7 @@ pub const PREVIEW_TOKENS_MAX: usize = 512;
 /// Reading those costs less than a seek of its own.
 pub const RANGE_GAP_OBJECTS_MAX: usize = 4;
 /// Time limit of the scan that finds recently written objects for an incremental repair. At the limit the scan returns
-/// a partial result. The limit is well below the second that requesters before version 7 wait.
+/// a partial result.
 pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
 /// How often a replica runs an incremental repair with each other replica of its keys. An incremental repair fetches
 /// only what the other replica has written since the previous one. After a restart, repair therefore has to revisit at
@@ -165,8 +165,6 @@ pub const SCAN_STATUS_INTERVAL: Duration = Duration::from_millis(500);
 pub const SCAN_HUNG_AFTER: Duration = Duration::from_secs(10);
 /// How often a pull repeats a request that was lost, before it fails.
 pub const REQUEST_REPEATS_MAX: u8 = 8;
-/// The time after which a fill repeats its request to a source before version 7, which gives no status.
-pub const REQUEST_REPEAT_AFTER: Duration = Duration::from_secs(4);
 /// The longest silence that pulls allow a source whose answers have been late. The largest object takes that long at
 /// 230 kbit/s.
 pub const SLOW_LINK_SILENCE_MAX: Duration = Duration::from_secs(300);

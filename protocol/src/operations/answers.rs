@@ -102,14 +102,3 @@ pub(crate) fn fetched(
     };
     operations.settle(ticket, progress);
 }
-
-/// Reports that the version of `peer` does not support the request that the operation has sent.
-pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
-    match operations.get_mut(ticket) {
-        // The request of a pull has a ticket of its own.
-        Some(Operation::Pull(_)) | None => pull::peer_too_old(ticket, peer, operations, cx),
-        Some(Operation::KeyList(_)) => key_list::peer_too_old(ticket, peer, operations, cx),
-        Some(Operation::StandbyCopy(_)) => crate::standby::copy::peer_too_old(ticket, peer, operations, cx),
-        Some(_) => {}
-    }
-}

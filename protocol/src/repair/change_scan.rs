@@ -40,7 +40,7 @@ pub(crate) struct ChangeScan {
     /// The scan's time limit: no further page is read after it.
     ends_at: Instant,
     /// The size at which the answer ends, if the requester has named one. It then waits as long as the source works.
-    pub(super) bytes_max: Option<usize>,
+    pub(super) bytes_max: usize,
     /// The first token that the scan does not cover, if it has ended early.
     next: Option<Token>,
     /// The only tokens that a requester names, in ascending order.
@@ -87,7 +87,7 @@ impl ChangeScan {
             known: BTreeMap::new(),
             matches: Vec::new(),
             ends_at,
-            bytes_max: None,
+            bytes_max: OBJECTS_ANSWER_BYTES,
             next: None,
             previewed: None,
             beyond: None,
@@ -115,8 +115,8 @@ impl ChangeScan {
             true => ChangeStage::Reading { objects: Vec::new(), bytes: 0 },
             false => ChangeStage::Listing { lacking: Vec::new(), objects: 0, bytes: 0, gap: 0 },
         };
-        let bytes_max = bytes_max.map(|bytes| OBJECTS_ANSWER_BYTES.min(bytes as usize));
-        let has_beyond = tokens.last < vnode.last && bytes_max.is_some();
+        let bytes_max = bytes_max.map_or(OBJECTS_ANSWER_BYTES, |bytes| OBJECTS_ANSWER_BYTES.min(bytes as usize));
+        let has_beyond = tokens.last < vnode.last;
         let beyond = has_beyond.then(|| TokenRange { first: Token(tokens.last.0 + 1), ..vnode });
         ChangeScan {
             stage,
@@ -149,8 +149,8 @@ impl ChangeScan {
     pub(super) fn add(&mut self, found: ScannedObject, mark: u64, take_room: impl FnOnce(usize) -> bool) -> bool {
         let token = found.key.token();
         let is_known = self.note_match(mark);
-        let bytes_max = self.bytes_max.unwrap_or(OBJECTS_ANSWER_BYTES);
-        let objects_max = probe::small(if self.bytes_max.is_some() { CHANGES_ANSWER_MAX } else { OBJECTS_ANSWER_MAX });
+        let bytes_max = self.bytes_max;
+        let objects_max = probe::small(CHANGES_ANSWER_MAX);
         self.listed += usize::from(matches!(self.stage, ChangeStage::Listing { .. }));
         let goes_on = match &mut self.stage {
             ChangeStage::Naming(marks) => {
@@ -208,7 +208,7 @@ impl ChangeScan {
             && (rest.is_empty() || probe::small(LACKING_SAMPLE_MIN) <= *objects && self.listed < 2 * *objects)
         {
             // An answer that ends before all listed objects are read has them listed again.
-            if self.bytes_max.is_some() && rest.is_empty() {
+            if rest.is_empty() {
                 self.ends_at = Instant(u64::MAX);
             }
             *rest = lacking.drain(..).chain(core::mem::take(rest)).collect();

@@ -23,9 +23,8 @@ pub struct SourceState {
     /// The position in the answering replica's log from which the next incremental repair can resume. The requester may
     /// use it only after merging all data that this replica had when it began reading.
     ///
-    /// `None` if the answering replica has lost data, or is only in the next ring. An answer to a [`ChangeAsk`] of version 7
-    /// has a cursor also if single records are damaged. Only connections from protocol version 4 on carry this field, at
-    /// the end of the message.
+    /// `None` if the answering replica has lost data, or is only in the next ring. An answer to a [`ChangeAsk`] has a
+    /// cursor also if single records are damaged. This field is sent at the end of the message.
     pub cursor: Option<RepairCursor>,
 }
 
@@ -98,12 +97,11 @@ pub struct ChangeAsk {
     /// The hashes (of key and object) of objects that the requester already has, at most
     /// [`crate::limits::NAMED_CHANGES`].
     pub known: Vec<u64>,
-    /// The size at which the answer ends. `None` on links before version 7, whose requesters wait only for a second, and
-    /// take a cursor only from an intact source.
+    /// The size at which the answer ends. `None` leaves it to the source.
     pub bytes_max: Option<u32>,
 }
 
-fields!(ChangeAsk: cursor, tokens, known; bytes_max);
+fields!(ChangeAsk: cursor, tokens, known, bytes_max);
 
 /// The answer to a [`ChangeAsk`] whose cursor is valid.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,13 +114,13 @@ pub struct ChangeAnswer {
     pub is_behind: bool,
     pub objects: Vec<KeyedObject>,
     /// The answering replica's cursors for the other replicas, from before it began to read. A requester that has merged
-    /// all its objects inherits them. Only the answer at the first token of a virtual node has them all, from version
-    /// 6 on. The others may have the one for the requester, which says only what it need not name.
+    /// all its objects inherits them. Only the answer at the first token of a virtual node has them all.
+    /// The others may have the one for the requester, which says only what it need not name.
     pub cursors: Vec<(NodeId, RepairCursor)>,
-    /// Set if the request has named far more objects than the source has changed. Links before version 7 omit it.
+    /// Set if the request has named far more objects than the source has changed.
     pub preview: Option<ChangePreview>,
     /// One bit for each hash of the request, the lowest first. It is set if the source has that same object among its
-    /// changes. Missing bytes are 0, and links before version 7 omit all.
+    /// changes. Missing bytes are 0.
     pub matches: Bytes,
 }
 
@@ -139,30 +137,17 @@ fields!(ChangeAnswer: first, next, is_behind, objects; cursors, preview, matches
 fields!(ChangePreview: tokens, last);
 optional!(RepairCursor, ChangeAnswer, ChangePreview);
 
-/// A page of plain records, for fills between nodes of which one has a peer version below 6.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RecordPage {
-    /// The first token of the requested range, which identifies the request.
-    pub first: Token,
-    /// The first token that the page does not cover; `None` if it covers the whole range.
-    pub next: Option<Token>,
-    /// The encoded records, sorted and formatted as in the store's sorted files (runs). See `docs/spec/disk.md`.
-    pub records: Bytes,
-}
-
-fields!(RecordPage: first, next, records);
-
 /// A request for the first page of a token range, within one virtual node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PageAsk {
     pub tokens: TokenRange,
     /// The hashes of the dictionaries that the requester has, at most [`crate::limits::FILL_DICTIONARIES_MAX`].
     pub dictionaries: Vec<u64>,
-    /// The size at which the page ends. `None` on links before version 7.
+    /// The size at which the page ends. `None` leaves it to the source.
     pub bytes_max: Option<u32>,
 }
 
-fields!(PageAsk: tokens, dictionaries; bytes_max);
+fields!(PageAsk: tokens, dictionaries, bytes_max);
 
 /// A page of a fill. The cursor that comes with it is the source's last checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -181,20 +166,6 @@ pub struct FillPage {
 }
 
 fields!(FillPage: first, next, has_omitted, lsn_max, latest, records);
-
-impl From<RecordPage> for FillPage {
-    /// An old source does not say whether it has omitted records.
-    fn from(RecordPage { first, next, records }: RecordPage) -> FillPage {
-        FillPage {
-            first,
-            next,
-            has_omitted: true,
-            lsn_max: Lsn(0),
-            latest: Hlc(0),
-            records: StoredRecords::plain(records),
-        }
-    }
-}
 
 /// Records in the format of the store's runs, in ring order. See `docs/spec/wire.md`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

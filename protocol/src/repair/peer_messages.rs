@@ -36,12 +36,6 @@ pub(crate) fn deliver(
         PeerMessage::Changes { ticket, source_state, answer } => {
             pull::on_changes(ticket, from, source_state, *answer, operations, cx);
         }
-        PeerMessage::WantRecords { ticket, group, tokens } => {
-            store_scan::asked(question(ticket), group, PeerAsk::Records(tokens), operations, cx);
-        }
-        PeerMessage::Records { ticket, source_state, page } => {
-            pull::on_page(ticket, from, source_state, (*page).into(), operations, cx);
-        }
         PeerMessage::WantStart { ticket, group } => {
             store_scan::asked(question(ticket), group, PeerAsk::Start, operations, cx)
         }

@@ -48,7 +48,7 @@ pub(crate) use ending::fail;
 pub(crate) use merging::{merged, on_objects};
 pub(crate) use opening::on_start;
 pub(crate) use records::on_page;
-pub(crate) use waiting::{link_down, on_heartbeat, on_status, peer_too_old, refused};
+pub(crate) use waiting::{link_down, on_heartbeat, on_status, refused};
 
 mod change_pull;
 mod changes;
@@ -122,7 +122,7 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
         request: None,
         source_state: None,
         relayed: RelayedCursors::default(),
-        opening: Opening::Unanswered,
+        has_offer: false,
         passes: resumed.map_or(Passes::First, Passes::Resuming),
         has_advanced: false,
         has_met_epoch: false,
@@ -236,12 +236,7 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
             let repair = &cx.state.repair;
             let bytes_max = Some(repair.sources.answer_bytes(pull.source));
             let ask = Box::new(PageAsk { tokens, dictionaries: repair.ingest.known_dictionaries(), bytes_max });
-            return match pull.opening {
-                Opening::Answered => pull.send_request(PeerMessage::WantPage { ticket, group, ask }, cx),
-                Opening::Unanswered | Opening::SourceTooOld => {
-                    pull.send_request(PeerMessage::WantRecords { ticket, group, tokens }, cx)
-                }
-            };
+            return pull.send_request(PeerMessage::WantPage { ticket, group, ask }, cx);
         }
         Step::Settle => return ending::settle(own_ticket, operations, cx),
         Step::Leave if is_planted(Planted::FilledBeforeStored) => return ending::end(own_ticket, operations, cx),

@@ -36,8 +36,7 @@ struct SavedCursors {
     later: LaterParts,
 }
 
-/// The parts that later versions have added. They are left out if they are empty, because a version ignores a value with
-/// parts that it does not know: 0.3.0 knows neither, and 0.4.0 only `groups`.
+/// The parts that later versions have added. A stored value lacks those that are empty.
 struct LaterParts {
     groups: Vec<GroupHistory>,
     hints: Option<SavedHints>,

@@ -75,9 +75,8 @@ pub(crate) fn begin(
         }
         _ => RelayedCursors::default(),
     };
-    // A damaged record gets a new one when it is repaired, so a cursor may pass it. An older requester would also let the
-    // cursor pass the old objects that it refuses from a wounded source.
-    if let (Task::Changes(ChangeScan { bytes_max: Some(_), .. }), None) = (&task, source_state.cursor) {
+    // A damaged record gets a new one when it is repaired, so a cursor may pass it.
+    if let (Task::Changes(_), ScanRequester::Peer(_), None) = (&task, requester, source_state.cursor) {
         probe::reach(Probe::DamagedSourceKeepsCursor);
         source_state.cursor = Some(cx.state.repair.history.cursor(group, cx.appended()));
     }

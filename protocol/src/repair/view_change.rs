@@ -80,8 +80,7 @@ impl<'a> ViewChange<'a> {
     }
 
     /// A change of a replication factor moves old records into another group, where a cursor does not cover them. So the
-    /// source changes each lineage in a known way. A holder that has adapted its cursors does the same, and the cursors
-    /// of versions up to 0.3.0 become invalid.
+    /// source changes each lineage in a known way. A holder that has adapted its cursors does the same.
     pub(super) fn carried_lineage(&self, lineage: u64) -> u64 {
         if self.is_regrouped { xxhash_rust::xxh3::xxh3_64(&lineage.to_le_bytes()) } else { lineage }
     }

@@ -57,7 +57,6 @@ fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &
         PeerMessage::Compare { ticket, .. }
         | PeerMessage::Want { ticket, .. }
         | PeerMessage::WantChanges { ticket, .. }
-        | PeerMessage::WantRecords { ticket, .. }
         | PeerMessage::WantStart { ticket, .. }
         | PeerMessage::WantScanStatus { ticket, .. }
         | PeerMessage::WantPage { ticket, .. } => PeerMessage::PullRefused { ticket, refusal },
@@ -98,7 +97,6 @@ fn is_within_limits(message: &PeerMessage, bits: VNodeBits) -> bool {
         PeerMessage::WantChanges { group, ask, .. } => {
             is_part_of(group.vnode, ask.tokens) && ask.known.len() <= NAMED_CHANGES
         }
-        PeerMessage::WantRecords { group, tokens, .. } => is_part_of(group.vnode, *tokens),
         PeerMessage::WantPage { group, ask, .. } => {
             is_part_of(group.vnode, ask.tokens) && ask.dictionaries.len() <= FILL_DICTIONARIES_MAX
         }

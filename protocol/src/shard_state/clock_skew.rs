@@ -8,7 +8,7 @@
 //!
 //! - The *lower end* comes from the least delayed message of a short window.
 //! - The *upper end* comes from a round trip: a heartbeat names a time that this node had reached before it was sent.
-//! - Before peer version 7 the upper end comes from the least delayed message since the peer's last step or restart.
+//! - Between round trips the upper end comes from the least delayed message since the peer's last step or restart.
 //!   Each message has both clocks of its sender. A step changes their difference, and a queue does not. This end sinks
 //!   at the rate at which two clocks may drift apart, so a queue that never empties is an offset after eight minutes.
 //!

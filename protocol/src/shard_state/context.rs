@@ -381,7 +381,6 @@ impl Context<'_> {
             | DataReply::Edited { .. }
             | DataReply::Watched { .. }
             | DataReply::Keys { .. } => counters.replies_done += 1,
-            DataReply::PeerTooOld { .. } => counters.replies_refused += 1,
             DataReply::Refused { refusal, .. } => {
                 counters.replies_refused += 1;
                 counters.quorum_failures += u64::from(*refusal == Refusal::NotEnoughReplicas);

@@ -17,7 +17,7 @@
 
 use std::collections::VecDeque;
 
-use super::limits::{BATCH_BYTES_MAX, BATCH_OBJECTS_MAX, COPIES_MAX, COPY_BYTES_MAX, SINGLE_COPIES_FOR};
+use super::limits::{BATCH_BYTES_MAX, BATCH_OBJECTS_MAX, COPIES_MAX, COPY_BYTES_MAX};
 use super::operation::{BatchCopy, BatchSender};
 use super::pages::{CopyTask, StandbyOutcome};
 use super::receive;
@@ -59,15 +59,6 @@ pub(super) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     has_started
 }
 
-/// Handles a replica of version 0.5.0 or earlier, which has not got the batch `ticket`.
-pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { return };
-    probe::reach(Probe::StandbyCopiesSingly);
-    cx.state.standby.sends_singly_until = cx.now.instant + SINGLE_COPIES_FOR;
-    let progress = copy.on_answer((peer.node, copy.plan.epoch), Err(Refusal::Busy), cx);
-    operations.settle(ticket, progress);
-}
-
 fn report_ended_tasks(cx: &mut Context<'_>) {
     for (_, task) in cx.state.standby.tasks.extract_if(.., |_, task| task.has_ended()) {
         let RunningTask { origin, queued, mut failed, refusal, .. } = task;
@@ -84,11 +75,10 @@ fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     if COPIES_MAX <= standby.copies || COPY_BYTES_MAX <= standby.copy_bytes {
         return false;
     }
-    let is_single = cx.now.instant < standby.sends_singly_until;
     let is_due = |(_, task): &(&u64, &mut RunningTask)| task.refusal.is_none() && !task.queued.is_empty();
     let Some((&number, task)) = standby.tasks.iter_mut().find(is_due) else { return false };
     let (epoch, is_first) = (task.epoch, task.is_first);
-    let mut objects = take_batch(&mut task.queued, if is_single { 1 } else { BATCH_OBJECTS_MAX }, cx.members);
+    let mut objects = take_batch(&mut task.queued, cx.members);
     let planned = plan(&objects[0], epoch, operations, cx);
     let Some(task) = cx.state.standby.tasks.get_mut(&number) else { return false };
     match planned {
@@ -103,7 +93,7 @@ fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
             if !objects.is_empty() {
                 task.open += 1;
                 let copy = BatchCopy { task: Some(number), objects, plan, refusal: Refusal::NotEnoughReplicas };
-                send(copy, (is_first, is_single), operations, cx);
+                send(copy, is_first, operations, cx);
             }
         }
     }
@@ -111,7 +101,7 @@ fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
 }
 
 /// Removes the first of `queued`, which is not empty, and the following objects of its replica group that fit.
-fn take_batch(queued: &mut VecDeque<KeyedObject>, count_max: usize, members: &Membership) -> Vec<KeyedObject> {
+fn take_batch(queued: &mut VecDeque<KeyedObject>, members: &Membership) -> Vec<KeyedObject> {
     let ring = &members.view().ring;
     let (vnode, group) = (ring.vnode(queued[0].key.token()), members.group(&queued[0].key));
     let mut bytes = 0;
@@ -119,7 +109,7 @@ fn take_batch(queued: &mut VecDeque<KeyedObject>, count_max: usize, members: &Me
         bytes += keyed.bytes();
         bytes <= BATCH_BYTES_MAX && ring.vnode(keyed.key.token()) == vnode
     };
-    let count = queued.iter().take(count_max).take_while(fits).count().max(1);
+    let count = queued.iter().take(BATCH_OBJECTS_MAX).take_while(fits).count().max(1);
     let (batch, others): (Vec<_>, Vec<_>) = queued.drain(..count).partition(|keyed| members.group(&keyed.key) == group);
     others.into_iter().rev().for_each(|keyed| queued.push_front(keyed));
     batch
@@ -151,7 +141,7 @@ fn plan(keyed: &KeyedObject, epoch: u64, operations: &InFlight, cx: &Context<'_>
 }
 
 /// Sends the batch to its replicas, of which this shard may be one.
-fn send(copy: BatchCopy, (is_first, is_single): (bool, bool), operations: &mut InFlight, cx: &mut Context<'_>) {
+fn send(copy: BatchCopy, is_first: bool, operations: &mut InFlight, cx: &mut Context<'_>) {
     debug_assert!(
         copy.objects.iter().all(|keyed| cx.members.view().sweeps.latest.time < keyed.object.touched()),
         "invariant 5: a standby merges an object from before its latest sweep"
@@ -162,12 +152,7 @@ fn send(copy: BatchCopy, (is_first, is_single): (bool, bool), operations: &mut I
     let ticket = operations.insert(Operation::StandbyCopy(copy), Some(deadline));
     let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { return };
     let own = copy.plan.place(copy.plan.coordinator, cx).filter(|own| copy.plan.is_replica(*own));
-    let message = || match &objects[..] {
-        [KeyedObject { key, object }] if is_single => {
-            PeerMessage::Replicate { ticket, key: key.clone(), object: object.clone(), terms: Default::default() }
-        }
-        _ => PeerMessage::CopyBatch { ticket, group, is_first, objects: objects.clone() },
-    };
+    let message = || PeerMessage::CopyBatch { ticket, group, is_first, objects: objects.clone() };
     for place in copy.plan.quorum.replicas().places().filter(|place| Some(*place) != own) {
         if !cx.send(&copy.plan, place, message()) {
             copy.plan.quorum.record_failure(place);

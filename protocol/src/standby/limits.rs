@@ -35,8 +35,6 @@ pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// How long a batch that a majority holds waits for the other replicas. A slow replica thus slows the copy down to a
 /// few MB a second for each shard. One that is slower still gets the objects by repair.
 pub const COPY_GRACE: Duration = Duration::from_secs(1);
-/// For how long a shard sends single objects after it has met a replica that takes no batches.
-pub const SINGLE_COPIES_FOR: Duration = Duration::from_secs(60);
 /// The batches that wait at a replica, and the objects that it is merging at a time.
 pub const BATCHES_QUEUED_MAX: usize = 3 * COPIES_MAX;
 pub const BATCH_MERGES_MAX: usize = 2048;
@@ -128,7 +126,7 @@ pub const SITE_ASKED_EVERY: Duration = Duration::from_secs(5);
 /// The queries in a row that must fail to confirm new progress of a standby, before the primary doubts that progress. A
 /// standby that stops or starts causes one or two.
 pub const UNCONFIRMED_QUERIES_MAX: u8 = 3;
-/// How long a primary that starts waits for a silent site. An answer needs two round trips, and one of 0.5.0 four.
+/// How long a primary that starts waits for a silent site. An answer needs two round trips.
 pub const SITES_AWAITED_AT_START: Duration = Duration::from_millis(1500);
 /// How long the answer of a site counts.
 pub const SITE_ANSWER_COUNTS_FOR: Duration = Duration::from_secs(25);

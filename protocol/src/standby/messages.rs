@@ -14,9 +14,6 @@ use crate::wire::{Opcode, TopologyNode, begin_frame};
 /// The first version of the client protocol that has `STANDBY`.
 pub const STANDBY_SINCE_VERSION: u8 = 5;
 
-/// The name that a standby of release 0.4.0 gives itself. It needs the private keys of the primary's authorities.
-pub const FULL_TRUST_CLIENT_NAME: &str = "rondo-standby/0.4.0";
-
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StandbyRequest {
     /// Only the first shard of a node answers this.

@@ -68,8 +68,7 @@ pub mod watch;
 
 pub use cursor::{RingCoverage, StandbyCursor};
 pub use messages::{
-    DescribeQuery, FULL_TRUST_CLIENT_NAME, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply,
-    StandbyRequest,
+    DescribeQuery, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, SiteDescription, StandbyReply, StandbyRequest,
 };
 pub use pages::{
     CopyOutcome, CopyTask, ObjectMark, PullOutcome, PullPage, PullPosition, PullQuery, PullSelection, PullSince,

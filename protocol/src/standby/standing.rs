@@ -3,9 +3,6 @@
 //! A primary has no login at its standby, and may not trust its certificates. So the query needs neither, and is sent
 //! in place of `HELLO`. It has a hash of the ID of the cluster that is meant, and the answer has that ID. A stranger who
 //! asks gets no answer, and a stranger at that address cannot give one.
-//!
-//! Version 0.5.0 knows only the *takeover query*. Its answer is a hash of both IDs and the term, if the cluster was
-//! promoted.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -16,8 +13,6 @@ use crate::topology::Topology;
 use crate::topology::history::{SiteHistory, Term, TermCause};
 use crate::topology::site::{Release, Site};
 
-/// The body of a `STANDBY` frame that asks for [`takeover_proof`].
-pub const TAKEOVER_QUERY: [u8; 1] = [3];
 /// The first byte of a [`standing_query`].
 const STANDING_QUERY: u8 = 4;
 
@@ -81,28 +76,7 @@ impl SiteStanding {
         (standing.cluster_id == cluster_id).then_some(standing)
     }
 
-    /// The standing that a site of 0.5.0 proves to the primary `own` by its `answer` to [`TAKEOVER_QUERY`].
-    pub fn of_takeover_proof(own: &Topology, cluster_id: u64, answer: &[u8]) -> Option<SiteStanding> {
-        let (own_history, number) = (own.history(), own.site.term.saturating_add(1));
-        let term = Term { number, began: Hlc(0), primary: cluster_id, cause: TermCause::Promotion };
-        let history = SiteHistory { lineage: own_history.lineage, terms: vec![own.term(), term], ..Default::default() };
-        let (forgotten, contacts) = Default::default();
-        let standing = SiteStanding { cluster_id, is_primary: true, term, history, forgotten, contacts };
-        (answer == proof(cluster_id, own.cluster_id, number)).then_some(standing)
-    }
-
     pub fn progress_of(&self, cluster_id: u64) -> Hlc {
         self.contacts.progress.iter().find(|(other, _)| *other == cluster_id).map_or(Hlc(0), |(_, time)| *time)
     }
-}
-
-/// The answer of the cluster `cluster_id` to [`TAKEOVER_QUERY`]. It is empty unless the cluster has replaced another.
-pub fn takeover_proof(cluster_id: u64, site: &Site) -> Vec<u8> {
-    let promotion = site.promotion.filter(|promotion| !promotion.is_separation());
-    promotion.map(|promotion| proof(cluster_id, promotion.former, site.term)).unwrap_or_default()
-}
-
-fn proof(promoted: u64, former: u64, term: u16) -> Vec<u8> {
-    let ids = Sha256::new_with_prefix("rondo takeover").chain_update(promoted.to_le_bytes());
-    ids.chain_update(former.to_le_bytes()).chain_update(term.to_le_bytes()).finalize().to_vec()
 }

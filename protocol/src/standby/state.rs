@@ -23,8 +23,6 @@ pub(crate) struct StandbyState {
     /// The number and the bytes of the batches that this shard is sending.
     pub(super) copies: usize,
     pub(super) copy_bytes: usize,
-    /// Until this time each batch has one object, which is sent as a replicated write.
-    pub(super) sends_singly_until: Instant,
     /// This shard's answers to its own batches. They are delivered at the end of the current event.
     pub(super) own_answers: Vec<(Ticket, Result<(), Refusal>)>,
     /// The received batches in each of their stages, oldest first. Some may have ended.

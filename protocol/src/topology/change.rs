@@ -47,7 +47,7 @@ pub enum TopologyChange {
     SuspendMove {
         epoch: u64,
     },
-    /// Divides each vnode into 2^`bits` parts. Requires that no member runs version 0.3.0 or an earlier one.
+    /// Divides each vnode into 2^`bits` parts.
     Split {
         /// The topology epoch in which the split was planned.
         epoch: u64,
@@ -127,14 +127,13 @@ pub enum TopologyChange {
         /// The TLS keys for members that have none yet, each with the member's data directory ID ([`Member::disk`]).
         keys: Vec<(u64, NodeKey)>,
     },
-    /// Replaces the backup schedule, or removes it if `None`. Requires that no member runs version 0.1.0.
+    /// Replaces the backup schedule, or removes it if `None`.
     SetBackups(Option<BackupSchedule>),
-    /// Turns the compression of a keyspace on or off. Requires that no member runs version 0.2.0 or an earlier one.
+    /// Turns the compression of a keyspace on or off.
     SetCompression {
         name: String,
         is_on: bool,
     },
-    /// Requires that no member runs version 0.2.0 or an earlier one.
     SetQuota(QuotaChange),
     /// Replaces the options of the cluster.
     SetOptions {
@@ -142,7 +141,7 @@ pub enum TopologyChange {
         known: TopologyOptions,
         wanted: TopologyOptions,
     },
-    /// Changes the role of the cluster, or its standbys. Requires that no member runs version 0.3.0 or an earlier one.
+    /// Changes the role of the cluster, or its standbys.
     Site(SiteChange),
     /// Drops all keyspaces of a fenced cluster or a standby, and makes it follow `primary`.
     Follow {

@@ -96,9 +96,6 @@ pub enum ChangeError {
     /// The member may run a version that lacks the feature. A new request checks it.
     #[error("nothing was changed, because {name} joined while the versions of the members were checked: try again")]
     UncheckedMember { name: String },
-    /// The member has had no link to this node since this node started.
-    #[error("nothing was changed, because the version of {name} is unknown: start that node, and try again")]
-    UnknownVersion { name: String },
     #[error(
         "nothing was changed, because {name} does not support {features}: upgrade that node to rondo {release} or later"
     )]

@@ -1,22 +1,21 @@
 //! Checks that all members have the features that a change needs (`features.rs`).
 
-use super::site::SiteChange;
-use super::{ChangeError, Topology, TopologyChange};
+use super::{ChangeError, Topology, TopologyChange, UsedFeatures};
 use crate::node::NodeId;
-use crate::wire::PeerAbilities;
+use crate::wire::NamedFeatures;
 
 impl Topology {
     /// Checks that all members have the features that the options in `change` need, and restricts the change to these
-    /// members. Returns a change without options as it is. `abilities_of` tells what a member other than `me` has
+    /// members. Returns a change without options as it is. `offered_by` tells what a member other than `me` has
     /// stated.
     ///
     /// # Errors
-    /// The change is not possible, or a member lacks a feature or has stated nothing.
+    /// The change is not possible, or a member lacks a feature. One that has stated nothing counts as the oldest.
     pub fn with_members_checked(
         &self,
         change: TopologyChange,
         me: NodeId,
-        abilities_of: impl Fn(NodeId) -> Option<PeerAbilities>,
+        offered_by: impl Fn(NodeId) -> Option<NamedFeatures>,
     ) -> Result<TopologyChange, ChangeError> {
         if !change.has_options() {
             return Ok(change);
@@ -24,16 +23,9 @@ impl Topology {
         let amended = self.amended(&change)?;
         if amended.needs_newer_version_than(self) {
             for member in self.present().filter(|member| member.id() != me) {
-                let name = member.name.clone();
-                let Some(abilities) = abilities_of(member.id()) else {
-                    // The keys cannot wait for a member that is down. If it is too old, its links are refused.
-                    if matches!(change, TopologyChange::CorrectTime { .. }) {
-                        continue;
-                    }
-                    return Err(ChangeError::UnknownVersion { name });
-                };
-                if let Some((features, release)) = amended.features().lacking(abilities) {
-                    return Err(ChangeError::OldMember { name, features, release });
+                let offered = offered_by(member.id()).unwrap_or(UsedFeatures::OF_ALL_MEMBERS);
+                if let Some((features, release)) = amended.features().lacking(offered) {
+                    return Err(ChangeError::OldMember { name: member.name.clone(), features, release });
                 }
             }
         }
@@ -48,7 +40,6 @@ impl TopologyChange {
     fn has_options(&self) -> bool {
         match self {
             TopologyChange::SetOptions { wanted, .. } => !wanted.is_empty(),
-            TopologyChange::Site(SiteChange::Remember { .. }) => true,
             TopologyChange::SuspendMove { .. } | TopologyChange::CorrectTime { .. } => true,
             TopologyChange::CreateKeyspace(wanted) | TopologyChange::AlterKeyspace { wanted, .. } => {
                 !wanted.options.is_empty()
@@ -58,7 +49,6 @@ impl TopologyChange {
             TopologyChange::Follow { primary, .. } | TopologyChange::Mirror(primary) => {
                 primary.access.has_foreign_authority()
             }
-            TopologyChange::Checked { change, .. } => change.has_options(),
             _ => false,
         }
     }

@@ -25,7 +25,6 @@ pub mod own_settings;
 mod own_suspensions;
 mod quotas;
 mod readmission;
-mod samples;
 pub mod site;
 mod site_changes;
 pub mod site_commands;
@@ -136,24 +135,23 @@ pub struct LostDisk {
 fields!(Member: name, disk, rack, peer_addr, weight, since; key);
 fields!(LostDisk: disk, is_written_off);
 /// A flag in the encoded topology's vnode bits byte. If set, the members' TLS keys and the access settings follow at
-/// the end. Versions of rondo without TLS refuse such a topology.
+/// the end.
 const HAS_KEYS: u8 = 0x80;
-/// A flag in the encoded topology's vnode bits byte. If set, the backup schedule follows at the end. Version 0.1.0 does
-/// not know this flag.
+/// A flag in the encoded topology's vnode bits byte. If set, the backup schedule follows at the end.
 const HAS_BACKUPS: u8 = 0x40;
 /// The last flag in the encoded topology's vnode bits byte. If set, a byte of further flags follows at the end, and then
-/// the parts that it names. Versions up to 0.2.0 do not know this flag.
+/// the parts that it names.
 const HAS_MORE: u8 = 0x20;
 /// A further flag: the compressed keyspaces follow.
 const MORE_COMPRESSION: u8 = 0x01;
 /// A further flag: the quotas follow.
 const MORE_QUOTAS: u8 = 0x02;
-/// A further flag: the number of vnode bits that splits have added follows. Versions up to 0.3.0 do not know this flag.
+/// A further flag: the number of vnode bits that splits have added follows.
 const MORE_SPLIT: u8 = 0x04;
 
-/// A further flag: the role among the sites follows. Versions up to 0.3.0 do not know this flag.
+/// A further flag: the role among the sites follows.
 const MORE_SITE: u8 = 0x08;
-/// A further flag: the options follow. Versions up to 0.4.0 do not know this flag. A new setting is an option, and
+/// A further flag: the options follow. A new setting is an option, and
 /// needs no flag of its own.
 const MORE_OPTIONS: u8 = 0x10;
 
@@ -360,11 +358,6 @@ impl Topology {
             is_copying: self.site.is_copying(),
             site: Arc::new(self.site.clone()),
         })
-    }
-
-    /// True if versions up to 0.2.0 cannot read this topology.
-    pub fn has_further_parts(&self) -> bool {
-        self.further_flags() != 0
     }
 
     fn further_flags(&self) -> u8 {

@@ -1,8 +1,7 @@
 //! The options of a cluster and of its keyspaces: the settings that are encoded as tagged fields.
 //!
-//! A topology without options has the encoding that releases up to 0.4.0 read. With any option it needs peer version 7.
-//! From there on, a member keeps the options that it does not know. An option that all members must apply is also a
-//! named feature (`features.rs`).
+//! A member keeps the options that it does not know. An option that all members must apply is also a named feature
+//! (`features.rs`).
 //!
 //! Options are a site's own: a standby neither receives nor takes those of its primary.
 

@@ -9,16 +9,10 @@ use crate::standby::watch::SiteVerdict;
 use crate::wire::site_fields::{HelloRole, SINCE_OF_ALL_SITES, SiteFields, TermFacts};
 
 impl Site {
-    /// The site fields of a `HELLO_REPLY` of the cluster `cluster_id`. `has_old_member` is true if a member runs version
-    /// 0.4.0 or an earlier one.
+    /// The site fields of a `HELLO_REPLY` of the cluster `cluster_id`.
     ///
-    /// A separate copy without a standby appears as fenced in the first term, so that the clients of 0.5.0 leave it too.
-    pub fn fields(
-        &self,
-        (cluster_id, history): (u64, &SiteHistory),
-        verdict: &SiteVerdict,
-        has_old_member: bool,
-    ) -> SiteFields {
+    /// A separate copy without a standby appears as fenced in the first term, so that clients leave it.
+    pub fn fields(&self, (cluster_id, history): (u64, &SiteHistory), verdict: &SiteVerdict) -> SiteFields {
         let (is_lone_copy, is_twin) = (history.is_lone_copy(self), matches!(verdict, SiteVerdict::Twin(_)));
         let role = match &self.role {
             _ if is_lone_copy || is_twin => HelloRole::Fenced,
@@ -48,7 +42,7 @@ impl Site {
         SiteFields {
             role,
             term: if is_lone_copy || is_twin || is_planted(Planted::TermUnreported) { 0 } else { self.term },
-            since_offset: if has_old_member { 0 } else { SINCE_OF_ALL_SITES | self.ballot_base },
+            since_offset: SINCE_OF_ALL_SITES | self.ballot_base,
             related,
             term_facts: Some(TermFacts { began, is_separate: history.is_separate() || is_twin, feeds }),
         }

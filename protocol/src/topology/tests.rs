@@ -17,9 +17,7 @@ use crate::standby::{RingCoverage, StandbyCursor};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 use crate::wire::request::Level;
-use crate::wire::{
-    Frame, Header, NamedFeatures, PeerAbilities, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame,
-};
+use crate::wire::{Frame, Header, NamedFeatures, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame};
 
 fn member(number: usize) -> Member {
     let name = format!("n{number}");
@@ -297,13 +295,12 @@ fn a_member_comes_takes_over_and_goes_again() {
     assert_eq!((alone.members.len(), alone.owners.iter().max()), (3, Some(&2)));
 }
 
-/// The changes that turn on a feature that some released version lacks, oldest feature first.
-fn features() -> [TopologyChange; 3] {
-    let [_, scheduled, _] = Topology::version_samples();
-    let name = "anonymous".to_owned();
-    let limit = QuotaChange::User { name, requests_per_second: Some(9), bytes_per_second: None, is_suspended: None };
-    let compression = TopologyChange::SetCompression { name: "carts".to_owned(), is_on: true };
-    [TopologyChange::SetBackups(scheduled.backups), compression, TopologyChange::SetQuota(limit)]
+/// Changes that each turn on a feature.
+fn features() -> [TopologyChange; 2] {
+    let known = TopologyOptions::default();
+    let hold = TopologyOptions { hold_max_seconds: Some(9), ..known.clone() };
+    let rate = TopologyOptions { copy_bytes_a_second: Some(9), ..known.clone() };
+    [hold, rate].map(|wanted| TopologyChange::SetOptions { known: known.clone(), wanted })
 }
 
 fn with_carts() -> Topology {
@@ -342,19 +339,17 @@ fn a_feature_is_not_turned_on_if_a_member_or_a_disk_has_joined_since_the_check()
 
 #[test]
 fn a_version_is_refused_with_the_features_that_it_lacks() {
-    use PeerVersion::{Five, Four, One, Three};
-    let all = features().iter().fold(with_carts(), |topology, change| topology.amended(change).expect("valid"));
-    let refusal =
-        |version| all.features().check("n4", PeerAbilities::of_version(version)).err().map(|reject| reject.message);
-    assert_eq!(refusal(Five), None);
-    assert!(refusal(Four).is_some_and(|said| said.contains("uses compression and quotas") && said.contains("0.3.0")));
-    assert!(refusal(Three).is_some_and(|said| said.contains("uses a backup schedule and") && said.contains("0.3.0")));
-    assert_eq!(with_carts().features().check("n4", PeerAbilities::of_version(One)), Ok(()));
-    assert_eq!(Topology::version_samples().map(|sample| sample.features().version_needed()), [Five, Four, One]);
+    let options = TopologyOptions { hold_max_seconds: Some(9), copy_bytes_a_second: Some(9), ..Default::default() };
+    let both = Topology { options, ..with_carts() };
+    let refusal = |offered| both.features().check("n4", offered).err().map(|reject| reject.message);
+    assert_eq!(refusal(UsedFeatures::OF_ALL_MEMBERS), None);
+    assert!(refusal(NamedFeatures::bit(0)).is_some_and(|said| said.contains("uses a limit on the rate")));
+    assert!(refusal(NamedFeatures::NONE).is_some_and(|said| said.contains("standbys and a") && said.contains("0.6.0")));
+    assert_eq!(with_carts().features().check("n4", NamedFeatures::NONE), Ok(()));
 }
 
 #[test]
-fn a_join_request_states_its_version_outside_the_body_that_releases_know() {
+fn a_join_request_states_its_version_outside_the_body() {
     let request = |version| PeerJoin {
         cluster: "c".to_owned(),
         cluster_id: 0,

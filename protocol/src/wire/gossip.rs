@@ -4,7 +4,6 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::PeerVersion;
 use crate::encoding::{DecodeError, Field, Reader, fields, newtypes, optional};
 use crate::limits::GOSSIP_SILENT_MAX;
 use crate::node::{NodeId, PeerShard};
@@ -79,12 +78,11 @@ pub struct NodeState {
     /// The shards of other nodes that this node cannot reach. Only shards that share a virtual node with this node are
     /// listed, and at most [`GOSSIP_SILENT_MAX`] of them.
     pub silent: Vec<PeerShard>,
-    /// The fields added after version 1 of the peer protocol. `None` if this state was received only through version 1,
-    /// which omits them.
+    /// `None` until the node's first shard has added them.
     pub details: Option<NodeDetails>,
 }
 
-/// The part of a node's gossip state that was added after version 1 of the peer protocol.
+/// The addresses and troubles of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeDetails {
     /// The address of the node's admin port, if other machines can reach it.
@@ -92,7 +90,7 @@ pub struct NodeDetails {
     pub troubles: Troubles,
     /// The number of clients that connected without a login in the last hour.
     pub anonymous_clients: u32,
-    /// The address of the node's Redis port, if other machines can reach it. Links carry it since version 3.
+    /// The address of the node's Redis port, if other machines can reach it.
     pub redis_addr: Option<Arc<str>>,
 }
 
@@ -175,28 +173,20 @@ impl NodeState {
 }
 
 impl GossipMessage {
-    /// Appends the fields added after version 1 of the peer protocol, as far as a link of this `version` carries them.
-    pub(super) fn append_later_fields(&self, version: PeerVersion, out: &mut Vec<u8>) {
-        if PeerVersion::Two <= version {
-            self.news.iter().for_each(|news| news.state.details.append(out));
-        }
-        if PeerVersion::Three <= version {
-            let details = self.news.iter().filter_map(|news| news.state.details.as_ref());
-            details.for_each(|details| details.redis_addr.append(out));
-        }
+    /// Appends the details of all states, and then their addresses for Redis clients.
+    pub(super) fn append_details(&self, out: &mut Vec<u8>) {
+        self.news.iter().for_each(|news| news.state.details.append(out));
+        let details = self.news.iter().filter_map(|news| news.state.details.as_ref());
+        details.for_each(|details| details.redis_addr.append(out));
     }
 
-    /// Reads what [`GossipMessage::append_later_fields`] has appended.
-    pub(super) fn read_later_fields(&mut self, version: PeerVersion, reader: &mut Reader) -> Result<(), DecodeError> {
-        if PeerVersion::Two <= version {
-            for news in &mut self.news {
-                news.state.details = reader.read("details")?;
-            }
+    /// Reads what [`GossipMessage::append_details`] has appended.
+    pub(super) fn read_details(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        for news in &mut self.news {
+            news.state.details = reader.read("details")?;
         }
-        if PeerVersion::Three <= version {
-            for details in self.news.iter_mut().filter_map(|news| news.state.details.as_mut()) {
-                details.redis_addr = reader.read("address for Redis clients")?;
-            }
+        for details in self.news.iter_mut().filter_map(|news| news.state.details.as_mut()) {
+            details.redis_addr = reader.read("address for Redis clients")?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ pub use peer_codec::{PeerFrame, decode_message, decode_peer, encode_envelope};
 pub use peer_hello::{
     PeerAdmitted, PeerGreeting, PeerHello, PeerJoin, PeerProof, PeerReject, PeerWelcome, RejectReason,
 };
-pub use peer_version::{NamedFeatures, PeerAbilities, PeerVersion};
+pub use peer_version::{NamedFeatures, PeerVersion};
 pub use rondo_wire::message::{
     AdminPort, BackupAge, BatchKind, BatchRequest, ClientHello, ClientMessage, ClientReply, ClockReport, DataAnswer,
     DecodeError, Decoded, EncodeError, ErrorCode, ErrorReply, FoundValue, Frame, FrameStart, GetFrame, HEADER_BYTES,

@@ -10,11 +10,11 @@ use crate::now::{Instant, Now};
 use crate::object::{EncodedObject, KeyedObject};
 use crate::register::vote::Vote;
 use crate::repair::messages::{
-    ChangeAnswer, ChangeAsk, FillPage, HintMark, PageAsk, RecordPage, RepairCursor, SourceState, StartOffer, Wanted,
+    ChangeAnswer, ChangeAsk, FillPage, HintMark, PageAsk, RepairCursor, SourceState, StartOffer, Wanted,
 };
 use crate::repair::{NodeDigest, TreeNode};
 use crate::ring::replica_set::ReplicaSet;
-use crate::ring::{ObjectKey, ReplicaGroup, Ring, TokenRange, VNode};
+use crate::ring::{ObjectKey, ReplicaGroup, Ring, VNode};
 pub use crate::rollback::announced::AnnouncedBounds;
 use crate::ticket::{Lsn, Ticket};
 use crate::topology::AgreementMessage;
@@ -67,7 +67,7 @@ pub enum PeerMessage {
         ticket: Ticket,
         key: ObjectKey,
         digest_only: bool,
-        /// Lets the replica answer without a device read. Links before version 5 omit it.
+        /// Lets the replica answer without a device read.
         cover: Option<CoverAsk>,
     },
     /// A replica's answer to `Fetch`. The object that it reports is durable on that replica.
@@ -135,7 +135,7 @@ pub enum PeerMessage {
         group: ReplicaGroup,
         /// The hash tree nodes to compare, at most [`crate::limits::COMPARE_PARTS_MAX`].
         parts: Vec<TreeNode>,
-        /// True if the replica must use no cached digest. Links before version 8 omit it.
+        /// True if the replica must use no cached digest.
         reads_store: bool,
     },
     Compared {
@@ -171,7 +171,7 @@ pub enum PeerMessage {
         /// The hashes of the objects that only the requester has, out of those that it listed. They are reported only
         /// for Merkle tree nodes that are fully answered.
         unknown: Vec<u64>,
-        /// The log sequence number of each object at the source replica. Empty on links before version 4.
+        /// The log sequence number of each object at the source replica.
         lsns: Vec<Lsn>,
     },
     /// Incremental repair: asks a replica for the objects written after a given position in its log. Objects that the
@@ -192,23 +192,6 @@ pub enum PeerMessage {
         /// from that position.
         answer: Box<Option<ChangeAnswer>>,
     },
-    /// Asks a replica for the first page of its objects in a token range, in their on-disk format. Repair uses this to
-    /// bulk-load an empty range.
-    WantRecords {
-        /// The ID of the sender's repair session. The answer repeats it.
-        ticket: Ticket,
-        group: ReplicaGroup,
-        /// The token range to read. It is within the virtual node that `group` names.
-        tokens: TokenRange,
-    },
-    Records {
-        /// The ID from the repair request that this message answers.
-        ticket: Ticket,
-        /// The state of the answering replica when it began to read its store. The requester uses it, for example, to
-        /// detect that the replica has lost data during the repair. This message omits the state's `cursor` field.
-        source_state: SourceState,
-        page: Box<RecordPage>,
-    },
     /// Asks a replica where a pull without a cursor can start.
     WantStart {
         ticket: Ticket,
@@ -219,7 +202,7 @@ pub enum PeerMessage {
         source_state: SourceState,
         offer: Box<StartOffer>,
     },
-    /// Like `WantRecords`, for records that stay compressed, and with a cursor for the rest.
+    /// Asks a replica for the first page of its records in a token range, as they are stored.
     WantPage {
         ticket: Ticket,
         group: ReplicaGroup,
@@ -271,7 +254,7 @@ pub enum PeerMessage {
     /// A heartbeat. Each side of a link sends one twice a second.
     Alive {
         /// A time that the receiver's monotonic clock had reached when this message was sent. With the stamp it is a
-        /// round trip, which bounds the sender's clock. Links before version 7 omit it.
+        /// round trip, which bounds the sender's clock.
         echo: Option<Instant>,
     },
     /// Gossip about the members' states, exchanged between the first shards of two nodes.
@@ -352,43 +335,19 @@ impl PeerMessage {
     /// The first protocol version that has this message.
     pub fn since(&self) -> PeerVersion {
         match self {
-            PeerMessage::Call { .. }
-            | PeerMessage::Called { .. }
-            | PeerMessage::ListKeys { .. }
-            | PeerMessage::KeysListed { .. } => PeerVersion::Two,
-            PeerMessage::WantChanges { .. }
-            | PeerMessage::Changes { .. }
-            | PeerMessage::WantRecords { .. }
-            | PeerMessage::Records { .. } => PeerVersion::Four,
-            PeerMessage::Fetched { answer: FetchAnswer::Covered | FetchAnswer::Checked(_), .. }
-            | PeerMessage::Quotas { .. } => PeerVersion::Five,
-            PeerMessage::Stopping
-            | PeerMessage::StoppingNoted
-            | PeerMessage::WantStart { .. }
-            | PeerMessage::Start { .. }
-            | PeerMessage::WantPage { .. }
-            | PeerMessage::Page { .. } => PeerVersion::Six,
-            PeerMessage::WantScanStatus { .. } | PeerMessage::ScanStatus { .. } => PeerVersion::Seven,
-            PeerMessage::CopyBatch { .. } => PeerVersion::Eight,
             PeerMessage::KnownBounds { .. }
             | PeerMessage::Bound { .. }
             | PeerMessage::WriteConflict { .. }
             | PeerMessage::WantLease { .. }
             | PeerMessage::Lease { .. } => PeerVersion::Nine,
-            _ => PeerVersion::One,
+            _ => PeerVersion::Eight,
         }
     }
 
     /// True for the answers that carry the objects of repair in bulk.
     #[inline]
     pub fn is_page(&self) -> bool {
-        matches!(
-            self,
-            PeerMessage::Objects { .. }
-                | PeerMessage::Changes { .. }
-                | PeerMessage::Records { .. }
-                | PeerMessage::Page { .. }
-        )
+        matches!(self, PeerMessage::Objects { .. } | PeerMessage::Changes { .. } | PeerMessage::Page { .. })
     }
 
     /// True if this message must not pass the pages that wait on its link. All others may.
@@ -411,7 +370,6 @@ impl PeerMessage {
             PeerMessage::Compare { group, .. }
             | PeerMessage::Want { group, .. }
             | PeerMessage::WantChanges { group, .. }
-            | PeerMessage::WantRecords { group, .. }
             | PeerMessage::WantStart { group, .. }
             | PeerMessage::WantPage { group, .. }
             | PeerMessage::WantScanStatus { group, .. }
@@ -428,7 +386,6 @@ impl PeerMessage {
             | PeerMessage::Compared { .. }
             | PeerMessage::Objects { .. }
             | PeerMessage::Changes { .. }
-            | PeerMessage::Records { .. }
             | PeerMessage::Start { .. }
             | PeerMessage::Page { .. }
             | PeerMessage::ScanStatus { .. }

@@ -78,11 +78,6 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
     if version < message.since() {
         return Err(DecodeError::UnknownOpcode { found: opcode as u8 });
     }
-    if version < PeerVersion::Eight
-        && matches!(&message, PeerMessage::Forward { request, .. } if request.options().is_backdated)
-    {
-        return Err(DecodeError::BadValue { what: "backdating", found: 1 });
-    }
     if let PeerMessage::RegPrepare { adds_nothing, .. } = &mut message {
         *adds_nothing = header.request_id & ADDS_NOTHING != 0;
     }
@@ -109,7 +104,6 @@ pub fn encode_envelope(
         let told = |deadline: Deadline| deadline.instant(stamp.clock).map_or(deadline, |end| theirs.deadline(end));
         let mut request = request.clone();
         request.options_mut().deadline = told(request.options().deadline);
-        request.options_mut().is_backdated &= PeerVersion::Eight <= version;
         append_message(&PeerMessage::Forward { ticket: *ticket, request }, out);
     } else {
         append_message(message, out);
@@ -120,19 +114,12 @@ pub fn encode_envelope(
     frame.finish(out);
 }
 
-/// Appends the message fields that were added in later versions of the peer protocol. Only the fields that `version`
-/// supports are written.
+/// Appends the fields that follow the others: those of version 9, and those of nested types that are sent last.
 fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Vec<u8>) {
     match message {
         PeerMessage::Replicate { terms, .. } if PeerVersion::Nine <= version => terms.append(out),
         PeerMessage::Fetched { doubt, .. } if PeerVersion::Nine <= version => doubt.append(out),
-        PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
-        PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => cover.append(out),
-        PeerMessage::Alive { echo } if PeerVersion::Seven <= version => echo.append(out),
-        PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
-        PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max.append(out),
-        PeerMessage::Compare { reads_store, .. } if PeerVersion::Eight <= version => reads_store.append(out),
-        _ if version < PeerVersion::Four => {}
+        PeerMessage::Gossip { gossip } => gossip.append_details(out),
         PeerMessage::Compared { source_state, .. }
         | PeerMessage::Start { source_state, .. }
         | PeerMessage::Page { source_state, .. } => {
@@ -140,8 +127,8 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
         }
         PeerMessage::Changes { source_state, answer, .. } => {
             source_state.cursor.append(out);
-            answer.iter().filter(|_| PeerVersion::Six <= version).for_each(|answer| answer.cursors.append(out));
-            if let Some(answer) = answer.as_ref().as_ref().filter(|_| PeerVersion::Seven <= version) {
+            if let Some(answer) = answer.as_ref() {
+                answer.cursors.append(out);
                 answer.preview.append(out);
                 answer.matches.append(out);
             }
@@ -159,15 +146,7 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
     match message {
         PeerMessage::Replicate { terms, .. } if PeerVersion::Nine <= version => *terms = reader.read("terms")?,
         PeerMessage::Fetched { doubt, .. } if PeerVersion::Nine <= version => *doubt = reader.read("doubt")?,
-        PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
-        PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => *cover = reader.read("cursor")?,
-        PeerMessage::Alive { echo } if PeerVersion::Seven <= version => *echo = reader.read("echo")?,
-        PeerMessage::WantChanges { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
-        PeerMessage::WantPage { ask, .. } if PeerVersion::Seven <= version => ask.bytes_max = reader.read("size")?,
-        PeerMessage::Compare { reads_store, .. } if PeerVersion::Eight <= version => {
-            *reads_store = reader.read("flag")?
-        }
-        _ if version < PeerVersion::Four => {}
+        PeerMessage::Gossip { gossip } => gossip.read_details(reader)?,
         PeerMessage::Compared { source_state, .. }
         | PeerMessage::Start { source_state, .. }
         | PeerMessage::Page { source_state, .. } => {
@@ -175,12 +154,10 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
         }
         PeerMessage::Changes { source_state, answer, .. } => {
             source_state.cursor = reader.read("cursor")?;
-            if let Some(answer) = answer.as_mut().as_mut().filter(|_| PeerVersion::Six <= version) {
+            if let Some(answer) = answer.as_mut() {
                 answer.cursors = reader.read("cursors")?;
-                if PeerVersion::Seven <= version {
-                    answer.preview = reader.read("preview")?;
-                    answer.matches = reader.read("matches")?;
-                }
+                answer.preview = reader.read("preview")?;
+                answer.matches = reader.read("matches")?;
             }
         }
         PeerMessage::Objects { source_state, lsns, .. } => {
@@ -193,7 +170,7 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
 }
 
 /// Generates the encoder and decoder of the peer messages from a list of each message's fields, in wire order. A
-/// message's opcode has the same name as the message. A field after a semicolon was added in a later protocol version:
+/// message's opcode has the same name as the message. A field after a semicolon is sent elsewhere:
 /// the generated encoder skips it, and the decoder gives it its default value.
 macro_rules! messages {
     ($($name:ident { $($field:ident),* $(; $later:ident)? })*) => {
@@ -222,7 +199,7 @@ macro_rules! messages {
 }
 
 messages! {
-    Alive { ; echo }
+    Alive { echo }
     Gossip { gossip }
     Agree { word }
     Missed {}
@@ -231,7 +208,7 @@ messages! {
     Replicate { ticket, key, object; terms }
     WriteConflict { ticket, seen }
     Replicated { ticket, outcome }
-    Fetch { ticket, digest_only, key; cover }
+    Fetch { ticket, digest_only, key, cover }
     Fetched { ticket, answer; doubt }
     Forward { ticket, request }
     Forwarded { ticket, reply }
@@ -242,14 +219,12 @@ messages! {
     RegVote { ticket, vote }
     ListKeys { ticket, ask }
     KeysListed { ticket, answer }
-    Compare { ticket, group, parts; reads_store }
+    Compare { ticket, group, parts, reads_store }
     Compared { ticket, source_state, summaries }
     Want { ticket, group, wanted, objects_max }
     Objects { ticket, source_state, left, objects, unknown; lsns }
     WantChanges { ticket, group, ask }
     Changes { ticket, source_state, answer }
-    WantRecords { ticket, group, tokens }
-    Records { ticket, source_state, page }
     WantStart { ticket, group }
     Start { ticket, source_state, offer }
     WantPage { ticket, group, ask }

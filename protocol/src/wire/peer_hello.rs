@@ -65,8 +65,7 @@ pub struct PeerJoin {
     /// does not ask to join. It only asks whether it is still a member.
     pub former: u64,
     pub member: Member,
-    /// The highest peer version of the node; `None` for releases up to 0.3.0. It is the low byte of the frame's
-    /// request ID, which these releases ignore, because they refuse a longer body.
+    /// The highest common peer version, or `None` if the node is too old. It is the low byte of the frame's request ID.
     pub version: Option<PeerVersion>,
     pub features: NamedFeatures,
 }
@@ -136,6 +135,17 @@ macro_rules! frames {
 }
 
 frames!(PeerReject, PeerAdmitted, PeerProof);
+
+impl PeerReject {
+    /// The refusal of the node `name`, which has no peer version in common with this one.
+    pub fn too_old(name: &str) -> PeerReject {
+        let message = format!(
+            "{name} runs a version of rondo before 0.6.0: upgrade it to 0.6.0 first, or stop all nodes and upgrade them \
+             together"
+        );
+        PeerReject { reason: RejectReason::Version, message }
+    }
+}
 
 impl PeerHello {
     pub fn encode(&self, out: &mut Vec<u8>) {

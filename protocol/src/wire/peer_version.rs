@@ -6,48 +6,23 @@ numbered! {
     /// The versions of the peer protocol. A link uses the highest one that both sides support.
     #[derive(PartialOrd, Ord)]
     PeerVersion: u8 {
-        /// The base version: data, gossip and topology messages.
-        One = 1,
-        /// Adds key listings, admin calls between nodes, and more fields in gossip.
-        Two = 2,
-        /// Adds the address for Redis clients to gossip.
-        Three = 3,
-        /// Adds incremental repair from a log position, and bulk loading of empty token ranges with objects in their
-        /// on-disk format.
-        Four = 4,
-        /// Adds the coordinator's repair cursor to a fetch, the answers to it, and the reports for quotas.
-        Five = 5,
-        /// Adds the notice of a stop, fills that end with cursors, and topologies with split virtual nodes.
-        Six = 6,
-        /// Adds the status of a scan for repair, a requested size and a preview for its answers, the echo in
-        /// heartbeats, named features, and topologies with options.
-        Seven = 7,
-        /// Adds to a comparison whether the source must read its store, and adds the batches of a standby.
+        /// The version of release 0.6.0.
         Eight = 8,
         /// Adds the bounds that reveal a rollback, the leases on presence, and the conflicts of writes.
         Nine = 9,
     }
 }
 
-/// The features that a node names in its handshakes, a bit for each. `topology/features.rs` assigns the bits. Releases
-/// up to 0.4.0 name none.
-///
-/// They are sent in the upper 24 bits of the frame's request ID, because these releases refuse a longer body.
+/// The features that a node names in its handshakes, a bit for each. `topology/features.rs` assigns the bits.
+/// They are sent in the upper 24 bits of the frame's request ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NamedFeatures(u32);
-
-/// The version and the features that a node has stated in a handshake.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PeerAbilities {
-    pub version: PeerVersion,
-    pub features: NamedFeatures,
-}
 
 newtypes!(NamedFeatures);
 
 impl PeerVersion {
     /// The lowest version that this code supports.
-    pub const LOWEST: PeerVersion = PeerVersion::One;
+    pub const LOWEST: PeerVersion = PeerVersion::Eight;
     pub const HIGHEST: PeerVersion = PeerVersion::Nine;
 
     /// The highest supported version between `lowest` and `highest`, if there is one.
@@ -66,6 +41,11 @@ impl NamedFeatures {
     pub const fn bit(bit: u32) -> NamedFeatures {
         assert!(bit < u32::BITS - NamedFeatures::VERSION_BITS);
         NamedFeatures(1 << bit)
+    }
+
+    /// All features whose bit is lower than `bit`.
+    pub const fn below(bit: u32) -> NamedFeatures {
+        NamedFeatures(NamedFeatures::bit(bit).0 - 1)
     }
 
     pub fn bits(self) -> u32 {
@@ -88,12 +68,5 @@ impl NamedFeatures {
 
     pub(super) fn of_request_id(request_id: u32) -> NamedFeatures {
         NamedFeatures(request_id >> NamedFeatures::VERSION_BITS)
-    }
-}
-
-impl PeerAbilities {
-    /// The abilities of a node that names no features.
-    pub fn of_version(version: PeerVersion) -> PeerAbilities {
-        PeerAbilities { version, features: NamedFeatures::NONE }
     }
 }

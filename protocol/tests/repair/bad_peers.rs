@@ -103,7 +103,6 @@ fn an_invalid_request_disconnects_the_peer() {
         PeerMessage::HintsTaken { group: nowhere, mark },
         compare(GROUP, vec![TreeNode::WHOLE; COMPARE_PARTS_MAX + 1]),
         want(GROUP, vec![whole(0); WANTED_PARTS_MAX + 1]),
-        PeerMessage::WantRecords { ticket: TICKET, group: GROUP, tokens: TokenRange::ALL },
         want_changes(TokenRange::ALL, 0),
         want_changes(TokenRange { first: Token(1), last: Token(0) }, 0),
         want_changes(TokenRange { first: Token(0), last: Token(1) }, NAMED_CHANGES + 1),

@@ -9,16 +9,14 @@ use rondo_protocol::limits::{CURSOR_INTERVAL, LEAVES_UNUSED_AFTER, LOG_END_FRESH
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::TokenRange;
 use rondo_protocol::ticket::Lsn;
-use rondo_protocol::wire::PeerVersion;
 
 use super::world::{START_MILLIS, Shape, World, key, version};
 
 pub(super) const OLD: usize = 5000;
 
 /// Both nodes hold [`OLD`] objects, and have compared them.
-pub(super) fn compared_world(links: PeerVersion) -> World {
+pub(super) fn compared_world() -> World {
     let mut world = Shape { repair_rate: 1 << 30, ..Shape::default() }.build();
-    world.version = links;
     let object = version(1, -10_000, 20);
     for number in 0..OLD {
         world.nodes.iter_mut().for_each(|node| node.keep(&key("lww", number), &object));
@@ -53,7 +51,7 @@ pub(super) fn compare_all(world: &mut World, node: usize) {
 
 #[test]
 fn a_restart_lists_what_has_changed_and_fetches_what_was_missed() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     write(&mut world, 0..2, 0..10, -5000);
     let cursors = world.saved_cursors(1);
     write(&mut world, 0..1, 10..15, -5000);
@@ -70,7 +68,7 @@ fn a_restart_lists_what_has_changed_and_fetches_what_was_missed() {
 
 #[test]
 fn a_replica_that_was_away_gets_hundreds_of_objects_with_each_answer() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     let cursors = world.saved_cursors(1);
     write(&mut world, 0..1, 0..4000, -5000);
     world.restart(1, cursors, |_| {});
@@ -82,7 +80,7 @@ fn a_replica_that_was_away_gets_hundreds_of_objects_with_each_answer() {
 
 #[test]
 fn the_round_brings_many_changes_range_by_range_and_the_leaves_are_dropped() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     write(&mut world, 0..2, 0..3 * NAMED_CHANGES, -5000);
     write(&mut world, 0..1, OLD..OLD + 700, -5000);
     write(&mut world, 1..2, 0..300, -4000);
@@ -120,7 +118,7 @@ fn an_idle_round_asks_only_now_and_then_and_still_brings_a_missed_write_in_time(
 
 #[test]
 fn a_comparison_counts_the_objects_that_a_cursor_has_missed_and_no_others() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     write(&mut world, 0..1, 0..10, -5000);
     write(&mut world, 1..2, 10..20, -5000);
     compare_all(&mut world, 1);
@@ -138,7 +136,7 @@ fn a_comparison_counts_the_objects_that_a_cursor_has_missed_and_no_others() {
 
 #[test]
 fn an_object_that_the_disk_reports_as_lost_is_no_miss_of_the_cursor() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     world.nodes[1].store.pop_first();
     let cursors = world.saved_cursors(1);
     world.restart(1, cursors, |_| {});
@@ -151,7 +149,7 @@ fn an_object_that_the_disk_reports_as_lost_is_no_miss_of_the_cursor() {
 
 #[test]
 fn an_object_that_a_pull_refuses_for_its_time_and_takes_later_is_no_miss_of_the_cursor() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     let ahead = (world.now.wall.millis() - START_MILLIS) as i64 + 490;
     write(&mut world, 0..1, 0..1, ahead);
     // The object arrives by cursor after 80 ms, when it is still too far ahead. The comparison brings it again.
@@ -165,7 +163,7 @@ fn an_object_that_a_pull_refuses_for_its_time_and_takes_later_is_no_miss_of_the_
 
 #[test]
 fn record_numbers_that_a_restored_source_gives_again_are_not_skipped() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     write(&mut world, 0..2, 0..10, -5000);
     let (cursors, store, recovered) = (world.saved_cursors(0), world.nodes[0].store.clone(), world.nodes[0].appended);
     write(&mut world, 0..2, 10..60, -5000);
@@ -183,7 +181,7 @@ fn record_numbers_that_a_restored_source_gives_again_are_not_skipped() {
 fn cursors_are_void_after_a_wound_another_epoch_a_shorter_log_and_if_they_are_unreadable() {
     let shape = Shape::default();
     for case in 0..5 {
-        let mut world = compared_world(PeerVersion::HIGHEST);
+        let mut world = compared_world();
         write(&mut world, 0..2, 0..10, -5000);
         let cursors = world.saved_cursors(1);
         // Each side has an object that only a comparison finds.
@@ -204,21 +202,4 @@ fn cursors_are_void_after_a_wound_another_epoch_a_shorter_log_and_if_they_are_un
         world.repair();
         assert!(world.nodes[0].store == world.nodes[1].store, "case {case}");
     }
-}
-
-#[test]
-fn peers_of_an_older_version_compare_and_a_downgraded_one_loses_its_cursor() {
-    let mut world = compared_world(PeerVersion::Three);
-    assert_eq!(world.stats(0).pairs_with_cursor, 0);
-    world.pass(2 * CURSOR_INTERVAL);
-    assert!(world.message_counts.is_empty(), "{:?}", world.message_counts);
-
-    let mut world = compared_world(PeerVersion::HIGHEST);
-    assert_eq!(world.stats(0).pairs_with_cursor, 2);
-    world.version = PeerVersion::Three;
-    write(&mut world, 1..2, 0..10, -5000);
-    world.restart(1, Bytes::new(), |_| {});
-    world.repair();
-    assert_equal(&world);
-    assert_eq!(world.stats(0).pairs_with_cursor, 0);
 }

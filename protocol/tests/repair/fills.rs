@@ -14,7 +14,6 @@ use rondo_protocol::repair::messages::{CursorBase, RepairCursor};
 use rondo_protocol::repair::{RecordCheck, RecordChunk};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, Token, TokenRange, VNode};
 use rondo_protocol::ticket::Lsn;
-use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 
 use super::world::{Shape, World, key, key_where, largest, version};
@@ -23,9 +22,8 @@ const OBJECTS: usize = 10_000;
 const OBJECT_BYTES: usize = 1000;
 
 /// The first node has all objects, and the second one has lost its disk.
-fn lost_disk(fill_rate: u64, links: PeerVersion) -> World {
+fn lost_disk(fill_rate: u64) -> World {
     let mut world = Shape { is_second_lost: true, fill_rate, ..Shape::default() }.build();
-    world.version = links;
     let object = version(1, -1000, OBJECT_BYTES);
     (0..OBJECTS).for_each(|number| world.nodes[0].keep(&key("lww", number), &object));
     world
@@ -39,7 +37,7 @@ fn assert_filled(world: &mut World) {
 
 #[test]
 fn an_empty_replica_gets_large_pages_of_records_and_merges_none() {
-    let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
+    let mut world = lost_disk(1 << 30);
     assert_filled(&mut world);
     let counts = &world.message_counts;
     assert!(counts["Page"] <= OBJECTS * OBJECT_BYTES / OBJECTS_ANSWER_BYTES + 4, "{counts:?}");
@@ -53,7 +51,7 @@ fn an_empty_replica_gets_large_pages_of_records_and_merges_none() {
 
 #[test]
 fn a_fill_takes_the_time_that_the_rate_allows_for_its_bytes() {
-    let mut world = lost_disk(1 << 20, PeerVersion::HIGHEST);
+    let mut world = lost_disk(1 << 20);
     let begun = world.now.instant;
     assert_filled(&mut world);
     let (taken, stats) = ((world.now.instant - begun).as_secs(), world.stats(1));
@@ -63,21 +61,8 @@ fn a_fill_takes_the_time_that_the_rate_allows_for_its_bytes() {
 }
 
 #[test]
-fn sources_of_older_versions_fill_too() {
-    for version in [PeerVersion::Three, PeerVersion::Four, PeerVersion::Five] {
-        let mut world = lost_disk(1 << 30, version);
-        assert_filled(&mut world);
-        assert_eq!(
-            world.nodes[1].appended.0 < 10,
-            PeerVersion::Four <= version,
-            "records bypass the log in {version:?}"
-        );
-    }
-}
-
-#[test]
 fn writes_since_the_loss_of_a_disk_cause_no_comparison() {
-    let mut world = lost_disk(8 << 20, PeerVersion::HIGHEST);
+    let mut world = lost_disk(8 << 20);
     for number in OBJECTS..OBJECTS + 10 {
         (0..2).for_each(|node| world.write(node, key("lww", number), version(2, -500, 10)));
     }
@@ -136,7 +121,7 @@ fn a_fill_right_after_a_load_moves_each_object_once() {
 
 #[test]
 fn a_restart_of_a_filled_replica_causes_no_comparison() {
-    let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
+    let mut world = lost_disk(1 << 30);
     let of_source = world.saved_cursors(0);
     assert_filled(&mut world);
     // The source forgets any cursor that it has got for the filled replica, so it needs the base.
@@ -163,7 +148,7 @@ fn a_fill_merges_the_keys_that_the_receiver_has_too() {
 
 #[test]
 fn a_damaged_object_that_an_old_hint_has_replaced_during_a_fill_is_no_miss_of_the_cursor() {
-    let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
+    let mut world = lost_disk(1 << 30);
     let damaged = key("lww", 0);
     let ranges = vec![TokenRange { first: damaged.token(), last: damaged.token() }];
     world.deliver(1, Event::Wounded { ranges });

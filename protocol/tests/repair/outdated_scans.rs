@@ -8,7 +8,6 @@ use rondo_protocol::repair::messages::Wanted;
 use rondo_protocol::repair::{RepairCommand, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode};
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::reply::Refusal;
 
@@ -75,7 +74,7 @@ fn a_scan_that_has_met_damage_is_not_answered_as_intact() {
 /// Such a page may lack a keyspace that is new in the group.
 #[test]
 fn a_pull_reads_a_page_again_that_was_requested_in_the_former_epoch() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     world.nodes[1].held_scans = Some(Vec::new());
     world.deliver(1, Event::Ordered { order: RepairCommand::Compare { copies: None, source: None } });
     world.pass(Duration::from_millis(100));

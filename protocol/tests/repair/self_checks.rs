@@ -12,7 +12,6 @@ use rondo_protocol::ring::{Token, TokenRange};
 use rondo_protocol::topology::{Sweep, Sweeps};
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::PeerVersion;
 
 use super::cursors::{OLD, assert_equal, compare_all, compared_world, has_compared, write};
 use super::world::{START_MILLIS, Shape, World, key, tombstone, version};
@@ -55,15 +54,13 @@ fn set_horizon(world: &mut World, epoch: u64, millis: i64) {
 
 #[test]
 fn a_requested_repair_reads_both_stores_although_their_leaves_are_cached() {
-    for (links, read_at_source) in [(PeerVersion::HIGHEST, OLD as u64), (PeerVersion::Seven, 0)] {
-        let mut world = compared_world(links);
-        compare_all(&mut world, 1);
-        let scanned = |world: &World| [0, 1].map(|node| world.stats(node).repair_scanned_keys);
-        let [source, own] = scanned(&world);
-        compare_all(&mut world, 1);
-        assert_eq!(scanned(&world), [source + read_at_source, own + OLD as u64], "{links:?}");
-        assert_no_check_failed(&world);
-    }
+    let mut world = compared_world();
+    compare_all(&mut world, 1);
+    let scanned = |world: &World| [0, 1].map(|node| world.stats(node).repair_scanned_keys);
+    let before = scanned(&world);
+    compare_all(&mut world, 1);
+    assert_eq!(scanned(&world), before.map(|keys| keys + OLD as u64));
+    assert_no_check_failed(&world);
 }
 
 #[test]
@@ -92,7 +89,7 @@ fn each_requested_repair_reads_the_own_store_once_for_all_sources() {
 #[test]
 fn objects_that_vanish_behind_cached_leaves_become_a_wound_on_either_side() {
     for (forgetful, lost) in [(0, 1), (1, 1), (0, OLD / 2 - 200), (1, OLD / 2 - 200)] {
-        let mut world = compared_world(PeerVersion::HIGHEST);
+        let mut world = compared_world();
         (0..lost).for_each(|_| drop(world.nodes[forgetful].store.pop_first()));
         recheck(&mut world, 1);
         assert_equal(&world);
@@ -106,7 +103,7 @@ fn objects_that_vanish_behind_cached_leaves_become_a_wound_on_either_side() {
 
 #[test]
 fn a_wrong_cursor_stays_a_trouble_until_a_recheck_finds_nothing() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     (0..100).for_each(|_| drop(world.nodes[1].store.pop_first()));
     world.restart(1, world.saved_cursors(1), |_| {});
     world.repair();
@@ -125,7 +122,7 @@ fn a_wrong_cursor_stays_a_trouble_until_a_recheck_finds_nothing() {
 
 #[test]
 fn a_failed_check_of_the_store_drops_the_cursors_of_its_range_and_compares() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     world.nodes[1].store.pop_first();
     fail_check(&mut world);
     let stats = world.stats(1);
@@ -140,7 +137,7 @@ fn a_failed_check_of_the_store_drops_the_cursors_of_its_range_and_compares() {
 
 #[test]
 fn a_pull_that_runs_when_a_check_fails_restores_no_cursor() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     world.nodes[1].store.pop_first();
     world.deliver(1, support::link(NodeId::of_name("n1"), false));
     world.deliver(1, support::link(NodeId::of_name("n1"), true));
@@ -158,7 +155,7 @@ fn a_recheck_that_is_cancelled_or_incomplete_or_meets_a_failure_ends_no_trouble(
         fail_check,
     ];
     for disturb in disturbances {
-        let mut world = compared_world(PeerVersion::HIGHEST);
+        let mut world = compared_world();
         fail_check(&mut world);
         world.repair();
         order(&mut world, 1, RepairCommand::Recheck);
@@ -189,7 +186,7 @@ fn writes_during_a_requested_repair_fail_no_check() {
 
 #[test]
 fn tombstones_that_a_new_horizon_purges_or_brings_back_fail_no_check() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     for (node, number) in [(0, 1), (1, 1), (0, 2), (1, 2)] {
         world.write(node, key("lww", number), tombstone(2, -5000));
     }
@@ -225,7 +222,7 @@ fn a_tombstone_that_is_purged_between_its_fetch_and_its_merge_is_no_miss_of_the_
 
 #[test]
 fn damage_that_the_store_reports_fails_no_check() {
-    let mut world = compared_world(PeerVersion::HIGHEST);
+    let mut world = compared_world();
     world.nodes[1].damaged.insert(key("lww", 1).token());
     order(&mut world, 1, RepairCommand::Recheck);
     world.pass(Duration::from_millis(1));

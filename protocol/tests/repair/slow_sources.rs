@@ -7,7 +7,6 @@ use bytes::Bytes;
 use rondo_protocol::limits::{PULL_ANSWER_MIN, SCAN_STATUS_INTERVAL, STALL_GAP_MAX, STALLED_AFTER};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::trouble::Trouble;
-use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 
 use super::world::{Shape, World, key, version};
@@ -39,13 +38,10 @@ fn assert_arrives(world: &mut World, percent: usize, mut disturb: impl FnMut(&mu
 
 #[test]
 fn a_fill_outlasts_the_pauses_of_its_source() {
-    for version in [PeerVersion::Six, PeerVersion::HIGHEST] {
-        let mut world = lost_disk(1 << 20, 1000);
-        world.version = version;
-        world.open_links(&[]);
-        assert_arrives(&mut world, 120, |world| world.pause(0, Duration::from_millis(2500)));
-        assert_eq!(world.stats(1).repair_compared_bytes, 0, "{version:?}: {:?}", world.message_counts);
-    }
+    let mut world = lost_disk(1 << 20, 1000);
+    world.open_links(&[]);
+    assert_arrives(&mut world, 120, |world| world.pause(0, Duration::from_millis(2500)));
+    assert_eq!(world.stats(1).repair_compared_bytes, 0, "{:?}", world.message_counts);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, KeyedObject, SiblingKind};
 use rondo_protocol::repair::messages::{
-    ChangeAnswer, CursorBase, FillPage, RecordPage, RepairCursor, SourceState, StartOffer, StoredRecords,
+    ChangeAnswer, CursorBase, FillPage, RepairCursor, SourceState, StartOffer, StoredRecords,
 };
 use rondo_protocol::repair::{RecordCheck, RecordVerdict, SelfCheck};
 use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBits};
@@ -96,8 +96,6 @@ pub(crate) struct World {
     link_free_at: BTreeMap<(NodeId, NodeId), Instant>,
     /// Selects the messages that are lost.
     pub(crate) loses: Box<dyn FnMut(&PeerMessage) -> bool>,
-    /// The version of all links.
-    pub(crate) version: PeerVersion,
     pub(crate) nodes: Vec<TestNode>,
     in_transit: VecDeque<Transit>,
     /// The number of messages of each kind, and the bytes of all.
@@ -201,7 +199,6 @@ impl Shape {
             link_rate: u64::MAX,
             link_free_at: BTreeMap::new(),
             loses: Box::new(|_| false),
-            version: PeerVersion::HIGHEST,
             nodes: nodes.collect(),
             in_transit: VecDeque::new(),
             message_counts: BTreeMap::new(),
@@ -282,7 +279,14 @@ impl World {
                 vec![PeerMessage::Start { ticket, source_state, offer }]
             }
             PeerMessage::WantPage { ticket, ask, .. } => {
-                let page = FillPage::from(RecordPage { first: ask.tokens.first, next: None, records: Bytes::new() });
+                let page = FillPage {
+                    first: ask.tokens.first,
+                    next: None,
+                    has_omitted: true,
+                    lsn_max: Lsn(0),
+                    latest: Default::default(),
+                    records: StoredRecords::default(),
+                };
                 vec![PeerMessage::Page { ticket, source_state, page: Box::new(page) }]
             }
             PeerMessage::WantChanges { ticket, ask, .. } => {
@@ -442,18 +446,6 @@ impl World {
         loop {
             for effect in core::mem::take(&mut effects) {
                 match effect {
-                    Effect::Send {
-                        to,
-                        message:
-                            ref message @ (PeerMessage::WantChanges { ticket, .. }
-                            | PeerMessage::WantStart { ticket, .. }
-                            | PeerMessage::WantPage { ticket, .. }
-                            | PeerMessage::WantScanStatus { ticket, .. }
-                            | PeerMessage::WantRecords { ticket, .. }),
-                        ..
-                    } if self.version < message.since() => {
-                        events.push_back(Event::PeerTooOld { ticket, peer: to });
-                    }
                     Effect::Send { to, epoch, message } => {
                         let from = self.nodes[node].id;
                         self.send(from, to.node, epoch, &message);
@@ -486,7 +478,13 @@ impl World {
 
     fn send(&mut self, from: NodeId, to: NodeId, epoch: u64, message: &PeerMessage) {
         let mut bytes = Vec::new();
-        encode_envelope(self.version, Stamp::new(epoch, self.now), &RemoteClock::default(), message, &mut bytes);
+        encode_envelope(
+            PeerVersion::HIGHEST,
+            Stamp::new(epoch, self.now),
+            &RemoteClock::default(),
+            message,
+            &mut bytes,
+        );
         self.bytes += bytes.len();
         let free_at = self.link_free_at.entry((from, to)).or_default();
         *free_at =
@@ -509,7 +507,7 @@ impl World {
         let opcode = frame.header.known_opcode().expect("one of ours");
         *self.message_counts.entry(format!("{opcode:?}")).or_default() += 1;
         let PeerFrame::Message(stamp, message) =
-            decode_peer(self.version, frame.header, frame.body).expect("a message")
+            decode_peer(PeerVersion::HIGHEST, frame.header, frame.body).expect("a message")
         else {
             panic!("a greeting");
         };

@@ -111,7 +111,7 @@ impl Names<'_> {
             DataReply::Refused { refusal, retry_after: Some(_) } => format!("refused {refusal:?} for-now"),
             DataReply::Unknown { receipt } => format!("unknown {}", by(receipt)),
             DataReply::Keys { keys, .. } => format!("keys {}", keys.len()),
-            DataReply::Edited { .. } | DataReply::Watched { .. } | DataReply::PeerTooOld { .. } => format!("{reply:?}"),
+            DataReply::Edited { .. } | DataReply::Watched { .. } => format!("{reply:?}"),
         }
     }
 }

@@ -77,17 +77,6 @@ fn golden_bytes_still_mean_what_they_meant() {
 }
 
 #[test]
-fn peers_of_earlier_versions_get_gossip_in_the_form_that_they_know() {
-    let gossip = gossip_with(Some("10.0.0.1:6379"));
-    for (version, name) in [(PeerVersion::One, "gossip"), (PeerVersion::Two, "gossip_2")] {
-        let (message, mut frame) = (PeerMessage::Gossip { gossip: gossip.clone() }, Vec::new());
-        encode_envelope(version, STAMP, &RemoteClock::default(), &message, &mut frame);
-        let known = samples().into_iter().find(|sample| sample.name == name).expect("it has a golden file");
-        assert_eq!(frame, golden(&known), "{name}");
-    }
-}
-
-#[test]
 fn no_golden_file_is_left_without_a_message() {
     let known: BTreeSet<String> = samples().iter().map(|sample| format!("{}.hex", sample.name)).collect();
     let present: BTreeSet<String> = std::fs::read_dir(golden_folder())

@@ -263,13 +263,13 @@ proptest! {
     ) {
         let mut out = Vec::new();
         let stamp = Stamp { epoch, wall: Hlc(wall), clock: Instant(clock) };
-        encode_envelope(PeerVersion::One, stamp, &RemoteClock::default(), &message, &mut out);
+        encode_envelope(PeerVersion::LOWEST, stamp, &RemoteClock::default(), &message, &mut out);
         if let PeerMessage::Forward { request, .. } = &mut message {
             // The sender does not know the receiver's clock yet.
             request.options_mut().deadline = Deadline::UNSAID;
         }
         let frame = frame_of(&out);
-        prop_assert_eq!(decode_peer(PeerVersion::One, frame.header, frame.body), Ok(PeerFrame::Message(stamp, message)));
+        prop_assert_eq!(decode_peer(PeerVersion::LOWEST, frame.header, frame.body), Ok(PeerFrame::Message(stamp, message)));
     }
 
     #[test]
@@ -291,7 +291,7 @@ proptest! {
         let mut out = Vec::new();
         hello.encode(&mut out);
         let frame = frame_of(&out);
-        prop_assert_eq!(decode_peer(PeerVersion::One, frame.header, frame.body), Ok(PeerFrame::Hello(hello)));
+        prop_assert_eq!(decode_peer(PeerVersion::LOWEST, frame.header, frame.body), Ok(PeerFrame::Hello(hello)));
     }
 
     #[test]
@@ -327,7 +327,7 @@ fn the_largest_messages_fit_their_frames() {
     assert_eq!(client_says(&out), ClientMessage::Data(put.clone()));
     out.clear();
     let forward = PeerMessage::Forward { ticket: Ticket::from_u64(0), request: put.into() };
-    encode_envelope(PeerVersion::One, Stamp::default(), &RemoteClock::default(), &forward, &mut out);
+    encode_envelope(PeerVersion::LOWEST, Stamp::default(), &RemoteClock::default(), &forward, &mut out);
     assert!(out.len() <= HEADER_BYTES + PEER_BODY_BYTES_MAX);
 }
 

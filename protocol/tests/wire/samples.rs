@@ -19,7 +19,7 @@ use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::register::record::{Remembered, Verdict};
 use rondo_protocol::register::vote::Vote;
 use rondo_protocol::repair::messages::{
-    ChangeAnswer, ChangeAsk, ChangePreview, HintMark, RecordPage, RepairCursor, SourceState, Wanted,
+    ChangeAnswer, ChangeAsk, ChangePreview, HintMark, RepairCursor, SourceState, Wanted,
 };
 use rondo_protocol::repair::{NodeDigest, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode, VNodeBits};
@@ -561,10 +561,9 @@ fn greeting(node: &str, shard: u16) -> PeerGreeting {
 
 pub fn peer_samples() -> Vec<Sample> {
     let sample = |name, comment, frame, meaning| {
-        let meaning = Meaning::Peer(PeerVersion::One, Box::new(meaning));
+        let meaning = Meaning::Peer(PeerVersion::Eight, Box::new(meaning));
         Sample { name, comment, frame, meaning }
     };
-    let welcome = PeerWelcome { version: PeerVersion::One, greeting: greeting("n2", 0) };
     let reject = PeerReject { reason: RejectReason::WrongTarget, message: "this is n2".to_owned() };
     let member = agreed().members[1].clone();
     let join = PeerJoin {
@@ -588,7 +587,7 @@ pub fn peer_samples() -> Vec<Sample> {
     with_options.topology.keyspaces[0].options.unknown = TaggedFields::default().with(60_000, Some(&5u8));
     let naming = PeerGreeting { features: NamedFeatures::bit(0), ..greeting("n2", 0) };
     let naming_hello = PeerHello { version_max: 7, greeting: naming.clone(), ..peer_hello() };
-    let naming_welcome = PeerWelcome { version: PeerVersion::Seven, greeting: naming };
+    let naming_welcome = PeerWelcome { version: PeerVersion::Eight, greeting: naming };
     let (secured, proof) = (PeerAdmitted { topology: secured() }, PeerProof { proof: [0xab; 32] });
     let mut all = vec![
         sample(
@@ -597,9 +596,6 @@ pub fn peer_samples() -> Vec<Sample> {
             encoded(|out| peer_hello().encode(out)),
             PeerFrame::Hello(peer_hello()),
         ),
-        sample("peer_welcome", "PEER_WELCOME of n2", encoded(|out| welcome.encode(out)), {
-            PeerFrame::Welcome(welcome.clone())
-        }),
         sample("peer_reject", "PEER_REJECT: another node", encoded(|out| reject.encode(out)), {
             PeerFrame::Reject(reject.clone())
         }),
@@ -638,7 +634,7 @@ pub fn peer_samples() -> Vec<Sample> {
             PeerFrame::Hello(naming_hello.clone()),
         ),
         sample(
-            "peer_welcome_7",
+            "peer_welcome",
             "PEER_WELCOME that names feature 0",
             encoded(|out| naming_welcome.encode(out)),
             PeerFrame::Welcome(naming_welcome.clone()),
@@ -649,7 +645,7 @@ pub fn peer_samples() -> Vec<Sample> {
     let mut theirs = RemoteClock::default();
     theirs.on_clock(CLOCK, STAMP.clock);
     for (name, comment, mut message) in peer_messages() {
-        let frame = encoded(|out| encode_envelope(PeerVersion::One, STAMP, &theirs, &message, out));
+        let frame = encoded(|out| encode_envelope(PeerVersion::Eight, STAMP, &theirs, &message, out));
         if let PeerMessage::Forward { request, .. } = &mut message {
             request.options_mut().deadline = quorum().deadline;
         }
@@ -657,14 +653,17 @@ pub fn peer_samples() -> Vec<Sample> {
     }
     let gossip_3 = PeerMessage::Gossip { gossip: gossip_with(Some("10.0.0.1:6379")) };
     let gossip_3 = ("gossip_3", "GOSSIP in version 3: the same with the address for Redis clients", gossip_3);
-    let later = peer_messages_2().into_iter().map(|message| (PeerVersion::Two, message));
-    let latest = peer_messages_4().into_iter().map(|message| (PeerVersion::Four, message));
-    let latest = latest.chain(peer_messages_5().into_iter().map(|message| (PeerVersion::Five, message)));
-    let latest = latest.chain(peer_messages_6().into_iter().map(|message| (PeerVersion::Six, message)));
-    let latest = latest.chain(peer_messages_7().into_iter().map(|message| (PeerVersion::Seven, message)));
-    let latest = latest.chain(peer_messages_8().into_iter().map(|message| (PeerVersion::Eight, message)));
-    let latest = latest.chain(peer_messages_9().into_iter().map(|message| (PeerVersion::Nine, message)));
-    for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
+    let of_eight = [
+        peer_messages_2(),
+        peer_messages_4(),
+        peer_messages_5(),
+        peer_messages_6(),
+        peer_messages_7(),
+        peer_messages_8(),
+    ];
+    let of_eight = of_eight.into_iter().flatten().chain([gossip_3]).map(|message| (PeerVersion::Eight, message));
+    let of_nine = peer_messages_9().into_iter().map(|message| (PeerVersion::Nine, message));
+    for (version, (name, comment, message)) in of_eight.chain(of_nine) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));
         all.push(Sample { name, comment, frame, meaning });
@@ -713,7 +712,7 @@ fn peer_messages_9() -> Vec<(&'static str, &'static str, PeerMessage)> {
     ]
 }
 
-/// The messages that only version 8 has, or encodes in another way.
+/// The messages that have had their form since version 8.
 fn peer_messages_8() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
     vec![
@@ -727,11 +726,10 @@ fn peer_messages_8() -> Vec<(&'static str, &'static str, PeerMessage)> {
     ]
 }
 
-/// The messages that only version 2 has, or encodes in another way.
+/// The messages that have had their form since version 2.
 fn peer_messages_2() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
     vec![
-        ("gossip_2", "GOSSIP in version 2: the same with details", PeerMessage::Gossip { gossip: gossip_with(None) }),
         ("list_keys", "LIST_KEYS of carts in two virtual nodes", {
             let KeyQuery { keyspace, cursor, prefix, keys_max, .. } = query();
             let ask = KeyAsk { keyspace, vnodes: vec![VNode(1), VNode(3)], from: cursor, prefix, keys_max };
@@ -746,12 +744,11 @@ fn peer_messages_2() -> Vec<(&'static str, &'static str, PeerMessage)> {
     ]
 }
 
-/// The messages that only version 4 has, or encodes in another way.
+/// The messages that have had their form since version 4.
 fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
     let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let source_state = SourceState { cursor: Some(RepairCursor { upto: Lsn(1200), ..cursor }), ..SOURCE_STATE };
-    let tokens = VNodeBits::DEFAULT.tokens(GROUP.vnode);
     let objects = || vec![KeyedObject { key: key("city"), object: object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]) }];
     vec![
         ("compared_4", "COMPARED in version 4: no parts, and a cursor", {
@@ -761,31 +758,10 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
             let (source_state, lsns) = (Box::new(source_state), vec![Lsn(900)]);
             PeerMessage::Objects { ticket, source_state, left: 0, objects: objects(), unknown: Vec::new(), lsns }
         }),
-        ("want_records", "WANT_RECORDS of virtual node 5", PeerMessage::WantRecords { ticket, group: GROUP, tokens }),
-        ("records", "RECORDS: the whole range, with four bytes in place of records", {
-            let page = RecordPage { first: tokens.first, next: None, records: Bytes::from_static(b"abcd") };
-            PeerMessage::Records { ticket, source_state: SOURCE_STATE, page: Box::new(page) }
-        }),
-        ("want_changes", "WANT_CHANGES of virtual node 5 after record 1000, but for one object", {
-            let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777], bytes_max: None });
-            PeerMessage::WantChanges { ticket, group: GROUP, ask }
-        }),
-        ("changes", "CHANGES: one object, and the range is not complete", {
-            let answer = ChangeAnswer {
-                first: tokens.first,
-                next: Some(tokens.last),
-                is_behind: false,
-                objects: objects(),
-                cursors: Vec::new(),
-                preview: None,
-                matches: Bytes::new(),
-            };
-            PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
-        }),
     ]
 }
 
-/// The messages that only version 5 has, or encodes in another way.
+/// The messages that have had their form since version 5.
 fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
     let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
@@ -805,7 +781,7 @@ fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
     ]
 }
 
-/// The messages that only version 6 has, or encodes in another way.
+/// The messages that have had their form since version 6.
 fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
     use rondo_protocol::repair::messages::{FillPage, PageAsk, PageDictionary, StartOffer, StoredRecords};
     let ticket = Ticket { index: 3, generation: 9 };
@@ -820,13 +796,6 @@ fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
             let offer = Box::new(StartOffer { base: None, cursors: cursors.clone() });
             PeerMessage::Start { ticket, source_state, offer }
         }),
-        ("want_page", "WANT_PAGE of virtual node 5, with one known dictionary", {
-            PeerMessage::WantPage {
-                ticket,
-                group: GROUP,
-                ask: Box::new(PageAsk { tokens, dictionaries: vec![0x7777], bytes_max: None }),
-            }
-        }),
         ("page", "PAGE: the whole range, with a few bytes in place of records and entries", {
             let dictionaries = vec![PageDictionary { hash: 0x7777, since: 4, generation: 1, bytes: Bytes::new() }];
             let (records, entries) = (Bytes::from_static(b"abcd"), Bytes::from_static(b"ef"));
@@ -835,22 +804,10 @@ fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
             let page = Box::new(FillPage { first, next: None, has_omitted: false, lsn_max, latest, records });
             PeerMessage::Page { ticket, source_state, page }
         }),
-        ("changes_6", "CHANGES in version 6: no object, and one cursor to inherit", {
-            let answer = ChangeAnswer {
-                first: tokens.first,
-                next: None,
-                is_behind: false,
-                objects: Vec::new(),
-                cursors,
-                preview: None,
-                matches: Bytes::new(),
-            };
-            PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
-        }),
     ]
 }
 
-/// The messages that only version 7 has, or encodes in another way.
+/// The messages that have had their form since version 7.
 fn peer_messages_7() -> Vec<(&'static str, &'static str, PeerMessage)> {
     use rondo_protocol::repair::messages::PageAsk;
     let (ticket, group) = (Ticket { index: 3, generation: 9 }, GROUP);
@@ -1037,9 +994,6 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
         ("replicated_disk_full", "REPLICATED: refused, the disk is full", {
             PeerMessage::Replicated { ticket, outcome: Err(Refusal::DiskFull) }
         }),
-        ("fetch", "FETCH default/city, digest only", {
-            PeerMessage::Fetch { ticket, key: city, digest_only: true, cover: None }
-        }),
         ("fetched_nothing", "FETCHED: nothing", fetched(FetchAnswer::Nothing)),
         ("fetched_digest", "FETCHED: a digest", fetched(FetchAnswer::Digest(one.digest()))),
         ("fetched_object", "FETCHED: the object", fetched(FetchAnswer::Object(one))),
@@ -1063,27 +1017,9 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
         ("reg_vote", "REG_VOTE: another ballot was promised", {
             PeerMessage::RegVote { ticket, vote: Vote::Promised(ballot(HLC_2)) }
         }),
-        ("compare", "COMPARE virtual node 5 (N = 3): all of it, in eight parts", {
-            PeerMessage::Compare { ticket, group: GROUP, parts: vec![TreeNode::WHOLE], reads_store: false }
-        }),
-        ("compared", "COMPARED: 9 objects, in the first and the last part", {
-            let summary = NodeDigest { objects: 9, parts: [0x1111, 0, 0, 0, 0, 0, 0, 0x8888] };
-            PeerMessage::Compared { ticket, source_state: SOURCE_STATE, summaries: vec![summary] }
-        }),
         ("want", "WANT what is in the last part of virtual node 5, but for one object", {
             let wanted = Wanted { part: TreeNode::WHOLE.child(7), known: vec![0x7777] };
             PeerMessage::Want { ticket, group: GROUP, wanted: vec![wanted], objects_max: 64 }
-        }),
-        ("objects", "OBJECTS: one, no part has more, and one that was told is not there", {
-            let object = object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]);
-            PeerMessage::Objects {
-                ticket,
-                source_state: Box::new(SOURCE_STATE),
-                lsns: Vec::new(),
-                left: 0,
-                objects: vec![KeyedObject { key: key("city"), object }],
-                unknown: vec![0x7777],
-            }
         }),
         ("pull_refused", "PULL_REFUSED: busy", PeerMessage::PullRefused { ticket, refusal: Refusal::Busy }),
         ("hints_held", "HINTS_HELD: 4096 bytes for virtual node 5", {
@@ -1094,10 +1030,6 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
             "HINTS_TAKEN: all up to the 12th",
             PeerMessage::HintsTaken { group: GROUP, mark: SOURCE_STATE.hints },
         ),
-        ("alive", "ALIVE", PeerMessage::Alive { echo: None }),
-        ("gossip", "GOSSIP: two versions, news of one member, the second one is wanted", {
-            PeerMessage::Gossip { gossip: gossip() }
-        }),
         ("missed", "MISSED", PeerMessage::Missed),
         ("agree_wanted", "AGREE: tell me what is later than epoch 7", agree(AgreementMessage::Wanted { epoch: 7 })),
         ("agree_decided", "AGREE: epoch 8 was decided", agree(AgreementMessage::Decided { topology: agreed() })),

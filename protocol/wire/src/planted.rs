@@ -190,8 +190,6 @@ pub enum Planted {
     DoubtIgnored,
     /// Planted bug: a node without any credentials can join the cluster.
     StrangerAdmitted,
-    /// Planted bug: a node whose version cannot read the topology can join the cluster.
-    OldVersionAdmitted,
     /// Planted bug: passwords and the keys of certificate authorities are sent to a member that was removed.
     SecretsTold,
     /// Planted bug: the persisted upper bound on the hybrid clock ignores a slow disk. It is always set 400 ms ahead,

@@ -62,9 +62,6 @@ impl CallAnswer {
 /// Why a call has no answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallFailure {
-    /// The called node's peer protocol version has no calls. Nothing was sent.
-    #[error("the node runs an older version of rondo that does not support this call: upgrade it first")]
-    TooOld,
     /// The called node is unreachable or not a member. Nothing was sent.
     #[error("the node is unreachable")]
     OutOfReach,
@@ -112,15 +109,13 @@ impl Calls {
         out: &mut Outputs,
     ) {
         let Call { to, kind, body, within } = call;
-        let (peer, me, links) = (PeerShard { node: to, shard: CONTROL }, view.me, peers.links());
+        let (me, links) = (view.me, peers.links());
         let failure = if CALL_BODY_BYTES_MAX < body.len() {
             Some(CallFailure::TooLong)
         } else if CALLS_MAX <= self.waiting.len() {
             Some(CallFailure::Busy)
         } else if to != me && (view.ring.node(to).is_none() || !links.is_up(to)) {
             Some(CallFailure::OutOfReach)
-        } else if to != me && links.version_of(peer).is_some_and(|version| version < PeerVersion::Two) {
-            Some(CallFailure::TooOld)
         } else {
             None
         };

@@ -36,7 +36,6 @@ mod suspected_range;
 
 pub use buffers::link_queue::LinkQueue;
 pub use buffers::receive_buffer::ReceiveBuffer;
-pub use cluster::admission::{JoinRefusal, ProbedVersion};
 pub use cluster::introduction::{ExpectedKey, Introduction};
 pub use cluster::node_status::SiteNotice;
 pub use cluster::quotas::{QuotaShares, ShardUse};

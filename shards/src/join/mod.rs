@@ -18,7 +18,6 @@ mod member_keys;
 mod new_disk;
 mod newcomer;
 mod seeds;
-mod version_probe;
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -46,8 +45,6 @@ use invitation::MemberCall;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
 use seeds::SeedAnswers;
-pub(crate) use version_probe::VersionProbes;
-use version_probe::probe_version;
 
 /// An operator's command to create a new cluster from a waiting node and its seed nodes. The command is just a reply
 /// channel, which receives the new topology or an error message.
@@ -276,21 +273,16 @@ fn found_with(
     }
     let cluster_id = Some(newcomer.request.cluster_id).filter(|id| *id != 0);
     let topology = found(config, cluster_id, members)?;
-    check_founders(&topology, answers)?;
+    check_founders(&topology, answers).map_err(|reject| reject.message)?;
     Ok(topology)
 }
 
-/// Checks that all waiting nodes can read the first topology.
-fn check_founders(topology: &Topology, answers: &[(String, JoinAnswer)]) -> Result<(), String> {
-    let features = topology.features();
-    if features.version_needed() == PeerVersion::LOWEST {
-        return Ok(());
-    }
-    for (address, answer) in answers {
-        let JoinAnswer::Waits(PeerJoin { member, version, features: named, .. }) = answer else { continue };
-        let version = version.map_or_else(|| probe_version(address), Ok);
-        let version = version.map_err(|error| format!("cannot check the version of {address}: {error}; try again"))?;
-        features.check(&member.name, PeerAbilities { version, features: *named }).map_err(|reject| reject.message)?;
+/// Checks that all waiting nodes can take part in the first topology.
+fn check_founders(topology: &Topology, answers: &[(String, JoinAnswer)]) -> Result<(), PeerReject> {
+    for (_, answer) in answers {
+        let JoinAnswer::Waits(PeerJoin { member, version, features, .. }) = answer else { continue };
+        version.ok_or_else(|| PeerReject::too_old(&member.name))?;
+        topology.features().check(&member.name, *features)?;
     }
     Ok(())
 }

@@ -32,13 +32,6 @@ pub(super) enum JoinAnswer {
     Failed(io::Error),
 }
 
-/// The result of a join request over TLS.
-enum TlsAttempt {
-    Answered(Box<JoinAnswer>),
-    /// The other node closed the connection during the handshake, or answered in plaintext.
-    NoHandshake(io::Error),
-}
-
 /// A node that waits for admission.
 pub(super) struct Newcomer<'a> {
     /// The peer addresses of the seed nodes to ask.
@@ -149,49 +142,15 @@ impl Newcomer<'_> {
 
     /// Sends the join request over TLS, so that this node learns the other node's public key. `attempt` selects which
     /// cluster key to authenticate with.
-    ///
-    /// An older node without TLS closes the connection or answers in plaintext. The request is then repeated in
-    /// plaintext, unless this node has a cluster key.
     fn ask_with_key(&self, address: &str, attempt: usize) -> io::Result<JoinAnswer> {
-        let error = match self.try_tls(address, attempt)? {
-            TlsAttempt::Answered(answer) => return Ok(*answer),
-            TlsAttempt::NoHandshake(error) => error,
-        };
-        if self.proof.is_needed() {
-            // Only a plaintext answer proves that the peer lacks TLS. A closed connection may just mean that it is
-            // starting or stopping.
-            let is_answer = error.kind() == io::ErrorKind::InvalidData;
-            return if is_answer { Ok(lacks_cluster_key("it does not support TLS: upgrade it")) } else { Err(error) };
-        }
-        let mut stream = connect(address)?;
-        send(&mut stream, &[], &self.request)?;
-        let plain = answer_of(read_frame(&mut stream)?)?;
-        if matches!(plain, JoinAnswer::Admitted(_)) {
-            return Ok(plain);
-        }
-        // Try TLS once more, and use the plaintext answer only if that fails too. The first attempt may have failed
-        // only because the other node was starting. Once running, that node would permanently reject a plaintext
-        // request.
-        Ok(match self.try_tls(address, attempt)? {
-            TlsAttempt::Answered(answer) => *answer,
-            TlsAttempt::NoHandshake(_) => plain,
-        })
-    }
-
-    fn try_tls(&self, address: &str, attempt: usize) -> io::Result<TlsAttempt> {
         let connection = self.tls.connect(None).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, connect(address)?);
-        let shaken = stream.conn.complete_io(&mut stream.sock).map(drop);
-        match shaken.and_then(|()| self.ask_over_tls(&mut stream, attempt)) {
-            Ok(mut answer) => {
-                if let JoinAnswer::Waits(other) = &mut answer {
-                    other.member.key = peer_key(&stream.conn);
-                }
-                Ok(TlsAttempt::Answered(Box::new(answer)))
-            }
-            Err(error) if speaks_no_tls(&error) && stream.conn.is_handshaking() => Ok(TlsAttempt::NoHandshake(error)),
-            Err(error) => Err(error),
+        stream.conn.complete_io(&mut stream.sock)?;
+        let mut answer = self.ask_over_tls(&mut stream, attempt)?;
+        if let JoinAnswer::Waits(other) = &mut answer {
+            other.member.key = peer_key(&stream.conn);
         }
+        Ok(answer)
     }
 
     fn ask_over_tls(

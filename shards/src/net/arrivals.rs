@@ -13,7 +13,6 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::{Frame, PeerFrame, PeerVersion, decode_peer};
 
 use super::{ListenerKind, Socket};
-use crate::join::VersionProbes;
 use crate::limits::{AUDIT_REFUSALS_PER_SECOND, PENDING};
 use crate::security::cluster_proof::ClusterProof;
 
@@ -27,7 +26,6 @@ pub(crate) struct Arrivals {
     /// The shard last assigned, in round-robin order, to a client that did not ask for a specific shard.
     last_shard: u16,
     refused_logins: RefusedLogins,
-    pub(super) version_probes: VersionProbes,
 }
 
 /// Rate limiter for the log lines about refused logins. It counts the refusals in the current second.
@@ -97,7 +95,6 @@ impl Default for Arrivals {
             received: ReceiveBuffer::default(),
             last_shard: 0,
             refused_logins: RefusedLogins::default(),
-            version_probes: VersionProbes::default(),
         }
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures_lite::future;
-use rondo_driver::{ExpectedKey, JoinRefusal};
+use rondo_driver::ExpectedKey;
 use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::limits::PEER_BODY_BYTES_MAX;
@@ -188,7 +188,7 @@ async fn greet(
     }
     match answer {
         PeerFrame::Welcome(PeerWelcome { greeting, version }) if greeting.from.node == to.node => {
-            reactor.with(|reactor| reactor.driver.check_version(&greeting, version)).map_err(DialError::Rejected)?;
+            reactor.with(|reactor| reactor.driver.check_features(&greeting)).map_err(DialError::Rejected)?;
             Ok((socket, (greeting, version), received))
         }
         PeerFrame::Reject(reject) => Err(DialError::Rejected(reject)),
@@ -270,15 +270,9 @@ impl Reactor {
         if view.ring.nodes().len() == 1 && credentials.may_enter(self.local.proof.is_needed(), &view.access) {
             self.local.invitations.on_join(join);
         }
-        let probed = self.arrivals.version_probes.result(&join.member);
-        let reject = match self.drive(|driver, now, out| driver.admit(now, join, credentials, probed, out)) {
+        let reject = match self.drive(|driver, now, out| driver.admit(now, join, credentials, out)) {
             Ok(admitted) => return encoded(|out| admitted.encode(out)),
-            Err(JoinRefusal::Rejected(reject)) => reject,
-            Err(JoinRefusal::NeedsProbe) => {
-                self.arrivals.version_probes.start(&join.member);
-                let message = format!("the version of the node at {} is not known yet", join.member.peer_addr);
-                PeerReject { reason: RejectReason::NotYet, message }
-            }
+            Err(reject) => reject,
         };
         if reject.reason == RejectReason::Version {
             tracing::warn!(address = join.member.peer_addr, why = reject.message, "refused to let a node join");

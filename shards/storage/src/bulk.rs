@@ -36,7 +36,7 @@ pub struct RangeExport {
     pub replaced: Vec<Token>,
     /// The last record before those of `replaced`; returned unchanged with the page.
     pub checkpoint: Lsn,
-    /// False for a receiver of version 0.3.0 or earlier, which takes only plain records.
+    /// False if the page must have plain records.
     pub keeps_compression: bool,
 }
 

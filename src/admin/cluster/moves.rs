@@ -34,8 +34,8 @@ fn with_steps(topology: &Topology, steps: Vec<Vec<u16>>, aim: Goal) -> Goal {
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
 }
 
-/// Like [`balanced`], but also returns the split that must precede the goal, if one is due and all members can take it.
-/// The split is restricted to these members.
+/// Like [`balanced`], but also returns the split that must precede the goal, if one is due and all members have
+/// answered.
 pub(super) fn balanced_with_split(
     space: &ClusterSpace<'_>,
     aim: Goal,
@@ -46,9 +46,7 @@ pub(super) fn balanced_with_split(
     let Some((bits, finer)) = space.is_complete().then(|| topology.due_split(&aim, &plan, shards)).flatten() else {
         return Ok((None, with_steps(topology, plan.steps, aim)));
     };
-    let disks = topology.members.iter().map(|member| member.disk).collect();
-    let split =
-        TopologyChange::Checked { disks, change: Box::new(TopologyChange::Split { epoch: topology.epoch, bits }) };
+    let split = TopologyChange::Split { epoch: topology.epoch, bits };
     let goal = with_steps(&topology.amended(&split).map_err(conflict)?, finer.steps, aim);
     Ok((Some(split), goal))
 }

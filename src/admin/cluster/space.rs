@@ -67,7 +67,7 @@ impl<'a> ClusterSpace<'a> {
         Ok(SpaceReport { members: self.topology.members.iter().map(disk).collect() })
     }
 
-    /// True if every member runs a version after 0.3.0, and so can read a topology with a split.
+    /// True if every member has reported its space.
     pub(super) fn is_complete(&self) -> bool {
         self.topology.members.iter().all(|member| self.answers.contains_key(&member.name))
     }

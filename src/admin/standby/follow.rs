@@ -158,14 +158,13 @@ fn check_not_promoted(node: &Node, own: &Topology, primary: &Topology) -> Result
     )))
 }
 
-/// Makes the cluster refuse writes. All members must have a version with standbys.
+/// Makes the cluster refuse writes.
 pub(super) fn fence(node: &Node, own: &Topology) -> Result<(), Refusal> {
     if own.site.role == SiteRole::Fenced {
         return Ok(());
     }
     check_members(node, own, true)?;
-    let disks = own.members.iter().map(|member| member.disk).collect();
-    let change = TopologyChange::Checked { disks, change: Box::new(TopologyChange::Site(SiteChange::Fence)) };
+    let change = TopologyChange::Site(SiteChange::Fence);
     // A former primary that has just started may fence itself at the same moment.
     let is_fenced = || node.topology().is_some_and(|latest| latest.site.role == SiteRole::Fenced);
     decide(node, change).map(drop).or_else(|refusal| if is_fenced() { Ok(()) } else { Err(refusal) })
@@ -227,7 +226,7 @@ fn readdress(
     Ok(())
 }
 
-/// Checks that all members run a version with standbys, and that they are empty unless `may_have_keys`.
+/// Checks that all members answer, and that they are empty unless `may_have_keys`.
 fn check_members(node: &Node, own: &Topology, may_have_keys: bool) -> Result<(), Refusal> {
     let members: Vec<NodeId> = own.present().map(Member::id).collect();
     let kind = if may_have_keys { CallKind::CheckStandbyVersion } else { CallKind::HasKeys };

@@ -39,7 +39,7 @@ pub enum Detection {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 174] = [
+    pub const ALL: [Bug; 173] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -106,7 +106,6 @@ impl Bug {
         Bug::Protocol(ProtocolBug::CorrectionNotStored),
         Bug::Protocol(ProtocolBug::DoubtIgnored),
         Bug::Protocol(ProtocolBug::StrangerAdmitted),
-        Bug::Protocol(ProtocolBug::OldVersionAdmitted),
         Bug::Protocol(ProtocolBug::SecretsTold),
         Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk),
         Bug::Protocol(ProtocolBug::MissingQuorumUnreported),

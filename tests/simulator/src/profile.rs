@@ -204,7 +204,7 @@ impl Profile {
         self.clones = random.happens(Permille(300)) && self.survives_losses && !self.steps.has(&[FaultKind::Moved]);
         self.rolls_back = random.happens(Permille(200)) && self.survives_losses && !self.loses_nothing;
         // Earlier versions cannot read a topology with compression.
-        self.compresses = random.happens(Permille(400)) && !self.has_old_peers;
+        self.compresses = random.happens(Permille(400));
         // The other runs have none, because pulls could hide mistakes of hints and read repair.
         self.pull_gap = random.happens(Permille(if self.is_cold { 500 } else { 100 })).then_some(MILLI * 150);
         if random.happens(Permille(600)) && self.steps.has(&[FaultKind::NewRing]) {

@@ -297,8 +297,7 @@ impl Registers {
             DataReply::Refused { .. }
             | DataReply::Stored { .. }
             | DataReply::Watched { .. }
-            | DataReply::Keys { .. }
-            | DataReply::PeerTooOld { .. } => return Err(format!("{reply:?}")),
+            | DataReply::Keys { .. } => return Err(format!("{reply:?}")),
         };
         let key = self.history[asked.place].key;
         if let DataReply::Refused { .. } = reply {

@@ -220,7 +220,6 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     let is_swept = sweep(world)?;
     let (copies, healed_at) = (collect(world), world.now());
     read_all(world)?;
-    world.end_refused_lists();
     world.run(SETTLE_TIME, |_| false)?;
     // A periodic checkpoint may just be ending.
     world.run(COUNTED_WITHIN, |world| world.shards().all(SimShard::is_drained))?;

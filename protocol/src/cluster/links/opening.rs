@@ -104,7 +104,7 @@ impl Links {
     ) -> Ticket {
         let PeerGreeting { from: peer, shards, features, stamp: Stamp { clock: greeted, .. }, .. } = greeting;
         let waiting = self.meet(greeting, now, actions);
-        self.nodes.entry(peer.node).and_modify(|node| node.abilities = Some(PeerAbilities { version, features }));
+        self.nodes.entry(peer.node).and_modify(|node| node.abilities = Some((version, features)));
         self.addresses.end_search(peer.node);
         let new = Link::new((peer, version), is_dialled_here, greeted, now, self.attention.until(now));
         let link = self.open.insert(new);

@@ -67,12 +67,12 @@ impl Links {
 
     /// The protocol version that `node` had at its latest handshake with this shard.
     pub fn last_version(&self, node: NodeId) -> Option<PeerVersion> {
-        self.last_abilities(node).map(|abilities| abilities.version)
+        self.nodes.get(&node)?.abilities.map(|(version, _)| version)
     }
 
-    /// The abilities that `node` has stated at its latest handshake with this shard.
-    pub fn last_abilities(&self, node: NodeId) -> Option<crate::wire::PeerAbilities> {
-        self.nodes.get(&node)?.abilities
+    /// The features that `node` has named at its latest handshake with this shard.
+    pub fn last_features(&self, node: NodeId) -> Option<crate::wire::NamedFeatures> {
+        self.nodes.get(&node)?.abilities.map(|(_, features)| features)
     }
 
     /// True if every shard of `node` that this shard communicates with is up. A shard is up if its link works, or if it

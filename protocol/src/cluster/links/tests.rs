@@ -69,7 +69,7 @@ impl Desk {
     }
 
     fn accept(&mut self, greeting: PeerGreeting) -> Ticket {
-        self.links.accept((greeting, PeerVersion::Two), self.now, &mut self.actions)
+        self.links.accept((greeting, PeerVersion::HIGHEST), self.now, &mut self.actions)
     }
 
     fn send(&mut self, shard: u16, number: u64) {
@@ -128,7 +128,7 @@ fn without_shared_vnodes_a_message_opens_the_link_and_a_quiet_minute_ends_it() {
     let to = desk.peer(0);
     assert_eq!(desk.wanted(), [desk.dial(0, desk.now)]);
     let greeting = desk.greeting(0, 1, 5);
-    let link = desk.links.dial_succeeded(to, (greeting, PeerVersion::Two), desk.now, &mut desk.actions);
+    let link = desk.links.dial_succeeded(to, (greeting, PeerVersion::HIGHEST), desk.now, &mut desk.actions);
     desk.send(0, 3);
     let say = |number| LinkAction::Say { link, epoch: 1, message: message(number) };
     assert_eq!(desk.wanted(), [say(1), say(2), say(3)]);
@@ -349,7 +349,7 @@ fn a_peer_has_as_many_shards_as_we_until_it_says_otherwise() {
     desk.links.send(desk.peer(0), 1, question, desk.now, &mut desk.actions);
     desk.wanted();
     let greeting = desk.greeting(0, 2, 5);
-    desk.links.dial_succeeded(desk.peer(0), (greeting, PeerVersion::Two), desk.now, &mut desk.actions);
+    desk.links.dial_succeeded(desk.peer(0), (greeting, PeerVersion::HIGHEST), desk.now, &mut desk.actions);
     let wanted = desk.wanted();
     let [changed, again] = &wanted[..] else { panic!("one change, and the question on its way: {wanted:?}") };
     assert_eq!(*changed, desk.changed(0, 2, true));
@@ -365,7 +365,7 @@ fn a_lost_link_is_replaced_and_of_simultaneous_dials_the_lower_one_wins() {
         let hello = desk.greeting(0, 1, 5);
         desk.now = desk.now + Duration::from_secs(1);
         let welcome = desk.greeting(0, 1, 5);
-        let ours = desk.links.dial_succeeded(to, (welcome, PeerVersion::Two), desk.now, &mut desk.actions);
+        let ours = desk.links.dial_succeeded(to, (welcome, PeerVersion::HIGHEST), desk.now, &mut desk.actions);
         desk.now = desk.now + Duration::from_secs(1);
         let theirs = desk.accept(if is_lost { desk.greeting(0, 1, 5) } else { hello });
         let (stays, goes) = if is_lost { (theirs, ours) } else { (ours, theirs) };
@@ -422,8 +422,8 @@ fn a_peer_that_has_lost_a_link_which_works_here_is_told_that_it_has_missed_somet
 }
 
 #[test]
-fn a_peer_of_version_1_hears_nothing_that_it_does_not_know() {
-    let call = |number| PeerMessage::Call { ticket: Ticket::from_u64(number), kind: 1, body: Default::default() };
+fn an_older_peer_hears_nothing_that_it_does_not_know() {
+    let call = |number| PeerMessage::Bound { bound: crate::causality::Hlc(number) };
     for version in PeerVersion::ALL {
         let mut desk = Desk::new(true, 1, 1);
         let to = desk.peer(0);
@@ -434,15 +434,8 @@ fn a_peer_of_version_1_hears_nothing_that_it_does_not_know() {
         desk.links.send(to, 1, call(3), desk.now, &mut desk.actions);
         let heard: Vec<PeerMessage> = desk.wanted().into_iter().filter_map(said).collect();
         let (expected, dropped) = match version {
-            PeerVersion::One => (vec![message(2)], 2),
-            PeerVersion::Two
-            | PeerVersion::Three
-            | PeerVersion::Four
-            | PeerVersion::Five
-            | PeerVersion::Six
-            | PeerVersion::Seven
-            | PeerVersion::Eight
-            | PeerVersion::Nine => (vec![call(1), message(2), call(3)], 0),
+            PeerVersion::Eight => (vec![message(2)], 2),
+            PeerVersion::Nine => (vec![call(1), message(2), call(3)], 0),
         };
         assert_eq!((heard, desk.links.dropped(), desk.links.version(link)), (expected, dropped, version));
     }
@@ -494,7 +487,7 @@ fn a_notice_to_a_shard_that_cannot_be_dialled_is_made_up_for_when_it_can() {
     desk.links.dial_failed(to, DialFailure::Unanswered, desk.now, &mut desk.actions);
     desk.wanted();
     let greeting = desk.greeting(0, 2, 5);
-    let link = desk.links.dial_succeeded(to, (greeting, PeerVersion::Two), desk.now, &mut desk.actions);
+    let link = desk.links.dial_succeeded(to, (greeting, PeerVersion::HIGHEST), desk.now, &mut desk.actions);
     desk.pass(2 * LINK_NOTICE_AFTER, &[link]);
     let is_told = |action: &LinkAction| matches!(action, LinkAction::Say { message: PeerMessage::Missed, .. });
     assert!(desk.wanted().iter().any(is_told), "it has another number of shards than was thought");

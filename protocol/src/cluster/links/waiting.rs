@@ -62,7 +62,6 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Changes { answer, .. } => {
             answer.iter().flat_map(|answer| &answer.objects).map(|keyed| size_of_val(keyed) + keyed.bytes()).sum()
         }
-        PeerMessage::Records { page, .. } => page.records.len(),
         PeerMessage::Start { offer, .. } => size_of_val(offer.cursors.as_slice()),
         PeerMessage::WantPage { ask, .. } => size_of_val(ask.dictionaries.as_slice()),
         PeerMessage::Page { page, .. } => page.records.bytes(),
@@ -79,7 +78,6 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::Replicated { .. }
         | PeerMessage::RegVote { .. }
         | PeerMessage::KeysListed { .. }
-        | PeerMessage::WantRecords { .. }
         | PeerMessage::WantStart { .. }
         | PeerMessage::WantScanStatus { .. }
         | PeerMessage::ScanStatus { .. }

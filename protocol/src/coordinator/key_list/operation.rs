@@ -36,8 +36,6 @@ pub(crate) struct KeyList {
     pub(super) refusing: Vec<(NodeId, VNode)>,
     /// The reason for the most recent refusal by a replica.
     pub(super) refusal: Refusal,
-    /// Nodes whose software version is too old to list keys.
-    pub(super) too_old: Vec<NodeId>,
 }
 
 /// One attempt of a key listing: the requests to the selected replicas, and their results.
@@ -149,8 +147,7 @@ impl KeyList {
         let can_answer = |place: &usize| {
             let node = nodes[*place];
             let is_there = if node == view.me { own == Some(*place) } else { cx.members.is_reachable(node, vnode) };
-            let is_passed_over = self.silent.contains(&node) || self.too_old.contains(&node);
-            is_there && !is_passed_over && !self.refusing.contains(&(node, vnode))
+            is_there && !self.silent.contains(&node) && !self.refusing.contains(&(node, vnode))
         };
         let mut asked = ReplicaSet::NONE;
         let is_asked = |place: &usize| self.round.asked.iter().any(|asked| asked.peer.node == nodes[*place]);
@@ -170,15 +167,7 @@ impl KeyList {
     }
 
     pub(super) fn refuse(&self, refusal: Refusal, cx: &mut Context<'_>) {
-        let reply = match self.too_old.last() {
-            Some(&node) if refusal == Refusal::NotEnoughReplicas => {
-                let name =
-                    cx.members.view().ring.node(node).map_or_else(|| node.to_string(), |node| node.name.to_string());
-                DataReply::PeerTooOld { name: name.into() }
-            }
-            _ => refused(refusal),
-        };
-        cx.answer_after(self.begun, None, self.requester, reply);
+        cx.answer_after(self.begun, None, self.requester, refused(refusal));
     }
 }
 

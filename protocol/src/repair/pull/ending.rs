@@ -118,7 +118,7 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     repair.recheck_complete(cx.members.view(), task.group.vnode);
     if !is_whole && repair.incomplete.has(task.group) {
         repair.scheduler.pull_again(task, cx.now.instant);
-    } else if !is_whole && pull.opening == Opening::Answered && !repair.wounds.touch(task.group.vnode) {
+    } else if !is_whole && pull.has_offer && !repair.wounds.touch(task.group.vnode) {
         repair.scheduler.await_base(task, cx.now.instant);
     }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! WANT_START ──► the group needs a fill ──► surveying own objects ──few, and none imported──► fill
 //!     │  ╰─────► the source's base applies ──► pull by cursor from there          ╰──► comparing
-//!     ╰──old source, or neither──► comparing
+//!     ╰──neither──► comparing
 //! ```
 //! A fill that has failed goes on at its token, from any source. A comparison with a wounded source begins again when
 //! that is intact.
@@ -59,7 +59,7 @@ pub(crate) fn on_start(
     if !matches!(pull.stage, PullStage::Starting) || !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
-    pull.opening = Opening::Answered;
+    pull.has_offer = true;
     pull.relayed = RelayedCursors::from_wire(offer.cursors, cx.members.view().me);
     if pull.resumed().zip(source_state.cursor).is_some_and(|(pass, now)| pass.reached.cursor.lineage != now.lineage) {
         pull.give_up_cursor(cx);

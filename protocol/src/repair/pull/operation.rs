@@ -36,7 +36,8 @@ pub(crate) struct Pull {
     /// The state that the source replica reported in its first answer to this pull.
     pub(super) source_state: Option<SourceState>,
     pub(super) relayed: RelayedCursors,
-    pub(super) opening: Opening,
+    /// True once the source has answered [`PeerMessage::WantStart`], and so has had the chance to offer a base.
+    pub(super) has_offer: bool,
     pub(super) passes: Passes,
     /// True if the pull has come further than the ones before it.
     pub(super) has_advanced: bool,
@@ -82,15 +83,6 @@ pub(crate) struct Pull {
     pub(super) filling: Option<TokenRange>,
     /// When the source began to refuse the next page.
     pub(super) refused_since: Option<Instant>,
-}
-
-/// The outcome of [`PeerMessage::WantStart`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Opening {
-    Unanswered,
-    /// The source has had the chance to offer a base. It also knows [`PeerMessage::WantPage`].
-    Answered,
-    SourceTooOld,
 }
 
 /// The passes that a pull has made through its virtual node.
@@ -187,7 +179,6 @@ pub(super) struct SourceRequest {
     pub(super) sent_at: Instant,
     /// When the request was first sent, or the source last reported on it.
     pub(super) heard_at: Instant,
-    pub(super) has_asked_status: bool,
     pub(super) repeats: u8,
 }
 

@@ -208,7 +208,7 @@ impl Pull {
     pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
         cx.state.repair.scheduler.give_up_cursor(self.task);
         self.passes = Passes::First;
-        if self.opening == Opening::Unanswered { self.phase = Phase::Start } else { self.begin_comparison(cx) }
+        if self.has_offer { self.begin_comparison(cx) } else { self.phase = Phase::Start }
     }
 
     /// Leaves out those single keys that the `matches` of an answer show to be equal. A put during a fill hides the

@@ -14,8 +14,8 @@ use core::time::Duration;
 use super::operation::{Opening, Pull, PullStage, SourceRequest};
 use super::{comparison, fail, go_on};
 use crate::limits::{
-    FILL_RETRY_PAUSE, FILL_SOURCE_AWAITED_FOR, REQUEST_REPEAT_AFTER, REQUEST_REPEATS_MAX, SCAN_STATUS_INTERVAL,
-    SILENT_SOURCE_PAUSE_MAX, SLOW_LINK_SILENCE_MAX,
+    FILL_RETRY_PAUSE, FILL_SOURCE_AWAITED_FOR, REQUEST_REPEATS_MAX, SCAN_STATUS_INTERVAL, SILENT_SOURCE_PAUSE_MAX,
+    SLOW_LINK_SILENCE_MAX,
 };
 use crate::node::PeerShard;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -47,8 +47,7 @@ impl Pull {
     pub(super) fn send_request(&mut self, message: PeerMessage, cx: &mut Context<'_>) {
         let now = cx.now.instant;
         self.send(message.clone(), cx);
-        self.request =
-            Some(SourceRequest { message, sent_at: now, heard_at: now, has_asked_status: false, repeats: 0 });
+        self.request = Some(SourceRequest { message, sent_at: now, heard_at: now, repeats: 0 });
     }
 
     /// A fill outlasts its link, and the source may return with another number of shards.
@@ -128,7 +127,6 @@ pub(super) fn on_timer(ticket: Ticket, operations: &mut InFlight, cx: &mut Conte
             repair.scheduler.spare(pull.task.source, now + pause);
             return fail(ticket, operations, cx);
         }
-        request.has_asked_status = true;
         if is_planted(Planted::LatePageSentAgain) {
             pull.repeat_request(cx);
         }
@@ -198,36 +196,5 @@ pub(crate) fn link_down(ticket: Ticket, operations: &mut InFlight, cx: &mut Cont
     let waits = 0 < pull.task.patience || pull.outlasts_pauses(cx);
     if !waits || is_planted(Planted::LatePageEndsFill) {
         fail(ticket, operations, cx);
-    }
-}
-
-/// Handles a request that the source's version does not know.
-pub(crate) fn peer_too_old(step: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some((ticket, pull)) = pull_awaiting(from, step, operations) else { return };
-    let Some(SourceRequest { has_asked_status, sent_at, .. }) = pull.request else { return };
-    if has_asked_status {
-        return without_status(pull, cx.now.instant - sent_at, cx);
-    }
-    pull.request = None;
-    if matches!(pull.stage, PullStage::Starting) {
-        pull.opening = Opening::SourceTooOld;
-        pull.begin_comparison(cx);
-        return go_on(ticket, operations, cx);
-    }
-    probe::reach(Probe::CursorAtOldPeer);
-    pull.give_up_cursor(cx);
-    fail(ticket, operations, cx);
-}
-
-/// Guesses why a source before version 7 has not answered for the time `waited`: a page may have been lost, and a slice may
-/// be too large. The estimate counts only if the pull fails.
-fn without_status(pull: &mut Pull, waited: Duration, cx: &mut Context<'_>) {
-    let allowed = cx.state.repair.sources.silence_allowed(pull.source, cx.now.instant);
-    if matches!(pull.stage, PullStage::FetchingRecords) && REQUEST_REPEAT_AFTER.max(allowed) <= waited {
-        pull.repeat_request(cx);
-    } else if matches!(pull.stage, PullStage::Comparing { is_slice: true, .. })
-        && let Some(estimate) = pull.walk().and_then(|walk| walk.estimate_max())
-    {
-        pull.progress(cx).pace.estimate = estimate.saturating_mul(4);
     }
 }

@@ -37,8 +37,7 @@ impl StoreScan {
         let is_of_group =
             |name: &&String| view.place(name.as_bytes()).is_some_and(|(_, copies)| copies == self.group.copies);
         let keyspaces = view.keyspaces.iter().map(|keyspace| &keyspace.name).filter(is_of_group).cloned().collect();
-        let keeps_compression = export.known_dictionaries.is_some();
-        let ask = ExportAsk { tokens: export.tokens, keyspaces, bytes_max, keeps_compression };
+        let ask = ExportAsk { tokens: export.tokens, keyspaces, bytes_max };
         cx.effects.push(Effect::Export { ticket, ask: Box::new(ask) });
         true
     }
@@ -50,7 +49,7 @@ pub(crate) fn exported(ticket: Ticket, read: ExportedRecords, operations: &mut I
     let Task::Export(export) = &mut scan.task else { return };
     let ExportedRecords { mut records, next, mut has_omitted, read_bytes, lsn_max, checkpoint } = read;
     let read_bytes = records.records.len().max(read_bytes);
-    let known = export.known_dictionaries.as_deref().unwrap_or_default();
+    let known = &export.known_dictionaries;
     for dictionary in records.dictionaries.iter_mut().filter(|dictionary| known.contains(&dictionary.hash)) {
         dictionary.bytes.clear();
     }

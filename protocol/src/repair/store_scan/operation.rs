@@ -179,8 +179,8 @@ impl Survey {
 #[derive(Debug)]
 pub(crate) struct RecordExport {
     pub(super) tokens: TokenRange,
-    /// The hashes of the dictionaries that the peer has. `None` if it takes only plain records.
-    pub(super) known_dictionaries: Option<Vec<u64>>,
+    /// The hashes of the dictionaries that the peer has.
+    pub(super) known_dictionaries: Vec<u64>,
     /// The size at which the peer wants the page to end.
     pub(super) bytes_max: Option<u32>,
     /// True once the rate limiter has had its say.
@@ -191,11 +191,7 @@ pub(crate) struct RecordExport {
 }
 
 impl RecordExport {
-    pub(super) fn new(
-        tokens: TokenRange,
-        known_dictionaries: Option<Vec<u64>>,
-        bytes_max: Option<u32>,
-    ) -> RecordExport {
+    pub(super) fn new(tokens: TokenRange, known_dictionaries: Vec<u64>, bytes_max: Option<u32>) -> RecordExport {
         RecordExport { tokens, known_dictionaries, bytes_max, has_waited: false, reserved: 0, page: None }
     }
 

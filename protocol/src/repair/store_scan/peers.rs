@@ -36,12 +36,11 @@ pub(crate) fn asked(
             Task::compare(group, in_order(parts, |part| *part), None, trust)
         }
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
-        PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens, None, None)),
         PeerAsk::Page(PageAsk { tokens, dictionaries, bytes_max }) => {
             if tokens.first == cx.members.view().ring.bits().tokens(group.vnode).first {
                 cx.state.repair.scheduler.pull_for_heir(group, question.peer.node, cx.now.instant);
             }
-            Task::Export(RecordExport::new(tokens, Some(dictionaries), bytes_max))
+            Task::Export(RecordExport::new(tokens, dictionaries, bytes_max))
         }
         PeerAsk::Start => Task::Start,
         PeerAsk::Changes(ask) => {
@@ -97,8 +96,6 @@ pub(crate) enum PeerAsk {
     Want(Vec<Wanted>, u16),
     /// A request for the objects written after a cursor, from [`PeerMessage::WantChanges`].
     Changes(ChangeAsk),
-    /// A request for raw stored records to import in bulk, from [`PeerMessage::WantRecords`].
-    Records(TokenRange),
     Page(PageAsk),
     Start,
 }
@@ -156,12 +153,8 @@ pub(super) fn answer(question: PeerRequest, scan: StoreScan, cx: &mut Context<'_
             let answer = Box::new(Some(scan.into_answer(is_behind, cursors)));
             PeerMessage::Changes { ticket, source_state, answer }
         }
-        Task::Export(RecordExport { page: Some(page), known_dictionaries: Some(_), .. }) => {
+        Task::Export(RecordExport { page: Some(page), .. }) => {
             PeerMessage::Page { ticket, source_state, page: Box::new(page) }
-        }
-        Task::Export(RecordExport { page: Some(FillPage { first, next, records, .. }), .. }) => {
-            let page = Box::new(RecordPage { first, next, records: records.records });
-            PeerMessage::Records { ticket, source_state, page }
         }
         Task::Start => {
             let base = base_of(group, cx).filter(|_| source_state.cursor.is_some());

@@ -115,7 +115,7 @@ impl AnswerHead {
             DataReply::Changed { receipt, .. } => head(Status::Changed, *receipt, 0),
             DataReply::Conflict { receipt, .. } => head(Status::Conflict, *receipt, 0),
             DataReply::Watched { .. } => unreachable!("the reply to a watch get has a frame of its own"),
-            DataReply::Edited { .. } | DataReply::Keys { .. } | DataReply::PeerTooOld { .. } => {
+            DataReply::Edited { .. } | DataReply::Keys { .. } => {
                 unreachable!("replies of this kind do not leave their node")
             }
         }

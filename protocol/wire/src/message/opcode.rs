@@ -69,12 +69,12 @@ numbered! {
         Missed = 0x85,
         /// The opcode of the peer message `PeerMessage::Agree`.
         Agree = 0x86,
-        /// Since peer version 2: the opcode of `PeerMessage::Call`.
+        /// The opcode of `PeerMessage::Call`.
         Call = 0x89,
-        /// A node's answer to the peer message `Call`. Available since peer protocol version 2.
+        /// A node's answer to the peer message `Call`.
         Called = 0x8a,
         Quotas = 0x8c,
-        /// Since peer version 6: the opcode of `PeerMessage::Stopping`.
+        /// The opcode of `PeerMessage::Stopping`.
         Stopping = 0x8d,
         StoppingNoted = 0x8e,
         /// The opcode of the peer message `PeerMessage::Replicate`.
@@ -96,9 +96,9 @@ numbered! {
         RegAccept = 0x9b,
         /// A replica's answer to the peer messages `RegRead`, `RegPrepare` and `RegAccept`.
         RegVote = 0x9c,
-        /// Since peer version 2: the opcode of `PeerMessage::ListKeys`.
+        /// The opcode of `PeerMessage::ListKeys`.
         ListKeys = 0x9d,
-        /// A replica's answer to the peer message `ListKeys`. Available since peer protocol version 2.
+        /// A replica's answer to the peer message `ListKeys`.
         KeysListed = 0x9e,
         /// The opcode of the peer message `PeerMessage::Compare`.
         Compare = 0xa0,
@@ -108,25 +108,22 @@ numbered! {
         Objects = 0xa3,
         /// A replica's refusal of a repair request from another replica.
         PullRefused = 0xa4,
-        /// Since peer version 4: the opcode of `PeerMessage::WantChanges`.
+        /// The opcode of `PeerMessage::WantChanges`.
         WantChanges = 0xa5,
         Changes = 0xa6,
         /// The opcode of the peer message `PeerMessage::HintsHeld`.
         HintsHeld = 0xa8,
         /// The opcode of the peer message `PeerMessage::HintsTaken`.
         HintsTaken = 0xa9,
-        /// Since peer version 4: the opcode of `PeerMessage::WantRecords`.
-        WantRecords = 0xaa,
-        Records = 0xab,
-        /// Since peer version 6: the opcode of `PeerMessage::WantStart`.
+        /// The opcode of `PeerMessage::WantStart`.
         WantStart = 0xac,
         Start = 0xad,
         WantPage = 0xae,
         Page = 0xaf,
-        /// Since peer version 7: the opcode of `PeerMessage::WantScanStatus`.
+        /// The opcode of `PeerMessage::WantScanStatus`.
         WantScanStatus = 0xb0,
         ScanStatus = 0xb1,
-        /// Since peer version 8: the opcode of `PeerMessage::CopyBatch`.
+        /// The opcode of `PeerMessage::CopyBatch`.
         CopyBatch = 0xb2,
         /// Since peer version 9: the opcode of `PeerMessage::KnownBounds`.
         KnownBounds = 0xb3,

@@ -93,8 +93,6 @@ pub enum DataReply {
         /// position.
         next: KeyCursor,
     },
-    /// Keys cannot be listed, because the node `name` runs a version that does not support it.
-    PeerTooOld { name: Arc<str> },
     Refused {
         refusal: Refusal,
         /// The time to wait before a retry, if the node suggests one.
@@ -117,7 +115,6 @@ impl DataReply {
             DataReply::Edited { .. }
             | DataReply::Watched { .. }
             | DataReply::Keys { .. }
-            | DataReply::PeerTooOld { .. }
             | DataReply::Refused { .. }
             | DataReply::Unknown { .. } => None,
         }

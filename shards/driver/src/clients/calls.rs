@@ -224,7 +224,6 @@ pub(super) fn found_bytes(reply: &DataReply) -> usize {
         DataReply::NotFound { .. }
         | DataReply::Stored { .. }
         | DataReply::Changed { .. }
-        | DataReply::PeerTooOld { .. }
         | DataReply::Refused { .. }
         | DataReply::Unknown { .. } => 0,
     }

@@ -107,11 +107,6 @@ impl Connections {
         match page.on_answers(batch.replies(), now) {
             Ok(Some(page)) => self.finish(call, &Reply::Keys(&page), now),
             Ok(None) => self.queue_list_round(call, page, now),
-            Err(DataReply::PeerTooOld { name }) => {
-                let message = format!("node {name} runs a version of rondo that cannot list keys yet: upgrade it");
-                let error = ErrorReply { code: ErrorCode::PeerTooOld, ends_connection: false, message };
-                self.finish(call, &Reply::Error(&error), now);
-            }
             Err(reply) => self.finish(call, &Reply::Data(&reply), now),
         }
     }

@@ -7,9 +7,7 @@ use bytes::Bytes;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::now::Instant;
 use rondo_protocol::standby::rights::LinkRight;
-use rondo_protocol::standby::{
-    FULL_TRUST_CLIENT_NAME, STANDBY_REFUSAL, STANDBY_SINCE_VERSION, StandbyReply, StandbyRequest,
-};
+use rondo_protocol::standby::{STANDBY_REFUSAL, STANDBY_SINCE_VERSION, StandbyReply, StandbyRequest};
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::topology::Site;
 use rondo_protocol::topology::site::SiteRole;
@@ -23,9 +21,6 @@ use super::{ClientWork, Connections};
 
 /// The fastest regular level of zstd. A page is compressed on the shard's own core.
 const COMPRESSION_LEVEL: i32 = 1;
-
-const NEEDS_FULL_TRUST: &str =
-    "version 0.4.0 cannot use the right --copy: upgrade the standby, or give its user the right --standby";
 
 /// Why a cluster refuses all writes until an operator changes its role.
 #[derive(Clone, Debug)]
@@ -106,8 +101,7 @@ impl Connections {
             Ok(()) if self.accounts.get(connection.account).is_suspended() => {
                 Some(QuotaRefusal::Suspended.message().to_owned())
             }
-            Ok(()) => (right != LinkRight::FullTrust && *connection.label.name == *FULL_TRUST_CLIENT_NAME)
-                .then(|| NEEDS_FULL_TRUST.to_owned()),
+            Ok(()) => None,
         };
         if let Some(message) = refusal {
             let error = ErrorReply { code: ErrorCode::Authentication, ends_connection: false, message };

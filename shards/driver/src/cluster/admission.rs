@@ -6,27 +6,9 @@ use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::{Gossip, Links, handshake};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Agreement, Member, TopologyChange};
-use rondo_protocol::wire::{PeerAbilities, PeerAdmitted, PeerJoin, PeerReject, PeerVersion, RejectReason};
+use rondo_protocol::wire::{PeerAdmitted, PeerJoin, PeerReject, RejectReason};
 
 use crate::limits::HEARD_WITHIN;
-
-/// The result of probing the version of a node whose join request states none.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ProbedVersion {
-    /// No probe has finished.
-    Unknown,
-    /// The node does not answer at its peer address.
-    Unreachable,
-    AtLeast(PeerVersion),
-}
-
-/// Why a join request is not answered with the topology. The node has not become a member.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum JoinRefusal {
-    Rejected(PeerReject),
-    /// The decision depends on the node's version. The caller probes it, and tells the node to ask again.
-    NeedsProbe,
-}
 
 /// The facts against which this node checks a join request.
 pub(crate) struct JoinCheck<'a> {
@@ -37,7 +19,6 @@ pub(crate) struct JoinCheck<'a> {
     pub(crate) links: &'a Links,
     /// The time since this node adopted its current view.
     pub(crate) view_age: Duration,
-    pub(crate) probed: ProbedVersion,
 }
 
 impl JoinCheck<'_> {
@@ -50,8 +31,8 @@ impl JoinCheck<'_> {
         &self,
         join: &PeerJoin,
         credentials: &PeerCredentials,
-    ) -> Result<Option<PeerAdmitted>, JoinRefusal> {
-        let reject = |reason, message: String| Err(JoinRefusal::Rejected(PeerReject { reason, message }));
+    ) -> Result<Option<PeerAdmitted>, PeerReject> {
+        let reject = |reason, message: String| Err(PeerReject { reason, message });
         let (topology, member) = (self.agreement.topology(), &join.member);
         let known = topology.named(&member.name);
         // Use the peer links to tell whether a member is running, because gossip lags a few seconds behind.
@@ -65,6 +46,9 @@ impl JoinCheck<'_> {
             let message =
                 format!("this is cluster {own}, not {other}: check `join`, `cluster` and `data` in the settings");
             return reject(RejectReason::OtherCluster, message);
+        }
+        if join.version.is_none() {
+            return Err(PeerReject::too_old(&member.name));
         }
         if topology.has_keys() && member.key.is_none() {
             let message = format!(
@@ -100,7 +84,7 @@ impl JoinCheck<'_> {
                 ),
             );
         }
-        self.check_version(join, known.is_some())?;
+        topology.features().check(&member.name, join.features)?;
         if known.is_some() || join.former != 0 {
             // Admit an existing member immediately, so that restoring its data need not wait for a majority. It
             // announces its new data directory once it has started. A removed node also gets the topology, from which
@@ -112,22 +96,5 @@ impl JoinCheck<'_> {
             return reject(RejectReason::Malformed, error.to_string());
         }
         Ok(None)
-    }
-
-    /// Checks that the node can read the topology.
-    fn check_version(&self, join: &PeerJoin, is_member: bool) -> Result<(), JoinRefusal> {
-        let features = self.agreement.topology().features();
-        match (join.version, self.probed) {
-            _ if features.version_needed() == PeerVersion::LOWEST => Ok(()),
-            (Some(version), _) | (None, ProbedVersion::AtLeast(version)) => {
-                let abilities = PeerAbilities { version, features: join.features };
-                features.check(&join.member.name, abilities).map_err(JoinRefusal::Rejected)
-            }
-            // A node answers probes only until it has a topology. The answer to these requests changes nothing, and the
-            // handshake of the node's links checks its version.
-            (None, _) if join.former != 0 => Ok(()),
-            (None, ProbedVersion::Unreachable) if is_member => Ok(()),
-            (None, ProbedVersion::Unknown | ProbedVersion::Unreachable) => Err(JoinRefusal::NeedsProbe),
-        }
     }
 }

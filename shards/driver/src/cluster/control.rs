@@ -26,7 +26,7 @@ use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, NodeState};
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, PeerVersion, RejectReason};
 
-use super::admission::{JoinCheck, JoinRefusal, ProbedVersion};
+use super::admission::JoinCheck;
 use super::introduction::Introduction;
 use super::peer_links::{CONTROL, PeerLinks};
 use super::proposals::{DiskPressure, Proposals};
@@ -160,8 +160,8 @@ impl Control {
 impl Control {
     /// Proposes `change`, unless it has options that a member lacks.
     pub(crate) fn request(&mut self, cx: &mut ControlContext<'_>, id: u64, change: TopologyChange) {
-        let abilities_of = |node| cx.peers.links().last_abilities(node);
-        let checked = self.topology().with_members_checked(change, cx.core.view().me, abilities_of);
+        let offered_by = |node| cx.peers.links().last_features(node);
+        let checked = self.topology().with_members_checked(change, cx.core.view().me, offered_by);
         self.agree(cx, |agreement, now, actions| match checked {
             Ok(change) => agreement.request(id, change, now, actions),
             Err(error) => actions.push(AgreementAction::Tell(id, Err(error.into()))),
@@ -182,20 +182,13 @@ impl Control {
         link_request: LinkRequest,
     ) -> Result<(), String> {
         let (topology, change) = (self.topology(), TopologyChange::Site(SiteChange::LinkRequest(link_request)));
-        let amended = match topology.amended(&change) {
+        match topology.amended(&change) {
+            Ok(_) => {}
             Err(ChangeError::Site(SiteError::Obsolete)) => return Ok(()),
-            amended => amended.map_err(|error| error.to_string())?,
-        };
-        let others = topology.present().filter(|member| member.id() != cx.core.view().me);
-        for Member { name, .. } in others.filter(|_| amended.needs_newer_version_than(topology)) {
-            let abilities = cx.peers.links().last_abilities(NodeId::of_name(name));
-            let abilities =
-                abilities.ok_or_else(|| format!("the version of its member {name} is unknown: start that node"))?;
-            amended.features().check(name, abilities).map_err(|reject| reject.message)?;
+            Err(error) => return Err(error.to_string()),
         }
-        let disks = topology.members.iter().map(|member| member.disk).collect();
         if !self.agreement.is_busy() {
-            self.request(cx, NOBODY, TopologyChange::Checked { disks, change: Box::new(change) });
+            self.request(cx, NOBODY, change);
         }
         Ok(())
     }
@@ -221,8 +214,7 @@ impl Control {
         cx: &mut ControlContext<'_>,
         join: &PeerJoin,
         credentials: &PeerCredentials,
-        probed: ProbedVersion,
-    ) -> Result<PeerAdmitted, JoinRefusal> {
+    ) -> Result<PeerAdmitted, PeerReject> {
         let check = JoinCheck {
             me: cx.core.view().me,
             has_cluster_key: cx.introduction.has_cluster_key,
@@ -230,7 +222,6 @@ impl Control {
             gossip: &self.gossip,
             links: cx.peers.links(),
             view_age: cx.now.instant - self.adopted,
-            probed,
         };
         if let Some(admitted) = check.judge(join, credentials)? {
             return Ok(admitted);
@@ -239,7 +230,7 @@ impl Control {
             self.request(cx, NOBODY, TopologyChange::Join(join.member.clone()));
         }
         let message = "the members have not agreed yet to admit the new node; try again".to_owned();
-        Err(JoinRefusal::Rejected(PeerReject { reason: RejectReason::NotYet, message }))
+        Err(PeerReject { reason: RejectReason::NotYet, message })
     }
 
     /// See [`Shard::farewell`](crate::Shard::farewell).
@@ -303,13 +294,7 @@ fn post(cx: &mut ControlContext<'_>, letters: Letters) {
 
 /// Removes the troubles that a peer of this `version` would take for faults of the node, because it does not know them.
 fn troubles_for(version: PeerVersion, troubles: Troubles) -> Troubles {
-    if version < PeerVersion::Six {
-        troubles.without_those_of_requests()
-    } else if version <= PeerVersion::Eight {
-        troubles.without(Trouble::RedisRefused)
-    } else {
-        troubles
-    }
+    if version < PeerVersion::Nine { troubles.without(Trouble::RedisRefused) } else { troubles }
 }
 
 /// The rate of a shard's requests, for its state report.

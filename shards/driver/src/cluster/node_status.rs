@@ -76,7 +76,6 @@ impl NodeStatus {
     ) -> ServerHello {
         let view = core.view();
         let known = |all: Troubles| if version < 5 { all.without_those_of_requests() } else { all };
-        let is_old = |node: NodeId| links.last_version(node).is_some_and(|version| version < PeerVersion::Seven);
         ServerHello {
             version,
             node: view.me,
@@ -96,11 +95,7 @@ impl NodeStatus {
                 clock: Some(core.clock_report(now)),
                 moving: view.next.as_ref().map(|_| self.move_progress),
                 site: self.site.summary.clone(),
-                site_fields: Some(view.site.fields(
-                    (view.cluster_id, &view.history()),
-                    &self.site.verdict,
-                    view.ring.nodes().iter().any(|node| is_old(node.id)),
-                )),
+                site_fields: Some(view.site.fields((view.cluster_id, &view.history()), &self.site.verdict)),
             }),
         }
     }

@@ -14,7 +14,6 @@ use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, Reject
 
 use super::Shard;
 use crate::calls::{Call, CallAnswer, CallerTicket};
-use crate::cluster::admission::{JoinRefusal, ProbedVersion};
 use crate::cluster::control::{Control, ControlContext};
 use crate::cluster::proposals::DiskPressure;
 use crate::cluster::quotas::{QuotaShares, ShardUse};
@@ -105,12 +104,11 @@ impl Shard {
         now: Now,
         join: &PeerJoin,
         credentials: &PeerCredentials,
-        probed: ProbedVersion,
         out: &mut Outputs,
-    ) -> Result<PeerAdmitted, JoinRefusal> {
-        let answer = self.with_control(now, out, |control, cx| control.admit(cx, join, credentials, probed));
+    ) -> Result<PeerAdmitted, PeerReject> {
+        let answer = self.with_control(now, out, |control, cx| control.admit(cx, join, credentials));
         let wrong_shard = PeerReject { reason: RejectReason::WrongTarget, message: String::new() };
-        answer.unwrap_or(Err(JoinRefusal::Rejected(wrong_shard)))
+        answer.unwrap_or(Err(wrong_shard))
     }
 
     /// If the peer that sent `hello` has been removed from the cluster, returns the topology to send to it. The peer

@@ -79,18 +79,6 @@ impl Shard {
             Effect::Changes { origin, outcome } => out.push(Output::Changes { origin, outcome }),
             Effect::Standby { origin, outcome } => out.push(Output::Standby { origin, outcome }),
             Effect::KeyInspected { origin, outcome } => out.push(Output::KeyInspected { origin, outcome }),
-            Effect::Send {
-                to,
-                message:
-                    ref message @ (PeerMessage::ListKeys { ticket, .. }
-                    | PeerMessage::WantChanges { ticket, .. }
-                    | PeerMessage::WantScanStatus { ticket, .. }
-                    | PeerMessage::CopyBatch { ticket, .. }
-                    | PeerMessage::WantStart { ticket, .. }),
-                ..
-            } if self.peers.links().version_of(to).is_some_and(|version| version < message.since()) => {
-                self.follow_ups.push_back(Event::PeerTooOld { ticket, peer: to });
-            }
             Effect::Send { to, epoch, message } => self.peers.send_at_once(to, epoch, message, now.instant, out),
             Effect::Load { ticket, key } => self.load(ticket, &key),
             Effect::Scan { ticket, ranges, whole, keyspace, entries_max } => {

@@ -128,16 +128,16 @@ impl Shard {
     pub fn judge(&self, hello: &PeerHello, credentials: &PeerCredentials) -> Result<PeerVersion, PeerReject> {
         let Introduction { has_cluster_key, cluster, .. } = &self.introduction;
         let version = handshake::judge(hello, credentials, *has_cluster_key, self.view(), cluster)?;
-        self.check_version(&hello.greeting, version).map(|()| version)
+        self.check_features(&hello.greeting).map(|()| version)
     }
 
-    /// Checks that the sender of `greeting`, with which a link would have `version`, supports the features in use.
+    /// Checks that the sender of `greeting` supports the features in use.
     ///
     /// # Errors
     /// Why the link is refused.
-    pub fn check_version(&self, greeting: &PeerGreeting, version: PeerVersion) -> Result<(), PeerReject> {
+    pub fn check_features(&self, greeting: &PeerGreeting) -> Result<(), PeerReject> {
         let features = self.decided().map_or(self.view().features, Topology::features);
         let name = self.view().ring.node(greeting.from.node).map_or("?", |node| &node.name);
-        features.check(name, PeerAbilities { version, features: greeting.features })
+        features.check(name, greeting.features)
     }
 }

@@ -2,9 +2,7 @@
 
 use rondo_protocol::Event;
 use rondo_protocol::now::Now;
-use rondo_protocol::standby::standing::{
-    SiteStanding, TAKEOVER_QUERY, is_standing_query, standing_query, takeover_proof,
-};
+use rondo_protocol::standby::standing::{SiteStanding, is_standing_query, standing_query};
 use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::standby::{DescribeQuery, PullOutcome, SiteDescription, StandbyReply, StandbyRequest, StandbyTask};
 use rondo_protocol::ticket::Origin;
@@ -43,7 +41,6 @@ impl Shard {
         let view = self.view();
         let answer = match &body[..] {
             _ if header.known_opcode().ok() != Some(Opcode::Standby) => return None,
-            query if query == TAKEOVER_QUERY => takeover_proof(view.cluster_id, &view.site),
             query if query == standing_query(view.cluster_id) => self.standing().to_bytes(),
             query if is_standing_query(query) => Vec::new(),
             _ => return None,

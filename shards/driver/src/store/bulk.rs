@@ -94,7 +94,7 @@ impl BulkRequests {
             prefixes: ask.keyspaces.iter().map(prefix).collect(),
             replaced: store.tokens_in_memory(range),
             checkpoint: store.checkpointed_lsn(),
-            keeps_compression: ask.keeps_compression,
+            keeps_compression: true,
         }));
     }
 

@@ -26,7 +26,6 @@ use crate::limits::{
     LINK_CONNECT_WITHIN, LINK_LOOK_UP_WITHIN, LINK_NEXT_ADDRESS_AFTER, LINK_RESOLVED_MAX, LINK_WRITE_BYTES,
 };
 
-/// It differs from [`FULL_TRUST_CLIENT_NAME`](rondo_protocol::standby::FULL_TRUST_CLIENT_NAME) in every version.
 const CLIENT_NAME: &str = concat!("rondo-standby-link/", env!("CARGO_PKG_VERSION"));
 
 pub(super) struct SiteConnection {

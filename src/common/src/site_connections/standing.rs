@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::standby::limits::SITE_ANSWER_BYTES_MAX;
-use rondo_protocol::standby::standing::{SiteStanding, TAKEOVER_QUERY, standing_query};
+use rondo_protocol::standby::standing::{SiteStanding, standing_query};
 use rondo_protocol::topology::Topology;
 use rondo_protocol::topology::history::KnownSite;
 use rondo_protocol::wire::{Opcode, begin_frame, next_frame};
@@ -23,37 +23,22 @@ pub async fn ask_site(own: &Topology, KnownSite { cluster_id, addresses }: Known
     for (turn, address) in (0..).zip(addresses) {
         asked.spawn(async move {
             tokio::time::sleep(turn / SITE_ANSWERS_AWAITED as u32 * SITE_NODES_ASKED_APART).await;
-            ask_node(&address, cluster_id).await
+            exchange(&address, &standing_query(cluster_id)).await
         });
     }
     let (mut answers, mut until) = (Vec::new(), began + LINK_CONNECT_WITHIN);
     while answers.len() < SITE_ANSWERS_AWAITED
         && let Ok(Some(answer)) = timeout_at(until, asked.join_next()).await
     {
-        let standing = match answer {
-            Ok(Ok(NodeAnswer::Standing(answer))) => SiteStanding::decode(cluster_id, answer),
-            Ok(Ok(NodeAnswer::Proof(answer))) => SiteStanding::of_takeover_proof(own, cluster_id, &answer),
-            Ok(Err(_)) | Err(_) => None,
-        };
-        if let Some(standing) = standing {
+        if let Ok(Ok(Some(answer))) = answer
+            && let Some(standing) = SiteStanding::decode(cluster_id, answer)
+        {
             answers.push(standing);
             until = until.min(Instant::now() + SITE_NODES_ASKED_APART);
         }
     }
     let progress = |standing: &SiteStanding| standing.progress_of(own.cluster_id);
     answers.into_iter().max_by_key(|it| (it.history.latest().rank(), it.term.rank(), progress(it)))
-}
-
-enum NodeAnswer {
-    Standing(Bytes),
-    Proof(Bytes),
-}
-
-async fn ask_node(address: &str, cluster_id: u64) -> io::Result<NodeAnswer> {
-    if let Some(answer) = exchange(address, &standing_query(cluster_id)).await? {
-        return Ok(NodeAnswer::Standing(answer));
-    }
-    exchange(address, &TAKEOVER_QUERY).await?.map(NodeAnswer::Proof).ok_or(io::ErrorKind::Unsupported.into())
 }
 
 /// The body of the reply. `None` if the node does not know the query.

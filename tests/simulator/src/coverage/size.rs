@@ -70,7 +70,6 @@ fn data_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Changes { answer, .. } => {
             answer.iter().flat_map(|answer| &answer.objects).map(KeyedObject::bytes).sum()
         }
-        PeerMessage::Records { page, .. } => page.records.len(),
         PeerMessage::Page { page, .. } => page.records.bytes(),
         other => {
             debug_assert!(!other.is_page(), "the bytes of {other:?} are not counted");

@@ -67,10 +67,6 @@ impl Bug {
             Bug::Protocol(ProtocolBug::StrangerAdmitted) => {
                 profile.steps = StepWeights::of([(FaultKind::NewUsers, 1)]);
             }
-            Bug::Protocol(ProtocolBug::OldVersionAdmitted) => {
-                profile.steps = StepWeights::of([(FaultKind::NewUsers, 1)]);
-                (profile.compresses, profile.has_old_peers) = (true, false);
-            }
             Bug::Protocol(ProtocolBug::SecretsTold) => {
                 profile.steps = StepWeights::of([(FaultKind::NewUsers, 1), (FaultKind::NewRing, 3)]);
             }

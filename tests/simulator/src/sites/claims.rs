@@ -28,12 +28,6 @@ pub(super) fn claimed(sites: &Sites) -> Option<Instant> {
 
 pub(super) fn check(sites: &mut Sites) -> Result<(), Violation> {
     let primary = &sites.worlds[sites.operator.primary()];
-    if let Some(seat) = primary.old_node().filter(|_| primary.cluster.latest().site.is_used()) {
-        return Err(Violation::new(
-            "standby",
-            format!("the primary has a link, which the version of {seat} cannot read"),
-        ));
-    }
     let (claimed, reigns) = (claimed(sites), sites.operator.reigns.clone());
     let (primary, current) = (sites.operator.primary(), reigns.len() - 1);
     // A write of a single replica may be lost with its disk before the switch.

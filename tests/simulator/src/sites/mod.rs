@@ -111,7 +111,7 @@ fn perform(
         interrupts_copy: false,
         turns: 0,
     };
-    // A primary of 0.4.0 does not ask its standbys, and continues writing.
+    // A primary that cannot reach its standbys continues writing.
     sites.link.asks_standbys = plan.scenario.is_none() && Random::from_seed(seed ^ 0x7a6e).happens(Permille(500));
     plan.scenario.into_iter().for_each(|scenario| scenario.arrange(&mut sites));
     let verdict = simulation::guarded(|| act(&mut sites));
@@ -295,23 +295,5 @@ mod tests {
         let seed = (0..10).find(is_caught).expect("the bug is caught");
         plant(None);
         assert_eq!(violation(seed), None);
-    }
-
-    #[test]
-    fn a_link_of_a_primary_with_an_old_member_is_caught() {
-        plant(Some(Planted::OldVersionAdmitted));
-        let plans = (0..).map(|seed| (SitesPlan::draw(seed, None, true), seed));
-        let plans = plans.filter(|(plan, _)| plan.sites[0].profile.has_old_peers);
-        let mut violations = plans.take(5).filter_map(|(plan, seed)| play(&plan, seed, false).violation);
-        assert!(violations.any(|violation| violation.what.contains("the primary has a link")));
-    }
-
-    #[test]
-    fn a_standby_copies_to_a_member_of_the_last_release() {
-        let plans = (0..).map(|seed| (SitesPlan::draw(seed, None, true), seed));
-        let plans = plans.filter(|(plan, _)| plan.sites[1].profile.has_old_peers);
-        let reports = plans.take(5).map(|(plan, seed)| play(&plan, seed, false));
-        let mut reports = reports.inspect(|report| assert_eq!(report.violation, None));
-        assert!(reports.any(|report| report.coverage.probes.contains_key(&Probe::StandbyCopiesSingly)));
     }
 }

@@ -176,9 +176,6 @@ impl Operator {
             };
             return self.send_link_request(LinkRequest::Enrol(enrolment), &mut worlds[self.primary()]);
         }
-        if worlds[self.standby()].old_node().is_some() {
-            return;
-        }
         if own.site.is_primary() {
             // The operator waits for a former primary that can learn by itself that it is replaced.
             let has_address = |standby: &Enrolment| {
@@ -209,7 +206,7 @@ impl Operator {
         worlds[self.standby()].request(TopologyChange::Follow { link, primary: Box::new(primary) });
     }
 
-    /// Sends a link request to a member of the primary, which checks the versions of the others.
+    /// Sends a link request to a member of the primary.
     fn send_link_request(&mut self, link_request: LinkRequest, primary: &mut World) {
         let seat = *self.random.pick(&primary.cluster.members());
         let query = DescribeQuery {
@@ -217,10 +214,8 @@ impl Operator {
             known_epoch: u64::MAX,
             link_request: Some(link_request),
         };
-        if PeerVersion::Six <= primary.nodes[seat.0].peer_version {
-            let request = Box::new(StandbyRequest::Describe(Box::new(query)));
-            primary.post(seat, ShardIndex(0), ShardEvent::SiteRequest(0, request));
-        }
+        let request = Box::new(StandbyRequest::Describe(Box::new(query)));
+        primary.post(seat, ShardIndex(0), ShardEvent::SiteRequest(0, request));
     }
 
     pub(super) fn give(&mut self, command: OperatorCommand, worlds: &mut [World; 2]) {

@@ -91,7 +91,7 @@ impl Programs {
         let topology = world.cluster.at(node.serving().and_then(|_| node.shards().first())?.core().epoch());
         let (cluster_id, epoch, verdict) =
             (topology.cluster_id, topology.epoch, &node.shards()[0].driver.site_notice().verdict);
-        let fields = Some(topology.site.fields((cluster_id, &topology.history()), verdict, false));
+        let fields = Some(topology.site.fields((cluster_id, &topology.history()), verdict));
         (!self.random.happens(LOSSES)).then_some(SiteReport { cluster_id, epoch, fields, addresses: Vec::new() })
     }
 

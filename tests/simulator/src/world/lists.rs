@@ -75,12 +75,6 @@ impl World {
         self.list_turn_in(Duration::from_millis(5));
     }
 
-    /// Stops the client if a member is too old to list keys. It would otherwise repeat its refused request for ever.
-    pub(crate) fn end_refused_lists(&mut self) {
-        let is_too_old = |seat: &Seat| self.nodes[seat.0].peer_version < PeerVersion::Two;
-        self.lists.has_ended |= self.cluster.members().iter().any(is_too_old);
-    }
-
     fn list_turn_in(&mut self, time: Duration) {
         self.schedule.after(time, Occurrence::ListTurn { question: self.lists.question });
     }

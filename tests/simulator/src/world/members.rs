@@ -3,7 +3,6 @@
 use core::num::NonZeroU16;
 use core::time::Duration;
 
-use rondo_driver::{JoinRefusal, ProbedVersion};
 use rondo_protocol::access::{PasswordHash, Rights, User};
 use rondo_protocol::limits::TIME_CORRECTION_LEAD;
 use rondo_protocol::node::{NodeId, ShardIndex};
@@ -249,8 +248,8 @@ impl World {
         }
     }
 
-    /// Adds or removes a user. At the same time, checks that a node without the cluster key cannot join, nor one whose
-    /// version cannot read the topology.
+    /// Adds or removes a user. At the same time, checks that a node without the cluster key cannot join, nor one that
+    /// is too old.
     pub(super) fn change_users(&mut self) {
         let latest = self.cluster.latest();
         let (known, mut wanted) = (latest.access.clone(), latest.access.clone());
@@ -264,7 +263,7 @@ impl World {
 
         let (key, of) = (cluster::node_key(1), ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) });
         let member = Member { name: "stranger".to_owned(), key: Some(key), ..cluster::member(seat, 1, 1) };
-        let join = PeerJoin {
+        let old = PeerJoin {
             cluster: "sim".to_owned(),
             cluster_id: 0,
             former: 0,
@@ -272,19 +271,16 @@ impl World {
             version: None,
             features: Default::default(),
         };
-        let (me, mut answers) = (self.cluster.id(seat), Vec::new());
+        let mut answers = Vec::new();
         self.drive(of, "stranger", |driver, now, out| {
-            let needs_five =
-                driver.decided().is_some_and(|known| known.has_further_parts() && known.member(me).is_some());
-            let old = needs_five.then_some((true, RejectReason::Version));
-            for (knows_cluster_key, expected) in [(false, RejectReason::NoClusterKey)].into_iter().chain(old) {
-                let credentials = cluster::credentials(Some(key), knows_cluster_key);
-                let probed = ProbedVersion::AtLeast(PeerVersion::Four);
-                answers.push((expected, driver.admit(now, &join, &credentials, probed, out)));
+            let current = PeerJoin { version: Some(PeerVersion::HIGHEST), ..old.clone() };
+            for (join, expected) in [(&current, RejectReason::NoClusterKey), (&old, RejectReason::Version)] {
+                let credentials = cluster::credentials(Some(key), expected == RejectReason::Version);
+                answers.push((expected, driver.admit(now, join, &credentials, out)));
             }
         });
         for (expected, answer) in answers {
-            if !matches!(answer, Err(JoinRefusal::Rejected(PeerReject { reason, .. })) if reason == expected) {
+            if !matches!(answer, Err(PeerReject { reason, .. }) if reason == expected) {
                 self.broken("access", format!("{seat} does not turn a stranger away for {expected:?}: {answer:?}"));
             }
         }
@@ -408,13 +404,11 @@ impl World {
         members.map(|member| self.cluster.shards(self.cluster.seat(member.id()))).collect()
     }
 
-    /// Halves each virtual node, unless a node runs an old version.
+    /// Halves each virtual node.
     pub(super) fn split(&mut self) {
-        let has_old_node = self.nodes.iter().any(|node| node.peer_version < PeerVersion::Six);
-        if has_old_node || SPLITS_MAX <= self.cluster.latest().vnode_bits.split() {
+        if SPLITS_MAX <= self.cluster.latest().vnode_bits.split() {
             return;
         }
-        self.has_split = true;
         self.request(TopologyChange::Split { epoch: self.cluster.latest().epoch, bits: 1 });
     }
 }

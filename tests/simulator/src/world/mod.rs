@@ -127,8 +127,6 @@ pub struct World {
     register_random: Random,
     /// A separate random number generator for the versions of the peer protocol.
     version_random: Random,
-    /// True once a split was requested. No node runs an old version from then on.
-    has_split: bool,
     /// True once an operator has requested an abort.
     has_aborted: bool,
     /// The old and the new node of each replacement that an operator has requested.
@@ -252,7 +250,6 @@ impl World {
             redis: RedisWorld::new(Random::from_seed(seed ^ 0x4ed1_57e2)),
             watchers: Watchers::new(Random::from_seed(seed ^ 0x3a7c_57e2)),
             register_random: Random::from_seed(seed ^ 0x7e91_57e2),
-            has_split: false,
             has_aborted: false,
             replacements: Vec::new(),
             begun_fills: fills::BegunFills::default(),

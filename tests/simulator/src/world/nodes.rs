@@ -43,14 +43,6 @@ const COSTS_STORE_LIMITS: StoreLimits = StoreLimits {
 /// The most keys in a slice of a large store, whose virtual nodes have some hundred.
 const LARGE_SLICE_OBJECTS: u32 = 16;
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
-/// Half of the starts have the current version, so that most clusters are mixed, and nodes are upgraded and downgraded.
-const PEER_VERSIONS: [PeerVersion; 2 * (PeerVersion::ALL.len() - 1)] = {
-    let mut versions = [PeerVersion::HIGHEST; _];
-    versions.split_at_mut(PeerVersion::ALL.len()).0.copy_from_slice(&PeerVersion::ALL);
-    versions
-};
-/// The versions that can start on a topology with a link and its history.
-const LINKED_PEER_VERSIONS: [PeerVersion; 2] = [PeerVersion::Seven, PeerVersion::HIGHEST];
 /// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
 
@@ -253,10 +245,9 @@ impl World {
         let (store, wal) = (self.store_limits(), self.wal_limits());
         let node = &mut self.nodes[seat.0];
         node.durable_state = Some(durable_state);
-        if self.profile.has_old_peers && self.profile.site.is_some() && !is_founding {
-            node.peer_version = *self.version_random.pick(&LINKED_PEER_VERSIONS);
-        } else if self.profile.has_old_peers && !self.has_split {
-            node.peer_version = *self.version_random.pick(&PEER_VERSIONS);
+        // Most such clusters are mixed, and their nodes are upgraded and downgraded.
+        if self.profile.has_old_peers {
+            node.peer_version = *self.version_random.pick(&PeerVersion::ALL);
         }
         node.disks.iter().for_each(|disk| disk.set_mode(DiskMode::Healthy));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));

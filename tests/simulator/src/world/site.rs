@@ -36,12 +36,6 @@ pub(crate) enum MajorityLoss {
 }
 
 impl World {
-    /// A serving node whose version has no standbys, if there is one.
-    pub(crate) fn old_node(&self) -> Option<Seat> {
-        let mut members = self.cluster.members().into_iter().map(|seat| &self.nodes[seat.0]);
-        members.find(|node| node.serving().is_some() && node.peer_version < PeerVersion::Six).map(|node| node.seat)
-    }
-
     /// Delivers an event to a shard of a node's current life. Returns false if the node does not serve.
     pub(crate) fn post(&mut self, seat: Seat, shard: ShardIndex, event: ShardEvent) -> bool {
         let node = &self.nodes[seat.0];

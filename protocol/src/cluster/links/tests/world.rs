@@ -326,8 +326,8 @@ impl World {
         let (mut actions, now, to) = (Vec::new(), self.clock(node), self.shard(self.wires[wire].nodes[1]));
         let links = &mut self.nodes[node].links;
         let link = match end {
-            0 => links.dial_succeeded(to, (greeting, PeerVersion::Two), now, &mut actions),
-            _ => links.accept((greeting, PeerVersion::Two), now, &mut actions),
+            0 => links.dial_succeeded(to, (greeting, PeerVersion::HIGHEST), now, &mut actions),
+            _ => links.accept((greeting, PeerVersion::HIGHEST), now, &mut actions),
         };
         self.nodes[node].ends.insert(link.to_u64(), (wire, end));
         self.wires[wire].links[end] = Some(link);

@@ -54,9 +54,6 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         | DataReply::Edited { .. }
         | DataReply::Watched { .. }
         | DataReply::Keys { .. } => return None,
-        DataReply::PeerTooOld { name } => {
-            return Some(format!("ERR node {name} runs a version of rondo that cannot list keys yet: upgrade it"));
-        }
     };
     if let Some(refusal) = QuotaRefusal::of(refusal, retry_after) {
         return Some(match refusal {

@@ -43,7 +43,6 @@ impl AnswerOutcome {
             | DataReply::Edited { .. }
             | DataReply::Watched { .. }
             | DataReply::Keys { .. } => AnswerOutcome::Done,
-            DataReply::PeerTooOld { .. } => AnswerOutcome::Refused,
             DataReply::Refused { .. } if QuotaRefusal::in_reply(reply).is_some() => AnswerOutcome::Invalid,
             DataReply::Refused { refusal, .. } if refusal.is_retryable() => AnswerOutcome::Refused,
             DataReply::Refused { .. } => AnswerOutcome::Invalid,
