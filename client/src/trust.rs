@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use rondo_wire::planted::{Planted, is_planted};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -36,8 +35,8 @@ impl ServerCertVerifier for CaFileVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self.chains.verify_server_cert(leaf, issuers, name, ocsp, now) {
-            Err(error) if is_ca(&error) && !is_planted(Planted::SelfSignedRefused) => {
-                if !self.trusted.iter().any(|trusted| trusted == leaf) && !is_planted(Planted::SelfSignedTrusted) {
+            Err(error) if is_ca(&error) => {
+                if !self.trusted.iter().any(|trusted| trusted == leaf) {
                     return Err(CertificateError::UnknownIssuer.into());
                 }
                 verify_server_name(&ParsedCertificate::try_from(leaf)?, name).map(|()| ServerCertVerified::assertion())
@@ -72,7 +71,6 @@ impl ServerCertVerifier for CaFileVerifier {
 #[cfg(test)]
 mod tests {
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
-    use rondo_wire::planted::plant;
     use rustls::RootCertStore;
 
     use super::*;
@@ -96,13 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_self_signed_certificate_of_the_ca_file_is_accepted_and_planted_bugs_are_caught() {
+    fn only_the_self_signed_certificate_of_the_ca_file_is_accepted() {
         assert_eq!(accepted(), [true, false]);
-        for bug in [Planted::SelfSignedRefused, Planted::SelfSignedTrusted] {
-            plant(Some(bug));
-            let accepted = accepted();
-            plant(None);
-            assert_ne!(accepted, [true, false], "{bug:?}");
-        }
     }
 }

@@ -89,8 +89,10 @@ impl PeerCredentials {
     /// shared secret), `needs_cluster_key` is true and the peer must know that key. Otherwise the peer is admitted on
     /// the same terms as an anonymous client.
     pub fn may_enter(&self, needs_cluster_key: bool, access: &Access) -> bool {
+        if is_planted(Planted::StrangerAdmitted) {
+            return true;
+        }
         match needs_cluster_key {
-            _ if is_planted(Planted::StrangerAdmitted) => true,
             true => self.knows_cluster_key,
             false => access.admit(self.entrance, None).is_ok(),
         }

@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 
 use crate::node::NodeId;
-use crate::planted::{Planted, is_planted};
 use crate::trouble::{Trouble, Troubles};
 use crate::wire::{SyncState, TopologyNode};
 
@@ -57,7 +56,7 @@ impl Verdict {
             troubles.and(behind).iter().for_each(|trouble| verdict.troubles.entry(trouble).or_default().push(*id));
             verdict.keeps_quorum &= sync.wounded_vnodes == 0 && !troubles.iter().any(Trouble::weakens_quorum);
             let cut_off: Vec<NodeId> = unreachable.iter().copied().filter(reports).collect();
-            if !cut_off.is_empty() && !is_planted(Planted::PartitionUnreported) {
+            if !cut_off.is_empty() {
                 verdict.partitions.push((*id, cut_off));
                 // Assume that a partition breaks quorums. One side may have removed the other side's nodes from the
                 // ring, and these nodes would not know it.

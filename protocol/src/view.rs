@@ -268,10 +268,11 @@ impl ClusterView {
             let Placement { nodes, ring, next } = self.placement(group);
             let complete = next.places().filter(|place| is_complete(nodes[*place])).count();
             let are_coming_ready = next.without(ring).places().all(|place| is_complete(nodes[place]));
-            ring == next
-                || are_coming_ready && usize::from(next.count()) / 2 < complete
-                || is_planted(Planted::RingReplacedEarly)
+            ring == next || are_coming_ready && usize::from(next.count()) / 2 < complete
         };
+        if is_planted(Planted::RingReplacedEarly) {
+            return self.next.is_some();
+        }
         self.next.is_some() && groups.into_iter().all(is_ready)
     }
 

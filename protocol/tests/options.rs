@@ -9,7 +9,7 @@ use rondo_protocol::topology::site::Enrolment;
 use rondo_protocol::topology::{
     ChangeError, ClusterSettings, DurableState, Member, Topology, TopologyChange, TopologyOptions, UsedFeatures,
 };
-use rondo_protocol::view::{ConflictPolicy, Keyspace, KeyspaceOptions};
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::{DecodeError, NamedFeatures, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame};
 use rondo_wire::encoding::{Field, TaggedFields, read_body, tagged};
 

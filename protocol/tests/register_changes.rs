@@ -324,7 +324,7 @@ fn a_change_that_the_former_primary_may_have_applied_and_forgotten_is_not_applie
         let mut own = Coordinator::new(ConflictPolicy::Register);
         own.adopt(new.clone());
         let (since, context) =
-            (first_sent_to.fields((1, &Default::default()), &Default::default(), false).since_offset + 2, Bytes::new());
+            (first_sent_to.fields((1, &Default::default()), &Default::default()).since_offset + 2, Bytes::new());
         let change =
             Change { client: 1, number: 1, since, context, condition: Condition::Always, action: Action::Add(1) };
         let key = ObjectKey::new(b"registers", b"log").expect("a short name");

@@ -10,7 +10,7 @@ use rondo_protocol::standby::{RingCoverage, StandbyCursor};
 use rondo_protocol::topology::history::SiteHistory;
 use rondo_protocol::topology::own_settings::UnmetLevel;
 use rondo_protocol::topology::site::{
-    Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, Promotion, SiteChange, SiteError, SiteRole,
+    Enrolment, LinkLogin, LinkRequest, LinkStage, PrimaryLink, Promotion, SiteChange, SiteError,
 };
 use rondo_protocol::topology::{ChangeError, Release, Site, Topology, TopologyChange, TopologyOptions};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};

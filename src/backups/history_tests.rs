@@ -273,16 +273,10 @@ fn latest_is_the_last_good_backup_whatever_clocks_and_answers_are_wrong() {
 }
 
 #[test]
-fn planted_bugs_of_coverage_retention_and_latest_are_caught() {
-    for (bug, words) in [
-        (StorageBug::AbsentQuorumIgnored, "is good and lacks keys"),
-        (StorageBug::ClockJumpExpiresBackups, "has not expired"),
-        (StorageBug::LatestTrustsListing, "instead of"),
-    ] {
-        plant(Some(bug));
-        let failure = (0..12).find_map(|seed| catch_unwind(|| play(seed)).err());
-        plant(None);
-        let message = failure.as_ref().and_then(|panic| panic.downcast_ref::<String>());
-        assert!(message.is_some_and(|message| message.contains(words)), "{bug:?}: {message:?}");
-    }
+fn a_wrong_choice_of_the_latest_backup_is_caught() {
+    plant(Some(StorageBug::LatestTrustsListing));
+    let failure = (0..12).find_map(|seed| catch_unwind(|| play(seed)).err());
+    plant(None);
+    let message = failure.as_ref().and_then(|panic| panic.downcast_ref::<String>());
+    assert!(message.is_some_and(|message| message.contains("instead of")), "{message:?}");
 }

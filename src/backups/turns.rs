@@ -113,13 +113,10 @@ impl BackupTurns {
     fn on_end(&mut self, outcome: &Result<(), String>, facts: &ScheduleFacts) -> Vec<ScheduleAction> {
         let Some((_, began_at)) = self.running.take() else { return Vec::new() };
         let news = match outcome {
-            Ok(()) if is_planted(CommandBug::GoodBackupUnannounced) => {
-                ScheduleAction::Announce(BackupRecord::default())
-            }
             Ok(()) => ScheduleAction::Announce(BackupRecord { scheduled_at: began_at, ..BackupRecord::default() }),
             Err(failure) => announce_failure(failure, facts),
         };
-        let schedule = facts.schedule.clone().filter(|_| outcome.is_ok() || is_planted(CommandBug::PruneAfterFailure));
+        let schedule = facts.schedule.clone().filter(|_| outcome.is_ok());
         [news].into_iter().chain(schedule.map(|schedule| ScheduleAction::Prune { schedule, began_at })).collect()
     }
 
@@ -146,8 +143,11 @@ fn announce_failure(failure: &str, facts: &ScheduleFacts) -> ScheduleAction {
 fn must_wait(answers: &[PeerAnswer], now: u64) -> bool {
     let is_far = |time: u64| BACKUP_CLOCK_AHEAD_MAX.as_millis() < u128::from(time.abs_diff(now));
     let far = answers.iter().filter(|answer| answer.now.is_some_and(is_far)).count();
-    let is_busy = answers.iter().any(|answer| answer.is_busy) && !is_planted(CommandBug::BusyPeerIgnored);
-    is_busy || answers.len() < 2 * far && !is_planted(CommandBug::WrongClockBacksUp)
+    let mut is_busy = answers.iter().any(|answer| answer.is_busy);
+    if is_planted(CommandBug::BusyPeerIgnored) {
+        is_busy = false;
+    }
+    is_busy || answers.len() < 2 * far
 }
 
 /// Returns `schedule` without its start time if that is in the future. A schedule that was set by a wrong clock would
@@ -169,8 +169,7 @@ pub(super) fn is_turn_of(
 ) -> bool {
     let (schedule, record) = (as_of(schedule, now), record.as_of(now));
     let has_failed = record.scheduled_at.max(schedule.since_millis) < record.failed_at;
-    let rotates = has_failed && !is_planted(CommandBug::FailedMemberStaysFirst);
-    let place = |name: &str| (rotates && name <= record.failed_on.as_str(), name.to_owned());
+    let place = |name: &str| (has_failed && name <= record.failed_on.as_str(), name.to_owned());
     let turns = others.iter().filter(|other| place(other) < place(member)).count() as u64;
     let time = now.saturating_sub(turns * BACKUP_TURN.as_millis() as u64);
     let retry_after = schedule.every_seconds.min(BACKUP_RETRY_AFTER.as_secs()) * 1000;

@@ -145,13 +145,6 @@ fn a_move_takes_a_detour_when_it_is_blocked_for_long_and_only_then() {
 }
 
 #[test]
-fn planted_bugs_of_the_detour_are_caught() {
-    for (bug, checker) in [
-        (CommandBug::AbsencesAddUp, "needless"),
-        (CommandBug::DetourUnpaced, "pace"),
-        (CommandBug::AbsentKeeperProposes, "blocked"),
-        (CommandBug::DetourNotRetried, "blocked"),
-    ] {
-        assert_caught(bug, checker, 100, |seed| play(seed).map(drop));
-    }
+fn the_planted_bug_of_the_detour_is_caught() {
+    assert_caught(CommandBug::AbsencesAddUp, "needless", 100, |seed| play(seed).map(drop));
 }

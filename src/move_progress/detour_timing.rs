@@ -35,9 +35,9 @@ impl DetourTiming {
             *is_needed &= avoided.absent.union(&avoided.full).all(|node| self.hindered_since.contains_key(node));
             return None;
         }
-        let is_retry_due = |at| DETOUR_AFTER <= now - at && !is_planted(CommandBug::DetourNotRetried);
+        let is_retry_due = |at| DETOUR_AFTER <= now - at;
         let is_due = self.attempted.is_none_or(|(then, at)| then != epoch || is_retry_due(at));
-        if lasting == MoveObstacles::default() || !is_due && !is_planted(CommandBug::DetourUnpaced) {
+        if lasting == MoveObstacles::default() || !is_due {
             return None;
         }
         (self.attempted, self.planning) = (Some((epoch, now)), Some((lasting.clone(), true)));
@@ -52,7 +52,9 @@ impl DetourTiming {
     /// Returns those of the `current` obstacles that have lasted for [`DETOUR_AFTER`].
     fn lasting(&mut self, mut current: MoveObstacles, now: Duration) -> MoveObstacles {
         let is_hindered = |node: &NodeId| current.absent.contains(node) || current.full.contains(node);
-        self.hindered_since.retain(|node, _| is_hindered(node) || is_planted(CommandBug::AbsencesAddUp));
+        if !is_planted(CommandBug::AbsencesAddUp) {
+            self.hindered_since.retain(|node, _| is_hindered(node));
+        }
         for members in [&mut current.absent, &mut current.full] {
             members.retain(|node| DETOUR_AFTER <= now - *self.hindered_since.entry(*node).or_insert(now));
         }
@@ -62,8 +64,7 @@ impl DetourTiming {
 
 /// True if `me` is the first keeper that is not absent.
 pub(super) fn proposes_detour(topology: &Topology, me: NodeId, obstacles: &MoveObstacles) -> bool {
-    let is_present =
-        |keeper: &NodeId| !obstacles.absent.contains(keeper) || is_planted(CommandBug::AbsentKeeperProposes);
+    let is_present = |keeper: &NodeId| !obstacles.absent.contains(keeper);
     topology.keepers().into_iter().find(is_present) == Some(me)
 }
 

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use rondo_common::planted::{CommandBug, is_planted};
-
 use super::limits::RESERVED_FOR;
 
 /// All times are those since the start of the process.
@@ -23,7 +21,7 @@ impl RestartMarks {
     }
 
     pub(super) fn begin(&mut self) {
-        self.is_due = !is_planted(CommandBug::BeginForgotten);
+        self.is_due = true;
     }
 
     /// `is_changed` is true if the member has another installation than the one that it runs.

@@ -7,7 +7,6 @@
 
 use rondo_common::admin_api::insight::Unanswered;
 use rondo_common::admin_api::restart::{RestartState, RestartStep};
-use rondo_common::planted::{CommandBug, is_planted};
 use rondo_protocol::view::ClusterView;
 
 use super::plan;
@@ -118,7 +117,7 @@ impl StepCalls {
     fn check_installations(&self, reserved: &RestartState) -> Result<(), String> {
         let changed = reserved.members.iter().find(|member| {
             let both = self.step.installations.get(&member.name).copied().zip(member.installation);
-            both.is_some_and(|(planned, found)| planned != found) && !is_planted(CommandBug::InstallationUnchecked)
+            both.is_some_and(|(planned, found)| planned != found)
         });
         changed.map_or(Ok(()), |member| {
             Err(format!("the program or the settings of {} have changed since the plan", member.name))

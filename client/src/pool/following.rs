@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rondo_wire::message::reply::Refusal;
-use rondo_wire::planted::{Planted, is_planted};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -48,7 +47,6 @@ impl KnownSites {
     /// Records why `site` cannot be used, given the `failure` of its probe. Logs the first problem after a time without.
     fn note_problem(&mut self, site: usize, failure: Option<String>) {
         let why = failure.or_else(|| self.choice.objection(site).map(str::to_owned));
-        let why = why.filter(|_| !is_planted(Planted::UnusableSiteUnnamed));
         let problem = why.map(|why| format!("the client cannot use site {}: {why}", site + 1));
         // The nodes of a site that is down differ only in their addresses.
         let cause =

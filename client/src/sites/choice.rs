@@ -17,7 +17,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rondo_wire::message::site_fields::{FeedHandover, SiteFields, TermFacts};
-use rondo_wire::planted::{Planted, is_planted};
 
 use crate::limits::SITE_FAMILY_MAX;
 use crate::routing::Routing;
@@ -73,7 +72,7 @@ impl SiteReport {
     }
 
     fn is_provisional(&self) -> bool {
-        self.was_never_linked() && !is_planted(Planted::EmptySiteUsed) || self.facts().is_separate
+        self.was_never_linked() || self.facts().is_separate
     }
 
     fn is_established(&self) -> bool {

@@ -8,7 +8,6 @@ use rondo_client::blocking::Client;
 use rondo_client::{Error, Login, Routing};
 use rondo_command_line::LOGIN_REMEDY;
 use rondo_wire::message::TopologyReply;
-use rondo_wire::planted::{Planted, is_planted};
 use rondo_wire::ring::{Ring, RingNode, VNodeBits};
 use rondo_wire::view::ConflictPolicy;
 
@@ -79,7 +78,7 @@ pub(crate) fn measure(mut plan: Plan) -> io::Result<Summary> {
 /// A few keys at the start reveal an emptied keyspace. All are read last, so that a series of short runs advances.
 fn check_skipped(load: &Plan, count_max: u64) -> io::Result<()> {
     let count = load.pass().map_or(0, |pass| pass.skipped).min(count_max);
-    let Some(path) = load.resume().filter(|_| count != 0 && !is_planted(Planted::LoadTrustsPosition)) else {
+    let Some(path) = load.resume().filter(|_| count != 0) else {
         return Ok(());
     };
     let quiet = load.common.quiet || count <= RESUME_PROBE_KEYS;

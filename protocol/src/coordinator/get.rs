@@ -107,7 +107,10 @@ fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let may_hedge = 1 < plan.quorum.replicas().count() && !is_planted(Planted::NoHedge);
+    let mut may_hedge = 1 < plan.quorum.replicas().count();
+    if is_planted(Planted::NoHedge) {
+        may_hedge = false;
+    }
     let delay = if may_hedge { cx.state.late.hedging.delay() } else { KEY_COPIED_AFTER };
     let wake = plan.deadline.min(cx.now.instant + delay);
     let get = Get {

@@ -89,9 +89,7 @@ impl LateReplicas {
 
     /// Forgets the requests to a peer whose link is down.
     pub(crate) fn on_link_down(&mut self, peer: PeerShard) {
-        if !is_planted(Planted::OverdueOutlivesLink) {
-            self.peers.retain(|known| known.shard != peer);
-        }
+        self.peers.retain(|known| known.shard != peer);
     }
 
     #[inline]
@@ -166,7 +164,7 @@ impl LateRank {
 
     #[inline]
     fn of(overdue: Duration) -> LateRank {
-        match overdue.is_zero() || is_planted(Planted::OverdueAskedFirst) {
+        match overdue.is_zero() {
             true => LateRank::IN_TIME,
             false => LateRank(1 + (overdue.as_millis() + 1).ilog2()),
         }

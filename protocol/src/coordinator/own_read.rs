@@ -112,7 +112,10 @@ impl ShardCore {
     /// contain no tombstones or expiring values.
     #[inline]
     pub fn is_served_as_stored(&self, object: &EncodedObject, lsn: Lsn) -> bool {
-        let is_durable = self.state().durability.is_durable(lsn) || is_planted(Planted::CopyServedBeforeDurable);
+        let mut is_durable = self.state().durability.is_durable(lsn);
+        if is_planted(Planted::CopyServedBeforeDurable) {
+            is_durable = true;
+        }
         is_durable && object.has_only_lasting_values() && object.check_limits().is_ok()
     }
 
@@ -140,9 +143,6 @@ impl ShardCore {
     /// the key's replica group.
     pub fn merged_by_peer(&self, key: KeyRef<'_>, cursor: RepairCursor) -> Option<Lsn> {
         let state = self.state();
-        if is_planted(Planted::CoverIgnoresLineage) {
-            return Some(cursor.upto);
-        }
         state.local_replica().merged_upto(self.view(), self.members().place(key)?.1, cursor)
     }
 

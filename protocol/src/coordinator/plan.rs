@@ -83,10 +83,12 @@ impl Plan {
         };
         let side = |replicas: ReplicaSet, level: Level| {
             let required = level.required(replicas.count()).ok_or(Refusal::BadQuorum)?;
-            let is_short = access == Access::Write && 1 < required && is_planted(Planted::AckOneShort);
-            Ok(Side { replicas, required: required - u8::from(is_short) })
+            if is_planted(Planted::AckOneShort) && access == Access::Write {
+                return Ok(Side { replicas, required: required.max(2) - 1 });
+            }
+            Ok(Side { replicas, required })
         };
-        let next = if is_planted(Planted::NextRingIgnored) { placement.ring } else { placement.next };
+        let next = placement.next;
         let mut quorum = Quorum::joint(side(placement.ring, level)?, side(next, next_level)?);
         let is_wounded = local.is_recovering(group, key.token());
         let (mut me, mut is_recovering) = (None, false);
@@ -102,7 +104,7 @@ impl Plan {
             }
         }
         let kind = if options.quorum == QuorumKind::Default { keyspace.quorum } else { options.quorum };
-        let is_sloppy = !is_register && (kind != QuorumKind::Strict || is_planted(Planted::HintCountsAsStrict));
+        let is_sloppy = !is_register && (kind != QuorumKind::Strict);
         let deadline = deadline(&options, arrived, now.instant);
         let options = RequestOptions { deadline: Deadline::at(deadline), ..options };
         let (policy, epoch, coordinator) = (keyspace.policy, view.epoch, view.me);
@@ -165,13 +167,16 @@ impl Plan {
             replicas: self.quorum.copies(),
             required: self.quorum.required(),
             answered: self.quorum.answered(),
-            strict: is_strict || !self.quorum.is_reached() || is_planted(Planted::HintCountsAsStrict),
+            strict: is_strict || !self.quorum.is_reached(),
         }
     }
 }
 
 pub(super) fn deadline(options: &RequestOptions, arrived: Instant, now: Instant) -> Instant {
-    let said = options.deadline.instant(now).filter(|_| !is_planted(Planted::DeadlineIgnored));
+    let mut said = options.deadline.instant(now);
+    if is_planted(Planted::DeadlineIgnored) {
+        said = None;
+    }
     said.map_or(arrived + REQUEST_TIMEOUT_DEFAULT, |end| end.min(now + REQUEST_TIMEOUT_MAX))
 }
 

@@ -35,7 +35,6 @@ use super::requester::Requester;
 use crate::causality::decode_context;
 use crate::key_queue;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -71,12 +70,6 @@ pub(crate) fn start(
         let seen = retimed_context(seen, cx);
         cx.observe(seen.latest()).map_err(|_| Refusal::ContextFromFuture)?;
         check_possible(&plan, value.is_none(), cx)?;
-        if is_planted(Planted::BusyWhileMemberIsDown) {
-            let (view, reach) = (cx.members.view(), cx.members.reach());
-            if view.ring.nodes().iter().any(|node| node.id != view.me && !reach.is_whole(node.id)) {
-                return Err(Refusal::Busy);
-            }
-        }
         let has_room = !cx.state.is_overloaded && operations.has_room_for_write(bytes);
         if has_room { Ok(seen) } else { Err(Refusal::Busy) }
     });

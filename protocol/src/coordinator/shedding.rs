@@ -8,7 +8,6 @@ use core::time::Duration;
 
 use crate::limits::{SHEDDING_HALF_LIFE, SHEDDING_LATENCY_MAX};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 
 /// The recent time from the start of a get to its reply.
 #[derive(Debug, Default)]
@@ -29,7 +28,7 @@ impl Shedding {
     /// True if a get with this deadline should be refused.
     #[inline]
     pub(crate) fn refuses(&self, deadline: Instant, now: Instant) -> bool {
-        deadline.0 < now.0 + 2 * self.usual_nanos(now) && !is_planted(Planted::NoShedding)
+        deadline.0 < now.0 + 2 * self.usual_nanos(now)
     }
 
     /// The average decays while no get completes. Otherwise a shard that refuses all gets would never correct it.

@@ -15,7 +15,6 @@
 pub(crate) mod operation;
 
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::replica;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -39,9 +38,7 @@ fn begin(mut write_back: Box<WriteBack>, operations: &mut InFlight, cx: &mut Con
         return;
     }
     cx.state.read_counters.watch_write_backs += 1;
-    if !is_planted(Planted::WriteBackCountsReads) {
-        write_back.plan.quorum = write_back.plan.quorum.anew();
-    }
+    write_back.plan.quorum = write_back.plan.quorum.anew();
     let (key, object) = (write_back.key.clone(), write_back.object.clone());
     let (is_stored, deadline) = (write_back.is_stored, write_back.plan.deadline);
     let ticket = operations.insert(Operation::WriteBack(write_back), Some(deadline));

@@ -6,12 +6,11 @@
 use super::in_flight::{InFlight, Operation};
 use super::kind::late_answer;
 use crate::causality::{ActorId, Hlc};
-use crate::coordinator::key_list;
 use crate::event::{LoadResult, ScannedPage};
 use crate::key_list::replica as held_keys;
 use crate::key_queue;
 use crate::node::PeerShard;
-use crate::repair::{pull, read_repair, store_scan};
+use crate::repair::{read_repair, store_scan};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::watch::serve as watch;

@@ -11,7 +11,6 @@ pub(crate) use super::operation::Operation;
 use super::progress::Progress;
 use crate::limits::{REPLIED_IN_FLIGHT_MAX, REQUESTS_IN_FLIGHT_MAX, WRITE_BYTES_IN_FLIGHT_MAX, WRITES_IN_FLIGHT_MAX};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::slab::Slab;
 use crate::ticket::Ticket;
 
@@ -101,7 +100,7 @@ impl InFlight {
 
     #[inline]
     pub(crate) fn get_mut(&mut self, ticket: Ticket) -> Option<&mut Operation> {
-        self.operations.get_mut(self.named(ticket))
+        self.operations.get_mut(ticket)
     }
 
     pub(crate) fn remove(&mut self, ticket: Ticket) -> Option<Operation> {
@@ -114,7 +113,6 @@ impl InFlight {
     /// operation is kept, marked as having replied, or removed.
     #[inline]
     pub(crate) fn settle(&mut self, ticket: Ticket, progress: Progress) {
-        let ticket = self.named(ticket);
         match progress {
             Progress::Waits => return,
             Progress::WaitsUntil(wake) => return self.wake_at(ticket, wake),
@@ -153,16 +151,6 @@ impl InFlight {
     /// Replaces the operation of `ticket` and returns the old one.
     pub(crate) fn replace(&mut self, ticket: Ticket, operation: Operation) -> Option<Operation> {
         self.get_mut(ticket).map(|known| core::mem::replace(known, operation))
-    }
-
-    /// Fault injection hook that normally returns the operation ID `ticket` unchanged. If the simulator injects the bug
-    /// `StaleTicketAnswered`, it returns the ID of whichever operation currently occupies the same slot.
-    #[inline]
-    fn named(&self, ticket: Ticket) -> Ticket {
-        if is_planted(Planted::StaleTicketAnswered) {
-            return self.operations.ticket_at(ticket.index as usize).unwrap_or(ticket);
-        }
-        ticket
     }
 
     fn vacate(&mut self, index: usize) {

@@ -6,7 +6,6 @@ use crate::causality::Ballot;
 use crate::event::LoadResult;
 use crate::object::EncodedObject;
 use crate::operations::progress::Progress;
-use crate::planted::{Planted, is_planted};
 use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, ReplicaGroup};
 use crate::shard_state::context::Context;
@@ -103,8 +102,7 @@ impl Voting {
                 *current = LoadResult::Object { object, lsn };
             }
         }
-        let is_early = matches!(self.ask, Ask::Prepare { .. }) && is_planted(Planted::PromiseBeforeDurable);
-        if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
+        if cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
     }
 
     /// Sends the vote, once the record that it depends on is durable.

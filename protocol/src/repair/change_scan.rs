@@ -18,7 +18,7 @@ use super::messages::{ChangeAnswer, ChangeAsk, ChangePreview, RepairCursor};
 use crate::event::ScannedObject;
 use crate::limits::{
     CHANGE_SCAN_TIME_MAX, CHANGES_ANSWER_MAX, LACKING_SAMPLE_MIN, NAMED_CHANGES, OBJECTS_ANSWER_BYTES,
-    OBJECTS_ANSWER_MAX, PREVIEW_FROM_NAMES, PREVIEW_TOKENS_MAX, RANGE_GAP_OBJECTS_MAX,
+    PREVIEW_FROM_NAMES, PREVIEW_TOKENS_MAX, RANGE_GAP_OBJECTS_MAX,
 };
 use crate::node::NodeId;
 use crate::now::Instant;

@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 
 use super::disk_space::is_relieved;
 use super::state::RepairState;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, VNode};
 use crate::view::ClusterView;
 
@@ -67,7 +66,7 @@ impl RepairState {
     /// The number of replica groups that this shard must still pull before the next ring can take over. `is_full` is
     /// true if its disk refuses puts.
     pub(crate) fn incomplete_groups(&self, view: &ClusterView, is_full: bool) -> usize {
-        if !is_full || is_planted(Planted::FullDiskBlocksMove) {
+        if !is_full {
             return self.incomplete.0.len();
         }
         self.incomplete.groups().filter(|group| !self.may_stay_behind(view, *group)).count()

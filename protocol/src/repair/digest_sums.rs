@@ -184,7 +184,11 @@ impl DigestSums {
         let is_first = !core::mem::replace(&mut self.has_read_page, true);
         // A page of an earlier tree may lack the keys of a fill. New leaves would cache that gap, and hide those keys from
         // every later comparison.
-        if self.generation != fingerprints.generation(self.group) && !is_planted(Planted::OutdatedPageCached) {
+        let mut is_outdated = self.generation != fingerprints.generation(self.group);
+        if is_planted(Planted::OutdatedPageCached) {
+            is_outdated = false;
+        }
+        if is_outdated {
             return false;
         }
         let bits = view.ring.bits();

@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::state::RepairState;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, VNode};
 use crate::view::ClusterView;
 
@@ -30,7 +29,6 @@ impl RepairState {
             && !self.wounds.touch(group.vnode)
             && self.scheduler.votes(group.vnode)
             && !self.is_relieved
-            && !is_planted(Planted::MoveIgnoresReserve)
     }
 }
 

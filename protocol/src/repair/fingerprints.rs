@@ -100,7 +100,10 @@ impl Fingerprints {
     pub(crate) fn write(&mut self, group: ReplicaGroup, token: Token) {
         let bits = self.bits;
         let Some(tree) = self.tree(group) else { return };
-        if !tree.leaves.is_empty() && !is_planted(Planted::WriteKeepsLeaf) {
+        if is_planted(Planted::WriteKeepsLeaf) {
+            return;
+        }
+        if !tree.leaves.is_empty() {
             tree.leaves[place_of(token, bits, tree.level) as usize].change();
         }
     }

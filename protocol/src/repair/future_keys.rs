@@ -18,7 +18,6 @@ use crate::event::ScannedObject;
 use crate::key_queue;
 use crate::limits::{PEER_WAIT_MAX, RETIMES_AT_ONCE};
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::shard_state::context::Context;
 use operation::Retime;
 
@@ -36,7 +35,7 @@ pub(super) fn on_found(found: ScannedObject, cx: &mut Context<'_>) {
     let Some(keyspace) = view.keyspace(found.key.keyspace()).filter(|_| !view.is_gone(found.purge_at)) else { return };
     let retimed = view.retimed(found.key.keyspace(), stored);
     search.found.add(&found.key, keyspace.policy, retimed.as_ref().unwrap_or(stored).latest(), cx.now.wall);
-    if retimed.is_some() && !is_planted(Planted::CorrectionNotStored) {
+    if retimed.is_some() {
         search.queued.push_back(found.key);
         search.unstored += 1;
     }

@@ -29,7 +29,6 @@ use crate::encoding::fields;
 use crate::limits::FORMER_LIVES_MAX;
 use crate::membership::own_vnodes;
 use crate::node::ShardIndex;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, VNode, VNodeBits};
 use crate::ticket::Lsn;
 
@@ -114,8 +113,10 @@ impl History {
                 continue;
             }
             for &(group, lineage) in groups {
-                let lineage = lineage.or_else(|| self.draw()).filter(|lineage| *lineage != self.vnode_lineage(vnode));
-                self.lineages.extend(lineage.map(|lineage| (group, lineage)));
+                let lineage = lineage.unwrap_or_else(|| self.draw());
+                if lineage != self.vnode_lineage(vnode) {
+                    self.lineages.insert(group, lineage);
+                }
             }
         }
     }
@@ -228,15 +229,14 @@ impl History {
     /// Gives `vnode` a new lineage ID (generation number). This invalidates all repair cursors that other replicas hold
     /// for the vnode.
     pub(super) fn draw_lineage(&mut self, vnode: VNode) {
-        let Some(lineage) = self.draw() else { return };
+        let lineage = self.draw();
         self.of(vnode).into_iter().for_each(|history| history.lineage = lineage);
         self.lineages.retain(|group, _| group.vnode != vnode);
     }
 
-    fn draw(&mut self) -> Option<u64> {
+    fn draw(&mut self) -> u64 {
         self.drawn += 1;
-        let lineage = xxhash_rust::xxh3::xxh3_64_with_seed(&self.drawn.to_le_bytes(), self.life);
-        (!is_planted(Planted::CursorOutlivesFill)).then_some(lineage)
+        xxhash_rust::xxh3::xxh3_64_with_seed(&self.drawn.to_le_bytes(), self.life)
     }
 
     pub(super) fn vnode_lineage(&self, vnode: VNode) -> u64 {
@@ -258,7 +258,7 @@ impl History {
     /// objects of `group`, or `None` if the cursor is invalid.
     pub(super) fn since(&self, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
         let former = || self.former.iter().find(|former| former.name == cursor.life);
-        let is_current = cursor.life == self.life || is_planted(Planted::CursorOutlivesRollback);
+        let is_current = cursor.life == self.life;
         let shared = if is_current { cursor.upto } else { cursor.upto.min(former()?.upto) };
         (cursor.lineage == self.lineage(group)).then_some(shared)
     }

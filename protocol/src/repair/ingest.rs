@@ -42,7 +42,7 @@ pub(crate) mod state;
 
 use std::collections::BTreeSet;
 
-use super::cursors::{Naming, PullPosition, ReplicaCursor};
+use super::cursors::{Naming, PullPosition};
 use super::messages::{CursorBase, RepairCursor, StoredRecords};
 use super::record_check::RecordChunk;
 use super::scheduler::PullTask;
@@ -53,7 +53,6 @@ use crate::limits::FILL_SLOTS;
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::operations::in_flight::InFlight;
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ring::{ReplicaGroup, VNode};
 use crate::shard_state::context::Context;
@@ -127,11 +126,6 @@ pub(super) fn take_page(
     let rested = repair.rate_limiter.spend_import(bytes, is_serving, now);
     write_next(cx);
     rested
-}
-
-/// The planted bug `FillCursorSavedFirst`.
-pub(super) fn save_cursor_early(task: PullTask, proof: Option<ReplicaCursor>, cx: &mut Context<'_>) {
-    cx.state.repair.scheduler.set_proof(task.group, task.source, proof);
 }
 
 /// Passes the next queued step of an import to the store, unless that is busy with a bulk change.
@@ -234,12 +228,10 @@ pub(crate) fn import_copy(pages: Vec<(ReplicaGroup, Vec<KeyedObject>)>, cx: &mut
 
 /// Invalidates all that says that the objects of `vnode` have log records, or came from a fill.
 fn end_history(vnode: VNode, cx: &mut Context<'_>) {
-    if !is_planted(Planted::CursorOutlivesCopy) {
-        let repair = &mut cx.state.repair;
-        repair.history.draw_lineage(vnode);
-        repair.history.forget_bases(vnode);
-        repair.ingest.distrust(vnode);
-    }
+    let repair = &mut cx.state.repair;
+    repair.history.draw_lineage(vnode);
+    repair.history.forget_bases(vnode);
+    repair.ingest.distrust(vnode);
 }
 
 /// Handles the end of a bulk write. `is_whole` is false if it has failed. Returns true if the stored keys may have changed.

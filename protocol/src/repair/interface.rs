@@ -15,7 +15,6 @@ use crate::limits::{FILL_PAGE_BYTES_SERVING, OBJECTS_ANSWER_BYTES};
 use crate::membership::Membership;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, VNode};
 use crate::shard_state::context::Context;
 use crate::stats::Stats;
@@ -210,8 +209,9 @@ impl RepairState {
 
     /// True if repair does not hold up the next sweep. `is_running` tells whether an operation is in progress.
     pub(crate) fn is_settled(&self, is_running: impl Fn(Ticket) -> bool) -> bool {
-        (self.is_whole() && self.scheduler.has_heard_all() || is_planted(Planted::FillSpansSweeps))
-            && (self.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
+        self.is_whole()
+            && self.scheduler.has_heard_all()
+            && self.hints.is_empty()
             && !self.begun_before.iter().copied().any(is_running)
     }
 

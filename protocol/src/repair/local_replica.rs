@@ -3,7 +3,6 @@
 use super::messages::RepairCursor;
 use super::state::RepairState;
 use crate::node::NodeId;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, VNode};
 use crate::ticket::Lsn;
 use crate::view::ClusterView;
@@ -25,13 +24,13 @@ impl<'a> LocalReplica<'a> {
     /// nodes have copies.
     #[inline]
     pub(crate) fn is_recovering(self, group: ReplicaGroup, token: Token) -> bool {
-        1 < group.copies.most() && self.repair.wounds.covers(group.vnode, token) && !is_planted(Planted::WoundedAnswers)
+        1 < group.copies.most() && self.repair.wounds.covers(group.vnode, token)
     }
 
     /// True if this replica must not serve some keys of the group, because it has lost data there that repair has not
     /// restored yet.
     pub(crate) fn is_recovering_in(self, group: ReplicaGroup) -> bool {
-        1 < group.copies.most() && self.repair.wounds.touch(group.vnode) && !is_planted(Planted::WoundedAnswers)
+        1 < group.copies.most() && self.repair.wounds.touch(group.vnode)
     }
 
     /// True if this replica must not serve some keys of a group that it has in the current ring, and that `is_wanted`.

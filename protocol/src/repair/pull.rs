@@ -32,13 +32,12 @@ use crate::limits::{
 };
 use crate::node::PeerShard;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::ring::ReplicaGroup;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use ending::{postpone, take};
-use operation::{Opening, Passes, Phase, Pull, PullStage};
+use operation::{Passes, Phase, Pull, PullStage};
 use requests::Step;
 
 pub(crate) use changes::on_changes;
@@ -239,7 +238,6 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
             return pull.send_request(PeerMessage::WantPage { ticket, group, ask }, cx);
         }
         Step::Settle => return ending::settle(own_ticket, operations, cx),
-        Step::Leave if is_planted(Planted::FilledBeforeStored) => return ending::end(own_ticket, operations, cx),
         Step::Leave => return ending::leave(own_ticket, operations, cx),
         Step::Yield => return ending::suspend(own_ticket, operations, cx),
     };

@@ -25,7 +25,6 @@ use crate::limits::{PULLS_MAX, REGISTER_TRY_MAX};
 use crate::membership::own_vnodes;
 use crate::node::NodeId;
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, ReplicaGroup, TokenRange, VNode};
 use crate::stats::RepairCounters;
 use crate::ticket::{Lsn, Ticket};
@@ -285,7 +284,7 @@ impl RepairState {
         let is_only_copy = group.copies.ring.min(view.ring.copies_max()) == 1 && view.is_present(group);
         let has_loss =
             || self.wounds.recorded.iter().any(|lost| lost.first <= tokens.last && tokens.first <= lost.last);
-        let lacks_only_copy = is_only_copy && has_loss() && !is_planted(Planted::SoleLossMoves);
+        let lacks_only_copy = is_only_copy && has_loss();
         !self.wounds.touch(group.vnode) && !lacks_only_copy
     }
 

@@ -18,7 +18,6 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use super::change_scan::ChangeScan;
 use super::cursors::RelayedCursors;
 use super::messages::SourceState;
 use super::rate_limiter::RepairTraffic;
@@ -100,8 +99,12 @@ pub(super) fn begin_own(task: Task, operations: &mut InFlight, cx: &mut Context<
 /// have other keyspaces or tokens than its group has now, and is dropped. A scan for this shard then asks again, and a peer
 /// is refused.
 fn take_awaited<'a>(ticket: Ticket, operations: &'a mut InFlight, cx: &mut Context<'_>) -> Option<&'a mut StoreScan> {
-    let is_outdated = matches!(operations.get_mut(ticket), Some(Operation::StoreScan(scan)) if scan.is_outdated(cx));
-    if is_outdated && !is_planted(Planted::OutdatedPageCached) {
+    let mut is_outdated =
+        matches!(operations.get_mut(ticket), Some(Operation::StoreScan(scan)) if scan.is_outdated(cx));
+    if is_planted(Planted::OutdatedPageCached) {
+        is_outdated = false;
+    }
+    if is_outdated {
         probe::reach(Probe::OutdatedPageDropped);
         go_on(ticket, operations, cx);
         return None;
@@ -195,12 +198,6 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             Task::Trim | Task::FindFuture => None,
             _ => cx.state.repair.keyspaces_among(cx.members.view(), store_scan.group.copies),
         };
-        if is_planted(Planted::HintsReadNeighbours)
-            && matches!(store_scan.requester, ScanRequester::Peer(_))
-            && !cx.members.view().is_replica(store_scan.group)
-        {
-            return cx.scan(ticket, ranges, true);
-        }
         let whole = store_scan.task.reads_objects();
         probe::reach(if whole { Probe::ObjectPageRequested } else { Probe::DigestPageRequested });
         return cx.effects.push(match (keyspaces, store_scan.task.since()) {
@@ -268,9 +265,7 @@ fn end_own(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
 
 impl StoreScan {
     fn is_outdated(&self, cx: &Context<'_>) -> bool {
-        let is_planted_bug =
-            matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::OutdatedScanAnswered);
-        self.epoch != cx.members.epoch() && !is_planted_bug
+        self.epoch != cx.members.epoch()
     }
 
     /// True if the current step has read all its token ranges, but the scan needs a further step.
@@ -378,9 +373,7 @@ impl StoreScan {
     /// Processes one scanned object according to the scan's purpose (`task`), for example by adding it to a digest or
     /// to an answer. Returns false if the scan must stop at this object.
     fn note(&mut self, found: ScannedObject, bits: VNodeBits, cx: &mut Context<'_>) -> bool {
-        let gives_nothing =
-            matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::WoundedGivesNothing);
-        if gives_nothing && !self.source_state.is_whole || cx.members.view().is_gone(found.purge_at) {
+        if cx.members.view().is_gone(found.purge_at) {
             return true;
         }
         if let Some(object) = &found.object {

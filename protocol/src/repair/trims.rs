@@ -37,7 +37,10 @@ use state::TrimPass;
 pub(super) fn is_needed(cx: &Context<'_>) -> bool {
     let view = cx.members.view();
     let is_delayed = view.site.unconfirmed(view.sweeps.latest.epoch).next().is_some();
-    is_delayed && view.site.is_primary() && !cx.state.is_stopping && !is_planted(Planted::ExpiredValuesKept)
+    if is_planted(Planted::ExpiredValuesKept) {
+        return false;
+    }
+    is_delayed && view.site.is_primary() && !cx.state.is_stopping
 }
 
 /// Begins a pass if one is due. Returns true if so; the caller then starts its scan.
@@ -52,7 +55,7 @@ pub(super) fn begin_pass(cx: &mut Context<'_>) -> bool {
     let time = agreed_time(cx);
     let trims = &mut cx.state.trims;
     let Some((_, earlier)) = trims.noted.replace((cx.now.instant, time)) else { return false };
-    let upto = if is_planted(Planted::TrimTrustsOneMoment) { time } else { time.min(earlier) };
+    let upto = time.min(earlier);
     trims.pass = (cx.members.view().sweeps.latest.time < upto).then(|| TrimPass { upto, ..TrimPass::default() });
     trims.pass.is_some()
 }

@@ -13,7 +13,6 @@ pub(crate) mod state;
 use super::state::RepairState;
 use crate::effect::Effect;
 use crate::limits::DAMAGED_KEYS_MAX;
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ring::{ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::shard_state::context::Context;
@@ -58,7 +57,7 @@ pub(super) fn replace_lost_bound(vnode: VNode, cx: &mut Context<'_>) {
 /// before the pull.
 pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
-    let is_whole = repair.scheduler.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
+    let is_whole = repair.scheduler.owing(vnode).next().is_none();
     if is_whole && let Some(ranges) = repair.wounds.ranges.remove(&vnode) {
         repair.counters.vnodes_healed += 1;
         repair.wounds.wide.remove(&vnode);

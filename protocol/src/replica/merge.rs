@@ -136,7 +136,7 @@ impl Merge {
             }
             Some(LoadResult::Object { object, lsn }) => {
                 let overwrites =
-                    matches!(self.merge_source, MergeSource::Pull(_)) && is_planted(Planted::PullOverwrites);
+                    is_planted(Planted::PullOverwrites) && matches!(self.merge_source, MergeSource::Pull(_));
                 let merged = match overwrites {
                     true => self.object.clone(),
                     false if self.policy == ConflictPolicy::Register => match self.meet(object, cx) {
@@ -200,10 +200,6 @@ impl Merge {
             | MergeSource::WriteBack(_)
             | MergeSource::Standby(_) => None,
         };
-        if is_planted(Planted::RefusedCopyCounts) {
-            self.merge_source.reply(Ok(()), cx);
-            return Progress::Settled;
-        }
         cx.state.registers.queue_settling(pull, self.key.clone());
         Progress::Settled
     }

@@ -13,7 +13,6 @@ use crate::limits::{
 use crate::node::PeerShard;
 use crate::operations::answers;
 use crate::operations::in_flight::InFlight;
-use crate::planted::{Planted, is_planted};
 use crate::register::acceptor;
 use crate::register::voting::{Ask, Asker};
 use crate::repair::read_repair;
@@ -53,7 +52,6 @@ pub(super) fn on_message(
 fn refuse_by_epoch((from, epoch): (PeerShard, u64), message: &PeerMessage, cx: &mut Context<'_>) -> bool {
     let refusal = Refusal::EpochTooOld;
     let answer = match *message {
-        _ if is_planted(Planted::OldEpochServedAfterSplit) => return false,
         PeerMessage::Compare { ticket, .. }
         | PeerMessage::Want { ticket, .. }
         | PeerMessage::WantChanges { ticket, .. }

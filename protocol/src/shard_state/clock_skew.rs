@@ -27,7 +27,6 @@ use crate::limits::{
 };
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
-use crate::planted::{Planted, is_planted};
 use crate::wire::peer::Stamp;
 
 /// The estimate of one peer's clock.
@@ -99,9 +98,6 @@ impl PeerClock {
     fn offset_micros(&self, now: Now) -> i64 {
         let own = origin_micros(now.wall, now.instant);
         let lower = self.origin_micros.max(self.origin_micros_before) - own;
-        if is_planted(Planted::QueueTakenForOffset) {
-            return lower;
-        }
         lower.max((self.origin_micros_max - own).min(0))
     }
 
@@ -136,7 +132,7 @@ impl ClockSkew {
     /// peers. A limited time is still far from all of them, so [`ClockSkew::is_ours_off`] holds for it.
     #[inline]
     pub(crate) fn credible(&self, now: Now) -> Now {
-        if now.wall <= self.credible_until || self.peers.is_empty() || is_planted(Planted::ClockStepIsBelieved) {
+        if now.wall <= self.credible_until || self.peers.is_empty() {
             return now;
         }
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);

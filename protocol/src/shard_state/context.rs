@@ -161,7 +161,6 @@ impl Context<'_> {
     pub(crate) fn is_get_stuck(&self, plan: &Plan, begun: Instant, next: usize) -> bool {
         stuck_at(begun, plan.deadline) <= self.now.instant
             && self.rank_at(plan, next).is_far_below(self.now.instant - begun)
-            && !is_planted(Planted::StuckGetNeedsBudget)
     }
 
     /// When a get that the budget has denied its hedge tries again: after twice the time, because the useful hedges of
@@ -331,7 +330,7 @@ impl Context<'_> {
         match object.expires_at() {
             None => Ok(object),
             Some(_) if self.state.clock_skew.is_ours_off(self.now) => Err(Refusal::ClockSkew),
-            Some(expiry) if self.now.wall < expiry || is_planted(Planted::ExpiredIsServed) => Ok(object),
+            Some(expiry) if self.now.wall < expiry => Ok(object),
             Some(_) => Ok(object.at(self.now.wall, &mut self.state.arena)),
         }
     }
@@ -417,7 +416,10 @@ impl CoreState {
     fn lacks_quorum(&self, members: &Membership, now: Now) -> bool {
         let (view, far) = (members.view(), self.clock_skew.far_peers(now));
         let reaches_all = view.ring.nodes().iter().all(|node| node.id == view.me || members.reach().is_whole(node.id));
-        if reaches_all && far.is_empty() || is_planted(Planted::MissingQuorumUnreported) {
+        if is_planted(Planted::MissingQuorumUnreported) {
+            return false;
+        }
+        if reaches_all && far.is_empty() {
             return false;
         }
         let answers = |vnode, node| match node == view.me {

@@ -54,7 +54,10 @@ impl Durability {
     /// True if log record `lsn` is durable, so that replies may depend on it.
     #[inline]
     pub(crate) fn is_durable(&self, lsn: Lsn) -> bool {
-        lsn <= self.durable || is_planted(Planted::AckBeforeDurable)
+        if is_planted(Planted::AckBeforeDurable) {
+            return true;
+        }
+        lsn <= self.durable
     }
 
     /// Queues `waiter` until log record `lsn` is durable. The queue is sorted by log sequence number. A write waits for

@@ -22,7 +22,10 @@ pub(crate) struct FirstContact {
 
 impl FirstContact {
     pub(crate) fn awaited() -> FirstContact {
-        FirstContact { is_awaited: !is_planted(Planted::FirstContactSkipped), ..FirstContact::default() }
+        if is_planted(Planted::FirstContactSkipped) {
+            return FirstContact::default();
+        }
+        FirstContact { is_awaited: true, ..FirstContact::default() }
     }
 
     #[inline]

@@ -99,7 +99,7 @@ impl ShardClock {
     /// True if stored objects may be later than the next dot.
     #[inline]
     pub(crate) fn is_rewound(&self) -> bool {
-        self.clock.last() < self.rewound_from && !is_planted(Planted::RewoundClockWritesBlindly)
+        self.clock.last() < self.rewound_from
     }
 
     pub(crate) fn actor(&self) -> ActorId {
@@ -125,7 +125,7 @@ impl ShardClock {
     /// Records that this shard has delivered a hint to a key's replicas and deleted its own copy. The shard then has no
     /// trace of any writes that it coordinated for that key.
     pub(crate) fn hand_over(&mut self) {
-        self.has_handed_over = !is_planted(Planted::FallbackForgetsItsDots);
+        self.has_handed_over = true;
     }
 
     /// Prepares this shard to coordinate a write as a fallback node. If the shard has delivered and deleted hints, it
@@ -244,7 +244,7 @@ impl ShardClock {
     }
 
     fn is_lagging(&self) -> bool {
-        HLC_BOUND_LATE_AFTER <= self.lag && !is_planted(Planted::BoundIgnoresSlowDisk)
+        HLC_BOUND_LATE_AFTER <= self.lag
     }
 
     /// True if all log syncs have been slow for some seconds. A single slow sync does not count.

@@ -36,7 +36,6 @@ use super::{CopyOutcome, RingCoverage, StandbyReply};
 use crate::causality::Hlc;
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ring::TokenRange;
 use crate::topology::site::{LinkStage, PrimaryLink};
@@ -312,9 +311,6 @@ impl StandbyFollower {
     /// The time up to which most keepers let this member copy (invariant 8). If three keepers allow 12 s, 11 s and 7 s,
     /// that is 11 s.
     fn lease(&self) -> Hlc {
-        if is_planted(Planted::CopyNeedsNoLease) {
-            return Hlc(u64::MAX);
-        }
         let mut leases: Vec<Hlc> = self.answers.values().map(|(answer, _)| answer.lease).collect();
         leases.sort_unstable_by(|one, other| other.cmp(one));
         leases.get(self.own.keepers().len() / 2).copied().unwrap_or_default()

@@ -126,7 +126,10 @@ impl BatchCopy {
         let Some(task) = self.task.take().and_then(|task| cx.state.standby.tasks.get_mut(&task)) else { return };
         task.open -= 1;
         // Invariant 2: the follower advances its cursor over all objects that the task does not return.
-        if self.plan.quorum.is_reached() || is_planted(Planted::FailedCopyCounts) {
+        if is_planted(Planted::FailedCopyCounts) {
+            return;
+        }
+        if self.plan.quorum.is_reached() {
             cx.state.standby.counters.standby_objects_copied += self.objects.len() as u64;
         } else {
             task.failed.extend_from_slice(&self.objects);

@@ -28,7 +28,6 @@ use crate::event::Imported;
 use crate::limits::{OBJECT_BYTES_MAX, PEER_WAIT_MAX};
 use crate::object::{EncodedObject, KeyedObject};
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair;
 use crate::replica;
@@ -154,7 +153,7 @@ fn import_or_merge(batches: Vec<GatheredBatch>, operations: &mut InFlight, cx: &
 /// Handles the end of the store's bulk write, if that is an import of batches. `is_whole` is false if it has failed.
 pub(crate) fn on_imported(is_whole: bool, imported: &Imported, operations: &mut InFlight, cx: &mut Context<'_>) {
     let is_exact = is_whole && !imported.has_rejected && !imported.hides_more;
-    let mut hidden = if is_planted(Planted::CopyStaysHidden) { Vec::new() } else { imported.hidden.clone() };
+    let mut hidden = imported.hidden.clone();
     hidden.sort_unstable();
     for ticket in core::mem::take(&mut cx.state.standby.importing) {
         let Some(Operation::StandbyBatch(batch)) = operations.get_mut(ticket) else { continue };

@@ -9,8 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::causality::Hlc;
 use crate::encoding::{Field, Reader, fields};
-use crate::topology::Topology;
-use crate::topology::history::{SiteHistory, Term, TermCause};
+use crate::topology::history::{SiteHistory, Term};
 use crate::topology::site::{Release, Site};
 
 /// The first byte of a [`standing_query`].

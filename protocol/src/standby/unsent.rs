@@ -121,7 +121,7 @@ impl Topology {
     /// The keyspaces that `rejoin` compares and follows, given this cluster's `history`. Empty for all.
     pub fn rejoined_keyspaces(&self, history: &SiteHistory) -> Vec<String> {
         let followed = self.site.link().map_or(&history.followed, |link| &link.keyspaces);
-        if is_planted(Planted::RejoinFollowsAll) { Vec::new() } else { followed.clone() }
+        followed.clone()
     }
 }
 
@@ -167,7 +167,7 @@ impl UnsentRules {
         let UnsentRules { policy, now, .. } = *self;
         // Another keyspace may have another policy, and has seen none of these writes.
         let held = held.filter(|_| !self.is_recreated);
-        if held.is_none() && is_planted(Planted::RejoinTrustsAbsence) {
+        if is_planted(Planted::RejoinTrustsAbsence) && held.is_none() {
             return None;
         }
         let Some(own) = own else {
@@ -182,7 +182,7 @@ impl UnsentRules {
         let differs = held.is_some_and(|held| !live_values(own, now).eq(live_values(held, now)));
         if !(lacks(held, own, policy, now) || differs && written.is_some_and(is_later)) {
             // Only siblings tell whether the later write has seen this one.
-            let is_copied = version_time(own) < self.copied_before && !is_planted(Planted::CopiedValuesMixed);
+            let is_copied = version_time(own) < self.copied_before;
             let kind = if is_copied { UnsentKind::Copied } else { UnsentKind::Replaced };
             return (has_value && differs && policy != ConflictPolicy::Siblings).then_some(kind);
         }
@@ -211,7 +211,7 @@ impl UnsentRules {
     /// The ballot under which a register that the new primary has not written got its state. A read, or a change whose
     /// condition fails, raises the register's ballot there without writing it.
     fn written_register(&self, held: &EncodedObject) -> Option<Ballot> {
-        let record = RegisterRecord::of(held).filter(|_| !is_planted(Planted::RefusedChangeIsWrite))?;
+        let record = RegisterRecord::of(held)?;
         let is_own = |ballot: Ballot| self.shared_until < ballot.dot.hlc;
         if record.value.is_some() {
             return Some(record.written).filter(|written| !is_own(*written));
@@ -242,7 +242,6 @@ mod tests {
     use super::*;
     use crate::causality::{ActorId, Dot};
     use crate::object::SiblingKind;
-    use crate::planted::plant;
     use crate::register::record::Remembered;
 
     /// The promotion was at second 1,000, and nothing is purged.
@@ -331,12 +330,8 @@ mod tests {
     #[test]
     fn a_replaced_value_from_before_the_end_of_the_copy_is_kept_apart() {
         let rules = UnsentRules { copied_before: second(900), ..rules(ConflictPolicy::Lww) };
-        let judge = || [899, 900].map(|at| rules.judge(Some(&value(at)), Some(&value(2000))));
-        assert_eq!(judge(), [Some(UnsentKind::Copied), Some(UnsentKind::Replaced)]);
-        plant(Some(Planted::CopiedValuesMixed));
-        let judged = judge();
-        plant(None);
-        assert_eq!(judged, [Some(UnsentKind::Replaced); 2]);
+        let judged = [899, 900].map(|at| rules.judge(Some(&value(at)), Some(&value(2000))));
+        assert_eq!(judged, [Some(UnsentKind::Copied), Some(UnsentKind::Replaced)]);
     }
 
     #[test]
@@ -356,10 +351,6 @@ mod tests {
         assert_eq!(judge(&deleted, register(Some(1), 2000, Verdict::Conflict)), Some(UnsentKind::Deleted));
         assert_eq!(judge(&paid, register(Some(900), 2000, Verdict::Conflict)), None);
         assert_eq!(judge(&paid, register(Some(2000), 2000, Verdict::Done)), Some(UnsentKind::Replaced));
-        plant(Some(Planted::RefusedChangeIsWrite));
-        let judged = judge(&paid, register(Some(1), 2000, Verdict::Conflict));
-        plant(None);
-        assert_eq!(judged, Some(UnsentKind::Replaced));
         assert_eq!(judge(&paid, register(None, 2000, Verdict::Done)), Some(UnsentKind::Replaced));
     }
 

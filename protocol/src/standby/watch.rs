@@ -119,7 +119,7 @@ impl SiteVerdict {
 
     /// The verdict of a node that starts as a primary or not, with `history`.
     pub fn at_start(is_primary: bool, history: &SiteHistory) -> SiteVerdict {
-        let asks = is_primary && !history.sites.is_empty() && !is_planted(Planted::WritesBeforeAsking);
+        let asks = is_primary && !history.sites.is_empty();
         if asks { SiteVerdict::Asking } else { SiteVerdict::Clear }
     }
 }
@@ -321,7 +321,9 @@ impl SiteWatch {
         let later = trusted.map(|(site, answer)| (site, &answer.standing)).filter(
             |(_, SiteStanding { history: theirs, .. })| theirs.is_related(history) && theirs.latest().replaces(&term),
         );
-        let later = later.filter(|_| !is_planted(Planted::ReplacedPrimaryWrites));
+        if is_planted(Planted::ReplacedPrimaryWrites) {
+            return None;
+        }
         later.max_by_key(|(_, standing)| (standing.history.latest().rank(), standing.is_primary))
     }
 
@@ -355,7 +357,7 @@ impl SiteWatch {
         let is_here = standing.contacts.followed_at.iter().any(|address| contacts.addresses.contains(address));
         // A site that follows nobody may be a former primary, which reports how far this one had copied.
         let is_elsewhere = !standing.contacts.followed_at.is_empty() && !is_here;
-        has_copied && is_elsewhere && !is_heard && answer.is_trusted && !is_planted(Planted::TwinUnnoticed)
+        has_copied && is_elsewhere && !is_heard && answer.is_trusted
     }
 }
 

@@ -318,7 +318,11 @@ impl Agreement {
         now: Instant,
         actions: &mut Vec<AgreementAction>,
     ) -> bool {
-        let (known, promised) = (self.durable_state.topology.epoch, self.durable_state.vote.promised);
+        let known = self.durable_state.topology.epoch;
+        let mut promised = self.durable_state.vote.promised;
+        if is_planted(Planted::KeeperForgetsItsPromise) {
+            promised = TopologyBallot::default();
+        }
         self.latest = self.latest.max(ballot);
         if AGREE_ANSWERS_MAX <= self.waiting.len() {
             return false;
@@ -330,10 +334,7 @@ impl Agreement {
             actions.push(AgreementAction::Send(from, AgreementMessage::Wanted { epoch: known }));
         } else if epoch < recovery {
             self.end_recovery(now, actions);
-        } else if ballot < promised
-            && (!is_recovery || epoch == recovery)
-            && !is_planted(Planted::KeeperForgetsItsPromise)
-        {
+        } else if ballot < promised && (!is_recovery || epoch == recovery) {
             actions.push(AgreementAction::Send(from, AgreementMessage::Refused { epoch, ballot, promised }));
         } else {
             let Some(own) = self.durable_state.topology.member(self.me) else { return false };
@@ -421,7 +422,7 @@ impl Agreement {
                     self.build_on(topology, actions);
                 }
             }
-            Some((taken, topology)) if proposal.taken < taken && !is_planted(Planted::ProposerIgnoresOthers) => {
+            Some((taken, topology)) if proposal.taken < taken => {
                 probe::reach(Probe::ProposalTakenOver);
                 (proposal.taken, proposal.topology) = (taken, topology);
             }

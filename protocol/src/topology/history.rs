@@ -13,7 +13,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::causality::Hlc;
 use crate::encoding::{fields, kinds};
-use crate::planted::{Planted, is_planted};
 use crate::standby::limits::{KNOWN_SITES_MAX, LINK_ADDRESSES_MAX, TERMS_MAX};
 use crate::wire::site_fields::FeedHandover;
 
@@ -117,8 +116,7 @@ impl SiteHistory {
     pub fn has_common_past(&self, other: &SiteHistory) -> bool {
         let names_primary = |one: &SiteHistory, of: &SiteHistory| of.terms.iter().any(|term| one.names(term.primary));
         let has_one_founder = self.founder().zip(other.founder()).is_none_or(|(own, theirs)| own == theirs);
-        names_primary(self, other)
-            && (names_primary(other, self) && has_one_founder || is_planted(Planted::NewStandbyIsRelated))
+        names_primary(self, other) && (names_primary(other, self) && has_one_founder)
     }
 
     /// The primary of the first term. It is unknown if the history was first stored after a switch.

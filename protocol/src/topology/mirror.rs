@@ -15,7 +15,6 @@
 use super::site::{LinkStage, PrimaryLink, Release, Site, SiteError, SiteRole};
 use super::{ChangeError, Sweeps, Topology, TopologyOptions};
 use crate::causality::Hlc;
-use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
 use crate::view::{Keyspace, KeyspaceOptions};
 use crate::wire::request::Level;
@@ -48,8 +47,8 @@ impl Topology {
         }
         // A former primary has lost its standbys anyway.
         let other = self.site.enrolled().find(|standby| standby.cluster_id != primary.cluster_id);
-        let is_former = self.is_replaced() && !is_planted(Planted::StandbyBlocksRejoin)
-            || primary.site.promotion.is_some_and(|promotion| promotion.former == self.cluster_id);
+        let is_former =
+            self.is_replaced() || primary.site.promotion.is_some_and(|promotion| promotion.former == self.cluster_id);
         match other {
             Some(standby) if !is_former => Err(SiteError::HasStandbys { address: standby.address.clone() }),
             Some(_) | None => Ok(()),
@@ -136,10 +135,8 @@ impl Topology {
         self.drop_replaced_keyspaces(primary)?;
         self.take_keyspaces(primary)?;
         // Invariants 6 and 8 of `crate::standby`: after a takeover, a ballot must win against each copied one.
-        if !is_planted(Planted::TakeoverKeepsBallots) {
-            self.site.ballot_base = self.site.ballot_base.max(primary.site.next_ballot_base(primary.epoch));
-        }
-        if self.has_keys() && !(is_planted(Planted::StandbyKeepsUsers) && primary.access.users.is_empty()) {
+        self.site.ballot_base = self.site.ballot_base.max(primary.site.next_ballot_base(primary.epoch));
+        if self.has_keys() {
             let was_open = self.access.allows_anonymous;
             self.access = self.access.following(&primary.access).ok_or(SiteError::NoKeys)?;
             self.access.allows_anonymous &= was_open;
@@ -154,7 +151,7 @@ impl Topology {
     /// Drops the keyspaces that the primary has dropped, also if it has another one of the same name.
     fn drop_replaced_keyspaces(&mut self, primary: &Topology) -> Result<(), ChangeError> {
         let is_replaced = |(name, own): &&(String, u64)| match primary.site.keyspace_id_of(name) {
-            Some(current) => current != *own && !is_planted(Planted::KeyspaceIdsIgnored),
+            Some(current) => current != *own,
             None => true,
         };
         let names: Vec<String> =

@@ -62,7 +62,6 @@ use crate::access::{Access, NodeKey};
 use crate::encoding::{DecodeError, Field, Reader, fields};
 use crate::limits::MEMBERS_KEEPING_MAX;
 use crate::node::NodeId;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{Ring, RingError, RingNode, VNodeBits};
 use crate::view::{ClusterView, Keyspace};
 use std::collections::BTreeSet;
@@ -393,9 +392,6 @@ impl Topology {
     /// that was removed from the cluster.
     #[must_use]
     pub fn without_secrets(&self) -> Topology {
-        if is_planted(Planted::SecretsTold) {
-            return self.clone();
-        }
         let access = if self.has_keys() { Access::closed() } else { Access::default() };
         Topology { access, quotas: Quotas::default(), site: self.site.without_login(), ..self.clone() }
     }

@@ -383,7 +383,10 @@ impl Site {
     /// False for a standby that may lack keys of any age. Its backup would count as good, and restore too little.
     pub fn may_be_backed_up(&self) -> bool {
         let has_lost_copies = self.link().is_some_and(|link| link.has_lost_copies);
-        !self.is_copying() && !has_lost_copies || is_planted(Planted::IncompleteCopyBackedUp)
+        if is_planted(Planted::IncompleteCopyBackedUp) {
+            return true;
+        }
+        !self.is_copying() && !has_lost_copies
     }
 
     /// The number that stands for this cluster's `epoch` in ballots. It is higher than all numbers of earlier terms.

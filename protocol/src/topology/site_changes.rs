@@ -49,7 +49,6 @@ use super::site::{
 use super::{ChangeError, Topology, TopologyChange};
 use crate::causality::Hlc;
 use crate::node::NodeId;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{TokenRange, VNode};
 use crate::standby::limits::LINK_ADDRESSES_MAX;
 use crate::view::Keyspace;
@@ -191,7 +190,7 @@ impl Topology {
             factors.iter().any(|copies| copies / 2 < nodes.iter().take(*copies).filter(is_lost).count())
         });
         if let SiteRole::Standby(link) = &mut self.site.role {
-            link.has_lost_copies |= has_lost_most && !is_planted(Planted::RecoveredStandbyFollows);
+            link.has_lost_copies |= has_lost_most;
         }
         Ok(())
     }

@@ -6,7 +6,6 @@ use super::Topology;
 use super::history::{SiteHistory, Term, TermCause};
 use super::site::{LinkStage, Promotion, SiteChange, SiteError, SiteRole, Succession};
 use crate::causality::Hlc;
-use crate::planted::{Planted, is_planted};
 use crate::standby::standing::SiteStanding;
 
 /// `rondo standby promote` or `rondo standby detach`.
@@ -105,9 +104,9 @@ impl Topology {
                 return Err(SiteError::SuccessorAnswers { address: address_of(primary) });
             }
         }
-        let is_partial = !link.keyspaces.is_empty() && !is_planted(Planted::PartialCopyTakesOver);
+        let is_partial = !link.keyspaces.is_empty();
         let is_forgotten = related().any(|it| it.is_primary && it.forgotten.contains(&self.cluster_id));
-        let is_separate = command.detaches || is_partial || is_forgotten && !is_planted(Planted::DrillTakesOver);
+        let is_separate = command.detaches || is_partial || is_forgotten;
         Ok(WritePlan::TakeOver(TakeOverPlan { is_separate, is_detached: command.detaches || is_partial, term }))
     }
 

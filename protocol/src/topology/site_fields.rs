@@ -37,11 +37,15 @@ impl Site {
         let has_had_link = self.is_used() && (self.is_primary() || !self.standbys.is_empty());
         related.extend((related.is_empty() && has_had_link).then_some(cluster_id));
         let feeds = history.feeds.filter(|_| self.is_primary());
-        let began = history.term_of(self, cluster_id).began;
-        let began = if is_planted(Planted::TermUnreported) { Default::default() } else { began };
+        let mut began = history.term_of(self, cluster_id).began;
+        let mut term = if is_lone_copy || is_twin { 0 } else { self.term };
+        if is_planted(Planted::TermUnreported) {
+            began = Default::default();
+            term = 0;
+        }
         SiteFields {
             role,
-            term: if is_lone_copy || is_twin || is_planted(Planted::TermUnreported) { 0 } else { self.term },
+            term,
             since_offset: SINCE_OF_ALL_SITES | self.ballot_base,
             related,
             term_facts: Some(TermFacts { began, is_separate: history.is_separate() || is_twin, feeds }),

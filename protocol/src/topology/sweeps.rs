@@ -45,9 +45,8 @@
 //!
 //! The remaining conditions span several nodes, so the simulator checks the result. Its checker `deleted` verifies that
 //! no read returns a version whose tombstone is behind the horizon, and that all tombstones are eventually purged. A
-//! violation can also lose a write. The checker `acknowledged` detects that for the deliberately injected bug
-//! `GoneAtFirstSweep` (invariant 4). Scenario tests detect the injected bugs `HintsHoldUpNoSweep` (invariant 1),
-//! `DoubtIgnored` (invariant 5), `SweepTrustsOneClock` (invariant 6) and `RetractedSweepBinds` (invariant 7).
+//! violation can also lose a write. The checker `acknowledged` detects that for the planted bug
+//! `GoneAtFirstSweep` (invariant 4). Scenarios cover the invariants 1, 5, 6 and 7.
 
 use crate::causality::Hlc;
 use crate::encoding::fields;

@@ -7,7 +7,6 @@ use super::history::{KnownSite, SiteHistory, Term, TermCause};
 use super::site::{Enrolment, LinkStage, Promotion, Release, SiteError, SiteRole, Succession};
 use super::{ChangeError, Topology};
 use crate::causality::Hlc;
-use crate::planted::{Planted, is_planted};
 use crate::standby::limits::TERMS_MAX;
 use crate::wire::site_fields::FeedHandover;
 
@@ -97,9 +96,6 @@ impl Topology {
         };
         (site.role, site.writes_from) = (SiteRole::Primary, writes_from);
         self.options.own_keyspaces = None;
-        if is_planted(Planted::FormerSitesForgotten) {
-            self.amend_history(|history| history.sites.clear());
-        }
         self.complete_history();
         let is_detached = matches!(succession, Succession::Promotion { is_detached: true, .. });
         self.amend_history(|history| history.is_detached = is_detached);

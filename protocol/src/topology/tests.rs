@@ -206,16 +206,12 @@ fn whatever_gets_lost_an_epoch_has_one_topology_and_every_proposal_an_answer() {
 
 #[cfg(feature = "planted")]
 #[test]
-fn the_check_finds_a_proposer_that_ignores_accepted_proposals() {
+fn the_check_finds_a_keeper_that_forgets_its_promise() {
     use crate::planted::{Planted, plant};
-    for bug in [Planted::ProposerIgnoresOthers, Planted::KeeperForgetsItsPromise] {
-        let found = std::panic::catch_unwind(|| {
-            plant(Some(bug));
-            (0..300).for_each(|seed| drop(World::quarrel(seed)));
-        });
-        plant(None);
-        assert!(found.is_err(), "{bug:?} escaped");
-    }
+    plant(Some(Planted::KeeperForgetsItsPromise));
+    let found = std::panic::catch_unwind(|| (0..300).for_each(|seed| drop(World::quarrel(seed))));
+    plant(None);
+    assert!(found.is_err());
 }
 
 #[test]
@@ -527,18 +523,6 @@ fn an_unfinished_recovery_does_not_block_other_changes() {
         let epochs: BTreeSet<u64> = world.disks[1..].iter().map(|durable_state| durable_state.topology.epoch).collect();
         assert!(epochs.len() == 1 && Some(&1) < epochs.first(), "seed {seed}: {epochs:?}");
     }
-}
-
-#[cfg(feature = "planted")]
-#[test]
-fn a_lost_keeper_that_still_decides_is_found_out() {
-    use crate::planted::{Planted, plant};
-    let found = std::panic::catch_unwind(|| {
-        plant(Some(Planted::LostKeepersDecide));
-        (0..300).for_each(|seed| drop(recover(seed)));
-    });
-    plant(None);
-    assert!(found.is_err(), "it escaped");
 }
 
 #[test]

@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use crate::encoding::fields;
 use crate::limits::{FEED_TAIL_BYTES_MAX, FEED_TAIL_ENTRY_BYTES, WATCH_TAIL_WRITES_MAX};
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, Token};
 
 #[derive(Debug)]
@@ -40,9 +39,6 @@ pub(super) trait TailEntry {
     const COST_MAX: usize;
     /// No entry costs less than this.
     const COST_MIN: usize;
-    /// The planted bugs that accept an evicted position, and one of another generation.
-    const GAP_IGNORED: Planted;
-    const GENERATION_IGNORED: Planted;
 
     fn cost(&self) -> usize;
 }
@@ -51,8 +47,6 @@ pub(super) trait TailEntry {
 impl TailEntry for Token {
     const COST_MAX: usize = WATCH_TAIL_WRITES_MAX;
     const COST_MIN: usize = 1;
-    const GAP_IGNORED: Planted = Planted::TailGapIgnored;
-    const GENERATION_IGNORED: Planted = Planted::TailOutlivesRestart;
 
     fn cost(&self) -> usize {
         1
@@ -63,8 +57,6 @@ impl TailEntry for Token {
 impl TailEntry for (ObjectKey, u64) {
     const COST_MAX: usize = FEED_TAIL_BYTES_MAX;
     const COST_MIN: usize = FEED_TAIL_ENTRY_BYTES;
-    const GAP_IGNORED: Planted = Planted::FeedTailGapIgnored;
-    const GENERATION_IGNORED: Planted = Planted::FeedTailOutlivesRestart;
 
     fn cost(&self) -> usize {
         FEED_TAIL_ENTRY_BYTES + self.0.routed().len()
@@ -111,11 +103,10 @@ impl<W: TailEntry> Tail<W> {
 
     /// Returns the writes after `position`, or `None` if that position is invalid or has been evicted.
     pub(super) fn after(&self, position: TailPosition) -> Option<impl Iterator<Item = &W>> {
-        let skipped = match position.generation == self.first.generation {
-            true if position.writes < self.first.writes && is_planted(W::GAP_IGNORED) => 0,
-            true => usize::try_from(position.writes.checked_sub(self.first.writes)?).ok()?,
-            false => is_planted(W::GENERATION_IGNORED).then_some(self.writes.len())?,
-        };
+        if position.generation != self.first.generation {
+            return None;
+        }
+        let skipped = usize::try_from(position.writes.checked_sub(self.first.writes)?).ok()?;
         (skipped <= self.writes.len()).then(|| self.writes.range(skipped..))
     }
 }

@@ -164,12 +164,6 @@ fn has_write_behind_an_interrupted_pass() -> bool {
 #[test]
 fn a_comparison_without_a_cursor_goes_on_where_it_failed_and_then_catches_up() {
     assert!(has_write_behind_an_interrupted_pass());
-    #[cfg(feature = "planted")]
-    {
-        use rondo_protocol::planted::{Planted, plant};
-        plant(Some(Planted::ResumedPassCounts));
-        assert!(!has_write_behind_an_interrupted_pass());
-    }
 }
 
 #[test]

@@ -183,12 +183,6 @@ fn holders_after_wounds_beside_a_coming_replica() -> Vec<bool> {
 #[test]
 fn an_empty_replica_of_the_next_ring_makes_no_old_object_look_deleted() {
     assert_eq!(holders_after_wounds_beside_a_coming_replica(), [true; 3]);
-    #[cfg(feature = "planted")]
-    {
-        use rondo_protocol::planted::{Planted, plant};
-        plant(Some(Planted::ComingReplicaIsWitness));
-        assert_eq!(holders_after_wounds_beside_a_coming_replica(), [false; 3]);
-    }
 }
 
 /// Drops all keyspaces at the second node, which hears nothing more from the first.

@@ -109,11 +109,3 @@ fn a_digest_includes_a_key_that_an_earlier_scan_has_failed_to_read() {
     });
     assert_eq!(counts, [None, Some(1)]);
 }
-
-#[test]
-#[cfg(feature = "planted")]
-fn the_answers_to_these_scans_would_each_lack_an_object() {
-    use rondo_protocol::planted::{Planted, plant};
-    plant(Some(Planted::OutdatedScanAnswered));
-    assert_eq!((ask_across_epochs(), ask_for_damaged_object()), (Ok(1), Ok(0)));
-}

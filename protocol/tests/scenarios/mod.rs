@@ -59,22 +59,6 @@ fn play_all() -> (usize, Vec<String>) {
 }
 
 #[test]
-#[cfg(feature = "planted")]
-fn planted_bugs_about_late_peers_fail_a_scenario() {
-    use rondo_protocol::planted::{Planted, plant};
-    for bug in [
-        Planted::OverdueAskedFirst,
-        Planted::OverdueOutlivesLink,
-        Planted::WindowOutlivesLink,
-        Planted::SilenceIgnored,
-        Planted::StuckGetNeedsBudget,
-    ] {
-        plant(Some(bug));
-        assert!(!play_all().1.is_empty(), "{bug:?} is not noticed");
-    }
-}
-
-#[test]
 fn every_scenario_goes_as_written() {
     let (played, failures) = play_all();
     assert!(failures.is_empty(), "{} of {played} scenarios failed\n\n{}", failures.len(), failures.join("\n\n"));

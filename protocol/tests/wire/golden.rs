@@ -7,14 +7,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::samples::{Meaning, STAMP, Sample, frame_of, gossip_with, samples};
-use rondo_protocol::deadline::RemoteClock;
+use super::samples::{Meaning, Sample, frame_of, samples};
 use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_protocol::wire::{
-    Decoded, ErrorCode, Opcode, PeerVersion, RejectReason, decode_client, decode_peer, decode_reply, encode_envelope,
-};
+use rondo_protocol::wire::{Decoded, ErrorCode, Opcode, RejectReason, decode_client, decode_peer, decode_reply};
 
 fn golden_folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/wire")

@@ -18,10 +18,10 @@ use rondo_protocol::object::{EncodedObject, KeyedObject};
 use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::register::record::{Remembered, Verdict};
 use rondo_protocol::register::vote::Vote;
+use rondo_protocol::repair::TreeNode;
 use rondo_protocol::repair::messages::{
     ChangeAnswer, ChangeAsk, ChangePreview, HintMark, RepairCursor, SourceState, Wanted,
 };
-use rondo_protocol::repair::{NodeDigest, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode, VNodeBits};
 use rondo_protocol::standby::{PullQuery, PullSelection, StandbyRequest};
 use rondo_protocol::ticket::{Lsn, Ticket};
@@ -783,7 +783,7 @@ fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
 
 /// The messages that have had their form since version 6.
 fn peer_messages_6() -> Vec<(&'static str, &'static str, PeerMessage)> {
-    use rondo_protocol::repair::messages::{FillPage, PageAsk, PageDictionary, StartOffer, StoredRecords};
+    use rondo_protocol::repair::messages::{FillPage, PageDictionary, StartOffer, StoredRecords};
     let ticket = Ticket { index: 3, generation: 9 };
     let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
     let source_state = SourceState { cursor: Some(cursor), ..SOURCE_STATE };

@@ -29,7 +29,7 @@ use rondo_protocol::access::Access;
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_protocol::ring::{RingNode, VNodeBits, bits_for_even_shards};
 use rondo_protocol::topology::{CompressedKeyspace, Member, Topology, UsedFeatures};
-use rondo_protocol::wire::{PeerAbilities, PeerJoin, PeerReject, PeerVersion, RejectReason};
+use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
 use rondo_storage::{Identity, disk_number};
 
 use crate::config::NodeConfig;

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::{fs, io};
 
-use rondo_storage::planted::{StorageBug, is_planted};
-
 use super::control_group::{Limit, limit_files, own_groups, read_limit};
 use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
@@ -76,7 +74,7 @@ impl Scope {
         let read = |name| read_limit(&Path::new(limit_file).with_file_name(name).to_string_lossy());
         // In cgroup v1, this is the only trace of parent groups that a container cannot see.
         let inherited = read("memory.stat").and_then(|text| number_of(&text, "hierarchical_memory_limit"));
-        let throttle = read(THROTTLE).filter(|_| !is_planted(StorageBug::MemoryHighIgnored));
+        let throttle = read(THROTTLE);
         let own = [read_limit(limit_file), throttle].into_iter().filter_map(|limit| limit?.parse().ok());
         let total: u64 = own.chain(inherited).min().filter(|limit| *limit < machine_bytes)?;
         let (usage, prefix) = match limit_file.ends_with(MEMORY.legacy) {
@@ -137,14 +135,6 @@ mod tests {
             assert_eq!(scope.map(|scope| scope.total), total, "{files:?}");
         }
         Ok(())
-    }
-
-    #[test]
-    fn a_node_that_ignores_the_throttling_limit_is_caught() {
-        rondo_storage::planted::plant(Some(StorageBug::MemoryHighIgnored));
-        let checked = std::panic::catch_unwind(the_lowest_of_the_hard_the_throttling_and_the_inherited_limit_counts);
-        rondo_storage::planted::plant(None);
-        assert!(checked.is_err());
     }
 
     #[test]

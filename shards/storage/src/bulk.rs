@@ -10,7 +10,6 @@
 use crate::keys::keyspace_of;
 use crate::limits::EXPORT_SEARCHES_MAX;
 use crate::panics::lock;
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use bytes::Bytes;
@@ -134,7 +133,7 @@ pub enum BulkChange {
 impl RangeExport {
     /// True if the request asks for this key.
     pub(crate) fn wants(&self, token: Token, routed: &[u8]) -> bool {
-        let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(StorageBug::ReplacedIsExported);
+        let is_replaced = self.replaced.binary_search(&token).is_ok();
         !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
     }
 
@@ -145,10 +144,9 @@ impl RangeExport {
             tracing::warn!(%error, "cannot read the records to be sent to another replica");
             ExportedPage { has_omitted: true, ..ExportedPage::default() }
         });
-        let has_omitted = page.has_omitted && !is_planted(StorageBug::OmissionUnreported);
         // The store has read all of `range`, which may be only the first part of what the receiver has asked for.
         let next = page.next.or_else(|| self.has_more.then(|| Token(self.range.last.0 + 1)));
-        ExportedPage { tag: self.tag, checkpoint: self.checkpoint, has_omitted, next, ..page }
+        ExportedPage { tag: self.tag, checkpoint: self.checkpoint, next, ..page }
     }
 
     /// Reads the page key by key, if the catalogue lists the requested keyspaces and they are small. The records are

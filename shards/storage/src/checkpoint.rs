@@ -14,7 +14,6 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::manifest::Manifest;
 use crate::memory::frozen::FrozenMemtable;
-use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::{SortedStore, SortedStoreError};
 use crate::wal::WalHousekeeper;
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use std::sync::Arc;
 /// First half of a checkpoint: writes the frozen memtable `table` to `store`, and blocks until it is durable.
 pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
     let task = store.checkpoint(table);
-    if is_planted(StorageBug::DropLogEarly) { Ok(()) } else { task() }
+    task()
 }
 
 /// Second half of a checkpoint: replaces the manifest, then removes old log segments. Call it once `table` is durable
@@ -42,10 +41,9 @@ pub async fn finish_checkpoint<D: Disk>(
         is_sealed: false,
         ..manifest.clone()
     };
-    let is_early = is_planted(StorageBug::SegmentGoesBeforeManifest) && log.remove(&obsolete).await.is_ok();
     next.write(log.disk()).await?;
     *manifest = next;
-    if !is_early && let Err(error) = log.remove(&obsolete).await {
+    if let Err(error) = log.remove(&obsolete).await {
         tracing::warn!(%error, "cannot delete obsolete write-ahead log segments; retrying after the next memtable \
             flush");
     }

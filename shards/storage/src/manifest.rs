@@ -8,7 +8,6 @@ use crate::checked_json::CheckedJson;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::mirrored_file::{Choice, MirroredFile};
-use crate::planted::{StorageBug, is_planted};
 use crate::record::{Lsn, LsnNumber};
 use serde::{Deserialize, Serialize};
 
@@ -96,12 +95,7 @@ impl Manifest {
 
     /// Reads both copies of the manifest, and reports any damage in them.
     pub(crate) async fn read_copies<D: Disk>(disk: &D) -> Result<Choice<Manifest>, StorageError> {
-        let mut choice: Choice<Manifest> = FILE.read(disk).await?;
-        if is_planted(StorageBug::TornManifestAccepted) && !choice.bad.is_empty() {
-            // Planted bug: a torn manifest is accepted, with its unwritten bytes read as zeros.
-            choice.bad.clear();
-            choice.value = Some(Manifest::new(0, 0, Lsn(0)));
-        }
+        let choice: Choice<Manifest> = FILE.read(disk).await?;
         Ok(choice)
     }
 

@@ -9,7 +9,6 @@ use crate::cluster_keys::Keyring;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError, is_unreadable};
 use crate::limits::{MIRRORED_BYTES_MAX, MIRRORED_READ_BYTES, PAGE_BYTES};
-use crate::planted::{StorageBug, is_planted};
 use crate::set_aside::set_aside;
 use crate::wal::create_anew;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -180,10 +179,6 @@ async fn replace<D: Disk>(
     path: &str,
     content_for: impl Fn(&D::File) -> D::Buffer,
 ) -> Result<(), StorageError> {
-    if is_planted(StorageBug::TornManifestAccepted) {
-        let file = disk.open(path).await.or(disk.create(path).await).map_err(StorageError::io("create", path))?;
-        return file.write_at(content_for(&file), 0).await.map_err(StorageError::io("write", path));
-    }
     let new = format!("{path}.new");
     let file = create_anew(disk, &new).await?;
     file.write_at(content_for(&file), 0).await.map_err(StorageError::io("write", &new))?;

@@ -201,8 +201,11 @@ impl ShardStore {
 
     fn put(&mut self, token: Token, routed: &[u8], object: Option<&[u8]>, lsn: Lsn) -> Arc<[u8]> {
         let key = HashedKey::new(&self.seeds, token, routed);
-        let (routed, is_new) = self.active.put(&key, object, lsn);
-        if is_new && !is_planted(StorageBug::WriteKeepsCacheEntry) {
+        let (routed, mut is_new) = self.active.put(&key, object, lsn);
+        if is_planted(StorageBug::WriteKeepsCacheEntry) {
+            is_new = false;
+        }
+        if is_new {
             self.cache.remove(&key);
         }
         routed

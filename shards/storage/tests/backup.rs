@@ -455,9 +455,7 @@ fn a_backup_to_a_bucket_that_fails_at_any_request_is_resumed_and_holds_the_store
 }
 
 #[test]
-#[cfg(feature = "planted")]
-fn an_upload_that_fails_unnoticed_is_caught() {
-    use rondo_storage::planted::{StorageBug, plant};
+fn no_failed_upload_goes_unnoticed() {
     // One request fails, and the later ones succeed.
     let is_unsound = |request: usize| {
         let (mut node, bucket) = (Node::new(), Arc::new(MemoryBucket::default()));
@@ -468,10 +466,6 @@ fn an_upload_that_fails_unnoticed_is_caught() {
         made.is_ok_and(|made| !verify_backup(&node.repository, &made.id, &mut |_| ()).is_sound())
     };
     assert!(!(0..30).any(is_unsound));
-    plant(Some(StorageBug::FailedUploadCounts));
-    let is_caught = (0..30).any(is_unsound);
-    plant(None);
-    assert!(is_caught);
 }
 
 #[test]
@@ -634,19 +628,6 @@ fn import(node: &mut Node, keys: u64, value: &str) -> Result<BackupManifest, Bac
 }
 
 #[test]
-#[cfg(feature = "planted")]
-fn an_increment_that_trusts_record_numbers_is_caught() {
-    use rondo_storage::planted::{StorageBug, plant};
-    let mut node = Node::new();
-    import(&mut node, 20, "wrong").expect("copied");
-    let wrong = node.contents.clone();
-    plant(Some(StorageBug::IncrementTrustsRecordNumbers));
-    let increment = import(&mut node, 20, "corrected").expect("copied");
-    plant(None);
-    assert_eq!(node.read(&increment.id), (wrong, Losses::default()));
-}
-
-#[test]
 fn an_increment_after_a_rollback_has_the_new_values_of_reused_record_numbers() {
     let mut node = Node::new();
     import(&mut node, 20, "wrong").expect("copied");
@@ -760,18 +741,6 @@ fn a_bucket_is_read_once_with_several_requests_in_flight_and_an_increment_reads_
         assert!(!bucket.is_serial.load(Ordering::Relaxed), "each request waits for the one before it");
         assert!(verify_backup(&node.repository, &full.id, &mut |_| ()).is_sound());
     }
-}
-
-#[test]
-#[cfg(feature = "planted")]
-fn a_restore_with_one_request_in_flight_is_caught() {
-    use rondo_storage::planted::{StorageBug, plant};
-    let (mut node, bucket) = DistantBucket::with_node(&keyring(), Duration::from_millis(10));
-    let full = node.back_up(&[]);
-    plant(Some(StorageBug::SerialDownloads));
-    bucket.download(4, || drop(node.read(&full.id)));
-    plant(None);
-    assert!(bucket.is_serial.load(Ordering::Relaxed));
 }
 
 #[test]

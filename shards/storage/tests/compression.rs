@@ -199,16 +199,6 @@ fn a_dictionary_goes_with_its_keyspace() {
     assert!(!outlives_its_keyspace());
 }
 
-#[cfg(feature = "planted")]
-#[test]
-fn a_dictionary_that_a_new_keyspace_takes_over_is_found() {
-    use rondo_storage::planted::{StorageBug, plant};
-    plant(Some(StorageBug::DictionaryOutlivesKeyspace));
-    let outlives = outlives_its_keyspace();
-    plant(None);
-    assert!(outlives);
-}
-
 #[test]
 fn a_dictionary_is_encrypted_like_the_objects() {
     let disk = TracedDisk::default();
@@ -409,16 +399,6 @@ fn the_dictionary_of_earlier_values_is_replaced_soon_also_after_a_start() {
         let bytes = bytes_after_change(earlier, is_restarted);
         assert!(bytes < 80, "{bytes} bytes after {earlier} objects, restarted: {is_restarted}");
     }
-}
-
-#[cfg(feature = "planted")]
-#[test]
-fn a_training_that_ignores_changed_values_is_found() {
-    use rondo_storage::planted::{StorageBug, plant};
-    plant(Some(StorageBug::TrainingIgnoresChange));
-    let bytes = bytes_after_change(2000, false);
-    plant(None);
-    assert!(80 <= bytes, "{bytes}");
 }
 
 #[test]

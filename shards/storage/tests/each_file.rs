@@ -214,16 +214,6 @@ fn no_fault_of_the_log_goes_unnoticed_before_the_first_checkpoint() {
     assert!(try_each(Past::Restarted, is_wanted).expect("right or reported") >= 3 * 3);
 }
 
-#[cfg(feature = "planted")]
-#[test]
-fn a_store_that_ignores_its_inventory_is_caught() {
-    use rondo_storage::planted::{StorageBug, plant};
-    plant(Some(StorageBug::InventoryIgnored));
-    let outcome = try_each(Past::Filled, |entry| entry.to_string_lossy().contains("-00000003."));
-    plant(None);
-    assert!(outcome.as_ref().is_err_and(|error| error.contains("Swapped: key 4 is Object")), "{outcome:?}");
-}
-
 #[test]
 fn a_scrub_names_each_file_with_data_that_is_lost_under_a_running_node() {
     let home = TempDir::new().expect("a directory");

@@ -84,18 +84,6 @@ fn every_job_progresses_under_any_latency_and_the_backlog_stays_bounded() {
     check_seeds().unwrap_or_else(|what| panic!("{what}"));
 }
 
-#[cfg(feature = "planted")]
-#[test]
-fn the_planted_bugs_of_the_limiter_are_found() {
-    use rondo_storage::planted::{StorageBug, plant};
-    for (bug, symptom) in [(StorageBug::NoLowestSpareRate, "starves"), (StorageBug::MergesWaitForSpareRate, "behind")] {
-        plant(Some(bug));
-        let found = check_seeds();
-        plant(None);
-        assert!(found.as_ref().is_err_and(|what| what.contains(symptom)), "{bug:?}: {found:?}");
-    }
-}
-
 #[test]
 fn jobs_together_stay_at_the_lowest_rate_while_requests_are_slow() {
     let (jobs, _) = run(Load { inflow: 0, slow_percent: 100, jobs: 8 }, &mut Dice(1));

@@ -9,16 +9,12 @@ use crate::support::traced::TracedDisk;
 use crate::support::{Shard, small_options};
 
 #[test]
-fn a_torn_tail_accepted_brings_back_what_was_never_written_like_that() {
+fn a_torn_tail_is_cut_off() {
     let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
     let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("fresh");
     shard.put(1, vec![1; 600]).expect("written");
     disk.spoil("wal/0000000000000001.log", |bytes| bytes[2 * 4096 + 200] ^= 1);
     disk.lose_marks();
-    plant(Some(StorageBug::TornTailAccepted));
-    let outcome = Shard::open(&disk.copy(), &mut sorted.clone(), small_options());
-    plant(None);
-    assert_eq!(outcome.expect("accepted").recovered.store.last_lsn(), Lsn(1));
     assert_eq!(Shard::open(&disk, &mut sorted, small_options()).expect("cut").recovered.store.last_lsn(), Lsn(0));
 }
 

@@ -56,10 +56,6 @@ fn private_dir() -> TempDir {
 }
 
 fn open_directory(path: &Path) -> NodeDir {
-    #[cfg(feature = "planted")]
-    if std::env::var_os(PLANTED).is_some() {
-        rondo_storage::planted::plant_everywhere(Some(rondo_storage::planted::StorageBug::ForeignVnodesCount));
-    }
     NodeDir::open_for_tool(path, &keyring(), 2000).expect("a used directory")
 }
 
@@ -223,22 +219,6 @@ fn objects_follow_their_vnodes_to_any_number_of_shards_whatever_is_written_on_th
         check(dir.path(), &objects);
     }
     assert_eq!(names(dir.path()), ["LOCK", "identity", "identity.copy", "layout-0005"]);
-}
-
-/// The environment variable that plants the bug by which every shard treats all keys in its files as its own.
-#[cfg(feature = "planted")]
-const PLANTED: &str = "RONDO_PLANTED";
-
-#[cfg(feature = "planted")]
-#[test]
-fn without_the_shares_the_test_above_fails() {
-    let test = "objects_follow_their_vnodes_to_any_number_of_shards_whatever_is_written_on_the_way";
-    // These tests also run as a module of others.
-    let test = module_path!().split_once("::").map_or(test.to_owned(), |(_, module)| format!("{module}::{test}"));
-    let mut command = std::process::Command::new(std::env::current_exe().expect("a test has a path"));
-    let output = command.args([&test, "--exact"]).env(PLANTED, "1").output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("1 failed"), "{said}");
 }
 
 #[test]

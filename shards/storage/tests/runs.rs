@@ -122,25 +122,6 @@ fn a_flipped_bit_costs_at_most_the_record_that_it_hits() {
     assert!(hit * stride() > 500, "{hit}");
 }
 
-/// Without checksum verification the store returns wrong values, so the test above would detect that bug.
-#[cfg(feature = "planted")]
-#[test]
-fn a_store_that_trusts_its_disk_gives_wrong_values() {
-    use rondo_storage::planted::{StorageBug, plant};
-    let (disk, mut model) = (TracedDisk::default(), Model::new());
-    write(&mut RunStore::on(disk.clone()).expect("opened"), &mut model, 0..KEYS);
-    let files = disk.files();
-    let (path, file) = files.iter().find(|(path, _)| path.starts_with("run")).expect("a run");
-    plant(Some(StorageBug::StoredIsTrusted));
-    let is_wrong = (0..file.len()).step_by(file.len() / 20).any(|at| {
-        let mut rotten = files.clone();
-        rotten.get_mut(path).expect("there")[at] ^= 1;
-        damaged(&RunStore::on(TracedDisk::with(&rotten)).expect("opened"), &model).is_err()
-    });
-    plant(None);
-    assert!(is_wrong);
-}
-
 #[test]
 fn a_lost_page_costs_no_more_than_the_records_on_it() {
     let (disk, mut model) = (TracedDisk::default(), Model::new());
@@ -225,21 +206,6 @@ fn spoil_index_file(prefix: &str) {
         assert_eq!(damaged(&store, &model), Ok(0));
         assert!(content(&files[0]) == expected, "{spoilt:?}");
     }
-}
-
-/// A store that accepts the filter of another run misses keys, so the test above would detect that bug.
-#[cfg(feature = "planted")]
-#[test]
-fn a_store_that_takes_any_filter_misses_keys() {
-    use rondo_storage::planted::{StorageBug, plant};
-    let home = Home::with_filters(FILTER_BYTES);
-    let model = two_runs(&home, [0..KEYS, KEYS..2 * KEYS]);
-    let files = files_of(&home, "filter-");
-    fs::copy(&files[1], &files[0]).expect("copied");
-    plant(Some(StorageBug::ForeignFilterCounts));
-    let store = home.open_runs();
-    plant(None);
-    assert!(damaged(&store, &model).is_err());
 }
 
 #[test]

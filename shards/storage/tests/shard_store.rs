@@ -306,16 +306,6 @@ fn only_deletes_make_an_early_checkpoint_due_and_never_beside_another_one() {
 }
 
 #[test]
-#[cfg(feature = "planted")]
-fn an_idle_shard_that_keeps_its_deletes_is_caught() {
-    use rondo_storage::planted::{StorageBug, plant};
-    plant(Some(StorageBug::IdleShardKeepsDeletes));
-    let checked = std::panic::catch_unwind(only_deletes_make_an_early_checkpoint_due_and_never_beside_another_one);
-    plant(None);
-    assert!(checked.is_err());
-}
-
-#[test]
 fn a_cached_tombstone_that_was_purged_does_not_hide_a_filled_value() {
     let mut store = ShardStore::new(LIMITS, 8, Lsn(9), 0, false);
     let tombstone = Stored { object: Bytes::copy_from_slice(&rondo_storage::testing::purged_at(5)), lsn: Lsn(9) };

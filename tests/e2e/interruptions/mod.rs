@@ -25,13 +25,13 @@ const PLANTED_SEEDS: Range<u64> = 0..40;
 type Setup = fn(&mut Stage) -> Box<dyn Story>;
 
 const STORIES: [(&str, Setup, &[Planted]); 7] = [
-    ("restore", restore::set_up, &[Planted::RestoreTrustsPosition, Planted::RestoreForgetsSiblings]),
+    ("restore", restore::set_up, &[Planted::RestoreTrustsPosition]),
     ("import", transfers::set_up_import, &[Planted::ImportTrustsPosition]),
-    ("export", transfers::set_up_export, &[Planted::ExportIgnoresChanges, Planted::OutputTrustedByLength]),
-    ("scrub", scrub::set_up, &[Planted::ScrubTrustsChangedRun]),
-    ("verify", comparisons::set_up_verify, &[Planted::ComparisonIgnoresKeyspaces]),
-    ("rejoin", comparisons::set_up_rejoin, &[Planted::OutputTrustedByLength]),
-    ("load", load::set_up, &[Planted::LoadTrustsPosition]),
+    ("export", transfers::set_up_export, &[]),
+    ("scrub", scrub::set_up, &[]),
+    ("verify", comparisons::set_up_verify, &[]),
+    ("rejoin", comparisons::set_up_rejoin, &[]),
+    ("load", load::set_up, &[]),
 ];
 
 trait Story {

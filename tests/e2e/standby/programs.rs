@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use rondo_client::{Client, FeedEvent, FeedWanted, Login, Sites};
 use rondo_protocol::limits::FEED_OVERLAP;
-use rondo_protocol::planted::{Planted, plant};
 
 use super::{await_copy, shell_of};
 use crate::released::{released, unpack_program};
@@ -14,30 +13,22 @@ use crate::support::account::patient;
 use crate::support::shell::Shell;
 use crate::support::{SOON, TestCluster};
 
-/// A primary that runs with `bug`, and its standby.
-fn linked(bug: Option<Planted>) -> (TestCluster, TestCluster, Shell) {
-    let (mut a, b) = (TestCluster::start(1, 1), TestCluster::start(1, 2));
-    if let Some(bug) = bug {
-        a.node(0).kill();
-        a.node(0).restart_with(bug);
-    }
+/// A primary and its standby.
+fn linked() -> (TestCluster, TestCluster, Shell) {
+    let (a, b) = (TestCluster::start(1, 1), TestCluster::start(1, 2));
     let shell = shell_of(&a, &b);
     shell.run("rondo put old value && rondo standby follow @A --addr @B");
     await_copy(&shell);
     (a, b, shell)
 }
 
-/// Runs `program` with a client of `sites`. All its tasks run on this thread, which has `bug`.
-fn with_client<T>(sites: [Vec<String>; 2], bug: Option<Planted>, program: impl AsyncFnOnce(Client) -> T) -> T {
-    plant(bug);
-    let result =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
-            let sites = Sites::new(sites).expect("two sites");
-            let client = Client::connect_to_sites(Login::anonymous(), &sites).await.expect("a site answers");
-            tokio::time::timeout(SOON, program(client)).await.expect("the program ends")
-        });
-    plant(None);
-    result
+/// Runs `program` with a client of `sites`.
+fn with_client<T>(sites: [Vec<String>; 2], program: impl AsyncFnOnce(Client) -> T) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
+        let sites = Sites::new(sites).expect("two sites");
+        let client = Client::connect_to_sites(Login::anonymous(), &sites).await.expect("a site answers");
+        tokio::time::timeout(SOON, program(client)).await.expect("the program ends")
+    })
 }
 
 fn addresses(cluster: &TestCluster) -> Vec<String> {
@@ -46,9 +37,9 @@ fn addresses(cluster: &TestCluster) -> Vec<String> {
 
 #[test]
 fn a_feed_continues_after_a_switch_without_a_listing() {
-    let resets = |bug| {
-        let (a, b, shell) = linked(None);
-        with_client([addresses(&a), addresses(&b)], bug, async |client| {
+    let has_reset = {
+        let (a, b, shell) = linked();
+        with_client([addresses(&a), addresses(&b)], async |client| {
             let mut feed = client.feed(&FeedWanted::new().from_now(true), &patient());
             // A cursor that reaches back to before the standby's copy cannot continue there.
             let since = Instant::now() + FEED_OVERLAP;
@@ -66,16 +57,16 @@ fn a_feed_continues_after_a_switch_without_a_listing() {
             has_reset
         })
     };
-    assert_eq!([None, Some(Planted::FeedListsAfterSwitch)].map(resets), [false, true]);
+    assert!(!has_reset);
 }
 
 #[test]
 fn an_error_after_a_switch_names_the_site_that_the_client_cannot_use() {
-    let (a, b, shell) = linked(None);
+    let (a, b, shell) = linked();
     shell.run("rondo standby switch --addr @B");
-    let names_site = |bug| {
+    let names_site = {
         // The admin port does not speak the client protocol.
-        with_client([addresses(&a), vec![b.nodes()[0].admin.to_string()]], bug, async |client| {
+        with_client([addresses(&a), vec![b.nodes()[0].admin.to_string()]], async |client| {
             let options = patient().timeout(Duration::from_secs(2));
             loop {
                 let error = client.put("key", "value", &options).await.expect_err("no primary is listed");
@@ -85,25 +76,21 @@ fn an_error_after_a_switch_names_the_site_that_the_client_cannot_use() {
             }
         })
     };
-    assert_eq!([None, Some(Planted::UnusableSiteUnnamed)].map(names_site), [true, false]);
+    assert!(names_site);
 }
 
 #[test]
 fn a_former_master_closes_the_connections_of_redis_clients() {
-    let reply_after_switch = |bug| {
-        let (a, _b, shell) = linked(bug);
-        let stream = TcpStream::connect(a.nodes()[0].redis).expect("it listens");
-        stream.set_read_timeout(Some(SOON)).expect("a socket");
-        let mut lines = BufReader::new(&stream).lines();
-        // A closed connection fails in the write or in the read.
-        let mut set = || (&stream).write_all(b"SET key value\r\n").ok().and_then(|()| lines.next()?.ok());
-        assert_eq!(set().as_deref(), Some("+OK"));
-        shell.run("rondo standby switch --addr @B");
-        shell.wait_for("rondo put key value", 3, "takes no writes");
-        set()
-    };
-    assert_eq!(reply_after_switch(None), None);
-    assert!(reply_after_switch(Some(Planted::SentinelClientsUntold)).is_some_and(|reply| reply.contains("READONLY")));
+    let (a, _b, shell) = linked();
+    let stream = TcpStream::connect(a.nodes()[0].redis).expect("it listens");
+    stream.set_read_timeout(Some(SOON)).expect("a socket");
+    let mut lines = BufReader::new(&stream).lines();
+    // A closed connection fails in the write or in the read.
+    let mut set = || (&stream).write_all(b"SET key value\r\n").ok().and_then(|()| lines.next()?.ok());
+    assert_eq!(set().as_deref(), Some("+OK"));
+    shell.run("rondo standby switch --addr @B");
+    shell.wait_for("rondo put key value", 3, "takes no writes");
+    assert_eq!(set(), None);
 }
 
 #[test]

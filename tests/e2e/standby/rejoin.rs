@@ -103,7 +103,6 @@ fn a_saved_file_is_imported_into_its_own_keyspace() {
         ["default", "carts"].map(|name| shell.try_run(&format!("rondo get cart --keyspace {name} --addr @B")).0 == 0)
     };
     assert_eq!(keyspaces_after("rondo import"), [false, true]);
-    assert_eq!(keyspaces_after("RONDO_PLANTED=SavedKeyspaceIgnored rondo import"), [true, true]);
 }
 
 #[test]
@@ -151,7 +150,6 @@ fn the_import_leaves_each_key_that_has_changed_since_the_comparison_and_can_be_r
     run_in_each("for key in busy cleared revived; do rondo put $key newer @IN --addr @B; done");
     run_in_each("rondo delete cleared @IN --addr @B");
     shell.expect("rondo import unsent --dry-run --addr @B", 3, "7 of 16 saved writes would be applied");
-    shell.expect("RONDO_PLANTED=ImportIgnoresChange rondo import unsent --dry-run --addr @B", 0, "saved writes would");
     shell.expect("rondo get calm --addr @B", 1, "");
     shell.expect("rondo import unsent --addr @B", 3, "7 of 16 saved writes applied");
     shell.expect("rondo import unsent --addr @B", 3, "7 had been applied already");

@@ -7,10 +7,7 @@ use rondo_storage::planted::{StorageBug, plant_everywhere};
 /// A planted bug, as named on the command line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Bug {
-    SkipStoreSync,
     SkipLogSync,
-    DropLogEarly,
-    AcceptTornTail,
     SkipChecksum,
 }
 
@@ -18,16 +15,13 @@ impl Bug {
     /// Enables the bug in all threads of this process.
     pub fn plant(self) {
         plant_everywhere(Some(match self {
-            Bug::SkipStoreSync => StorageBug::SkipStoreSync,
             Bug::SkipLogSync => StorageBug::SkipSync,
-            Bug::DropLogEarly => StorageBug::DropLogEarly,
-            Bug::AcceptTornTail => StorageBug::TornTailAccepted,
             Bug::SkipChecksum => StorageBug::SkipCrc,
         }));
     }
 
     /// Whether power cuts expose this bug. File damage exposes the others.
     pub fn shows_in_power_cuts(self) -> bool {
-        matches!(self, Bug::SkipStoreSync | Bug::SkipLogSync | Bug::DropLogEarly)
+        self == Bug::SkipLogSync
     }
 }

@@ -44,14 +44,6 @@ enum TokenRange {
     ALL,
 }
 
-enum StorageBug {
-    MergeDropsReportedBlock,
-}
-
-fn is_planted(_: StorageBug) -> bool {
-    false
-}
-
 impl Run {
     product!("shards/storage/src/runs/file/marks.rs", "fn report_to", "fn is_marked");
 

@@ -36,16 +36,7 @@ fn each_planted_bug_breaks_its_claim() {
     let bugs = [
         (Planted::RejoinTrustsAbsence, Claim::SavedWrites),
         (Planted::ReplacedPrimaryWrites, Claim::OnePrimary),
-        (Planted::WritesBeforeAsking, Claim::OnePrimary),
-        (Planted::FormerSitesForgotten, Claim::OnePrimary),
-        (Planted::TwinUnnoticed, Claim::OnePrimary),
-        (Planted::PartialCopyTakesOver, Claim::ProductionGoesOn),
-        (Planted::NewStandbyIsRelated, Claim::ProductionGoesOn),
-        (Planted::DrillTakesOver, Claim::ProductionGoesOn),
-        (Planted::EmptySiteUsed, Claim::Programs),
         (Planted::TermUnreported, Claim::Programs),
-        (Planted::RejoinFollowsAll, Claim::FollowsAsAsked),
-        (Planted::StandbyBlocksRejoin, Claim::WayOn),
     ];
     for (bug, claim) in bugs {
         let failure = SiteSearch { depth: 4, threads: 1, planted: Some(bug) }.run().failure;

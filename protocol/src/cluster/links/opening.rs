@@ -13,8 +13,8 @@ use crate::limits::{LINK_PAUSE_MAX, LINK_PAUSE_MIN};
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
 use crate::ticket::Ticket;
+use crate::wire::PeerGreeting;
 use crate::wire::peer::{PeerMessage, Stamp};
-use crate::wire::{PeerAbilities, PeerGreeting};
 
 impl Links {
     /// Registers an incoming connection from a peer, and returns its handle. The actions that this call appends to

@@ -35,7 +35,6 @@ use super::requester::Requester;
 use crate::limits::PEER_SILENT_AFTER;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::operations::progress::Progress;
-use crate::planted::{Planted, is_planted};
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
@@ -127,7 +126,7 @@ fn stop_waiting(last: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
             }
         }
     }
-    release(Some(last).filter(|_| !is_planted(Planted::NoReplicaLeftBehind)), operations, cx);
+    release(Some(last), operations, cx);
 }
 
 /// Starts queued writes in their order, until one must wait for a window. No write up to `urgent` waits for a window.

@@ -2,7 +2,6 @@
 
 use super::window;
 use crate::coordinator::plan::Plan;
-use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
 
@@ -43,7 +42,7 @@ fn needs_silent(plan: &Plan, silent: ReplicaSet, cx: &mut Context<'_>) -> bool {
     silent.places().for_each(|place| without.quorum.record_failure(place));
     while !without.quorum.can_still_be_reached() {
         let Some(place) = without.add_fallback(cx) else {
-            return plan.is_possible(cx) && !is_planted(Planted::SilenceIgnored);
+            return plan.is_possible(cx);
         };
         if window_at(plan, place, cx).is_some_and(|window| window.is_silent(now)) {
             without.quorum.record_failure(place);

@@ -15,7 +15,6 @@ use crate::limits::{
     WINDOW_CLOSED_MAX, WINDOW_COPIES, WINDOW_COPIES_MAX,
 };
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::ticket::Ticket;
 
 #[derive(Debug, Default)]
@@ -120,9 +119,7 @@ impl Window {
     }
 
     pub(super) fn leave_behind(&mut self, now: Instant) {
-        if !is_planted(Planted::NoReplicaLeftBehind) {
-            (self.behind_until, self.closed_since) = (now + LEFT_BEHIND_FOR, None);
-        }
+        (self.behind_until, self.closed_since) = (now + LEFT_BEHIND_FOR, None);
     }
 
     #[inline]
@@ -146,7 +143,7 @@ impl Window {
     #[inline]
     fn is_closed(&self, now: Instant) -> bool {
         let is_full = WINDOW_COPIES <= self.copies.len() || WINDOW_BYTES <= self.bytes;
-        (is_full || now < self.busy_until) && !is_planted(Planted::NoFlowControl)
+        is_full || now < self.busy_until
     }
 }
 

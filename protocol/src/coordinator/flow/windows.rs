@@ -4,7 +4,6 @@ use super::window::Window;
 use crate::limits::{LINK_NOTICE_AFTER, LOST_COPIES_INTERVAL};
 use crate::node::PeerShard;
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::register::vote::Vote;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
@@ -66,7 +65,7 @@ impl Windows {
     /// Forgets the window of a peer whose link is down. The link itself notifies the peer when it is up again.
     pub(crate) fn on_link(&mut self, peer: PeerShard, is_up: bool) {
         self.has_news = true;
-        if !is_up && !is_planted(Planted::WindowOutlivesLink) {
+        if !is_up {
             self.peers.retain(|(known, _)| *known != peer);
         }
     }
@@ -81,7 +80,7 @@ impl Windows {
     /// copies of the next second, because a notice for each key would add to its load.
     pub(crate) fn owe_notice(&mut self, peer: PeerShard, now: Instant) -> bool {
         let Some(window) = self.get_mut(peer).filter(|window| window.is_left_behind(now)) else { return false };
-        window.is_notice_owed = !is_planted(Planted::LeftBehindWithoutNotice);
+        window.is_notice_owed = true;
         self.notice_at.get_or_insert(now + LINK_NOTICE_AFTER);
         true
     }

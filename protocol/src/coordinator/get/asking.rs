@@ -27,7 +27,6 @@ use crate::coordinator::late_replicas::LateRank;
 use crate::event::OwnCopy;
 use crate::limits::EPOCH_RETRY_AFTER;
 use crate::operations::progress::Progress;
-use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -70,7 +69,7 @@ impl Get {
         while let Some(place) = self.first_reachable(quorum.wanted(least_late).without(least_late), cx) {
             least_late.set(place);
         }
-        let is_bypass_free = quorum.is_of_one() || is_planted(Planted::BusyDiskIsBypassed);
+        let is_bypass_free = quorum.is_of_one();
         least_late.has(me) || !is_bypass_free && !cx.state.late.may_bypass_own_disk(now)
     }
 

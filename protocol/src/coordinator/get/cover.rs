@@ -19,7 +19,6 @@ use super::operation::Get;
 use crate::coordinator::counted_cover::CountedCover;
 use crate::limits::COVERS_PER_CHECK;
 use crate::object::EncodedObject;
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::SelfCheck;
 use crate::ring::TokenRange;
@@ -48,11 +47,10 @@ impl Get {
     /// Returns the cursor for a fetch of a digest from the replica at `place`, if the get may send one.
     pub(super) fn cover_for(&mut self, place: usize, cx: &mut Context<'_>) -> Option<CoverAsk> {
         let (plan, state) = (&self.plan, &mut *cx.state);
-        let is_in_time = self.covers.is_starting || is_planted(Planted::CursorTakenAtHedge);
         let has_own = plan.me.map(usize::from).is_some_and(|me| self.asked.has(me) && plan.is_replica(me));
         let needs_equal_copies =
             plan.policy == ConflictPolicy::Register || self.requester.is_watcher() || plan.options.level == Level::All;
-        if !is_in_time || !has_own || needs_equal_copies || cx.members.view().moves(plan.group) {
+        if !self.covers.is_starting || !has_own || needs_equal_copies || cx.members.view().moves(plan.group) {
             return None;
         }
         let cursor = state.local_replica().cursor(plan.group, plan.nodes(cx.members.view())[place])?;
@@ -69,7 +67,7 @@ impl Get {
             return;
         }
         let me = self.plan.me.map_or(0, usize::from);
-        if !self.is_merging && (self.whole.has(me) || is_planted(Planted::CoverCountsWithoutOwnCopy)) {
+        if !self.is_merging && self.whole.has(me) {
             self.covers.answered.places().for_each(|place| self.plan.quorum.record_answer(place));
         } else if self.plan.quorum.failed().has(me) {
             self.withdraw_covers();

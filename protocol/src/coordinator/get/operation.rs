@@ -85,7 +85,7 @@ impl Get {
     pub(super) fn can_share_answer(&self, key: &ObjectKey, plan: &Plan, now: Instant) -> bool {
         let (ours, theirs) = (&self.plan.options, &plan.options);
         let is_alike = (ours.level, ours.quorum, self.plan.epoch) == (theirs.level, theirs.quorum, plan.epoch);
-        let is_in_time = self.begun == now || is_planted(Planted::ReadJoinsLate);
+        let is_in_time = self.begun == now;
         // The new get may join only if its deadline equals this get's or is slightly later. The shared answer then
         // arrives in time for both. A timeout reaches the new get at most `READ_DEADLINES_APART_MAX` early.
         let deadlines = self.plan.deadline..=self.plan.deadline + READ_DEADLINES_APART_MAX;
@@ -336,7 +336,10 @@ impl Get {
     /// a write-back, which stores the merged object on a majority of the replicas before replying.
     fn finish_watch_get(&mut self, cx: &mut Context<'_>) -> Progress {
         let requesters: Vec<Requester> = self.joined.drain(..).chain([self.requester]).collect();
-        let needs_write_back = self.is_merging && !is_planted(Planted::NoWriteBack);
+        let mut needs_write_back = self.is_merging;
+        if is_planted(Planted::NoWriteBack) {
+            needs_write_back = false;
+        }
         match self.object.take() {
             Some(object) if needs_write_back => {
                 let me = self.plan.me.map(usize::from);

@@ -13,7 +13,7 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
 use crate::ring::{ObjectKey, Token, VNode, VNodeBits};
 use crate::shard_state::context::{Context, refused};
-use crate::wire::reply::{DataReply, Receipt, Refusal};
+use crate::wire::reply::{Receipt, Refusal};
 use crate::wire::request::RequestOptions;
 
 #[derive(Debug)]
@@ -188,7 +188,7 @@ impl Round {
         let bits = cx.members.view().ring.bits();
         let answers = || self.asked.iter().map(|asked| &asked.held);
         let cut = answers().map(|answer| answer.next).filter(|next| !next.is_end()).min();
-        let cut = cut.filter(|_| !is_planted(Planted::ListSkipsKeys));
+        let cut = if is_planted(Planted::ListSkipsKeys) { None } else { cut };
         self.end = cut.unwrap_or(self.end);
         let mut held: Vec<_> = answers().flat_map(|answer| &answer.keys).collect();
         held.retain(|held| self.end.is_end() || held.key.token() < self.end.token());

@@ -16,7 +16,6 @@ use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::EncodedObject;
 use crate::operations::progress::Progress;
-use crate::planted::{Planted, is_planted};
 use crate::replica::merge::note_hint;
 use crate::ring::ObjectKey;
 use crate::ring::replica_set::ReplicaSet;
@@ -87,7 +86,7 @@ impl Put {
     /// `None` if the write stays here, because it has had an effect or no other replica is in time.
     pub(crate) fn passed_over(&self, cx: &Context<'_>) -> Option<ReplicaSet> {
         let may_pass_on = self.is_waiting() && self.when_stuck == WhenStuck::PassesOn;
-        if !may_pass_on || self.plan.deadline <= cx.now.instant || is_planted(Planted::WriteWaitsForOwnDisk) {
+        if !may_pass_on || self.plan.deadline <= cx.now.instant {
             return None;
         }
         // A peer gets a time of expiry as a time to live, which a wrong clock would falsify.

@@ -12,7 +12,6 @@ use super::operation::{Put, PutStage};
 use crate::limits::{BROKEN_LINK_AWAITED_FOR, EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, FALLBACK_AFTER, WINDOW_BUSY_PAUSE};
 use crate::node::PeerShard;
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::ring::replica_set::ReplicaSet;
 use crate::shard_state::context::Context;
 use crate::ticket::Ticket;
@@ -96,7 +95,7 @@ impl Put {
         let (pause, at) = if needs_round {
             // The replicas may return before their leases lapse.
             (Pause::BeforeRound, absence.map_or(now, |absence| absence.from.clamp(now, now + FALLBACK_AFTER)))
-        } else if suffice(other_epoch.or(overloaded).or(cut_off)) && !is_planted(Planted::NewEpochFailsPut) {
+        } else if suffice(other_epoch.or(overloaded).or(cut_off)) {
             (Pause::BeforeResend, at)
         } else {
             return None;

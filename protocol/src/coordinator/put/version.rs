@@ -6,7 +6,6 @@ use crate::coordinator::plan::Plan;
 use crate::event::LoadResult;
 use crate::limits::SIBLINGS_WARN;
 use crate::object::{EncodedObject, SiblingKind};
-use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::rollback;
 use crate::shard_state::context::Context;
 use crate::view::ConflictPolicy;
@@ -75,7 +74,7 @@ impl Put {
                     dot.hlc = dot.hlc.min(earliest_time_after(seen, cx));
                 }
                 debug_assert!(
-                    cx.members.view().sweeps.latest.time < dot.hlc || is_any_planted(),
+                    cx.members.view().sweeps.latest.time < dot.hlc,
                     "invariant 3 of sweeps: {dot:?} is not later than the latest sweep"
                 );
                 let expiry = match self.stage {
@@ -120,9 +119,7 @@ impl Put {
                     .ok()?
             }
         };
-        if let Some(corrections) = &cx.members.view().corrections
-            && !is_planted(Planted::WriteLacksCorrectionMark)
-        {
+        if let Some(corrections) = &cx.members.view().corrections {
             outcome.object =
                 Some(outcome.object.marked(corrections.mark())).filter(|marked| marked.check_limits().is_ok())?;
         }

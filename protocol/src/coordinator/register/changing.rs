@@ -8,7 +8,6 @@ use super::{attempt_time, get_mut, replan, take};
 use crate::causality::{Ballot, ClockError};
 use crate::limits::REGISTER_CLIENTS_MAX;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::register::OlderOutcomes;
 use crate::register::edit::EditId;
 use crate::register::record::RegisterRecord;
@@ -66,7 +65,7 @@ fn gather(register: &mut Register, admits_adding: bool, operations: &mut InFligh
 pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut register) = take(ticket, operations) else { return };
     debug_assert!(
-        register.has_turn && cx.state.registers.is_active(&register.key) || is_any_planted(),
+        register.has_turn && cx.state.registers.is_active(&register.key),
         "invariant 6: only the active operation of a key chooses a ballot"
     );
     let admits_adding = register.refusal != Refusal::DiskFull;
@@ -82,7 +81,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     let may_finish = || register.is_out() && cx.state.standby.is_in_grace(view, cx.now.instant);
     let is_closed = cx.now.wall < view.writable_from && (cx.now.wall < view.site.writes_from || !may_finish());
     let refused = refused.or(is_closed.then_some(Refusal::Busy));
-    let (epoch, is_first, wake) = (view.site.ballot_epoch(register.plan.epoch), register.pauses == 0, register.wake());
+    let epoch = view.site.ballot_epoch(register.plan.epoch);
+    let wake = register.wake();
     let key = register.key.clone();
     let ticket = operations.insert(Operation::Register(register), Some(wake));
     if let Some(refusal) = refused {
@@ -96,14 +96,6 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     if let Some((record, older)) = lead
         && !cx.state.durability.is_full()
     {
-        if is_planted(Planted::BallotTwice) && is_first {
-            cx.state.registers.lead(&key, &record, older.clone());
-        }
-        if is_planted(Planted::NotAskedFirst)
-            && let Ok(dot) = cx.state.clock.next_dot(cx.now)
-        {
-            return write(ticket, Ballot { epoch, dot }, (record, older), operations, cx);
-        }
         let ballot = record.accepted.successor();
         if cx.state.clock.take_next(cx.now, ballot.dot) {
             return write(ticket, ballot, (record, older), operations, cx);
@@ -149,11 +141,11 @@ pub(super) fn write(
     }
     let Some(mut register) = take(ticket, operations) else { return };
     debug_assert!(
-        record.accepted < ballot && !cx.state.registers.has_lead(&register.key) || is_any_planted(),
+        record.accepted < ballot && !cx.state.registers.has_lead(&register.key),
         "invariant 1: {ballot:?} can propose a second record"
     );
     debug_assert!(
-        cx.members.view().sweeps.latest.time < ballot.dot.hlc || is_any_planted(),
+        cx.members.view().sweeps.latest.time < ballot.dot.hlc,
         "invariant 3 of sweeps: {ballot:?} is not later than the latest sweep"
     );
     let admits_adding = register.may_add();
@@ -166,10 +158,6 @@ pub(super) fn write(
     }
     if register.requests.iter().any(|request| request.is_change()) {
         register.first_sent.get_or_insert(ballot);
-    }
-    if is_planted(Planted::ToldBeforeMajority) {
-        let (receipt, key) = (register.plan.receipt(), register.key.clone());
-        register.requests.drain(1..).for_each(|request| request.succeed(&record, receipt, &key, cx));
     }
     (record.accepted, record.promised) = (ballot, ballot.successor());
     accept(register, record, Some(older), operations, cx);

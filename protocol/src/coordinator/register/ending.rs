@@ -6,7 +6,6 @@ use super::{get_mut, has_majority, pause, take};
 use crate::causality::Ballot;
 use crate::coordinator::missed::Outstanding;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
 use crate::register::record::RegisterRecord;
 use crate::ring::ObjectKey;
@@ -23,7 +22,7 @@ pub(super) fn agreed(
 ) {
     if let Some(register) = get_mut(ticket, operations) {
         debug_assert!(
-            has_majority(&register.plan.quorum) || is_any_planted(),
+            has_majority(&register.plan.quorum),
             "invariant 2: a reply reports a record that no majority has accepted"
         );
         if let Some(ballot) = register.outbid {

@@ -7,7 +7,6 @@ use crate::causality::Ballot;
 use crate::coordinator::plan::Plan;
 use crate::limits::REGISTER_PAUSE;
 use crate::now::Instant;
-use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
 use crate::register::record::RegisterRecord;
 use crate::ring::ObjectKey;
@@ -104,7 +103,7 @@ impl Register {
         let is_proposing = matches!(self.stage, RegisterStage::Accepting { .. });
         for request in self.requests.extract_if(.., |request| ended(request)) {
             debug_assert!(
-                failure.is_out || !is_proposing || !request.is_change() || is_any_planted(),
+                failure.is_out || !is_proposing || !request.is_change(),
                 "invariant 5: a change is refused after it was sent to the replicas"
             );
             request.fail(failure, receipt, &self.key, cx);

@@ -8,7 +8,6 @@ use super::rounds::{accept, ask};
 use super::{has_majority, take};
 use crate::causality::Ballot;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::register::record::RegisterRecord;
 use crate::register::voting::Ask;
 use crate::ring::replica_set::ReplicaSet;
@@ -66,15 +65,13 @@ pub(super) fn conclude_read(
     }
     let mut agreeing = register.plan.quorum;
     agreeing.recount(holders);
-    let mut record = record.unwrap_or_default();
+    let record = record.unwrap_or_default();
     if record.accepted != newest {
         return read(register, false, operations, cx);
     }
     if record.expires_at.is_some() {
         let is_over = record.has_expired(cx.now.wall);
-        if is_over && is_planted(Planted::ExpiryNotAgreed) {
-            (record.value, record.expires_at) = (None, None);
-        } else if is_over || cx.state.clock_skew.is_ours_off(cx.now) {
+        if is_over || cx.state.clock_skew.is_ours_off(cx.now) {
             // Clocks differ between nodes, so a client may see a value as expired only after the replicas have agreed
             // on that. Queue the get for a Paxos round.
             register.stage = RegisterStage::Waiting;
@@ -83,11 +80,8 @@ pub(super) fn conclude_read(
             return enter(ticket, operations, cx);
         }
     }
-    if agreeing.is_reached() || is_planted(Planted::ReadLeavesDoubt) {
-        debug_assert!(
-            has_majority(&agreeing) || is_any_planted(),
-            "invariant 2: a get reports a record that no majority holds"
-        );
+    if agreeing.is_reached() {
+        debug_assert!(has_majority(&agreeing), "invariant 2: a get reports a record that no majority holds");
         let ticket = operations.insert(Operation::Register(register), None);
         return succeed(ticket, &record, operations, cx);
     }

@@ -10,7 +10,6 @@ use crate::causality::Ballot;
 use crate::limits::{REGISTER_TRY_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::is_any_planted;
 use crate::register::record::RegisterRecord;
 use crate::register::vote::Vote;
 use crate::register::voting::{Ask, Asker};
@@ -119,14 +118,13 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
     }
     if quorum.is_reached() {
         debug_assert!(
-            register.plan.epoch == cx.members.epoch() || is_any_planted(),
+            register.plan.epoch == cx.members.epoch(),
             "invariant 3: the answers of an earlier epoch decide a round"
         );
         debug_assert!(
             !register.has_turn
                 || cx.now.instant - register.bid_at <= REGISTER_TRY_MAX
-                || quorum.replicas().count() == 1
-                || is_any_planted(),
+                || quorum.replicas().count() == 1,
             "invariant 4: an attempt has outlasted its time limit"
         );
         if register.lacks_own_vote() {

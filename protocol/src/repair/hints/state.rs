@@ -8,7 +8,6 @@ use crate::encoding::fields;
 use crate::limits::{HINT_VNODE_PART, HINTS_OVERDUE_AFTER, SAVED_HINT_GROUPS_MAX};
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::messages::HintMark;
 use crate::repair::view_change::ViewChange;
@@ -40,8 +39,7 @@ impl Held {
     }
 
     pub(super) fn is_handed_over(&self, group: ReplicaGroup, view: &ClusterView) -> bool {
-        is_planted(Planted::HintsGoEarly) && !self.handed.is_empty()
-            || view.replicas(group).all(|node| self.is_handed_to(node))
+        view.replicas(group).all(|node| self.is_handed_to(node))
     }
 }
 

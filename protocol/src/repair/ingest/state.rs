@@ -227,13 +227,13 @@ impl Ingest {
         }
         for (group, fill) in &mut self.fills {
             // A step can outlive its fills, and a split gives their groups to others. The number of a piece stays unique.
-            let is_planted_bug = is_planted(Planted::OldPieceCredited) && step.placed.contains(group);
-            let Some(index) = fill.open_pieces.iter().position(|open| *open == step.piece || is_planted_bug) else {
-                continue;
-            };
+            let mut index = fill.open_pieces.iter().position(|open| *open == step.piece);
+            if is_planted(Planted::OldPieceCredited) && step.placed.contains(group) && !fill.open_pieces.is_empty() {
+                index = Some(0);
+            }
+            let Some(index) = index else { continue };
             // The store does not say which page had the rejected record.
-            fill.is_exact &=
-                !(imported.has_rejected && step.sent.contains(group)) || is_planted(Planted::RejectedRecordsIgnored);
+            fill.is_exact &= !(imported.has_rejected && step.sent.contains(group));
             if is_whole && step.placed.is_empty() {
                 continue;
             }

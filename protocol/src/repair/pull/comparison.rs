@@ -6,7 +6,6 @@ use super::{fail, go_on, merging, opening, postpone, waiting};
 use crate::limits::{FEW_OBJECTS, PART_LEVEL_MAX, WANTED_OBJECTS};
 use crate::node::PeerShard;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::digest_sums::Trust;
 use crate::repair::messages::SourceState;
@@ -99,9 +98,6 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         return go_on(ticket, operations, cx);
     }
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
-    if is_planted(Planted::RefillOmitsKeys) && wounds::has_lost_all(pull.task.group.vnode, cx) {
-        return go_on(ticket, operations, cx);
-    }
     // A cursor proves that the source can send stored records, and that none of its old objects must be filtered out.
     let may_fill = pull.slot.is_some() && pull.source_state.is_some_and(|state| state.cursor.is_some());
     let has_doubts = pull.has_doubts(cx);
@@ -166,8 +162,7 @@ impl Pull {
         let is_wounded = wounds::is_wounded(self.task.group.vnode, cx);
         let is_judge = placement.place(self.task.source).is_some_and(|place| placement.ring.has(place));
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);
-        let is_trusting = is_planted(Planted::DoubtIgnored) || is_planted(Planted::FillSpansSweeps);
-        is_wounded && is_judge && is_whole && !is_trusting
+        is_wounded && is_judge && is_whole
     }
 
     /// Queues the children of the Merkle tree node `part` whose digests differ between the two replicas. Small children

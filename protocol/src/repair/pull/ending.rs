@@ -9,7 +9,7 @@
 
 use core::time::Duration;
 
-use super::operation::{Opening, Passes, Phase, Pull, PullStage};
+use super::operation::{Passes, Phase, Pull, PullStage};
 use crate::limits::{FULL_DISK_PAUSE, REFUSED_KEYS_MAX, REFUSED_PAUSES};
 use crate::now::Instant;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -69,7 +69,7 @@ pub(super) fn settle(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
     let (deadline, vnode) = (cx.now.instant + pull.patience(), pull.task.group.vnode);
     operations.wake_at(ticket, deadline);
     wounds::replace_lost_bound(vnode, cx);
-    if is_planted(Planted::PulledBeforeSync) || cx.await_all_durable(ticket) {
+    if cx.await_all_durable(ticket) {
         end(ticket, operations, cx);
     }
 }
@@ -86,9 +86,6 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
     if !pull.refused.is_empty() {
         return end_with_refusals(&pull, task, cx);
-    }
-    if pull.slot.is_some() && is_planted(Planted::FilledBeforeStored) {
-        repair.ingest.end_pages(task.group);
     }
     repair.stalls.forget(task.group, task.source);
     repair.pulls_done[task.urgency as usize] += 1;
@@ -112,7 +109,7 @@ pub(super) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     if repair.scheduler.has_all_cursors(task.group) {
         repair.fingerprints.release(task.group, cx.now.instant);
     }
-    repair.scheduler.came(task, is_whole || is_planted(Planted::WoundedSourceCounts), cx.now.instant);
+    repair.scheduler.came(task, is_whole, cx.now.instant);
     wounds::pulled(task.group.vnode, was_non_voting, cx);
     let repair = &mut cx.state.repair;
     repair.recheck_complete(cx.members.view(), task.group.vnode);

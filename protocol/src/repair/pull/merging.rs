@@ -15,7 +15,6 @@ use crate::limits::{
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::repair::messages::SourceState;
 use crate::repair::rate_limiter::RepairTraffic;
@@ -69,8 +68,7 @@ pub(crate) fn on_objects(
     debug_assert!(
         pull.source_state.is_some_and(|first| first.is_whole)
             || cx.state.repair.wounds.touch(group.vnode)
-            || objects.iter().all(|keyed| !cx.members.view().is_old(&keyed.key, &keyed.object))
-            || is_any_planted(),
+            || objects.iter().all(|keyed| !cx.members.view().is_old(&keyed.key, &keyed.object)),
         "invariant 5 of sweeps: an intact replica takes an old object from a wounded one"
     );
     if let Some(upto) = pull.covered_upto(source_state).filter(|_| lsns.len() == objects.len()) {
@@ -156,7 +154,7 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// True if the reason for refusing a merge applies to only one object. The pull then goes on.
 fn concerns_one_object(refusal: Refusal) -> bool {
-    matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings) && !is_planted(Planted::RefusedObjectStopsPull)
+    matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings)
 }
 
 impl Pull {
@@ -213,8 +211,8 @@ impl Pull {
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);
         let placement = cx.members.view().placement(group);
         let is_present = |node| placement.place(node).is_some_and(|place| placement.ring.has(place));
-        let is_witness = |node| is_present(node) || is_planted(Planted::ComingReplicaIsWitness);
+        let is_witness = |node| is_present(node);
         let knows_nobody = || wounds.touch(group.vnode) && !scheduler.heard_whole(group).any(is_witness);
-        is_replica && (is_whole || knows_nobody()) || is_planted(Planted::DoubtIgnored)
+        is_replica && (is_whole || knows_nobody())
     }
 }

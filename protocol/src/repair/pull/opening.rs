@@ -8,7 +8,7 @@
 //! A fill that has failed goes on at its token, from any source. A comparison with a wounded source begins again when
 //! that is intact.
 
-use super::operation::{Opening, Phase, Pull, PullStage};
+use super::operation::{Phase, Pull, PullStage};
 use super::{fail, go_on, postpone, waiting};
 use crate::limits::{
     HEAR_WHOLE_AFTER, HINTS_FETCHED_MAX, PULL_AGAIN_AFTER, WOUNDED_FETCHED_BYTES_MAX, WOUNDED_FETCHED_MAX,
@@ -99,14 +99,15 @@ fn route_by_base(task: PullTask, base: CursorBase, cursor: RepairCursor, cx: &Co
     let Some((origin, imported)) = base.imported else { return Some(from_base) };
     let merged = match repair.scheduler.known_cursor(group, origin) {
         Some(KnownCursor::Replica(proof)) => Some(proof.cursor),
-        Some(KnownCursor::Holder(_)) if !view.is_present(group) && !is_planted(Planted::FormerCursorProves) => {
-            return None;
+        Some(KnownCursor::Holder(HolderCursor(position))) if is_planted(Planted::FormerCursorProves) => {
+            Some(position.cursor)
         }
+        Some(KnownCursor::Holder(_)) if !view.is_present(group) => return None,
         Some(KnownCursor::Holder(HolderCursor(position))) => Some(position.cursor),
         None if origin == view.me => repair.merged_upto(view, group, imported).map(|shared| imported.at(shared)),
         None => None,
     };
-    let has_merged = merged.is_some_and(|merged| merged.covers(imported)) || is_planted(Planted::BaseTakenUnmerged);
+    let has_merged = merged.is_some_and(|merged| merged.covers(imported));
     Some(if has_merged { from_base } else { Route::AfterOrigin(origin) })
 }
 
@@ -114,10 +115,7 @@ fn route_by_base(task: PullTask, base: CursorBase, cursor: RepairCursor, cx: &Co
 pub(super) fn on_survey(ticket: Ticket, survey: Survey, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     let group = pull.task.group;
-    let is_wounded = cx.state.repair.wounds.touch(group.vnode);
-    if is_wounded && is_planted(Planted::RefillOmitsKeys) {
-        pull.phase = Phase::Done;
-    } else if survey.is_unfit {
+    if survey.is_unfit {
         pull.begin_comparison(cx);
     } else {
         (pull.phase, pull.filling) = (Phase::Fill, Some(cx.members.view().ring.bits().tokens(group.vnode)));
@@ -138,9 +136,7 @@ impl Pull {
         if source.is_whole || repair.wounds.touch(task.group.vnode) {
             return Route::Compare;
         }
-        let is_coming = repair.incomplete.has(task.group)
-            && !cx.members.view().is_present(task.group)
-            && !is_planted(Planted::WoundedSourceCounts);
+        let is_coming = repair.incomplete.has(task.group) && !cx.members.view().is_present(task.group);
         if task.urgency == Urgency::Round || is_coming { Route::AwaitSource } else { Route::FetchAll }
     }
 

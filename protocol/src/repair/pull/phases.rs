@@ -16,11 +16,10 @@
 //! Each such round takes less time than the one before, as long as pulls are faster than writes.
 
 use super::change_pull::ChangePull;
-use super::operation::{Opening, Passes, Phase, Pull};
+use super::operation::{Passes, Phase, Pull};
 use super::requests::{Step, parts_at};
 use super::walk::Walk;
 use crate::limits::{PULL_TIME_MAX, PULL_TURN_MAX, PULL_TURN_MIN, WANTED_OBJECTS};
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::cursors::PullPosition;
 use crate::repair::scheduler::{Audit, Pass, PullProgress, Urgency};
@@ -111,7 +110,7 @@ impl Pull {
             progress.milestones = core::mem::take(&mut progress.new_milestones);
             (progress.position, progress.pass) = (Some(resumed.map_or(reached, |pass| pass.reached)), None);
         }
-        if let Some(pass) = resumed.filter(|_| !is_planted(Planted::ResumedPassCounts)) {
+        if let Some(pass) = resumed {
             probe::reach(Probe::PassResumed);
             (self.passes, self.has_advanced) = (Passes::CatchingUp, true);
             return self.begin_changes(pass.reached, cx);
@@ -120,7 +119,7 @@ impl Pull {
         let repair = &cx.state.repair;
         // No comparison finds a damaged object, because its digest is stored apart from it and stays correct.
         let damaged = repair.wounds.single_tokens(self.task.group.vnode);
-        let mut left: Vec<Token> = damaged.filter(|_| !is_planted(Planted::CursorOutlivesWound)).collect();
+        let mut left: Vec<Token> = damaged.collect();
         left.extend(repair.scheduler.progress(self.task).into_iter().flat_map(|progress| &progress.owed));
         left.retain(|token| !self.refused.contains(token));
         left.sort_unstable_by(|one, other| other.cmp(one));

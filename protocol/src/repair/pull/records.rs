@@ -6,9 +6,7 @@ use super::{fail, go_on, waiting};
 use crate::limits::PULL_TIME_MAX;
 use crate::node::PeerShard;
 use crate::operations::in_flight::InFlight;
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::repair::cursors::ReplicaCursor;
 use crate::repair::ingest;
 use crate::repair::messages::{FillPage, SourceState};
 use crate::repair::record_check::RecordChunk;
@@ -65,13 +63,6 @@ pub(crate) fn on_page(
     (pull.refused_since, pull.has_advanced, pull.end) = (None, true, cx.now.instant + PULL_TIME_MAX);
     // Compressed objects are decompressed for their timestamps only if the source's clock is too far ahead.
     let latest = (!records.entries.is_empty() && cx.observe(latest).is_ok()).then_some(latest);
-    if is_planted(Planted::FillCursorSavedFirst) {
-        ingest::save_cursor_early(
-            pull.task,
-            source_state.cursor.map(|cursor| ReplicaCursor { cursor, own: pull.own }),
-            cx,
-        );
-    }
     let tokens = TokenRange { first, last: next.map_or(asked.last, |next| Token(next.0 - 1)) };
     let chunk = RecordChunk { group: pull.task.group, tokens, records, latest };
     match ingest::take_page(slot, chunk, (source_state.cursor, lsn_max), !has_omitted, cx) {

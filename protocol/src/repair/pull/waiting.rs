@@ -11,15 +11,14 @@
 
 use core::time::Duration;
 
-use super::operation::{Opening, Pull, PullStage, SourceRequest};
-use super::{comparison, fail, go_on};
+use super::operation::{Pull, PullStage, SourceRequest};
+use super::{comparison, fail};
 use crate::limits::{
     FILL_RETRY_PAUSE, FILL_SOURCE_AWAITED_FOR, REQUEST_REPEATS_MAX, SCAN_STATUS_INTERVAL, SILENT_SOURCE_PAUSE_MAX,
     SLOW_LINK_SILENCE_MAX,
 };
 use crate::node::PeerShard;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::tree_node::NodeDigest;
 use crate::shard_state::context::Context;
@@ -127,9 +126,6 @@ pub(super) fn on_timer(ticket: Ticket, operations: &mut InFlight, cx: &mut Conte
             repair.scheduler.spare(pull.task.source, now + pause);
             return fail(ticket, operations, cx);
         }
-        if is_planted(Planted::LatePageSentAgain) {
-            pull.repeat_request(cx);
-        }
         pull.send(PeerMessage::WantScanStatus { ticket: pull.step, group: pull.task.group }, cx);
     }
     operations.wake_at(ticket, now + SCAN_STATUS_INTERVAL);
@@ -194,7 +190,7 @@ pub(crate) fn on_heartbeat(source: PeerShard, cx: &mut Context<'_>) {
 pub(crate) fn link_down(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     let waits = 0 < pull.task.patience || pull.outlasts_pauses(cx);
-    if !waits || is_planted(Planted::LatePageEndsFill) {
+    if !waits {
         fail(ticket, operations, cx);
     }
 }

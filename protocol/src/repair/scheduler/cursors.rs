@@ -66,7 +66,9 @@ impl RepairScheduler {
     /// Takes over the proofs of a source of which this replica has merged everything. `own` is for a pair without one.
     pub(crate) fn inherit(&mut self, group: ReplicaGroup, relayed: &RelayedCursors, own: Lsn) {
         for &(source, mut cursor) in &relayed.proofs {
-            cursor.upto.0 += 8 * u64::from(is_planted(Planted::InheritedCursorsLate));
+            if is_planted(Planted::InheritedCursorsLate) {
+                cursor.upto.0 += 8;
+            }
             // The end of a running pull sets the proof, and that pull may have found the cursor invalid.
             let Some(place) = self.place(group, source).filter(|place| !self.pairs[*place].is_running) else {
                 continue;
@@ -99,7 +101,7 @@ impl RepairScheduler {
         for place in self.places_of(vnode) {
             self.change(place, |pair| {
                 pair.older = None;
-                pair.proof.take_if(|_| !is_planted(Planted::CursorOutlivesWound));
+                pair.proof = None;
             });
         }
     }

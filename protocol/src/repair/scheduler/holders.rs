@@ -5,7 +5,6 @@ use super::{Duty, PullTask, RepairScheduler, Urgency};
 use crate::limits::{HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::repair::cursors::HolderCursor;
 use crate::ring::{ReplicaGroup, VNode};
 
@@ -74,7 +73,7 @@ impl RepairScheduler {
 
     /// Queues pulls of all hints that this replica has fetched for `vnode`, where it has lost data.
     pub(super) fn owe_hints(&mut self, vnode: VNode) {
-        self.holder_cursors.retain(|(group, _), _| group.vnode != vnode || is_planted(Planted::CursorOutlivesWound));
+        self.holder_cursors.retain(|(group, _), _| group.vnode != vnode);
         let holders: Vec<_> = self.hint_holders.extract_if(.., |(group, _)| group.vnode == vnode).collect();
         self.forget_progress(|group, source| holders.contains(&(group, source)), vnode);
         for (group, holder) in holders {

@@ -6,15 +6,14 @@ use super::peer_scan::PeerScan;
 use crate::limits::{PEER_SCANS_BYTES_MAX, PEER_SCANS_MAX, SCAN_HUNG_AFTER, SCANS_PER_PEER_MAX};
 use crate::now::Instant;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::digest_sums::Trust;
-use crate::repair::messages::{ChangeAsk, CursorBase, FillPage, PageAsk, RecordPage, StartOffer, Wanted};
+use crate::repair::messages::{ChangeAsk, CursorBase, PageAsk, StartOffer, Wanted};
 use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::tree_node::TreeNode;
 use crate::replica::peer_request::PeerRequest;
-use crate::ring::{ReplicaGroup, TokenRange};
+use crate::ring::ReplicaGroup;
 use crate::shard_state::context::Context;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
@@ -200,8 +199,7 @@ impl StoreScan {
             return Some(Refusal::EpochTooOld);
         }
         let is_intact = cx.state.repair.is_intact_source(cx.members.view(), self.group);
-        (self.source_state.is_whole && !is_intact && !is_planted(Planted::OutdatedScanAnswered))
-            .then_some(Refusal::Unreadable)
+        (self.source_state.is_whole && !is_intact).then_some(Refusal::Unreadable)
     }
 }
 

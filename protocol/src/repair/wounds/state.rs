@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::limits::DAMAGED_KEYS_MAX;
 use crate::node::NodeId;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 
 /// The token ranges in which this replica may have lost data. Covers only vnodes that have other replicas.
@@ -154,9 +153,6 @@ impl Wounds {
         self.heard = heard.flat_map(|(whole, heard)| whole.parts(split).map(move |part| (part, heard))).collect();
         let wide = core::mem::take(&mut self.wide).into_iter().flat_map(|whole| whole.parts(split));
         self.wide = wide.filter(|part| self.ranges.contains_key(part)).collect();
-        if split != 0 && is_planted(Planted::SplitForgetsHalf) {
-            self.ranges.retain(|vnode, _| vnode.0 % 2 == 0);
-        }
     }
 
     /// Keeps a vnode's lost ranges only if `owe` returns true for it. `owe` must tell whether the vnode has other

@@ -17,7 +17,7 @@ use crate::causality::Hlc;
 use crate::limits::FEED_OVERLAP;
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
-use crate::planted::{Planted, is_any_planted, is_planted};
+use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
 use crate::standby::limits::{CHECKPOINT_INTERVAL, DESCRIBE_INTERVAL, SWITCH_LAG_MAX};
 use crate::standby::{RingCoverage, StandbyCursor};
@@ -81,7 +81,6 @@ impl Leader {
         let ends_first_copy = link.coverage.as_of() == Hlc(0) && coverage.as_of() != Hlc(0);
         // A new epoch aborts the passes, which would delay a switch.
         let is_due = self.saved_at + CHECKPOINT_INTERVAL <= cx.now.instant && link.stage == LinkStage::Following;
-        let is_due = is_due && !(is_planted(Planted::FirstCopyUnsaved) && coverage.as_of() == Hlc(0));
         if !(unblocks_sweep || ends_first_copy || is_due) {
             return None;
         }
@@ -159,7 +158,10 @@ pub(super) fn next_link_request(cx: &LeaderContext<'_>) -> Option<LinkRequest> {
     }
     // A handover needs all members of the primary (invariant 7), so a pause with a failing one would be in vain.
     let is_close = cx.may_pass && cx.now.wall <= cx.coverage.as_of().plus(SWITCH_LAG_MAX) && !primary.has_failing();
-    let is_in_vain = has_future_time(cx) && !is_planted(Planted::PauseIgnoresFutureTime);
+    let mut is_in_vain = has_future_time(cx);
+    if is_planted(Planted::PauseIgnoresFutureTime) {
+        is_in_vain = false;
+    }
     (is_close && !is_in_vain).then_some(LinkRequest::Pause((own.cluster_id, request.id)))
 }
 
@@ -202,18 +204,18 @@ fn own_name(cx: &LeaderContext<'_>) -> String {
 /// The handover, once the standby has everything.
 fn handover(pause: SitePause, request: &SwitchRequest, cx: &LeaderContext<'_>) -> Option<HandOver> {
     let copied = cx.coverage.least(TokenRange::ALL);
-    let is_drained = pause.since <= copied.drained || is_planted(Planted::SwitchBeforeDrained);
+    let is_drained = pause.since <= copied.drained;
     if !is_drained || !cx.may_pass || has_future_time(cx) {
         return None;
     }
-    let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { copied.latest.max(copied.as_of) };
+    let writes_from = copied.latest.max(copied.as_of);
     let cursors = || cx.coverage.pieces(TokenRange::ALL).map(|(_, cursor)| cursor);
     debug_assert!(
-        is_any_planted() || cursors().all(|cursor| pause.since <= cursor.drained),
+        cursors().all(|cursor| pause.since <= cursor.drained),
         "invariant 7: a handover before all tokens were read twice during this pause"
     );
     debug_assert!(
-        is_any_planted() || cursors().all(|cursor| cursor.latest <= writes_from),
+        cursors().all(|cursor| cursor.latest <= writes_from),
         "invariant 8: the new primary could write before a time that it has copied"
     );
     // The former primary needs no first copy: it has all that this cluster holds, and this cluster will write only

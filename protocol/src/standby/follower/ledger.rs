@@ -24,7 +24,6 @@ use crate::causality::Hlc;
 use crate::encoding::{DecodeError, Field, Reader, fields, read_body};
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
-use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
 use crate::standby::limits::{CLOCK_WAIT_MAX, LEASE_AHEAD, REPORT_INTERVAL, SILENT_AFTER};
 use crate::standby::{RingCoverage, StandbyCursor};
@@ -199,8 +198,11 @@ pub fn promotion(own: &Topology, plan: TakeOverPlan, answers: &[(NodeId, KeeperA
     }
     let leased = halted.iter().map(|answer| answer.leased_upto).max()?;
     let as_of = link.as_of(halted.iter().map(|answer| answer.progress.as_of));
-    let writes_from = if is_planted(Planted::TakeoverLacksMargin) { Hlc(0) } else { leased };
-    Some(SiteChange::TakeOver { since: link.since, writes_from, succession: plan.succession(link.cluster_id, as_of) })
+    Some(SiteChange::TakeOver {
+        since: link.since,
+        writes_from: leased,
+        succession: plan.succession(link.cluster_id, as_of),
+    })
 }
 
 macro_rules! call_bodies {

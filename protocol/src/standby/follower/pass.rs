@@ -36,7 +36,6 @@ use super::window::CopyWindow;
 use crate::causality::Hlc;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::{Instant, Now};
-use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe;
 use crate::ring::{Token, TokenRange, VNode};
 use crate::standby::limits::{
@@ -151,8 +150,7 @@ impl Pass {
     fn assert_may_begin(cx: &PassContext<'_>) {
         let primary = &cx.primary.topology;
         debug_assert!(
-            is_any_planted()
-                || cx.link.coverage.pieces(TokenRange::ALL).all(|(_, saved)| primary.sweeps.swept.epoch <= saved.epoch),
+            cx.link.coverage.pieces(TokenRange::ALL).all(|(_, saved)| primary.sweeps.swept.epoch <= saved.epoch),
             "invariant 4: a standby that has missed two sweeps begins a pass"
         );
         let followed = || primary.keyspaces.iter().filter(|keyspace| cx.link.follows(&keyspace.name));
@@ -161,7 +159,7 @@ impl Pass {
             "invariant 6: a pass begins before the standby has the primary's keyspaces"
         );
         debug_assert!(
-            is_any_planted() || primary.site.ballot_epoch(primary.epoch) <= cx.own.site.ballot_base,
+            primary.site.ballot_epoch(primary.epoch) <= cx.own.site.ballot_base,
             "invariant 6: a pass begins while the primary's ballots are above the standby's base"
         );
     }
@@ -285,7 +283,7 @@ impl Pass {
             let later = frontier.map(|frontier| source.marks.split_off(&ObjectMark::new(frontier, 0)));
             let due = core::mem::replace(&mut source.marks, later.unwrap_or_default());
             let is_unknown = |mark: &ObjectMark| !self.known.contains(mark) && !memory.known.contains(mark);
-            let unknown = due.into_iter().filter(|mark| is_unknown(mark) && !is_planted(Planted::MarksIgnored));
+            let unknown = due.into_iter().filter(|mark| is_unknown(mark));
             let fetches: Vec<&SourceRead> = self.sources.iter().filter_map(PassSource::fetch).collect();
             // A mark that another source is fetching waits for the result.
             let (mut waiting, mut fetched): (Vec<_>, Vec<_>) =
@@ -310,14 +308,14 @@ impl Pass {
     fn commit(&mut self, memory: &PassMemory, cx: &mut PassContext<'_>) {
         let Some(first) = self.committed else { return };
         // The first token of which an object is not received yet, or not held by a majority of the standby.
-        let copying = self.copies.first().filter(|_| !is_planted(Planted::CursorBeforeCopies));
+        let copying = self.copies.first();
         let open = self.sources.iter().filter_map(PassSource::first_open).chain(copying).min();
         if open.is_some_and(|open| open <= first) {
             return;
         }
         self.committed = open;
         let has_deferred = self.copies.deferred.is_some() || memory.deferred.is_some();
-        if has_deferred && !is_planted(Planted::DeferredObjectForgotten) {
+        if has_deferred {
             return;
         }
         let has_majority = self.has_majority(cx);
@@ -327,7 +325,7 @@ impl Pass {
         }
         let range = TokenRange { first, last: open.map_or(self.range.last, |open| Token(open.0 - 1)) };
         debug_assert!(
-            is_any_planted() || self.copies.first().is_none_or(|pending| range.last < pending),
+            self.copies.first().is_none_or(|pending| range.last < pending),
             "invariant 2: a cursor advances over an object that no majority of the standby holds"
         );
         let cursor = self.cursor(has_majority, cx);
@@ -394,7 +392,7 @@ impl Pass {
 
     /// True if the members that are not passed over are a majority of the replicas of each key in the range.
     fn has_majority(&self, cx: &PassContext<'_>) -> bool {
-        if self.passed_over.is_empty() || is_planted(Planted::ClaimNeedsNoMajority) {
+        if self.passed_over.is_empty() {
             return true;
         }
         let view = &cx.primary.view;

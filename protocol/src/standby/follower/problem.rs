@@ -1,6 +1,5 @@
 //! Why a standby does not advance. Each text fits into a string of the wire, and names the remedy.
 
-use crate::planted::{Planted, is_planted};
 use crate::ring::TokenRange;
 use crate::topology::site::{LinkStage, PrimaryLink, SiteError};
 use crate::topology::{Release, Topology};
@@ -75,7 +74,7 @@ pub(super) fn judge(own: &Topology, link: &PrimaryLink, primary: &Topology) -> R
         Err(LinkProblem::RoleChanged)
     } else if primary.site.released(Release::Forgotten).any(|standby| standby.cluster_id == own.cluster_id) {
         Err(LinkProblem::Forgotten)
-    } else if saved < primary.sweeps.swept.epoch && !is_planted(Planted::ExpiredStandbyFollows) {
+    } else if saved < primary.sweeps.swept.epoch {
         // Invariant 4: after two sweeps, the primary may have purged a tombstone that the standby lacks.
         Err(LinkProblem::Expired)
     } else if !own.mirrors(primary) {

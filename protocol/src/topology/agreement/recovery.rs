@@ -11,7 +11,6 @@
 use super::{Agreement, AgreementAction, NOBODY, Proposal, TopologyBallot};
 use crate::node::NodeId;
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::topology::readmission::is_copy;
 use crate::topology::{Member, Topology, TopologyChange, Voters};
 
@@ -58,7 +57,7 @@ impl Agreement {
     /// Returns the recovery epoch for which this node has made a Paxos promise, or 0 if there is none. In a recovery,
     /// all members vote instead of the regular voters. The node neither votes on nor adopts earlier epochs.
     pub(super) fn promised_recovery(&self) -> u64 {
-        if is_planted(Planted::LostKeepersDecide) { 0 } else { self.durable_state.vote.recovery }
+        self.durable_state.vote.recovery
     }
 
     /// Proposes to end an unfinished recovery (a vote of all members on a much higher epoch). Called when this member

@@ -33,7 +33,8 @@ pub(super) fn begin(
     cx: &mut Context<'_>,
 ) {
     let swept = cx.members.view().sweeps.swept.time;
-    let is_swept = |floor| swept != Hlc(0) && floor < swept.plus(FEED_OVERLAP) && !is_planted(Planted::NoReset);
+    let swept = if is_planted(Planted::NoReset) { Hlc(0) } else { swept };
+    let is_swept = |floor| swept != Hlc(0) && floor < swept.plus(FEED_OVERLAP);
     // The sweeps of a standby have the times of its primary, which say nothing about the arrival of a tombstone.
     let view = cx.members.view();
     let is_swept_on_standby = |epoch| view.site.link().is_some() && epoch < view.sweeps.swept.epoch;
@@ -143,10 +144,7 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
 /// Replies to a feed request with the last page of a store scan. A listing of existing keys ends with the status
 /// `Complete`. A scan for changes ends with `Partial`, because the feed must still fetch the writes made during the
 /// scan from the in-memory buffer.
-fn finish(page: Page, request: &FeedRequest, mut position: ScanPosition, cx: &mut Context<'_>) {
-    if is_planted(Planted::WatermarkAtScanEnd) {
-        (position.tail, position.watermark) = (cx.state.feeds.tail().end(), serve::watermark(cx));
-    }
+fn finish(page: Page, request: &FeedRequest, position: ScanPosition, cx: &mut Context<'_>) {
     let is_listing = request.query.filter.start == FeedStart::Listing;
     let status = if is_listing { FeedStatus::Complete } else { FeedStatus::Partial };
     let progress = FeedProgress { status, watermark: position.watermark };

@@ -26,7 +26,6 @@ use crate::effect::Effect;
 use crate::encoding::{Field, kinds, read_body};
 use crate::limits::{FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AFTER};
 use crate::operations::in_flight::InFlight;
-use crate::planted::{Planted, is_planted};
 use crate::repair::view_change::ViewChange;
 use crate::ring::{ObjectKey, VNode};
 use crate::shard_state::context::Context;
@@ -121,7 +120,7 @@ pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, cx: &
 }
 
 fn durable_bound(cx: &Context<'_>) -> Hlc {
-    if is_planted(Planted::WatermarkNotDurable) { cx.now.wall } else { cx.state.clock.bound() }
+    cx.state.clock.bound()
 }
 
 /// True if the shard should persist a new upper bound for its hybrid clock, because the persisted bound is too old.
@@ -146,9 +145,7 @@ pub(crate) fn watermark(cx: &mut Context<'_>) -> Hlc {
 
 /// True if this shard has issued `watermark`, and its data directory has since been replaced with an older copy.
 pub(crate) fn is_undone(watermark: Hlc, cx: &Context<'_>) -> bool {
-    is_signed_by(watermark, cx.members.own_shard())
-        && cx.state.feeds.was_down_at(watermark)
-        && !is_planted(Planted::RestoreUnnoticed)
+    is_signed_by(watermark, cx.members.own_shard()) && cx.state.feeds.was_down_at(watermark)
 }
 
 /// Replies to the waiting feed requests for which a matching key was just written. Called after each event that the

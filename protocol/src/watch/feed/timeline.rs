@@ -9,7 +9,6 @@ use crate::boot::Boot;
 use crate::causality::Hlc;
 use crate::encoding::fields;
 use crate::limits::{FEED_OVERLAP, FEED_SAMPLE_INTERVAL, FEED_SAMPLES_MAX};
-use crate::planted::{Planted, is_planted};
 use crate::repair::view_change::ViewChange;
 use crate::ring::{ReplicaGroup, VNode};
 use crate::ticket::Lsn;
@@ -181,10 +180,7 @@ impl Timeline {
         let is_later = |mark: &Watermark| watermark.epoch < mark.epoch || time <= mark.time;
         let is_unknown = self.time < time || self.filled.get(&vnode).into_iter().chain([&self.begun]).any(is_later);
         let earlier = self.samples.partition_point(|(sampled, _)| *sampled < time).checked_sub(1);
-        match is_planted(Planted::FillNeverNotifies) {
-            true => Some(earlier.map_or(Lsn(0), |index| self.samples[index].1)),
-            false => earlier.filter(|_| !is_unknown).map(|index| self.samples[index].1),
-        }
+        if is_unknown { None } else { earlier.map(|index| self.samples[index].1) }
     }
 }
 

@@ -156,7 +156,7 @@ impl HybridClock {
     /// Makes the clock issue only timestamps later than `floor`, in place of the previous floor.
     #[inline]
     pub fn set_floor(&mut self, floor: Hlc) {
-        self.floor = if is_planted(Planted::RetractedSweepBinds) { self.floor.max(floor) } else { floor };
+        self.floor = floor;
     }
 
     /// Sets the clock back to `time`. It may then repeat timestamps, so the caller must change its actor.
@@ -212,7 +212,7 @@ impl HybridClock {
 
     #[inline]
     fn next(&self, now: Now) -> Hlc {
-        let wall = if is_planted(Planted::CoarseClock) { Hlc::from_millis(now.wall.millis()) } else { now.wall };
+        let wall = now.wall;
         Hlc(self.last.max(self.floor).0.saturating_add(1)).max(wall)
     }
 }

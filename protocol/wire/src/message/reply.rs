@@ -8,7 +8,6 @@ use crate::ring::ObjectKey;
 use crate::watch::StateIdentity;
 use bytes::Bytes;
 use core::time::Duration;
-use std::sync::Arc;
 
 /// Describes how a request was executed: its coordinator, the topology version, and how many replicas answered. Every
 /// reply to a request for a key includes one.

@@ -17,7 +17,6 @@ use super::OlderOutcomes;
 use super::record::{RegisterRecord, Rejection, Remembered, Verdict};
 use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
-use crate::planted::{Planted, is_planted};
 
 /// The sentinel for "this coordinator has never written the register". It is stored in `Remembered::sum`, which
 /// otherwise holds the time of the coordinator's last read-modify-write update. Zero is unavailable as a sentinel,
@@ -121,7 +120,6 @@ impl RegisterRecord {
             return if self.forgotten < id.0 { Ok(None) } else { Err(Rejection::NotRemembered) };
         };
         match last.number.cmp(&id.number()) {
-            _ if is_planted(Planted::EditMadeTwice) => Ok(None),
             Ordering::Less => Ok(None),
             Ordering::Equal => Ok(Some(last.ballot)),
             Ordering::Greater => Err(Rejection::GoneOn),
@@ -161,7 +159,7 @@ impl RegisterRecord {
     pub fn remember_edits(&mut self, id: EditId, ballot: Ballot, is_written: bool, older: &mut OlderOutcomes) {
         let (client, number) = (id.editor(), id.number());
         let sum = match self.remembered.iter().find(|outcome| outcome.client == client) {
-            _ if is_written && !is_planted(Planted::WriteLeavesNoTrace) => ballot.dot.hlc.0 as i64,
+            _ if is_written => ballot.dot.hlc.0 as i64,
             Some(last) => last.written_at().map_or(NEVER_WRITTEN, |time| time as i64),
             None => NEVER_WRITTEN,
         };

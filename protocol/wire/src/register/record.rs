@@ -118,7 +118,7 @@ impl Version {
 impl RegisterRecord {
     #[inline]
     pub fn has_expired(&self, now: Hlc) -> bool {
-        self.expires_at.is_some_and(|expiry| expiry <= now) && !is_planted(Planted::ExpiredIsServed)
+        self.expires_at.is_some_and(|expiry| expiry <= now)
     }
 
     /// Deletes the value if it has expired by `now`. The coordinator includes this deletion in the record that it
@@ -153,19 +153,19 @@ impl RegisterRecord {
         expiry: Option<Hlc>,
     ) -> Result<Remembered, Rejection> {
         let last = self.remembered.iter().find(|outcome| outcome.client == change.client).copied();
-        let last = last.or_else(|| older.find(change.client)).filter(|_| !is_planted(Planted::RetryIsNew));
+        let mut last = last.or_else(|| older.find(change.client));
+        if is_planted(Planted::RetryIsNew) {
+            last = None;
+        }
         match last.map(|last| (last, last.number.cmp(&change.number))) {
             Some((last, Ordering::Equal)) => return Ok(last),
             Some((_, Ordering::Greater)) => return Err(Rejection::GoneOn),
             Some((_, Ordering::Less)) => {}
-            None if older.reach(known.seen) || is_planted(Planted::ForgottenIsNew) => {}
+            None if older.reach(known.seen) => {}
             None => return Err(Rejection::NotRemembered),
         }
         let (verdict, sum) = self.apply(ballot, known, change, expiry);
         let outcome = Remembered { client: change.client, number: change.number, ballot, verdict, sum };
-        if verdict == Verdict::Conflict && is_planted(Planted::ConflictForgotten) {
-            return Ok(outcome);
-        }
         self.remember(outcome, older);
         Ok(outcome)
     }
@@ -235,7 +235,7 @@ impl RegisterRecord {
         let promised = self.promised.max(offered.promised);
         let newer = if self.accepted < offered.accepted { offered } else { self };
         let breaks_promise = self.accepted < offered.accepted && offered.accepted < self.promised;
-        if votes && breaks_promise && !is_planted(Planted::CopyBreaksPromise) {
+        if votes && breaks_promise {
             return None;
         }
         Some(RegisterRecord { promised, ..newer.clone() })

@@ -23,7 +23,6 @@ use crate::limits::WATCH_READS_PER_SHARD_MAX;
 use crate::message::DataAnswer;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, Ring};
 use key::WatchedKey;
 
@@ -202,8 +201,7 @@ impl Following for Follower {
 
     fn on_changes(&mut self, id: FollowerRequestId, reply: &ChangesReply) {
         let Some((replica, stream, asked_at)) = end_request(&mut self.streams, id) else { return };
-        let counts = !reply.is_moving || is_planted(Planted::CurrentAcrossEpochs);
-        stream.answered = counts.then_some((reply.epoch, asked_at));
+        stream.answered = (!reply.is_moving).then_some((reply.epoch, asked_at));
         (stream.position, stream.failures) = (Bytes::copy_from_slice(&reply.position), None);
         let keyspace = stream.keys[0].keyspace();
         for notification in &reply.notifications {

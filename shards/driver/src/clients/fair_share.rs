@@ -28,7 +28,6 @@ use core::time::Duration;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 use rondo_protocol::now::Instant;
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ticket::Ticket;
 
 use super::latencies::Latencies;
@@ -135,7 +134,7 @@ impl FairShare {
             Standing::Bulk => self.current.bulk.min(GETS_SHARE_MIN),
         };
         usage.shallow_requests = if depth < deep_from { usage.shallow_requests.saturating_add(1) } else { 0 };
-        if STEADY_AFTER_REQUESTS <= usage.shallow_requests && !is_planted(Planted::EqualShares) {
+        if STEADY_AFTER_REQUESTS <= usage.shallow_requests {
             usage.steady_until = now + STEADY_FOR;
         }
         if now < usage.steady_until {
@@ -162,7 +161,7 @@ impl FairShare {
 
     #[inline]
     fn shares_at(&self, now: Instant) -> Shares {
-        let is_contended = now < self.contended_until && !is_planted(Planted::NoFairShare);
+        let is_contended = now < self.contended_until;
         if is_contended { self.contended } else { Shares::FREE }
     }
 
@@ -187,7 +186,7 @@ impl FairShare {
         let of_others = self.gets.sum() + self.writes.sum() - of_bulk;
         let allowed = (of_others / 2).max((now - self.changed_at) * REQUESTS_CROWDED);
         let are_queued = self.gets.are_queued() || self.writes.are_queued();
-        let is_protecting = now < self.steady_active_until && !is_planted(Planted::NoBulkShare);
+        let is_protecting = now < self.steady_active_until;
         *bulk = match (of_bulk.as_nanos() / allowed.as_nanos()) as usize {
             _ if !is_protecting => Shares::FREE.bulk,
             // Each step takes as long as the queue, so halving alone would need half a second when a flood begins.

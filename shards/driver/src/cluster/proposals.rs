@@ -9,7 +9,6 @@ use rondo_protocol::cluster::Gossip;
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::limits::{CLOCK_REWIND_MIN, CLOCK_SKEW_MAX};
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::topology::{Agreement, Member, TopologyChange};
 
 use super::introduction::Introduction;
@@ -111,7 +110,7 @@ impl Proposals {
             || disk_pressure.needs_sweep && !topology.site.standbys.is_empty()
             || topology.is_suspended();
         let interval = self.sweep_interval.min(if is_urgent { SWEEP_INTERVAL_FULL } else { Duration::MAX });
-        let is_alone = topology.members.len() == 1 || is_planted(Planted::SweepTrustsOneClock);
+        let is_alone = topology.members.len() == 1;
         let agreed_time = if is_alone { Some(now.wall) } else { core.majority_time(now) };
         let standby_sweep = self.site.standby_sweep(topology, interval, now.instant);
         let is_time = match view.sweeps.latest.time {
@@ -173,11 +172,7 @@ impl Proposals {
             } else {
                 TopologyChange::Finish { epoch }
             })
-        } else if !is_held
-            && self.suspension.is_due(now.instant)
-            && is_rest_useful(is_sweep_wanted && is_confirmed)
-            && !is_planted(Planted::PausedMoveStopsSweeps)
-        {
+        } else if !is_held && self.suspension.is_due(now.instant) && is_rest_useful(is_sweep_wanted && is_confirmed) {
             Some(TopologyChange::SuspendMove { epoch: view.epoch })
         } else if has_dropped && topology.members.iter().all(is_settled) {
             sweep_time.map(|time| TopologyChange::FreeNames { epoch: view.epoch, time })

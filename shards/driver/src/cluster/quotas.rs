@@ -175,7 +175,7 @@ impl QuotaExchange {
 
     fn forget(&mut self, now: Instant, lifetime: Duration) {
         self.shards.retain(|_, (at, _)| now - *at <= lifetime);
-        self.nodes.retain(|_, (at, _)| now - *at <= lifetime || is_planted(Planted::DemandOutlivesNode));
+        self.nodes.retain(|_, (at, _)| now - *at <= lifetime);
     }
 
     /// Computes the demand of the cluster, and returns this node's report of it.
@@ -191,7 +191,7 @@ impl QuotaExchange {
             seen: *seen,
         };
         let report = seen.iter().filter(|(_, seen)| **seen != [0; 2]).map(report).collect();
-        for demand in reported().filter(|_| !is_planted(Planted::DemandNotRelayed)) {
+        for demand in reported() {
             seen.entry(demand.user).and_modify(|all| *all = larger(*all, demand.seen));
         }
         self.demands = seen;

@@ -6,7 +6,6 @@ use core::time::Duration;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::{CLOCK_LEAD_MAX, CLOCK_REWIND_MIN};
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::TokenRange;
 use rondo_protocol::standby::limits::{CLOCK_WAIT_MAX, HOLD_WHEN_SHORT, LEASE_AHEAD, PAUSE_MAX};
 use rondo_protocol::topology::site::{LinkStage, SiteChange, SitePause, SiteRole};
@@ -58,7 +57,7 @@ impl SiteDuties {
         let are_leases_over = since + LEASE_AHEAD + CLOCK_LEAD_MAX <= now.instant;
         let time = time?.max(now.wall);
         let is_wrong = site.promotion.is_some() && time.plus(CLOCK_WAIT_MAX + CLOCK_REWIND_MIN) < site.writes_from;
-        let is_due = is_wrong && are_leases_over && !is_planted(Planted::WrongClockDelaysTerm);
+        let is_due = is_wrong && are_leases_over;
         is_due.then_some(SiteChange::RetractStart { term: site.term, time })
     }
 

@@ -15,7 +15,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::topology::Topology;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
-use rondo_protocol::wire::{PeerAbilities, PeerGreeting, PeerHello, PeerReject, PeerVersion};
+use rondo_protocol::wire::{PeerGreeting, PeerHello, PeerReject, PeerVersion};
 use rondo_storage::Wound;
 
 use super::Shard;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::Keyspace;
@@ -37,7 +36,7 @@ impl Shard {
         let backlog = self.maintenance.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
         let paused = self.maintenance.report().sizes.store.is_expansion_paused.then_some(Trouble::RewritePaused);
         let lost = has_lost_only_copy(self.view(), self.store.wounds(), self.index, self.introduction.shards);
-        let lost = (lost && !is_planted(Planted::SoleLossUnreported)).then_some(Trouble::DataLost);
+        let lost = (lost).then_some(Trouble::DataLost);
         // If the disk has a problem of its own to report, drop the protocol core's `DiskFailing`. It is less precise:
         // the core also reports a hung disk that way.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;

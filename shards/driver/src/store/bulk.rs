@@ -11,7 +11,6 @@ use rondo_protocol::event::{ExportedRecords, Imported};
 use rondo_protocol::limits::{CLOCK_SKEW_MAX, FILL_SLOTS};
 use rondo_protocol::now::Now;
 use rondo_protocol::object::KeyedObject;
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::repair::{RecordCheck, RecordChunk, RecordVerdict};
 use rondo_protocol::ring::{ReplicaGroup, TokenRange};
 use rondo_protocol::ticket::Ticket;
@@ -120,7 +119,7 @@ impl BulkRequests {
         });
         store.queue_change(BulkChange::Import(Import { slot, is_first, pages, placed_at, accept, outcome }));
         // No read sees an open piece, so only the step that places it raises the floor.
-        if placed_at.is_some() && !is_planted(Planted::FloorForgetsFill) {
+        if placed_at.is_some() {
             // The time that a source states for its compressed objects may be short of them by the allowed clock skew.
             floor.raise(time_max.max(now.wall.plus(CLOCK_SKEW_MAX)));
         }
@@ -158,9 +157,7 @@ impl BulkRequests {
             PendingChange::Import { verdicts, outcome } => {
                 let ImportOutcome { is_full, mut hidden, hides_more } = outcome.take();
                 // No checkpoint has ended since the store listed its hidden keys, so all others are in memory.
-                if !is_planted(Planted::MemtableHidesFill) {
-                    hidden.extend(hiding);
-                }
+                hidden.extend(hiding);
                 Imported {
                     records: verdicts.accepted.load(Ordering::Relaxed),
                     latest: Hlc(verdicts.latest.load(Ordering::Relaxed)),

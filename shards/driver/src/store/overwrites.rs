@@ -33,7 +33,7 @@ impl Floor {
 
     /// Sets the floor for the objects from before the start, unless that is done. `latest` is the shard's clock.
     pub(crate) fn begin(&mut self, now: Now, latest: Hlc) {
-        if !core::mem::replace(&mut self.is_known, true) && !is_planted(Planted::FloorForgetsRestart) {
+        if !core::mem::replace(&mut self.is_known, true) {
             self.raise(latest.max(now.wall.plus(CLOCK_SKEW_MAX)));
         }
     }
@@ -47,8 +47,11 @@ impl Floor {
         core: &ShardCore,
         shortcuts: &mut ShortcutRecorder,
     ) -> bool {
-        let is_later = self.is_known && self.time < object.newest().hlc;
-        let wins = (is_later || is_planted(Planted::FloorIgnored)) && core.is_lww_replica(key.borrowed());
+        let mut is_later = self.is_known && self.time < object.newest().hlc;
+        if is_planted(Planted::FloorIgnored) {
+            is_later = true;
+        }
+        let wins = is_later && core.is_lww_replica(key.borrowed());
         if wins {
             shortcuts.note(|| Shortcut::Overwritten { key: key.clone(), object: object.clone(), floor: self.time });
         }

@@ -7,7 +7,6 @@
 use super::prefetch::Prefetch;
 use crate::disk::RawFile;
 use crate::limits::{BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX, PAGE_BYTES};
-use crate::planted::{StorageBug, is_planted};
 use bytes::Bytes;
 use core::fmt::Debug;
 use core::ops::Range;
@@ -119,9 +118,7 @@ impl ObjectFile {
         } else {
             let upload = self.send_last(&mut parts)?;
             upload.write_part(0, first)?;
-            upload
-                .complete()
-                .or_else(|error| if is_planted(StorageBug::FailedUploadCounts) { Ok(()) } else { Err(error) })?;
+            upload.complete()?;
         }
         let (bytes, crc) = parts.sent;
         Ok(((first_bytes + bytes) as u64, crc32c::crc32c_combine(first_crc, crc, bytes)))

@@ -11,7 +11,6 @@ use super::snapshot::{Selection, ShardSnapshot};
 use crate::job_progress::JobProgress;
 use crate::keys::{split_stored_key, token_at};
 use crate::limits::{MERGE_AHEAD_BYTES, RunLimits};
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::{Codec, Kind, Merged, Newest, RunChanges, RunDisk, RunWriter, Source, SpareThrottle};
 use crate::set_aside::unix_seconds;
@@ -124,7 +123,7 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
         let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
         let lsn = newest.entry.lsn;
         let is_new = match changes.is_compared(token) {
-            true => Lsn(part.after) < lsn || !known.has(&newest) && !is_planted(StorageBug::BackupSkipsFills),
+            true => Lsn(part.after) < lsn || !known.has(&newest),
             false => changes.since < lsn,
         };
         if !is_new
@@ -192,7 +191,7 @@ impl<D: RunDisk> Known<D> {
                 .is_some_and(|same| same.key == record.key && same.entry.spot.kind == Kind::Object);
         }
         self.same.as_ref().is_some_and(|Newest { key, entry, .. }| {
-            let is_equal = entry.digest == record.entry.digest || is_planted(StorageBug::IncrementTrustsRecordNumbers);
+            let is_equal = entry.digest == record.entry.digest;
             let is_same_object = entry.spot.kind == Kind::Object && is_equal;
             *key == record.key && entry.lsn == record.entry.lsn && is_same_object
         })

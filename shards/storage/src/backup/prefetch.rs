@@ -6,7 +6,6 @@
 
 use super::bucket::Bucket;
 use crate::limits::{BACKUP_READERS, BUCKET_CHUNK_BYTES_MAX, BUCKET_CHUNK_BYTES_MIN, BUCKET_WINDOW_CHUNKS};
-use crate::planted::{StorageBug, is_planted};
 use bytes::Bytes;
 use core::ops::Range;
 use core::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -36,7 +35,7 @@ pub(super) struct Downloaders {
     bucket: Arc<dyn Bucket>,
     queue: (Sender<Download>, Receiver<Download>),
     threads: AtomicUsize,
-    threads_max: usize,
+    BACKUP_READERS: usize,
 }
 
 #[derive(Debug)]
@@ -79,18 +78,17 @@ struct Chunk {
 
 impl Downloaders {
     pub(super) fn new(bucket: &Arc<dyn Bucket>) -> Arc<Downloaders> {
-        let threads_max = if is_planted(StorageBug::SerialDownloads) { 1 } else { BACKUP_READERS };
         // The windows bound the queue.
         Arc::new(Downloaders {
             bucket: bucket.clone(),
             queue: flume::unbounded(),
             threads: AtomicUsize::new(0),
-            threads_max,
+            BACKUP_READERS,
         })
     }
 
     fn request(&self, name: &str, range: Range<u64>) -> io::Result<Chunk> {
-        let add_one = |threads| (threads < self.threads_max).then_some(threads + 1);
+        let add_one = |threads| (threads < self.BACKUP_READERS).then_some(threads + 1);
         if self.threads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_one).is_ok() {
             let (bucket, queue) = (self.bucket.clone(), self.queue.1.clone());
             let serve = move || {

@@ -10,7 +10,6 @@ use crate::keys::keyspace_of;
 use crate::limits::{CATALOGUE_REST_STEPS_MAX, CatalogueLimits, SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
 use crate::memory::frozen::FrozenMemtable;
 use crate::memory::memtable::Entry;
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::sorted_store::split_stored_key;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
@@ -305,7 +304,6 @@ impl OpenCatalogue {
             names.extend(found.filter(|name| !name.may_be_purged(horizon)));
             // A key whose record is damaged still exists. Its name has no size, which sends readers to the store.
             let damaged = page.unreadable.iter().filter_map(|key| split_stored_key(key));
-            let damaged = damaged.filter(|_| !is_planted(StorageBug::CatalogueForgetsDamagedKey));
             let damaged =
                 damaged.map(|(token, routed)| KeyName { token, routed: routed.into(), purge_at: 0, object_bytes: 0 });
             names.extend(damaged.filter(|name| self.samples.keep(name.keyspace(), name.token, name.bytes())));

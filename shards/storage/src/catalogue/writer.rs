@@ -95,7 +95,7 @@ impl CatalogueWriter {
         }
         let (mut open, is_whole) = OpenCatalogue::load(table, self.limits)?;
         let upto = store.durable_upto().map_err(io::Error::other)?;
-        let is_current = (open.seal, open.upto) == (seal, upto) || is_planted(StorageBug::OutdatedCatalogueCounts);
+        let is_current = (open.seal, open.upto) == (seal, upto);
         if !is_whole || !is_current || !store.losses().is_empty() {
             tracing::info!("the key catalogue is out of date; updating it in the background");
             open.make_stale(TokenRange::ALL);
@@ -236,10 +236,11 @@ impl CatalogueWriter {
             self.open.iter_mut().for_each(OpenCatalogue::begin_purge);
         }
         // The store may still hold purgeable keys whose names were removed here. They count again.
-        if horizon < before
-            && !is_planted(StorageBug::SetBackKeepsCatalogue)
-            && let Err(error) = self.make_stale(&[TokenRange::ALL])
-        {
+        let mut is_set_back = horizon < before;
+        if is_planted(StorageBug::SetBackKeepsCatalogue) {
+            is_set_back = false;
+        }
+        if is_set_back && let Err(error) = self.make_stale(&[TokenRange::ALL]) {
             self.lose(&error);
         }
     }

@@ -15,7 +15,6 @@ mod block;
 mod run_filter;
 mod run_table;
 
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::{Fences, Layout, RunHandle, RunName, Share};
 use block::Hash;
@@ -139,7 +138,7 @@ impl KeyFilter {
     /// True if a key with this token may have a record after `since`; false if it certainly has none.
     pub(crate) fn may_have_after(&self, token: Token, since: Lsn) -> bool {
         let query = self.query(token);
-        let is_young = |run: &usize| since < query.filters[*run].upto && !is_planted(StorageBug::YoungRunsSkipped);
+        let is_young = |run: &usize| since < query.filters[*run].upto;
         self.stack(token).iter().map(|run| *run as usize).filter(is_young).any(|run| query.matches(run))
     }
 

@@ -11,7 +11,6 @@ use super::checksums::CachedChecksums;
 use super::hashed_key::{HashedKey, TokenHash};
 use crate::keys::keyspace_of;
 
-use crate::planted::{StorageBug, is_planted};
 use crate::purge::{Purgeable, purge_at};
 use crate::record::Lsn;
 use bytes::Bytes;
@@ -214,9 +213,7 @@ impl Memtable {
             let replaced = entry.object.take();
             (entry.object, entry.lsn) = (object.map(|object| copy_over(replaced, object)), lsn);
             *entry.is_checked.get_mut() = false;
-            if !is_planted(StorageBug::KeptOutlivesObject) {
-                (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
-            }
+            (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
             self.bytes += entry.bytes();
             return (entry.routed.clone(), false);
         }

@@ -19,7 +19,6 @@
 use crate::filter::KeyFilter;
 use crate::keys::split_stored_key;
 use crate::limits::{COLD_RESTARTS_MAX, COLD_WINDOW_BYTES_MAX, PAGE_BYTES};
-use crate::planted::{StorageBug, is_planted};
 use crate::runs::{Kind, RunHandle, codec_of, key_of, length_of, parse_record};
 use crate::sorted_store::{SortedStoreError, Stored};
 use bytes::Bytes;
@@ -149,7 +148,6 @@ impl ColdGet {
             };
             let order = split_stored_key(key_of(bytes)).cmp(&wanted);
             match parse_record(bytes) {
-                Err(_) if is_planted(StorageBug::PassedRecordUnchecked) && order.is_ne() => {}
                 Err(_) => return ColdStep::Slow,
                 Ok(_) if order.is_lt() => {}
                 Ok(_) if order.is_gt() => break,

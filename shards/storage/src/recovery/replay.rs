@@ -12,7 +12,6 @@ use crate::error::StorageError;
 use crate::limits::{LSN_GAP, PAGE_BYTES};
 use crate::manifest::Manifest;
 use crate::memory::frozen::FrozenMemtable;
-use crate::planted::{StorageBug, is_planted};
 use crate::record::{LogRecord, Lsn};
 use crate::shard_store::ShardStore;
 use crate::sorted_store::{SortedEntry, SortedStore};
@@ -223,8 +222,7 @@ impl<'a> Replay<'a> {
         self.report.records_replayed += 1;
         // End the checkpoint whose manifest is missing. Otherwise its records would hide damage from repair, later fills and
         // drops would depend on the next replay, and an earlier spill would stay above them.
-        let is_bug = || is_planted(StorageBug::FillPassesManifest) || is_planted(StorageBug::ReplayHidesNewerRun);
-        let table = if lsn == self.stored && !is_bug() { Some(self.store.spill()) } else { self.store.spill_if_full() };
+        let table = if lsn == self.stored { Some(self.store.spill()) } else { self.store.spill_if_full() };
         if let Some(table) = table {
             self.spill(table);
         }

@@ -46,7 +46,10 @@ impl SharedDropMarks {
 impl<D: RunDisk> Run<D> {
     /// Makes the run obey `marks`. A run that is newer than all of them is read without a look at them.
     pub(super) fn obey(&self, marks: &SharedDropMarks) {
-        if marks.read().values().any(|last| self.name.number <= *last) && !is_planted(StorageBug::DropMarksIgnored) {
+        if is_planted(StorageBug::DropMarksIgnored) {
+            return;
+        }
+        if marks.read().values().any(|last| self.name.number <= *last) {
             self.drop_marks.get_or_init(|| marks.clone());
         }
     }

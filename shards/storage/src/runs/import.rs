@@ -188,19 +188,13 @@ impl<D: RunDisk> StoreState<D> {
             let stored = stored_bytes(run_set.within(area), tokens);
             // A merge also rewrites the stored records. That may at most double the bytes to write.
             // It cannot copy an unreadable block, and that block stays until the repair of which this fill is a part.
-            let has_marks = run_set.has_marks_in(area, &[tokens]) && !is_planted(StorageBug::FillMergesMarkedBlock);
+            let has_marks = run_set.has_marks_in(area, &[tokens]);
             let is_merged = stored <= piece.run.record_bytes() && !has_marks;
             if !self.has_room(piece.run.file_bytes() + u64::from(is_merged) * stored) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
             if !is_merged {
-                let is_bug = is_planted(StorageBug::FillOmitsUnreadKeys) && run_set.last_marked_position() == 0;
-                let outcome = self.copy_to_newest(piece, &run_set)?;
-                if is_bug {
-                    self.forget_marks(&run_set);
-                    return Ok(below);
-                }
-                return Ok(outcome);
+                return self.copy_to_newest(piece, &run_set);
             }
             if self.merge_with_oldest(piece.clone(), area, &run_set)? {
                 return Ok(below);
@@ -309,7 +303,7 @@ fn note_stored<D: RunDisk>(
     match lookup.find(key, |_| true) {
         Ok(None) => return Ok(false),
         Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
-        _ if outcome.hides_more || is_planted(StorageBug::HiddenKeysUnreported) => {}
+        _ if outcome.hides_more => {}
         // An equal object hides nothing.
         Ok(Some((_, stored))) if (stored.spot.kind, stored.digest) == (Kind::Object, imported.digest) => {}
         Ok(Some(_)) if outcome.hidden.len() < probe::small(HIDDEN_KEYS_MAX) => outcome.hidden.push(token_at(key)),

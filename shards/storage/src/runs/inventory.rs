@@ -23,8 +23,6 @@ use crate::disk::run_ready;
 use crate::error::is_unreadable;
 use crate::label::Label;
 
-use crate::planted::{StorageBug, is_planted};
-
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -96,7 +94,7 @@ impl RunInventory {
         let listed = self.runs.iter().filter(|(_, identity)| identity.is_some());
         let last = listed.filter_map(|(name, _)| RunName::parse(name)).map(|name| name.number).max().unwrap_or(0);
         let is_excluded = |name: &&RunName| name.number < last && !self.runs.contains_key(&name.to_string());
-        present.iter().filter(is_excluded).filter(|_| !is_planted(StorageBug::UnpublishedRunCounts)).copied().collect()
+        present.iter().filter(is_excluded).copied().collect()
     }
 
     /// Makes those of `runs` that are listed hide the records of dropped keyspaces. Returns the marks that they share.

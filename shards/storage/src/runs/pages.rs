@@ -110,12 +110,11 @@ impl<D: RunDisk> StoreState<D> {
                     passed += 1;
                     continue;
                 }
-                let has_lost_checkpoint = merged.has_lost_checkpoint(&newest, checkpointed);
-                let lsn = if has_lost_checkpoint && since.is_none() && !is_planted(StorageBug::EarlyDeleteClaimsLsn) {
-                    Lsn(0)
-                } else {
-                    entry.lsn
-                };
+                let mut has_lost_checkpoint = merged.has_lost_checkpoint(&newest, checkpointed);
+                if is_planted(StorageBug::EarlyDeleteClaimsLsn) {
+                    has_lost_checkpoint = false;
+                }
+                let lsn = if has_lost_checkpoint && since.is_none() { Lsn(0) } else { entry.lsn };
                 let record = if whole { merged.object(&newest) } else { Ok(None) };
                 match record.and_then(|record| Ok((record, entry.digest()?))) {
                     Ok((record, digest)) => {

@@ -24,7 +24,6 @@ use super::state::StoreState;
 use crate::disk::run_ready;
 use crate::label::Label;
 use crate::panics::lock;
-use crate::planted::{StorageBug, is_planted};
 use crate::wounds::Wound;
 use core::sync::atomic::Ordering;
 use rondo_protocol::ring::TokenRange;
@@ -62,7 +61,7 @@ impl<D: RunDisk> InventoryFile<D> {
                 tracing::warn!(%error, "cannot use the inventory of the data files; rebuilding it");
                 (None, false)
             }
-            found => (found?.filter(|_| !is_planted(StorageBug::InventoryIgnored)), true),
+            found => (found?, true),
         };
         let is_saved = match &found {
             Some(found) => found.label == label && !awaits_encryption(&home, FORMAT.name),
@@ -117,9 +116,6 @@ impl<D: RunDisk> StoreState<D> {
             .and_then(|()| file.save(file.listing(next)));
         if committed.is_err() {
             file.unpublished = Some(run);
-            if self.withdraw_from(file).is_err() && is_planted(StorageBug::UnpublishedRunCounts) {
-                file.unpublished = None;
-            }
         }
         committed
     }

@@ -9,7 +9,6 @@ use super::layout::Layout;
 use super::merged::Source;
 use super::name::{Area, RunName};
 use crate::filter::{KeyFilter, RunFilter, RunView};
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::RunHandle;
 use rondo_protocol::ring::{Token, TokenRange};
@@ -106,7 +105,7 @@ impl<D: RunDisk> RunSet<D> {
 
     fn assemble(parts: Vec<Part<D>>, lost: Vec<RunName>, layout: Arc<Layout>, generation: u64) -> RunSet<D> {
         let view_of = |Part { run, index, .. }: &Part<D>| RunView {
-            upto: upto_for_cursors(run),
+            upto: run.footer().upto,
             filter: index.filter.clone(),
             records: index.fences.clone().map(|fences| (fences, run.clone() as Arc<dyn RunHandle>)),
             share: run.name.shared.map(|shared| shared.share),
@@ -213,10 +212,4 @@ impl<D: RunDisk> RunSet<D> {
 fn dictionary_bytes<D: RunDisk>(parts: &[Part<D>]) -> usize {
     let distinct: BTreeMap<usize, usize> = parts.iter().flat_map(|part| part.run.table().memory()).collect();
     distinct.values().sum()
-}
-
-/// The last record that `run` may hold.
-fn upto_for_cursors<D: RunDisk>(run: &Run<D>) -> Lsn {
-    let is_merged = run.name.area.first < run.name.area.last;
-    if is_merged && is_planted(StorageBug::MergedRunLooksOld) { run.footer().since } else { run.footer().upto }
 }

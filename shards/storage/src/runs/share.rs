@@ -6,7 +6,6 @@
 
 use super::file::format::{entries, write_entry};
 use crate::keys::token_at;
-use crate::planted::{StorageBug, is_planted};
 use rondo_protocol::ring::{Token, TokenRange};
 
 /// The shard that stores a token.
@@ -39,7 +38,7 @@ impl Share {
 
     pub(crate) fn has_token(&self, token: Token) -> bool {
         let vnode = token.0 >> (u128::BITS - u32::from(self.vnode_bits));
-        self.has(vnode as u32) || is_planted(StorageBug::ForeignVnodesCount)
+        self.has(vnode as u32)
     }
 
     /// Returns the virtual nodes that are in both sets, or `None` if there are none.

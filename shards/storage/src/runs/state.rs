@@ -286,8 +286,10 @@ impl<D: RunDisk> StoreState<D> {
         }
         // A merge purges a key only if no older run has it. A fill may have placed such a run since.
         let has_purged = matches!(&placement, Placement::Merged(_, purges) if purges.has_keys());
-        let read =
-            if has_purged && !is_planted(StorageBug::MergePurgesAboveFill) { Area { first: 1, ..area } } else { area };
+        let mut read = if has_purged { Area { first: 1, ..area } } else { area };
+        if is_planted(StorageBug::MergePurgesAboveFill) {
+            read = area;
+        }
         if !base.within(read).map(|part| part.run.name).eq(run_set.within(read).map(|part| part.run.name)) {
             return Ok(None);
         }

@@ -19,7 +19,6 @@ use super::RunDisk;
 use super::name::Area;
 use super::run_set::{Part, RunSet};
 use super::state::StoreState;
-use crate::planted::{StorageBug, is_planted};
 use rondo_protocol::ring::TokenRange;
 use std::io;
 
@@ -71,19 +70,5 @@ impl<D: RunDisk> StoreState<D> {
         }
         self.signal.wake();
         Ok(())
-    }
-
-    /// The planted bug `FillOmitsUnreadKeys`: the lookups of a fill report no block.
-    pub(super) fn forget_marks(&self, run_set: &RunSet<D>) {
-        if run_set.last_marked_position() != 0 {
-            run_set.parts.iter().for_each(|part| part.run.forget_marks());
-            self.findings.take();
-        }
-    }
-
-    /// The planted bug `MergeDropsReportedBlock`: true if a merge of `area` may leave out what it cannot read.
-    pub(super) fn may_drop_blocks(&self, run_set: &RunSet<D>, area: Area) -> bool {
-        is_planted(StorageBug::MergeDropsReportedBlock)
-            && run_set.within(area).any(|part| !part.marked_tokens(self.findings.taken()).is_empty())
     }
 }

@@ -18,7 +18,6 @@ use crate::wounds::{Wound, Wounds};
 use core::cell::OnceCell;
 use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicBool, Ordering};
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -126,10 +125,8 @@ impl StoreScrub<'_> {
         names.retain(|name| name.number <= *last_run);
         let mut saved = core::mem::take(runs);
         for name in names.iter().map(RunName::to_string) {
-            let is_unchanged = |run: &CheckedRun| {
-                run.stamp.is_some() && run.stamp == FileStamp::of(&self.path.join(&name))
-                    || is_planted(Planted::ScrubTrustsChangedRun)
-            };
+            let is_unchanged =
+                |run: &CheckedRun| run.stamp.is_some() && run.stamp == FileStamp::of(&self.path.join(&name));
             let Some(run) = saved.remove(&name).filter(|run| !covers_changes || is_unchanged(run)) else { continue };
             self.found.earlier.objects += run.objects;
             self.found.earlier.files += u64::from(run.next.is_none());

@@ -9,7 +9,6 @@
 use super::ShardStore;
 use crate::bulk::BulkChange;
 use crate::limits::EXPORT_MEMTABLE_ENTRIES_MAX;
-use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::{Memtable, stripes_of};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
@@ -79,8 +78,10 @@ impl ShardStore {
     #[inline]
     pub fn take_change(&mut self) -> Option<BulkChange> {
         let WaitingChange { change, after } = self.waiting_change.as_ref()?;
-        let bug = if change.places_piece() { StorageBug::FillPassesManifest } else { StorageBug::DropPassesManifest };
-        let is_checkpointing = self.frozen.is_writing() || self.awaits_manifest() && !is_planted(bug);
+        let mut is_checkpointing = self.frozen.is_writing() || self.awaits_manifest();
+        if is_planted(StorageBug::DropPassesManifest) && !change.places_piece() {
+            is_checkpointing = self.frozen.is_writing();
+        }
         if self.committed < *after || is_checkpointing && !change.ranges().is_empty() {
             return None;
         }
@@ -98,18 +99,14 @@ impl ShardStore {
         if ranges.is_empty() {
             return Vec::new();
         }
-        let is_planted_overlap =
-            is_planted(StorageBug::FillPassesManifest) || is_planted(StorageBug::DropPassesManifest);
+        let is_planted_overlap = is_planted(StorageBug::DropPassesManifest);
         debug_assert!(
             !self.frozen.is_writing() && (!self.awaits_manifest() || is_planted_overlap),
             "invariant 3 of the store: a checkpoint overlaps a fill or a drop"
         );
-        if self.is_filling && is_planted(StorageBug::FillKeepsCachedObjects) {
-            self.forget_absences();
-        } else {
-            self.cache.forget_ranges(&ranges);
-        }
-        if !(self.awaits_manifest() && is_planted(StorageBug::DropPassesManifest)) {
+        self.cache.forget_ranges(&ranges);
+        let is_kept = is_planted(StorageBug::DropPassesManifest) && self.awaits_manifest();
+        if !is_kept {
             self.retire_written_table();
         }
         let filled = ranges.into_iter().filter(|_| self.is_filling);
@@ -121,15 +118,5 @@ impl ShardStore {
     pub(super) fn is_change_ahead(&self) -> bool {
         let is_next = |waiting: &WaitingChange| waiting.after <= self.committed && !waiting.change.ranges().is_empty();
         !self.changing.is_empty() || self.waiting_change.as_ref().is_some_and(is_next)
-    }
-
-    /// The planted bug `FillKeepsCachedObjects`.
-    fn forget_absences(&mut self) {
-        for (token, routed) in (0..).map_while(|segment| self.cache.keys_of(segment)).flatten().collect::<Vec<_>>() {
-            let key = HashedKey::new(&self.seeds, token, &routed);
-            if self.cache.peek(&key).is_some_and(|known| known.object.is_none()) {
-                self.cache.remove(&key);
-            }
-        }
     }
 }

@@ -65,7 +65,8 @@ impl ShardStore {
         self.wound_record.last_loss = self.wound_record.last_change;
         self.blocks.iter_mut().for_each(|blocks| blocks.stage = BlockStage::Reported);
         self.cache.clear();
-        if !(self.awaits_manifest() && is_planted(StorageBug::WrittenMemtableHidesLoss)) {
+        let is_kept = is_planted(StorageBug::WrittenMemtableHidesLoss) && self.awaits_manifest();
+        if !is_kept {
             self.retire_written_table();
         }
     }

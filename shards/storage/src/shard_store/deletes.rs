@@ -3,7 +3,6 @@
 use super::ShardStore;
 use crate::limits::SEGMENT_BYTES;
 
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 
 impl ShardStore {
@@ -24,7 +23,7 @@ impl ShardStore {
     /// Makes a checkpoint due if the memtable holds deletes. Returns false and does nothing while a checkpoint is in
     /// progress, because writes are refused while a second one is due.
     pub fn flush_deletes(&mut self) -> bool {
-        let has_deletes = self.frozen_upto < self.active.last_delete && !is_planted(StorageBug::IdleShardKeepsDeletes);
+        let has_deletes = self.frozen_upto < self.active.last_delete;
         if self.owed_table().is_none() && has_deletes {
             self.want_checkpoint();
         }

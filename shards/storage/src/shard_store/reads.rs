@@ -7,7 +7,6 @@ use crate::limits::SCAN_MEMTABLE_ENTRIES_MAX;
 use crate::memory::checksums::CachedChecksums;
 use crate::memory::hashed_key::HashedKey;
 use crate::memory::memtable::{Entry, Memtable, stripes_of};
-use crate::planted::{StorageBug, is_planted};
 use crate::reads::cold_get::{ColdFound, ColdGet, ColdRead, ColdStep};
 use crate::reads::scan::{Scan, Scanned};
 use crate::record::Lsn;
@@ -183,7 +182,7 @@ impl ShardStore {
     /// unchanged. Restarts the lookup if the data on disk has changed since it began, and hands it to the store thread
     /// if a bulk change concerns its key.
     fn checked(&mut self, get: &mut ColdGet, step: ColdStep) -> ColdStep {
-        let is_stale = get.view.generation() != self.filter.generation() && !is_planted(StorageBug::StaleReadCached);
+        let is_stale = get.view.generation() != self.filter.generation();
         let step = if bulk::covers(&self.changing, get.read.token) {
             ColdStep::Slow
         } else if is_stale {

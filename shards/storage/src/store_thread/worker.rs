@@ -19,7 +19,6 @@ use crate::filter::KeyFilter;
 use crate::limits::{CHECKPOINT_AGAIN_MAX, CHECKPOINT_AGAIN_MIN, COLD_BYTES_WANTED};
 use crate::memory::frozen::FrozenMemtable;
 use crate::panics::panic_text;
-use crate::planted::{StorageBug, is_planted};
 use crate::reads::cold_get::{ColdFound, ColdRead};
 use crate::reads::scan::{Scan, Scanned, read_page};
 use crate::record::Lsn;
@@ -258,7 +257,7 @@ impl StoreWorker {
     /// filter, at any time.
     fn send_filter(&mut self) {
         let filter = self.store.filter();
-        if !filter.is_same(&self.filter) && !is_planted(StorageBug::OutdatedFilterKept) {
+        if !filter.is_same(&self.filter) {
             self.filter = filter.clone();
             self.answers.push_back(StoreAnswer::Filter(filter));
         }
@@ -353,7 +352,7 @@ impl StoreWorker {
         } else if self.ingest != Ingest::Idle {
             self.withdraw(now);
         } else if let Some(checkpoint) = self.checkpoint.take_if(|checkpoint| checkpoint.is_due(now)) {
-            self.write(checkpoint, now);
+            self.write(checkpoint);
         } else if let Some(change) = self.bulk_change.take_if(|_| self.checkpoint.is_none()) {
             self.ingest = Ingest::Running;
             self.task = Some(change.begin(&mut *self.store, self.upto));
@@ -391,10 +390,10 @@ impl StoreWorker {
         self.answer(StoreAnswer::Scanned(page));
     }
 
-    fn write(&mut self, checkpoint: Checkpoint, now: Duration) {
+    fn write(&mut self, checkpoint: Checkpoint) {
         let task = self.store.checkpoint(&checkpoint.table);
         self.checkpoint = Some(Checkpoint { write_at: None, ..checkpoint });
-        if is_planted(StorageBug::DropLogEarly) { self.task_done(Ok(()), now) } else { self.task = Some(task) }
+        self.task = Some(task);
     }
 
     /// Ends a failed bulk change, once the disk allows that.

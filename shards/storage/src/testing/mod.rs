@@ -46,8 +46,8 @@ pub fn write_deletes_ahead<'a>(
     store: &mut dyn SortedStore,
     deletes: impl IntoIterator<Item = SortedEntry<'a>>,
 ) -> Result<(), SortedStoreError> {
-    let durable = store.durable_upto()?;
-    let is_due = |delete: &SortedEntry<'_>| durable < delete.lsn || is_planted(StorageBug::OvertakenDeleteWritten);
+    let durable = if is_planted(StorageBug::OvertakenDeleteWritten) { Lsn(0) } else { store.durable_upto()? };
+    let is_due = |delete: &SortedEntry<'_>| durable < delete.lsn;
     store.checkpoint(&table_of(deletes.into_iter().filter(is_due), Lsn(0)))()
 }
 

@@ -12,7 +12,6 @@ use super::reserve::resize_checkpoint_reserve;
 use super::{SPARE_PATH, SegmentId, WAL_DIR};
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -125,7 +124,7 @@ impl<D: Disk> WalHousekeeper<D> {
         if !files.is_in_use && files.next_lsn <= lsn {
             return Obsolete { segments: files.segments.clone(), first_kept: Lsn(0) };
         }
-        let has_batch = |id: &&SegmentId| id.first < files.next_lsn || is_planted(StorageBug::UnfinishedSegmentNamed);
+        let has_batch = |id: &&SegmentId| id.first < files.next_lsn;
         let ended = files.segments.iter().skip(1).take_while(|next| next.first <= lsn && has_batch(next)).count();
         let first_kept = files.segments.get(ended).filter(has_batch).map_or(Lsn(0), |id| id.first);
         Obsolete { segments: files.segments[..ended].to_vec(), first_kept }

@@ -72,7 +72,7 @@ impl<'a> SegmentReader<'a> {
             Ok(records) => Some(records),
             Err(what) => {
                 self.fault = Some(what);
-                self.accept_torn(rest)
+                None
             }
         }
     }
@@ -94,18 +94,6 @@ impl<'a> SegmentReader<'a> {
         self.offset = (self.offset + header.used_bytes()).next_multiple_of(PAGE_BYTES).min(self.bytes.len());
         self.next_lsn = header.next_lsn();
         Ok(records)
-    }
-
-    /// Planted bug, for tests: accepts, once, any records that can be parsed from the torn end of the segment.
-    fn accept_torn(&mut self, rest: &'a [u8]) -> Option<Vec<(Lsn, LogRecord<'a>)>> {
-        if !is_planted(StorageBug::TornTailAccepted) {
-            return None;
-        }
-        let header = BatchHeader::decode(rest).ok().filter(|header| header.first_lsn == self.next_lsn)?;
-        let records = header.records(self.salt, rest, false);
-        let parsed: Vec<_> = records.map_while(|(lsn, _, record)| Some((lsn, record.ok()?))).collect();
-        self.next_lsn = Lsn(self.next_lsn.0 + parsed.len() as u64);
-        (!parsed.is_empty()).then_some(parsed)
     }
 
     /// Classifies the end of the segment. Call it after [`SegmentReader::next_batch`] has returned `None`.

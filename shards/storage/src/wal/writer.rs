@@ -275,9 +275,7 @@ impl<D: Disk> WalWriter<D> {
         self.disk.rename(path, &name).await.map_err(StorageError::io("name", &name))?;
         // Register the segment immediately: its file name is now in use, even if the next steps fail.
         self.files.lock().segments.push(id);
-        if !is_planted(StorageBug::SkipDirSync) {
-            self.disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", &name))?;
-        }
+        self.disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", &name))?;
         self.replaces = false;
         self.open = Some(OpenSegment { file, path: name, salt, offset: DATA_AT as u64, bytes, written, is_reused });
         Ok(())
@@ -343,8 +341,5 @@ async fn write_batch<F: DiskFile>(file: &F, buffer: F::Buffer, offset: u64) -> s
     if is_planted(StorageBug::SkipSync) {
         return file.write_at(buffer, offset).await;
     }
-    match file.write_durable_at(buffer, offset).await {
-        Err(_) if is_planted(StorageBug::RetryFailedSync) => file.sync_data().await,
-        outcome => outcome,
-    }
+    file.write_durable_at(buffer, offset).await
 }

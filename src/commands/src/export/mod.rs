@@ -21,7 +21,6 @@ use indicatif::HumanCount;
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{counted, key_bytes, key_text};
 use rondo_protocol::key_list::KeyCursor;
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::ObjectKey;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -155,7 +154,7 @@ fn resume(
     let known = changes.since(progress.mark.as_deref(), |key, _| {
         let is_passed = ObjectKey::new(keyspace.as_bytes(), &key).is_some_and(|key| key.token() < next);
         // The copy frees the buffer of the reply.
-        if is_passed && !is_planted(Planted::ExportIgnoresChanges) && changed.insert(Bytes::copy_from_slice(&key)) {
+        if is_passed && changed.insert(Bytes::copy_from_slice(&key)) {
             bytes += key.len();
         }
         let fits = changed.len() <= EXPORT_CHANGED_KEYS_MAX && bytes <= EXPORT_CHANGED_BYTES_MAX;

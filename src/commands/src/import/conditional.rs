@@ -2,7 +2,6 @@
 
 use rondo_client::{Error, Get, Operation, Refusal};
 use rondo_common::exit::Failure;
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::view::ConflictPolicy;
 
 use super::chunks::Reject;
@@ -103,7 +102,7 @@ impl Store {
             outcomes[index] = Some(match outcomes[index].take() {
                 // An attempt with an unknown outcome has stored it.
                 earlier if own.has_values(&found.values) => earlier.unwrap_or(SavedOutcome::Unchanged),
-                _ if has_changed && !is_planted(Planted::ImportIgnoresChange) => SavedOutcome::Conflict(current),
+                _ if has_changed => SavedOutcome::Conflict(current),
                 _ if is_replaced => SavedOutcome::Conflict(current),
                 _ if own.values.is_empty() && !writes[index].own.values.is_empty() => SavedOutcome::Expired,
                 _ => {

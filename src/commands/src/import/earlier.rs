@@ -33,7 +33,10 @@ enum Difference {
 impl EarlierRecords {
     /// Compares the next rows of the input with the keyspace. Writes nothing.
     pub(super) fn compare(&mut self, store: &Store, rows: &[Row]) -> Result<(), Failure> {
-        if self.refusal.is_some() || is_planted(Planted::ImportTrustsPosition) {
+        if is_planted(Planted::ImportTrustsPosition) {
+            return Ok(());
+        }
+        if self.refusal.is_some() {
             return Ok(());
         }
         let written_at = store.written_at.get();

@@ -17,7 +17,6 @@ use rondo_client::blocking::Client;
 use rondo_common::admin_api::keyspaces::{CREATE_KEYSPACE, KeyspaceParams};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::counted;
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::standby::unsent::UnsentKind;
 use serde::Serialize;
 use serde_json::json;
@@ -171,7 +170,7 @@ impl<'a> SavedImport<'a> {
         let mut by_keyspace = BTreeMap::<String, Vec<SavedWrite>>::new();
         for write in group {
             self.tally.read += 1;
-            let keyspace = if is_planted(Planted::SavedKeyspaceIgnored) { "default" } else { &write.keyspace };
+            let keyspace = &write.keyspace;
             by_keyspace.entry(keyspace.to_owned()).or_default().push(write);
         }
         for (keyspace, writes) in by_keyspace {

@@ -16,7 +16,6 @@ use rondo_common::site_connections::SiteConnections;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::object::{EncodedObject, KeyedObject};
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 use rondo_protocol::standby::limits::{PASS_INTERVAL, PULL_BYTES_MAX, PULL_BYTES_MIN};
 use rondo_protocol::standby::{
@@ -234,7 +233,7 @@ impl SiteLayout {
     /// declared lost, or the site has taken over.
     pub(super) fn identity(&self) -> String {
         let Topology { cluster_id, site, lost, .. } = &self.topology;
-        let keyspaces = Some(&site.keyspace_ids).filter(|_| !is_planted(Planted::ComparisonIgnoresKeyspaces));
+        let keyspaces = Some(&site.keyspace_ids);
         let lost: Vec<u64> = lost.iter().map(|lost| lost.disk).collect();
         format!("{cluster_id:x} {} {keyspaces:?} {lost:x?}", site.term)
     }

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use rondo_protocol::planted::{Planted, is_planted};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -35,8 +34,7 @@ impl WrittenFile {
             reopened.hasher.update(&piece[..count]);
             reopened.bytes += count as u64;
         }
-        let is_trusted = is_planted(Planted::OutputTrustedByLength) && reopened.bytes == part.bytes;
-        if reopened.part() != part && !is_trusted {
+        if reopened.part() != part {
             return Err(io::Error::other("the file was truncated or changed since the interruption"));
         }
         Ok(reopened)

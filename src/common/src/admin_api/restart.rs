@@ -138,7 +138,11 @@ impl RestartState {
     /// The reasons why `step` must wait.
     pub fn obstacles_to(&self, step: &RestartStep) -> impl Iterator<Item = String> {
         let obstacle = |RestartReadiness { name, is_backing_up, is_reserved, .. }: &RestartReadiness| {
-            if *is_reserved && !step.members.contains_key(name) && !is_planted(CommandBug::ReservationIgnored) {
+            let mut is_taken = *is_reserved && !step.members.contains_key(name);
+            if is_planted(CommandBug::ReservationIgnored) {
+                is_taken = false;
+            }
+            if is_taken {
                 return Some(format!("another command is restarting {name}"));
             }
             is_backing_up.then(|| format!("{name} is making a backup of the cluster"))
@@ -155,9 +159,7 @@ impl RestartState {
 
 /// Moves the first member of the first step into a step of its own, unless it is alone already.
 pub fn begin_with_one<T>(steps: &mut Vec<Vec<T>>) {
-    if let Some(first) = steps.first_mut().filter(|first| 1 < first.len())
-        && !is_planted(CommandBug::RackGoesFirst)
-    {
+    if let Some(first) = steps.first_mut().filter(|first| 1 < first.len()) {
         let member = first.remove(0);
         steps.insert(0, vec![member]);
     }

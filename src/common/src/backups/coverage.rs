@@ -13,7 +13,6 @@ use rondo_protocol::ring::{Ring, RingNode, Token, TokenRange, VNodeBits};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
 use rondo_storage::backup::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember};
-use rondo_storage::planted::{StorageBug, is_planted};
 use serde::{Deserialize, Serialize};
 
 /// Describes which keys may be missing from a set of backups, according to their manifests.
@@ -158,7 +157,7 @@ impl NodeBackups<'_> {
     /// Counts the virtual nodes in which keys of `keyspace` may be missing, and adds the replicas at fault to `absent`.
     fn count_uncovered(&self, keyspace: &CoverKeyspace, bits: VNodeBits, absent: &mut BTreeSet<NodeId>) -> usize {
         // An acknowledged write is on at least W replicas. It can be missing only if W or more have no backup of it.
-        let write = usize::from(keyspace.write) + usize::from(is_planted(StorageBug::AbsentQuorumIgnored));
+        let write = usize::from(keyspace.write);
         let mut uncovered = 0;
         for vnode in bits.vnodes() {
             let Shortfall { without_backup, without_object } = self.shortfall(keyspace, bits.tokens(vnode));

@@ -17,7 +17,6 @@ use rondo_protocol::topology::BackupSchedule;
 use rondo_storage::backup::{
     BackupError, BackupManifest, Listed, Listing, Repository, common_name, millis_of, node_of,
 };
-use rondo_storage::planted::{StorageBug, is_planted};
 use serde::Serialize;
 
 use super::CommonBackup;
@@ -38,7 +37,6 @@ impl Retention {
     pub fn of_schedule(schedule: &BackupSchedule, now: u64) -> Retention {
         let keep = schedule.keep_seconds.saturating_mul(1000);
         let interval_max = schedule.every_seconds.saturating_mul(2000).max(keep / BACKUP_KEEP_PARTS);
-        let interval_max = if is_planted(StorageBug::ClockJumpExpiresBackups) { u64::MAX } else { interval_max };
         Retention { now, keep, interval_max }
     }
 

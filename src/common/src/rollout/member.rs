@@ -6,7 +6,6 @@ use rondo_protocol::trouble::Trouble;
 
 use super::RolloutOptions;
 use crate::admin_api::restart::{HAS_TROUBLE, PlannedMember, RestartReadiness};
-use crate::planted::{CommandBug, is_planted};
 
 /// The word with which an operator accepts a member that the command cannot use as a client.
 pub const CLIENTS_FAIL: &str = "clients-fail";
@@ -81,7 +80,6 @@ impl RolloutMember {
         accepts_faults: bool,
         needed_access: ClientAccess,
     ) -> RolloutMember {
-        let forgets = planned.is_none() && is_planted(CommandBug::ResumeForgetsFaults);
         RolloutMember {
             planned_start: planned.map(|member| member.start_id),
             installation: planned.and_then(|member| member.installation),
@@ -89,7 +87,7 @@ impl RolloutMember {
             may_be_stopping: false,
             has_passed_watch: false,
             accepts_faults,
-            earlier_troubles: (!accepts_faults && !forgets).then(BTreeSet::new),
+            earlier_troubles: (!accepts_faults).then(BTreeSet::new),
             needed_access,
             probe: None,
             symptom_since: None,
@@ -110,7 +108,7 @@ impl RolloutMember {
         let is_shared = |word: &String| other.earlier_troubles.as_ref().is_none_or(|troubles| troubles.contains(word));
         let mut troubles = self.earlier_troubles.iter().flatten().filter(|word| !is_among(word, &EXPECTED));
         let is_as_strict = other.needed_access <= self.needed_access && troubles.all(is_shared);
-        self.has_passed_watch && (is_as_strict || is_planted(CommandBug::FaultyMemberProves))
+        self.has_passed_watch && is_as_strict
     }
 
     /// Returns true if this is the first answer of the new process.
@@ -179,7 +177,7 @@ impl RolloutMember {
     }
 
     fn has_crashed(&self, readiness: &RestartReadiness) -> bool {
-        readiness.is_after_crash && !(self.planned_start.is_none() && is_planted(CommandBug::EarlierCrashIgnored))
+        readiness.is_after_crash
     }
 
     fn new_troubles<'a>(

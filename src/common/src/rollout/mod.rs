@@ -28,7 +28,6 @@ use crate::admin_api::restart::{
     PlannedMember, RestartPlan, RestartReadiness, RestartState, RestartStep, begin_with_one,
 };
 use crate::limits::RESTART_SYMPTOM_MAX;
-use crate::planted::{CommandBug, is_planted};
 pub use member::{CLIENTS_FAIL, ClientAccess, ClientProbe};
 use member::{MemberHealth, RolloutMember};
 use stall::StallTimer;
@@ -121,7 +120,7 @@ impl Rollout {
         for (name, planned) in planned.chain(plan.restarted.iter().map(|name| (name, None))) {
             let own_access = probes.get(name).filter(|_| accepts_faults).map(|probe| probe.access);
             let mut member = RolloutMember::new(planned, accepts_faults, own_access.unwrap_or(best));
-            if options.despite.contains(CLIENTS_FAIL) || is_planted(CommandBug::ClientsUnchecked) {
+            if options.despite.contains(CLIENTS_FAIL) {
                 member.needed_access = ClientAccess::Fails;
             }
             members.insert(name.clone(), member);
@@ -238,10 +237,7 @@ impl Rollout {
             }
             self.steps.iter_mut().for_each(|step| step.retain(|other| *other != name));
             self.steps.retain(|step| !step.is_empty());
-            self.news.push(match is_planted(CommandBug::LeftCountsAsRestarted) {
-                true => RolloutNews::Restarted(vec![name]),
-                false => RolloutNews::Left(name),
-            });
+            self.news.push(RolloutNews::Left(name));
         }
         let mut returned = Vec::new();
         for readiness in &state.members {
@@ -319,7 +315,7 @@ impl Rollout {
     /// Returns `None` unless the restarted members must be watched for longer.
     fn watch(&mut self) -> Option<RolloutAction> {
         let watched = self.watched?;
-        if watched < self.options.watch && !is_planted(CommandBug::WatchSkipped) {
+        if watched < self.options.watch {
             self.news.extend(watched.is_zero().then_some(RolloutNews::WatchBegins));
             self.is_watching = true;
             let seconds = (self.options.watch - watched).as_secs() + 1;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::admin_api::restart::RestartState;
-use crate::planted::{CommandBug, is_planted};
 
 #[derive(Default)]
 pub(super) struct StallTimer {
@@ -40,8 +39,7 @@ impl StallTimer {
         for member in state.members.iter().filter(|member| member.obstacle.is_some()) {
             let left = member.repairs_left;
             let backlog = self.backlogs.entry(member.name.clone()).or_insert(Backlog { first: left, fewest: left });
-            let has_fallen = left < backlog.fewest && !is_planted(CommandBug::RepairIsNoProgress);
-            if has_fallen || left != backlog.fewest && is_planted(CommandBug::AnyChangeIsProgress) {
+            if left < backlog.fewest {
                 (backlog.fewest, self.waited) = (left, Duration::ZERO);
             } else if backlog.first.saturating_mul(2) < left {
                 *backlog = Backlog { first: left, fewest: left };

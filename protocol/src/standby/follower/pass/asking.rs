@@ -58,7 +58,10 @@ impl Pass {
         let needed = frontier.filter(|_| !self.sources.iter().any(|source| source.has_marks_before(frontier)));
         // The marks beyond the frontier stay in memory.
         let marks: usize = self.sources.iter().map(|source| source.marks.len()).sum();
-        let may_lead = marks <= MARK_PAGES_MAX * probe::small(PULL_ITEMS_MAX) && !is_planted(Planted::CopyHasNoWindow);
+        let mut may_lead = marks <= MARK_PAGES_MAX * probe::small(PULL_ITEMS_MAX);
+        if is_planted(Planted::CopyHasNoWindow) {
+            may_lead = false;
+        }
         let start_max = needed.max(may_lead.then(|| self.density.reach(open, share / 2)));
         Some(ReadAhead { start_max, reach: self.density.reach(start_max.unwrap_or(open), share / 2) })
     }

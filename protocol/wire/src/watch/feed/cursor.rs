@@ -12,7 +12,6 @@ use crate::encoding::{DecodeError, Field, Reader, read_body};
 use crate::limits::{CLOCK_SKEW_MAX, FEED_CURSOR_BEHIND_MAX, FEED_OVERLAP};
 use crate::message::site_fields::FeedHandover;
 use crate::node::NodeId;
-use crate::planted::{Planted, is_planted};
 use crate::ring::Token;
 
 const VERSION: u8 = 1;
@@ -78,7 +77,7 @@ impl FeedCursor {
         let behind_max = FEED_CURSOR_BEHIND_MAX - usize::from(latest.is_some());
         let behind = times.iter().take(behind_max).take_while(is_behind).count();
         let time = times.get(behind).map_or(newest, |(_, time)| *time);
-        times.truncate(if is_planted(Planted::CursorForgetsAbsent) { 0 } else { behind });
+        times.truncate(behind);
         times.extend(latest.map(|latest| (LATEST, latest)));
         FeedCursor { cluster_id, selection: hash_of(selection), floor, time, behind: times, listed: None }
     }
@@ -95,7 +94,6 @@ impl FeedCursor {
     pub fn handed_over(&self, cluster_id: u64, handover: FeedHandover) -> Option<FeedCursor> {
         let FeedHandover { former, epoch_min, time_min, epoch } = handover;
         let is_covered = self.cluster_id == former && epoch_min <= self.floor.epoch && time_min <= self.floor.time;
-        let is_covered = is_covered && !is_planted(Planted::FeedListsAfterSwitch);
         let time = self.floor.time.minus(CLOCK_SKEW_MAX);
         let floor = Watermark { epoch, time };
         is_covered.then(|| FeedCursor { cluster_id, floor, time, behind: Vec::new(), ..self.clone() })

@@ -33,7 +33,6 @@ use crate::limits::FEED_PROGRESS_INTERVAL;
 use crate::message::DataAnswer;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, Ring, Token};
 use crate::watch::following::{Failures, retry_at};
 use crate::watch::{
@@ -366,7 +365,7 @@ impl FeedFollower {
     /// changes.
     fn advance(&mut self, id: StreamId) {
         let has_advanced = self.streams.get_mut(&id).is_some_and(FeedStream::advance);
-        if id.is_listing && (has_advanced || is_planted(Planted::ListingCursorBeforeEvents)) {
+        if id.is_listing && has_advanced {
             return self.advance_listing();
         }
         if !has_advanced {
@@ -384,8 +383,7 @@ impl FeedFollower {
 
     /// Emits a cursor if the listing is complete up to a later token. A listing of one page for each shard emits none.
     fn advance_listing(&mut self) {
-        let is_hasty = is_planted(Planted::ListingCursorBeforeEvents);
-        let listed = self.per_node(true, |stream| if is_hasty { stream.ahead.listed } else { stream.done.listed });
+        let listed = self.per_node(true, |stream| stream.done.listed);
         let is_within = |token: &Token| self.listed < *token && *token < self.selection.tokens.last;
         let Some(listed) = self.replica_sets.reached(&listed).filter(is_within) else { return };
         self.listed = listed;
@@ -440,7 +438,7 @@ impl Following for FeedFollower {
         for Notification { key, digest } in &reply.notifications {
             let Some(key) = ObjectKey::new(&self.selection.keyspace, key) else { continue };
             let (cost, digest) = (Notification::cost(key.key()), (!id.is_listing).then_some(*digest));
-            if self.reads.add(id, batch, key, digest) && !is_planted(Planted::CursorBeforeEvents) {
+            if self.reads.add(id, batch, key, digest) {
                 stream.open(cost);
             }
         }

@@ -6,7 +6,6 @@ use crate::limits::{REPLICAS_MAX, WATCH_EXPIRY_READ_WITHIN, WATCH_READ_SLOW_AFTE
 use crate::message::DataAnswer;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
 use crate::watch::{StateIdentity, WatchedAnswer};
 
 #[derive(Debug, Default)]
@@ -140,8 +139,7 @@ impl WatchedKey {
         let replica = due.min_by_key(rank)?.shard;
         let replaced = self.read.map_or(0, |read| read.replaced + 1);
         (self.read, self.last_read) = (Some(Read { id, replica, asked_at: now, replaced }), id);
-        let is_anywhere = is_planted(Planted::GetAnywhere);
-        Some(if is_anywhere { self.replicas[id.0 as usize % self.replicas.len()].shard } else { replica })
+        Some(replica)
     }
 
     /// Handles the reply to the read with request ID `id`. Returns `None` if the reply is ignored. That happens if a
@@ -201,7 +199,7 @@ impl WatchedKey {
         let mut times = [None; REPLICAS_MAX];
         for (replica, time) in self.replicas.iter().zip(&mut times).filter(|(replica, _)| replica.unread.is_none()) {
             let answered = streams.get(&replica.shard).and_then(|stream| stream.answered);
-            let counts = |(of, _): &(u64, Instant)| *of == epoch || is_planted(Planted::CurrentAcrossEpochs);
+            let counts = |(of, _): &(u64, Instant)| *of == epoch;
             *time = answered.filter(counts).map(|(_, asked_at)| asked_at);
         }
         let times = &mut times[..self.replicas.len()];

@@ -5,7 +5,6 @@
 //! 2. Subscribers get `+switch-master` once the node knows the new master.
 
 use rondo_protocol::now::Instant;
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::topology::site::SiteRole;
 
@@ -26,9 +25,7 @@ impl RedisFront {
         let (node, announced) = (&mut self.shared.node, &mut self.shared.announced);
         let was_paused = core::mem::replace(&mut announced.is_paused, matches!(role, SiteRole::Paused(_)));
         let is_standby = !matches!(role, SiteRole::Primary | SiteRole::Paused(_));
-        if core::mem::replace(&mut node.is_standby, is_standby) == is_standby
-            || is_planted(Planted::SentinelClientsUntold)
-        {
+        if core::mem::replace(&mut node.is_standby, is_standby) == is_standby {
             return;
         }
         for (_, state) in self.states.iter_mut() {
@@ -46,9 +43,6 @@ impl RedisFront {
         now: Instant,
     ) {
         self.shared.node.master = master;
-        if is_planted(Planted::SentinelClientsUntold) {
-            return;
-        }
         if self.shared.node.is_standby {
             self.close_outdated(connections, now, |_| false);
         }

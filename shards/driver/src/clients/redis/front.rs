@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::Keyspace;
@@ -240,9 +239,6 @@ impl RedisClient<'_> {
         connection.outgoing = Outgoing::default();
         if self.state.input.is_refused() {
             self.drop_input();
-        }
-        if is_planted(Planted::TransactionAbandoned) {
-            self.state.transaction = None;
         }
         self.publish();
         if !was_gone && self.connection().has_work() {

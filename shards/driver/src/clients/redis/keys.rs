@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::vec::IntoIter;
 
 use bytes::{Bytes, BytesMut};
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::{Level, RequestOptions};
@@ -196,7 +195,7 @@ impl RedisClient<'_> {
     /// True if an operation on `key` can be queued without overtaking an earlier operation of the connection. That is
     /// the case if no other key has pending operations.
     fn is_next_in_sequence(&self, key: &ObjectKey) -> bool {
-        self.state.lanes.has_only(key.token()) || is_planted(Planted::TransactionUnordered)
+        self.state.lanes.has_only(key.token())
     }
 }
 

@@ -128,10 +128,7 @@ impl<D: RunDisk> StoreState<D> {
                         }
                         Ok(copied) => copied.write(&newest, &mut writer)?,
                     }
-                } else if keeps_removals
-                    || !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
-                        && !is_planted(StorageBug::PurgeUncoversOlder)
-                {
+                } else if keeps_removals || may_have_older(&mut lookup, &newest.key, area) {
                     probe::reach(Probe::MergeKeepsRemoval);
                     // Keep a tombstone while an older run still has the key, or the old value would reappear.
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
@@ -141,14 +138,9 @@ impl<D: RunDisk> StoreState<D> {
                 }
             }
             merged.gaps.retain(|gap| gap.from <= cut.tokens.last);
-            if !self.may_drop_blocks(run_set, area) {
-                merged.none_missing()?;
-            }
+            merged.none_missing()?;
             self.balance(SelfCheck::Merge, cut.tokens, &merged, &writer)?;
-            // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
-            // even the part beyond its last record.
-            let area =
-                Area { tokens: if is_planted(StorageBug::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
+            let area = Area { tokens: cut.tokens, ..area };
             let (since, upto) = records_of(run_set, area);
             let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
             purges.finish(area.tokens);
@@ -182,6 +174,14 @@ pub(in crate::runs) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -
     let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
     let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();
     (since, run_set.within(area).map(|part| part.run.footer().upto).max().unwrap_or_default())
+}
+
+/// True if a run older than `area` has a record of `key`, or cannot be read.
+fn may_have_older<D: RunDisk>(lookup: &mut Lookup<'_, D>, key: &[u8], area: Area) -> bool {
+    if is_planted(StorageBug::PurgeUncoversOlder) {
+        return false;
+    }
+    !matches!(lookup.find(key, |other| other.last < area.first), Ok(None))
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use crate::disk::{DiskFile, run_ready};
 use crate::keys::token_at;
 use crate::limits::{FREE_STEP_BYTES, PAGE_BYTES};
-use crate::planted::{StorageBug, is_planted};
 use crate::runs::RunDisk;
 use crate::runs::file::format::entries;
 use crate::runs::file::read_ahead::ReadAhead;
@@ -151,7 +150,7 @@ impl<D: RunDisk> Run<D> {
         let has_one_name =
             run_ready(self.file().punch(self.file_bytes().next_multiple_of(PAGE) + 2 * PAGE, PAGE)).is_ok();
         // In this order, the one name was this run's, even if another thread removes it meanwhile.
-        has_one_name && (!self.usage().is_removed || is_planted(StorageBug::RemovedRunPunched))
+        has_one_name && (!self.usage().is_removed)
     }
 
     /// Frees disk space by punching holes over the records and key index entries outside the token ranges `live`. The

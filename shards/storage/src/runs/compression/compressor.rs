@@ -17,7 +17,6 @@ use crate::limits::{
     COMPRESSED_OBJECT_BYTES_MIN, COMPRESSION_LEVEL, DICTIONARY_RUN_PART, DictionaryLimits, RUN_DICTIONARIES_MAX,
     SAMPLE_BYTES_MAX, SAMPLED_KEYSPACES_MAX, STORE_DICTIONARIES_MAX,
 };
-use crate::planted::{StorageBug, is_planted};
 use crate::runs::file::record::{Codec, Entry, Kind, Record};
 use rondo_protocol::probe::{self, Probe};
 use std::collections::BTreeMap;
@@ -141,13 +140,9 @@ impl Compressor {
         Some(codec)
     }
 
-    pub(crate) fn finish(mut self) -> DictionaryTable {
+    pub(crate) fn finish(self) -> DictionaryTable {
         for (keyspace, state) in self.table.keyspaces.iter().zip(&self.states) {
             self.library.note_compressed(&keyspace.name, keyspace.since, state.unreported, self.limits);
-        }
-        if is_planted(StorageBug::MergeDropsDictionary) {
-            let has_compressed = |entry: &TableDictionary| self.states[entry.keyspace].encoder.is_some();
-            self.table.dictionaries.retain(has_compressed);
         }
         self.table
     }

@@ -8,7 +8,6 @@ use super::table::TableDictionary;
 use super::{CompressedBytes, CompressionSettings, DictionaryTable};
 use crate::limits::{DictionaryLimits, STORE_DICTIONARIES_MAX};
 use crate::panics::lock;
-use crate::planted::{StorageBug, is_planted};
 use core::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -160,7 +159,7 @@ impl Shelves {
 
 impl Shelf {
     fn is_for(&self, since: u64) -> bool {
-        self.since == since || is_planted(StorageBug::DictionaryOutlivesKeyspace)
+        self.since == since
     }
 
     /// The bytes that a dictionary saves in the store.

@@ -5,7 +5,6 @@
 
 use super::CompressedBytes;
 use crate::limits::{CHANGED_INTERVAL_PART, CHANGED_RATIO_FACTOR, DictionaryLimits, TRAINING_INTERVAL_GROWTH};
-use crate::planted::{StorageBug, is_planted};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct TrainingSchedule {
@@ -22,8 +21,7 @@ pub(super) struct TrainingSchedule {
 
 impl TrainingSchedule {
     pub(super) fn is_due(&self) -> bool {
-        let has_changed = self.has_changed && !is_planted(StorageBug::TrainingIgnoresChange);
-        self.interval_bytes / if has_changed { CHANGED_INTERVAL_PART } else { 1 } <= self.elapsed_bytes
+        self.interval_bytes / if self.has_changed { CHANGED_INTERVAL_PART } else { 1 } <= self.elapsed_bytes
     }
 
     pub(super) fn note_compressed(&mut self, bytes: CompressedBytes, limits: DictionaryLimits) {

@@ -2,7 +2,6 @@
 
 use super::run::Run;
 use crate::panics::lock;
-use crate::planted::{StorageBug, is_planted};
 use crate::runs::RunDisk;
 use crate::runs::findings::FindingQueue;
 use core::sync::atomic::{AtomicBool, Ordering};
@@ -37,7 +36,7 @@ impl<D: RunDisk> Run<D> {
 
     #[inline]
     pub(in crate::runs) fn has_marks(&self) -> bool {
-        self.unreadable.has_any.load(Ordering::Acquire) && !is_planted(StorageBug::MergeDropsReportedBlock)
+        self.unreadable.has_any.load(Ordering::Acquire)
     }
 
     pub(in crate::runs) fn is_marked(&self, stretch: usize) -> bool {
@@ -47,10 +46,5 @@ impl<D: RunDisk> Run<D> {
     /// The marked blocks whose report has a number below `reports`, in ascending order.
     pub(in crate::runs) fn marked_stretches(&self, reports: u64) -> Vec<usize> {
         lock(&self.unreadable.blocks).iter().filter(|(_, report)| **report < reports).map(|(at, _)| *at).collect()
-    }
-
-    /// The planted bug `FillOmitsUnreadKeys`.
-    pub(in crate::runs) fn forget_marks(&self) {
-        lock(&self.unreadable.blocks).clear();
     }
 }

@@ -5,7 +5,6 @@
 
 use crate::bytes_at::{u16_at, u32_at, u64_at};
 use crate::limits::{OBJECT_BYTES_MAX, ROUTED_BYTES_MAX};
-use crate::planted::{StorageBug, is_planted};
 use crate::purge::purge_at;
 use crate::record::Lsn;
 use crate::runs::DictionaryTable;
@@ -290,7 +289,7 @@ pub(crate) fn parse_record(bytes: &[u8]) -> io::Result<(Kind, Lsn, &[u8])> {
         return Err(damaged(format!("truncated record: {} of {end} bytes", bytes.len())));
     };
     let (found, expected) = (rondo_checksum::crc32c(&record[4..]), u32_at(record, 0));
-    if found != expected && !is_planted(StorageBug::StoredIsTrusted) {
+    if found != expected {
         return Err(damaged(format!("checksum mismatch: found {found:08x}, expected {expected:08x}")));
     }
     let Some(kind) = Kind::of(record[16]) else { return Err(damaged(format!("unknown record type {}", record[16]))) };

@@ -10,7 +10,6 @@ use crate::disk::{DiskFile, run_ready};
 use crate::filter::{FilterBuilder, RunFilter};
 use crate::keys::token_at;
 use crate::limits::{PAGE_BYTES, RUN_SUMMARY_BYTES_MAX, RunLimits};
-use crate::planted::{StorageBug, is_planted};
 use crate::purge::Purgeable;
 use crate::record::Lsn;
 use crate::runs::RunDisk;
@@ -180,10 +179,7 @@ impl<D: RunDisk> RunWriter<D> {
         let (codec, payload) = compressed.unwrap_or((Codec::Plain, object));
         let offset = self.at + self.pending.len() as u64;
         let bytes = encode_record(&mut self.pending, key, lsn, (kind, codec), payload);
-        let mut entry = Entry::of(Spot { kind, bytes, offset }, lsn, codec, object);
-        if is_planted(StorageBug::DigestOfCompressedBytes) {
-            entry.digest = xxhash_rust::xxh3::xxh3_64(payload);
-        }
+        let entry = Entry::of(Spot { kind, bytes, offset }, lsn, codec, object);
         self.enter(key, &entry)
     }
 
@@ -309,9 +305,7 @@ impl<D: RunDisk> RunWriter<D> {
         let mut first_page = footer.encode().to_vec();
         first_page.resize(PAGE_BYTES, 0);
         self.write_at(&first_page, 0)?;
-        if !is_planted(StorageBug::SkipStoreSync) {
-            run_ready(self.file.sync_data())?;
-        }
+        run_ready(self.file.sync_data())?;
         let from = self.stretches.first().map_or(Token::MIN, |first| first.token);
         let mut outline = OutlineBuilder::new(TokenRange { first: from, last: token_at(&self.last_key) });
         entries(&summary).for_each(|(key, entry)| outline.add(token_at(key), &entry));

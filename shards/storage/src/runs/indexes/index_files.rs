@@ -5,7 +5,6 @@
 
 use super::outline::{Outline, OutlineBuilder};
 use crate::filter::{FilterBuilder, RunFilter};
-use crate::planted::{StorageBug, is_planted};
 use crate::runs::RunDisk;
 use crate::runs::file::run::Run;
 use crate::runs::name::{PREFIX, RunName};
@@ -43,7 +42,7 @@ pub(in crate::runs) fn read_filter<D: RunDisk>(disk: &D, run: &Run<D>) -> Option
     if run.stretches().is_empty() {
         return Some(FilterBuilder::default().finish(run.identity));
     }
-    let is_its = |filter: &RunFilter| filter.is_of(run.identity) || is_planted(StorageBug::ForeignFilterCounts);
+    let is_its = |filter: &RunFilter| filter.is_of(run.identity);
     read(disk, &name_of(FILTER, &run.name), RunFilter::decode, is_its)
 }
 

@@ -2,7 +2,6 @@
 
 use super::steps::{Journal, PurgeFile, RunSetMark, Step, Unlisted};
 use crate::limits::MERGE_AHEAD_BYTES;
-use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::RunDisk;
 use crate::runs::file::format::Footer;
@@ -39,7 +38,6 @@ impl RunChanges {
         let journal = Journal::read(disk).inspect_err(|error| tracing::warn!(%error, "cannot read the journal"));
         match journal.unwrap_or_default().between(base, current) {
             Some(steps) => RunChanges::of_steps(disk, base.upto, steps),
-            None if is_planted(StorageBug::IncrementTrustsRecordNumbers) => RunChanges::of_steps(disk, base.upto, &[]),
             None => unknown,
         }
     }

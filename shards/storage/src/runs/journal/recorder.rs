@@ -72,7 +72,7 @@ impl JournalRecorder {
             };
             files.extend(purged);
             let [before, RunSetMark { hash, upto }] = [before, after].map(mark_of);
-            let purged = purged.filter(|_| !is_planted(StorageBug::IncrementMissesPurges));
+            let purged = if is_planted(StorageBug::IncrementMissesPurges) { None } else { purged };
             self.append(Step { before: before.hash, after: hash, upto, unlisted, purged });
             self.journal.steps.retain(|step| oldest.upto <= step.upto);
             self.expire(disk, &bookmarks, index_bytes(after));

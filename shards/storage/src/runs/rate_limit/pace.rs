@@ -26,7 +26,6 @@ use crate::limits::{
     BUSY_CORE_RATE_MIN, CORE_BUSY_FOR, DEVICE_BURST, DEVICE_IDLE_AFTER, DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES,
     PIECE_BYTES_BEHIND, SPARE_RATE_MIN, SPARE_RATE_START,
 };
-use crate::planted::{StorageBug, is_planted};
 use crate::runs::compaction::pressure::FULL_SPEED;
 use core::time::Duration;
 
@@ -118,7 +117,7 @@ impl DeviceLimiter {
         let (load, used) = (core::mem::take(&mut self.load), core::mem::take(&mut self.spare_used));
         self.inflow += (load.logged_bytes as f64 / seconds - self.inflow) * (seconds / INFLOW_SECONDS).min(1.0);
         if load.operations < load.slow * SLOW_ONE_IN {
-            let least = if is_planted(StorageBug::NoLowestSpareRate) { 1 } else { SPARE_RATE_MIN };
+            let least = SPARE_RATE_MIN;
             self.spare_rate = (self.spare_rate * SPARE_DECREASE).max(least as f64);
         } else if self.spare_rate * seconds <= 2.0 * used as f64 {
             self.spare_rate *= SPARE_INCREASE;
@@ -132,7 +131,6 @@ impl DeviceLimiter {
         let spare = self.spare.after(bytes, self.spare_rate, now);
         let bucket = match work {
             DeviceWork::Checkpoint => Some(&mut self.checkpoints),
-            DeviceWork::Merge { .. } if is_planted(StorageBug::MergesWaitForSpareRate) => None,
             DeviceWork::Merge { .. } => Some(&mut self.merges),
             DeviceWork::Spare => None,
         };
@@ -163,7 +161,7 @@ impl DeviceLimiter {
     /// The rate that is reserved for `work`, in bytes a second; `None` if it has no limit.
     fn own_rate(&self, work: DeviceWork, now: Duration) -> Option<f64> {
         match work {
-            _ if self.is_idle(now) || is_planted(StorageBug::BackgroundUnpaced) => None,
+            _ if self.is_idle(now) => None,
             DeviceWork::Checkpoint => Some(CHECKPOINT_TIMES_INFLOW * self.inflow),
             DeviceWork::Merge { pressure } => {
                 (pressure < FULL_SPEED).then(|| MERGE_TIMES_INFLOW * self.inflow / (FULL_SPEED - pressure))

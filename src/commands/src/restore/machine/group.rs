@@ -14,7 +14,6 @@ use bytes::Bytes;
 use rondo_client::{Context, Error, Operation, Outcome, Refusal};
 use rondo_common::exit::{Exit, Failure};
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::Token;
 use rondo_protocol::view::Keyspace;
 
@@ -173,7 +172,7 @@ impl GroupMachine {
                 Action::Put(puts) => {
                     // A restore that overwrites completes any key, so it needs no list.
                     let needs_list = 1 < puts.len() && self.rules.existing == Existing::Skip;
-                    if needs_list && !key.is_announced && !is_planted(Planted::RestoreForgetsSiblings) {
+                    if needs_list && !key.is_announced {
                         key.is_announced = true;
                         announced.push(key.restored.key.token());
                     }

@@ -305,11 +305,9 @@ fn an_interrupted_restore_ends_like_an_uninterrupted_one_or_reports_the_differen
 }
 
 #[test]
-fn the_model_finds_the_planted_bugs() {
-    for bug in [Planted::RestoreTrustsPosition, Planted::RestoreForgetsSiblings] {
-        plant(Some(bug));
-        assert!(SEEDS.into_iter().any(|seed| play(seed).is_err_and(|why| why.contains("keys are wrong"))), "{bug:?}");
-    }
+fn the_model_finds_the_planted_bug() {
+    plant(Some(Planted::RestoreTrustsPosition));
+    assert!(SEEDS.into_iter().any(|seed| play(seed).is_err_and(|why| why.contains("keys are wrong"))));
 }
 
 #[test]

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::node::NodeId;
-use crate::planted::{Planted, is_planted};
 use crate::ring::{Ring, TokenRange};
 
 #[derive(Debug, Default)]
@@ -21,12 +20,8 @@ pub(super) struct ReplicaSets {
 impl ReplicaSets {
     /// Collects the sets of `copies` replicas that hold keys within `tokens`.
     pub(super) fn new(ring: &Ring, copies: u8, tokens: TokenRange) -> ReplicaSets {
-        let set_of = |vnode| -> BTreeSet<NodeId> {
-            match is_planted(Planted::FeedCountsMembers) {
-                true => ring.nodes().iter().map(|node| node.id).collect(),
-                false => ring.preference_list(vnode).iter().take(copies.into()).copied().collect(),
-            }
-        };
+        let set_of =
+            |vnode| -> BTreeSet<NodeId> { ring.preference_list(vnode).iter().take(copies.into()).copied().collect() };
         let sets: BTreeSet<BTreeSet<NodeId>> = ring.bits().vnodes_in(&[tokens]).map(set_of).collect();
         let width = sets.first().map_or(0, BTreeSet::len);
         ReplicaSets { members: sets.into_iter().flatten().collect(), width, tolerated: usize::from(copies / 2) }
