@@ -168,11 +168,16 @@ impl ChangeScan {
                     Some(range) => range.last = token,
                     None => lacking.push(TokenRange { first: token, last: token }),
                 }
-                (*objects, *bytes, *gap) = (*objects + 1, *bytes + found.object_bytes as usize, 0);
+                *objects += 1;
+                *bytes += found.object_bytes as usize;
+                *gap = 0;
                 true
             }
             ChangeStage::Reading { objects, bytes } => {
-                let Some(object) = found.object.filter(|_| !is_known) else { return true };
+                if is_known {
+                    return true;
+                }
+                let Some(object) = found.object else { return true };
                 let keyed = KeyedObject { key: found.key, object };
                 *bytes += keyed.bytes();
                 // Leave out an object that would overflow the answer, unless it is the first. A message can hold one
@@ -198,7 +203,9 @@ impl ChangeScan {
     /// Updates `rest`, the token ranges still to be read, after each page. If the time limit has passed, `rest` is
     /// cleared. When the first pass (digests only) ends, `rest` becomes the ranges whose full objects must be read.
     pub(super) fn after_page(&mut self, rest: &mut VecDeque<TokenRange>, now: Instant) {
-        if let Some(unread) = rest.front().filter(|_| self.ends_at <= now) {
+        if self.ends_at <= now
+            && let Some(unread) = rest.front()
+        {
             probe::reach(Probe::ChangeScanOutOfTime);
             self.end_before(unread.first);
             rest.clear();
@@ -239,7 +246,10 @@ impl ChangeScan {
     /// Returns the range of the preview, if the answer is complete and should have one.
     fn begin_preview(&mut self, now: Instant) -> Option<TokenRange> {
         let is_useful = self.next.is_none() && self.listed * PREVIEW_FROM_NAMES < self.known.len();
-        let beyond = self.beyond.take().filter(|_| is_useful)?;
+        let beyond = self.beyond.take()?;
+        if !is_useful {
+            return None;
+        }
         probe::reach(Probe::ChangesPreviewed);
         let objects = if let ChangeStage::Reading { objects, .. } = &mut self.stage {
             core::mem::take(objects)

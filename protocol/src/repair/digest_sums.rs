@@ -208,7 +208,8 @@ impl DigestSums {
         let objects = page.objects.len() as u128 * all / seen.clamp(1, all.max(1));
         let is_split = fingerprints.fit(self.group, u64::try_from(objects).unwrap_or(u64::MAX), now);
         if is_split {
-            (self.covered, self.readings) = (0, VecDeque::new());
+            self.covered = 0;
+            self.readings = VecDeque::new();
         }
         is_split
     }

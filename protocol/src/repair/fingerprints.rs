@@ -278,7 +278,8 @@ impl Fingerprints {
 impl Leaf {
     #[inline]
     pub(super) fn change(&mut self) {
-        (self.objects, self.writes) = (UNKNOWN, self.writes.wrapping_add(1));
+        self.objects = UNKNOWN;
+        self.writes = self.writes.wrapping_add(1);
     }
 
     /// True if this Merkle tree leaf's cached fingerprint is still valid. A write to the leaf invalidates it. So does a

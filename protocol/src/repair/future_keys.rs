@@ -32,7 +32,10 @@ pub(super) fn begin_search(cx: &mut Context<'_>) -> bool {
 pub(super) fn on_found(found: ScannedObject, cx: &mut Context<'_>) {
     let view = cx.members.view();
     let (Some(search), Some(stored)) = (&mut cx.state.future_keys.search, &found.object) else { return };
-    let Some(keyspace) = view.keyspace(found.key.keyspace()).filter(|_| !view.is_gone(found.purge_at)) else { return };
+    if view.is_gone(found.purge_at) {
+        return;
+    }
+    let Some(keyspace) = view.keyspace(found.key.keyspace()) else { return };
     let retimed = view.retimed(found.key.keyspace(), stored);
     search.found.add(&found.key, keyspace.policy, retimed.as_ref().unwrap_or(stored).latest(), cx.now.wall);
     if retimed.is_some() {
@@ -50,7 +53,10 @@ pub(super) fn step(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     }
     for _ in 0..RETIMES_AT_ONCE {
         let has_room = !cx.state.is_overloaded && operations.has_room_for_write(0);
-        let Some(search) = cx.state.future_keys.search.as_mut().filter(|_| has_room) else { break };
+        if !has_room {
+            break;
+        }
+        let Some(search) = cx.state.future_keys.search.as_mut() else { break };
         let Some(key) = search.queued.pop_front() else { break };
         let retime = Operation::Retime(Retime { key: key.copied() });
         let ticket = operations.insert(retime, Some(cx.now.instant + PEER_WAIT_MAX));

@@ -145,7 +145,10 @@ pub(crate) fn handed_over(
     // hint.
     let is_possible = mark.life == hints.mark.life && mark.taken <= hints.mark.taken;
     let counts = is_possible && cx.members.view().replicas(group).any(|replica| replica == from);
-    let Some(held) = hints.held.get_mut(&group).filter(|_| counts) else { return };
+    if !counts {
+        return;
+    }
+    let Some(held) = hints.held.get_mut(&group) else { return };
     let known = held.handed.entry(from).or_default();
     *known = mark.taken.max(*known);
     hints.unconfirmed.remove(&(group, from));

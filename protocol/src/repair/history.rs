@@ -104,7 +104,9 @@ impl History {
         let carried =
             |history: &VNodeHistory| VNodeHistory { lineage: change.carried_lineage(history.lineage), ..*history };
         self.vnodes = self.vnodes.iter().flat_map(|history| vec![carried(history); 1 << change.split]).collect();
-        (self.bits, self.lineages, self.bases) = (view.ring.bits(), BTreeMap::new(), bases);
+        self.bits = view.ring.bits();
+        self.lineages = BTreeMap::new();
+        self.bases = bases;
         for groups in lineages.chunk_by(|one, other| one.0.vnode == other.0.vnode) {
             let vnode = groups[0].0.vnode;
             let mut kept = groups.iter().filter(|(group, _)| view.is_replica(*group)).peekable();

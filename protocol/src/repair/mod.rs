@@ -211,9 +211,9 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
 /// Returns the time at which repair next has work to do. [`proceed`] must be called by then.
 pub(crate) fn next_deadline(repair: &RepairState, dropped: &DroppedKeyspaces) -> Option<Instant> {
     let pulls = if repair.may_pull() && !dropped.delays_pulls() { repair.scheduler.next_at() } else { None };
-    let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
+    let drop = if repair.ingest.is_under_way() { None } else { repair.hints.next_drop() };
     let removal = is_removal_due(repair, dropped).then_some(Instant(0));
-    let hints = repair.scheduler.next_hints_at().filter(|_| repair.may_pull_hints());
+    let hints = if repair.may_pull_hints() { repair.scheduler.next_hints_at() } else { None };
     let later = [repair.hints.next_offer(), hints, drop, removal];
     pulls.into_iter().chain(later.into_iter().flatten()).min()
 }
@@ -230,7 +230,7 @@ pub(crate) fn view_changed(change: &ViewChange<'_>, operations: &mut InFlight, c
     // Fills share their pieces, so they all end if one must.
     let has_stale_fill = cx.state.repair.ingest.tasks().any(|task| !change.keeps_replicas(task.group));
     let ends_fills = is_swept || has_stale_fill || change.split != 0;
-    let fills: Vec<_> = cx.state.repair.ingest.tasks().filter(|_| !ends_fills).collect();
+    let fills: Vec<_> = if ends_fills { Vec::new() } else { cx.state.repair.ingest.tasks().collect() };
     let is_fill = |group| fills.iter().any(|fill| fill.group == group);
     end_all(operations, cx, |group| ends_fills || !change.keeps(group) && !is_fill(group));
     let repair = &mut cx.state.repair;

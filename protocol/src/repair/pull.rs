@@ -109,7 +109,7 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
         return cx.state.repair.scheduler.wait_for_group(task, now + FILL_SLOT_WAIT_MAX);
     }
     cx.state.repair.pulls += 1;
-    let slot = slot.filter(|_| needs_slot);
+    let slot = if needs_slot { slot } else { None };
     let mut pull = Pull {
         task,
         source,
@@ -158,7 +158,8 @@ pub(super) fn begin(task: PullTask, slot: Option<usize>, operations: &mut InFlig
 /// Takes the next step, unless the pull must wait or end.
 fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
-    (pull.step, pull.request) = (cx.state.repair.draw_step(ticket), None);
+    pull.step = cx.state.repair.draw_step(ticket);
+    pull.request = None;
     let filled_from = pull.slot.and(cx.state.repair.ingest.source_of(pull.task.group));
     // Two pulls of a group run at once if one source has failed before. Only the first one to begin its fill continues.
     if filled_from.is_some_and(|source| source != pull.task.source) {
@@ -219,7 +220,7 @@ fn take_step(own_ticket: Ticket, step: Step, operations: &mut InFlight, cx: &mut
             if pull.blind_max.is_some() {
                 return;
             }
-            let estimate_max = pull.walk().filter(|_| is_slice).and_then(|walk| walk.estimate_max());
+            let estimate_max = if is_slice { pull.walk().and_then(|walk| walk.estimate_max()) } else { None };
             Task::compare(group, parts, estimate_max, pull.own_trust(is_slice))
         }
         Step::Fetch(wanted_nodes) => {

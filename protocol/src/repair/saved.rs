@@ -77,7 +77,7 @@ impl RepairState {
         let lineages = vnodes.iter().map(|vnode| (*vnode, self.history.vnode_lineage(*vnode)));
         // A group without a valid history may be filled again in this epoch, and this state may be the last one saved.
         let settled = |history: GroupHistory| {
-            let base = history.base.filter(|_| self.has_valid_history(view, history.group));
+            let base = if self.has_valid_history(view, history.group) { history.base } else { None };
             GroupHistory { base: base.map(|base| CursorBase { upto: base.upto.min(durable), ..base }), ..history }
         };
         let groups = self.history.groups().filter(|history| vnodes.binary_search(&history.group.vnode).is_ok());

@@ -294,7 +294,10 @@ impl RepairScheduler {
 
     /// The index of the pair of `task`; `None` for a pull of hints.
     fn place_of_task(&self, task: PullTask) -> Option<usize> {
-        self.place(task.group, task.source).filter(|_| task.urgency != Urgency::Hints)
+        if task.urgency == Urgency::Hints {
+            return None;
+        }
+        self.place(task.group, task.source)
     }
 
     /// Records whether a finished repair session had an intact source replica (`is_whole`). Intact means free of
@@ -372,7 +375,8 @@ impl RepairScheduler {
         let Some(place) = self.place_of_task(task) else { return false };
         self.change(place, |pair| {
             debug_assert!(pair.queued().is_none(), "a pull is put off after its start");
-            (pair.is_running, pair.next) = (false, NextPull::PutOff);
+            pair.is_running = false;
+            pair.next = NextPull::PutOff;
             core::mem::take(&mut pair.is_asked)
         })
     }

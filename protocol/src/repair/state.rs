@@ -129,7 +129,10 @@ impl RepairState {
 
     /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.
     pub(super) fn merged_upto(&self, view: &ClusterView, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
-        self.history.since(group, cursor).filter(|_| self.has_valid_history(view, group))
+        if !self.has_valid_history(view, group) {
+            return None;
+        }
+        self.history.since(group, cursor)
     }
 
     /// Suspends this replica's Paxos voting for `vnode` after a data loss, because it may have forgotten its promises.

@@ -300,7 +300,8 @@ impl Agreement {
                 let pause = Duration::from_nanos(self.draw() % AGREE_PAUSE_MAX.as_nanos() as u64);
                 if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot == ballot) {
                     // Reset the ballot, so that the next attempt picks a higher one after the pause.
-                    (proposal.ballot, proposal.again_at) = (TopologyBallot::default(), now + pause);
+                    proposal.ballot = TopologyBallot::default();
+                    proposal.again_at = now + pause;
                 }
             }
             AgreementMessage::Promise { .. } | AgreementMessage::Accepted { .. } | AgreementMessage::Refused { .. } => {
@@ -424,14 +425,16 @@ impl Agreement {
             }
             Some((taken, topology)) if proposal.taken < taken => {
                 probe::reach(Probe::ProposalTakenOver);
-                (proposal.taken, proposal.topology) = (taken, topology);
+                proposal.taken = taken;
+                proposal.topology = topology;
             }
             Some(_) | None => {}
         }
         if self.is_enough()
             && let Some(proposal) = &mut self.proposal
         {
-            (proposal.is_accepting, proposal.again_at) = (true, now + AGREE_AGAIN_AFTER);
+            proposal.is_accepting = true;
+            proposal.again_at = now + AGREE_AGAIN_AFTER;
             proposal.heard.clear();
             self.ask_keepers(actions);
         }

@@ -199,7 +199,9 @@ impl Topology {
             }
             TopologyChange::SuspendMove { epoch } => {
                 check_plan(*epoch, self.epoch)?;
-                self.next.as_ref().filter(|_| !self.is_resting()).ok_or(ChangeError::NothingMoves)?;
+                if self.next.is_none() || self.is_resting() {
+                    return Err(ChangeError::NothingMoves);
+                }
                 topology.options.move_suspended_in = Some(topology.epoch);
             }
             TopologyChange::Finish { epoch } | TopologyChange::FinishAndRest { epoch } if self.is_suspended() => {
@@ -327,7 +329,7 @@ impl Topology {
         // If the request has no TLS key, use the one already recorded for this data directory. The requesting node may
         // not know yet that the members use TLS keys.
         let known_key = self.members.iter().find(|known| known.disk == wanted.disk).and_then(|known| known.key);
-        let key = wanted.key.filter(|_| self.has_keys()).or(known_key);
+        let key = if self.has_keys() { wanted.key.or(known_key) } else { known_key };
         if self.has_keys() && key.is_none() {
             return Err(ChangeError::NoKey { name: wanted.name.clone() });
         }

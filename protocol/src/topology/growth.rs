@@ -14,7 +14,10 @@ impl Topology {
     /// joined until they fit.
     pub(super) fn split(&mut self, split: u8) -> Result<(), ChangeError> {
         let too_many = ChangeError::TooMany { what: "virtual nodes", max: self.vnode_bits.most_split().count() };
-        self.vnode_bits = self.vnode_bits.split_by(split).filter(|_| 0 < split).ok_or(too_many)?;
+        if split == 0 {
+            return Err(too_many);
+        }
+        self.vnode_bits = self.vnode_bits.split_by(split).ok_or(too_many)?;
         let repeat = |owners: &mut Vec<u16>| {
             *owners = owners.iter().flat_map(|owner| core::iter::repeat_n(*owner, 1 << split)).collect();
         };

@@ -133,9 +133,11 @@ impl SiteHistory {
     pub(super) fn begin(&mut self, term: Term) {
         if term.cause == TermCause::Separation {
             let named = [term.primary.to_le_bytes(), u64::from(term.number).to_le_bytes()].concat();
-            (self.lineage, self.sites) = (xxh3_64(&named).max(1), Vec::new());
+            self.lineage = xxh3_64(&named).max(1);
+            self.sites = Vec::new();
         }
-        (self.feeds, self.is_detached) = (None, false);
+        self.feeds = None;
+        self.is_detached = false;
         self.add_term(term);
     }
 

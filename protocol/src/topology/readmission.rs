@@ -62,7 +62,9 @@ impl Topology {
         for (known, present) in copies {
             let is_lost = self.lost.iter().any(|lost| [*known, *present].contains(&lost.disk));
             if let Some(member) = self.members.iter_mut().find(|member| member.disk == *known && !is_lost) {
-                (member.disk, member.since, is_news) = (*present, before, true);
+                member.disk = *present;
+                member.since = before;
+                is_news = true;
             }
         }
         self.epoch = readmission_epoch(before);

@@ -25,7 +25,10 @@ impl Site {
         // A standby names its primary, and a new one may still be another cluster's. So a primary names its standbys only
         // if it lacks the history that says which of them it has replaced.
         let lacks_former = 0 < self.term && history.terms.len() < 2;
-        let standbys = self.listed().map(|standby| standby.cluster_id).filter(|_| lacks_former);
+        let mut standbys = Vec::new();
+        if lacks_former {
+            standbys.extend(self.listed().map(|standby| standby.cluster_id));
+        }
         let primaries = history.terms.iter().rev().map(|term| term.primary);
         let mut related = Vec::new();
         for other in self.link().map(|link| link.cluster_id).into_iter().chain(primaries).chain(standbys) {
@@ -36,7 +39,7 @@ impl Site {
         // A cluster that is fenced for its first link has none of the data yet.
         let has_had_link = self.is_used() && (self.is_primary() || !self.standbys.is_empty());
         related.extend((related.is_empty() && has_had_link).then_some(cluster_id));
-        let feeds = history.feeds.filter(|_| self.is_primary());
+        let feeds = if self.is_primary() { history.feeds } else { None };
         let mut began = history.term_of(self, cluster_id).began;
         let mut term = if is_lone_copy || is_twin { 0 } else { self.term };
         if is_planted(Planted::TermUnreported) {

@@ -136,7 +136,10 @@ impl Topology {
         for ((now, then), keyspaces) in groups {
             let (mut bytes, mut copies) = (0u64, 0u64);
             for (share, disk) in ring.shares(now.into()).iter().zip(disks) {
-                let Some(stored) = disk.keyspace_bytes.as_ref().filter(|_| share.held != 0) else { continue };
+                if share.held == 0 {
+                    continue;
+                }
+                let Some(stored) = disk.keyspace_bytes.as_ref() else { continue };
                 let sizes = keyspaces.iter().filter_map(|keyspace| stored.get(&keyspace.name));
                 bytes = sizes.fold(bytes, |sum, size| sum.saturating_add(*size));
                 copies += share.held as u64;

@@ -72,7 +72,8 @@ impl Topology {
         for _ in (after..term.number).take(TERMS_MAX) {
             site.ballot_base = site.next_ballot_base(self.epoch);
         }
-        (site.term, site.role) = (term.number, SiteRole::Primary);
+        site.term = term.number;
+        site.role = SiteRole::Primary;
         site.standbys.retain(|standby| standby.release() != Some(Release::TookOver));
         if term.cause == TermCause::Separation {
             site.standbys.clear();
@@ -94,7 +95,8 @@ impl Topology {
                 (history.latest().number.saturating_add(1).max(*term), Vec::new(), Some(*promotion))
             }
         };
-        (site.role, site.writes_from) = (SiteRole::Primary, writes_from);
+        site.role = SiteRole::Primary;
+        site.writes_from = writes_from;
         self.options.own_keyspaces = None;
         self.complete_history();
         let is_detached = matches!(succession, Succession::Promotion { is_detached: true, .. });

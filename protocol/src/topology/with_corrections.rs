@@ -13,7 +13,9 @@ impl Topology {
     pub(super) fn correct_time(&mut self, time: Hlc, latest: Hlc) -> Result<(), ChangeError> {
         let time = Hlc::from_millis(time.millis());
         // It would skip all objects up to the horizon that it has copied.
-        if let Some(standby) = self.site.enrolled().next().filter(|_| time < self.sweeps.horizon.time) {
+        if time < self.sweeps.horizon.time
+            && let Some(standby) = self.site.enrolled().next()
+        {
             return Err(ChangeError::StandbyHasFutureSweeps { address: standby.address.clone() });
         }
         let correction = TimeCorrection { time, latest, ballot_epoch: self.site.ballot_epoch(self.epoch) };

@@ -49,7 +49,7 @@ impl CheckedJson {
     /// directories, if the format has one.
     pub(crate) fn encode_in(self, keyring: &Keyring, value: &impl Serialize) -> Vec<u8> {
         let json = serde_json::to_string_pretty(value).expect("plain data always serializes");
-        let version = self.encrypted.filter(|_| keyring.encrypts()).unwrap_or(self.version);
+        let version = if keyring.encrypts() { self.encrypted.unwrap_or(self.version) } else { self.version };
         let body = format!("RONDO {} {version}\n{json}\n", self.name);
         (body.clone() + &last_line(&body)).into_bytes()
     }

@@ -352,7 +352,7 @@ impl DiskHealth {
         DiskReport {
             condition: self.condition,
             reason,
-            stalled_since: self.waiting_since().filter(|_| is_stalled),
+            stalled_since: if is_stalled { self.waiting_since() } else { None },
             free_bytes: self.room.free_bytes(),
         }
     }

@@ -24,7 +24,8 @@ impl Purgeable {
     /// Adds an object of `bytes` bytes to the totals, unless `purge_at` is 0, which means that it is never purged.
     pub(crate) fn add(&mut self, purge_at: u64, bytes: u32) {
         if purge_at != 0 {
-            (self.count, self.bytes) = (self.count.saturating_add(1), self.bytes + u64::from(bytes));
+            self.count = self.count.saturating_add(1);
+            self.bytes += u64::from(bytes);
             self.latest = self.latest.max(purge_at);
         }
     }

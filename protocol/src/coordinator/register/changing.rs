@@ -159,7 +159,8 @@ pub(super) fn write(
     if register.requests.iter().any(|request| request.is_change()) {
         register.first_sent.get_or_insert(ballot);
     }
-    (record.accepted, record.promised) = (ballot, ballot.successor());
+    record.accepted = ballot;
+    record.promised = ballot.successor();
     accept(register, record, Some(older), operations, cx);
 }
 

@@ -32,7 +32,7 @@ fn nearest(register: &Register, cx: &Context<'_>) -> (ReplicaSet, Option<usize>)
     let (plan, quorum) = (&register.plan, register.plan.quorum.anew());
     // A read for a watch needs the local copy, however late it is.
     let is_watched = register.requests.iter().any(RegisterRequest::is_watch_get);
-    let mut teller = plan.me.map(usize::from).filter(|_| is_watched);
+    let mut teller = if is_watched { plan.me.map(usize::from) } else { None };
     let mut nearest = ReplicaSet::NONE;
     teller.into_iter().for_each(|own| nearest.set(own));
     while let Some(place) = cx.least_late(plan, quorum.wanted(nearest).without(nearest)) {

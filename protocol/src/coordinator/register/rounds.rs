@@ -233,7 +233,8 @@ impl Register {
         match &mut self.stage {
             RegisterStage::Reading { newest, holders, record, .. } => {
                 if *newest < ballot {
-                    (*newest, *holders) = (ballot, ReplicaSet::NONE);
+                    *newest = ballot;
+                    *holders = ReplicaSet::NONE;
                 }
                 if *newest == ballot {
                     holders.set(place);

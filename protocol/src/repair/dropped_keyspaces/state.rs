@@ -77,7 +77,10 @@ impl DroppedKeyspaces {
 
     /// The keyspace that is being removed; `None` for all dropped ones.
     pub(super) fn current(&self) -> Option<Bytes> {
-        self.begun.clone().filter(|_| !self.reads_all)
+        if self.reads_all {
+            return None;
+        }
+        self.begun.clone()
     }
 
     /// Queues the keyspace that is being removed for another scan.

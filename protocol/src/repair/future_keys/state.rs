@@ -71,7 +71,8 @@ impl FutureKeys {
         if !is_far_ahead(latest, wall) {
             return;
         }
-        (self.count, self.latest) = (self.count + 1, self.latest.max(latest));
+        self.count += 1;
+        self.latest = self.latest.max(latest);
         self.has_fence |= policy == ConflictPolicy::Register && key.key() == FENCE_KEY.as_bytes();
         self.listed_bytes = self.listed_bytes.saturating_add(key.routed().len());
         if self.listed_bytes <= FUTURE_KEYS_LISTED_BYTES {
@@ -136,7 +137,10 @@ impl CoreState {
     #[inline]
     pub(crate) fn due_future_search(&self, view: &ClusterView, now: Now) -> Option<SearchGoal> {
         let may_begin = self.future_keys.search.is_none() && self.future_keys.not_before <= now.instant;
-        self.needed_future_search(view, now).filter(|_| may_begin && !self.is_stopping)
+        if !may_begin || self.is_stopping {
+            return None;
+        }
+        self.needed_future_search(view, now)
     }
 }
 

@@ -126,7 +126,10 @@ impl Hints {
 
     /// A log record before all hints of `group`, if one is known.
     pub(crate) fn since(&self, group: ReplicaGroup) -> Option<Lsn> {
-        self.held.get(&group).filter(|_| self.count == Count::Done)?.since
+        if self.count != Count::Done {
+            return None;
+        }
+        self.held.get(&group)?.since
     }
 
     /// True if a reachable replica has left its hints unfetched for too long, or if they are still unknown.
@@ -193,7 +196,9 @@ impl Hints {
         self.mark.taken += 1;
         let since = lsn.0.checked_sub(1).map(Lsn);
         let held = self.held.entry(group).or_insert_with(|| Held { since, ..Held::default() });
-        (held.last, held.removal, held.since) = (self.mark.taken, None, held.since.min(since));
+        held.last = self.mark.taken;
+        held.removal = None;
+        held.since = held.since.min(since);
         held.bytes += grown;
         self.bytes += grown;
     }
@@ -202,7 +207,8 @@ impl Hints {
     /// of a former copy are back. These were handed over before, and may have been deleted since.
     pub(crate) fn remove_again(&mut self, group: ReplicaGroup) {
         let held = self.held.entry(group).or_default();
-        (held.removal, held.since) = (None, None);
+        held.removal = None;
+        held.since = None;
     }
 
     /// When to next notify replicas of the hints that this shard holds for them.
@@ -224,7 +230,9 @@ impl Hints {
         let factors: Vec<_> = change.view.copies().collect();
         let groups = own.flat_map(|vnode| factors.iter().map(move |copies| ReplicaGroup { vnode, copies: *copies }));
         for group in groups.filter(|group| !change.view.is_replica(*group)) {
-            if let Some(held) = former.get_mut(&group).filter(|_| change.keeps_replicas(group)) {
+            if change.keeps_replicas(group)
+                && let Some(held) = former.get_mut(&group)
+            {
                 self.bytes += held.bytes;
                 self.held.insert(group, core::mem::take(held));
                 continue;

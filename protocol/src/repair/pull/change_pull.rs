@@ -50,7 +50,10 @@ impl ChangePull {
     /// Creates a scan that collects the hashes of the next recently written local objects. `None` if the next request
     /// needs no scan.
     pub(super) fn naming(&mut self, cx: &Context<'_>) -> Option<ChangeScan> {
-        let mut rest = self.rest.filter(|_| self.named.is_none())?;
+        if self.named.is_some() {
+            return None;
+        }
+        let mut rest = self.rest?;
         rest.last = self.milestones.front().map_or(rest.last, |next| Token(next.first.0 - 1));
         let Naming::After(own) = self.position.naming else {
             self.named = Some((Vec::new(), rest.last));

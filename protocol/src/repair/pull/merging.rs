@@ -71,7 +71,9 @@ pub(crate) fn on_objects(
             || objects.iter().all(|keyed| !cx.members.view().is_old(&keyed.key, &keyed.object)),
         "invariant 5 of sweeps: an intact replica takes an old object from a wounded one"
     );
-    if let Some(upto) = pull.covered_upto(source_state).filter(|_| lsns.len() == objects.len()) {
+    if lsns.len() == objects.len()
+        && let Some(upto) = pull.covered_upto(source_state)
+    {
         pull.covered = lsns.into_iter().map(|lsn| lsn <= upto).collect();
     }
     if pull.has_doubts(cx) && !unknown.is_empty() {
@@ -92,7 +94,8 @@ pub(super) fn take_in(ticket: Ticket, objects: Vec<KeyedObject>, operations: &mu
     let bytes: u64 = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
     cx.state.repair.counters.repair_objects += objects.len() as u64;
     cx.state.repair.counters.repair_moved_bytes += bytes;
-    (pull.bytes, pull.end) = (pull.bytes + bytes, cx.now.instant + PULL_TIME_MAX);
+    pull.bytes += bytes;
+    pull.end = cx.now.instant + PULL_TIME_MAX;
     pull.compare_if_costly();
     pull.unmerged = objects.into_iter().zip(covered).collect();
     merge_some(ticket, operations, cx);

@@ -118,7 +118,8 @@ pub(super) fn on_survey(ticket: Ticket, survey: Survey, operations: &mut InFligh
     if survey.is_unfit {
         pull.begin_comparison(cx);
     } else {
-        (pull.phase, pull.filling) = (Phase::Fill, Some(cx.members.view().ring.bits().tokens(group.vnode)));
+        pull.phase = Phase::Fill;
+        pull.filling = Some(cx.members.view().ring.bits().tokens(group.vnode));
         cx.state.repair.begin_fill(pull.task, Some(survey.before.map_or(pull.own, |before| before.min(pull.own))));
     }
     go_on(ticket, operations, cx);
@@ -150,7 +151,8 @@ impl Pull {
             self.phase = Phase::Comparison(self.walk_from(next, cx));
         } else {
             let tokens = cx.members.view().ring.bits().tokens(self.task.group.vnode);
-            (self.phase, self.filling) = (Phase::Fill, Some(TokenRange { first: next, ..tokens }));
+            self.phase = Phase::Fill;
+            self.filling = Some(TokenRange { first: next, ..tokens });
         }
         // This pull leaves out the first tokens, so it must not succeed. The one after a fill compares them all.
         cx.state.repair.begin_fill(self.task, None);
@@ -176,7 +178,8 @@ impl Pull {
         }
         let Some(walk) = self.walk() else { return };
         walk.repeat(walk.pace().estimate);
-        (self.blind_max, self.begun) = (None, None);
+        self.blind_max = None;
+        self.begun = None;
         self.parts.clear();
         self.wanted_nodes.clear();
     }

@@ -219,10 +219,10 @@ impl Pull {
     /// The position up to which this replica has everything of the tokens that the pull has passed, except the refused
     /// ones. `None` if the source has given no cursor, or if the pull has gaps.
     pub(super) fn reached(&self) -> Option<PullPosition> {
-        Some(PullPosition {
-            cursor: self.source_state?.cursor.filter(|_| !self.has_gaps)?,
-            naming: Naming::After(self.own),
-        })
+        if self.has_gaps {
+            return None;
+        }
+        Some(PullPosition { cursor: self.source_state?.cursor?, naming: Naming::After(self.own) })
     }
 
     /// The cursor that the pull leaves if it succeeds.

@@ -71,9 +71,9 @@ impl Pull {
             }
             Phase::Audit(walk) => {
                 let is_asked = cx.state.repair.scheduler.is_still_asked(self.task);
-                match walk.begin_slice(cx.now.instant).filter(|_| is_asked) {
-                    Some(parts) => return Some(Step::Compare { parts, is_slice: true }),
-                    None => self.phase = Phase::Done,
+                match walk.begin_slice(cx.now.instant) {
+                    Some(parts) if is_asked => return Some(Step::Compare { parts, is_slice: true }),
+                    Some(_) | None => self.phase = Phase::Done,
                 }
             }
         }
@@ -108,11 +108,13 @@ impl Pull {
             let progress = self.progress(cx);
             progress.note_milestone(resumed, reached, vnode);
             progress.milestones = core::mem::take(&mut progress.new_milestones);
-            (progress.position, progress.pass) = (Some(resumed.map_or(reached, |pass| pass.reached)), None);
+            progress.position = Some(resumed.map_or(reached, |pass| pass.reached));
+            progress.pass = None;
         }
         if let Some(pass) = resumed {
             probe::reach(Probe::PassResumed);
-            (self.passes, self.has_advanced) = (Passes::CatchingUp, true);
+            self.passes = Passes::CatchingUp;
+            self.has_advanced = true;
             return self.begin_changes(pass.reached, cx);
         }
         self.passes = if is_by_cursor { Passes::CaughtUp } else { Passes::First };
@@ -135,7 +137,10 @@ impl Pull {
         let first = cx.members.view().ring.bits().tokens(self.task.group.vnode).first;
         let progress = self.progress(cx);
         let is_left_out = core::mem::take(&mut progress.has_audited) && self.task.urgency < Urgency::Asked;
-        let next = progress.audit.next(first).filter(|_| !is_left_out)?;
+        if is_left_out {
+            return None;
+        }
+        let next = progress.audit.next(first)?;
         Some(self.walk_from(next, cx))
     }
 
@@ -152,8 +157,10 @@ impl Pull {
             },
             Phase::Keys { batch, .. } => {
                 let fetched = core::mem::take(batch).into_iter().filter(|token| !self.refused.contains(token));
-                for token in fetched.filter(|_| reached.is_some()) {
-                    self.has_advanced |= cx.state.repair.scheduler.progress_mut(self.task).owed.remove(&token);
+                if reached.is_some() {
+                    for token in fetched {
+                        self.has_advanced |= cx.state.repair.scheduler.progress_mut(self.task).owed.remove(&token);
+                    }
                 }
                 return false;
             }
@@ -167,7 +174,8 @@ impl Pull {
                 if is_asked
                     && progress.audit.next(start).is_some_and(|due| first <= due && next.is_none_or(|next| due < next))
                 {
-                    (progress.audit, progress.has_audited) = (next.map_or(Audit::Done, Audit::At), true);
+                    progress.audit = next.map_or(Audit::Done, Audit::At);
+                    progress.has_audited = true;
                 }
                 (next, matches!(self.phase, Phase::Comparison(_)))
             }

@@ -60,7 +60,9 @@ pub(crate) fn on_page(
         probe::reach(Probe::FillPageContinued);
     }
     pull.filling = next.map(|next| TokenRange { first: next, ..asked });
-    (pull.refused_since, pull.has_advanced, pull.end) = (None, true, cx.now.instant + PULL_TIME_MAX);
+    pull.refused_since = None;
+    pull.has_advanced = true;
+    pull.end = cx.now.instant + PULL_TIME_MAX;
     // Compressed objects are decompressed for their timestamps only if the source's clock is too far ahead.
     let latest = (!records.entries.is_empty() && cx.observe(latest).is_ok()).then_some(latest);
     let tokens = TokenRange { first, last: next.map_or(asked.last, |next| Token(next.0 - 1)) };

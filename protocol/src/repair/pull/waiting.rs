@@ -63,7 +63,8 @@ impl Pull {
     fn repeat_request(&mut self, cx: &mut Context<'_>) {
         let Some(request) = &mut self.request else { return };
         probe::reach(Probe::RequestRepeated);
-        (request.sent_at, request.repeats) = (cx.now.instant, request.repeats.saturating_add(1));
+        request.sent_at = cx.now.instant;
+        request.repeats = request.repeats.saturating_add(1);
         let message = request.message.clone();
         self.send(message, cx);
     }

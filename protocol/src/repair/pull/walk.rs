@@ -95,7 +95,8 @@ impl Walk {
     /// Gives up the current slice. The next one begins at the same token, with the new `estimate`.
     pub(super) fn repeat(&mut self, estimate: u64) {
         probe::reach(Probe::SliceDivided);
-        (self.end, self.estimate) = (self.first, estimate);
+        self.end = self.first;
+        self.estimate = estimate;
     }
 
     /// Sizes the next slice by the `estimate` that the digests of the current one give, and by the time that they took.
@@ -112,7 +113,10 @@ impl Walk {
 
     /// Ends the current slice, and returns its first token. `None` if no slice has begun.
     pub(super) fn end_slice(&mut self) -> Option<Token> {
-        let first = self.position().filter(|_| self.first < self.end)?;
+        if self.end <= self.first {
+            return None;
+        }
+        let first = self.position()?;
         self.first = self.end;
         Some(first)
     }

@@ -42,7 +42,9 @@ impl RepairScheduler {
         let mut wanted = Vec::new();
         for (place, pair) in pairs.iter_mut().enumerate() {
             let Pair { group, source, .. } = *pair;
-            if let Some(kept) = former(group, source).filter(|_| change.keeps(group)) {
+            if change.keeps(group)
+                && let Some(kept) = former(group, source)
+            {
                 *pair = Pair { next: NextPull::Unplanned, ..*kept };
                 let next =
                     if kept.next == NextPull::PutOff { NextPull::Due(Urgency::Returned, now) } else { kept.next };

@@ -35,7 +35,10 @@ impl BurstMeter {
 
     /// When to look again. A shard without a backlog does not wake up for that.
     pub(super) fn next_at(&self) -> Option<Instant> {
-        self.looked.filter(|_| BURST_RECORDS_MIN <= self.backlog).map(|(at, _)| at + BURST_LOOK_INTERVAL)
+        if self.backlog < BURST_RECORDS_MIN {
+            return None;
+        }
+        self.looked.map(|(at, _)| at + BURST_LOOK_INTERVAL)
     }
 }
 

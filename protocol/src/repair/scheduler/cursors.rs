@@ -109,7 +109,8 @@ impl RepairScheduler {
     /// Queues a pull from `origin`, for which the pull `task` then waits. Returns false if it has waited before, or if
     /// that pull would be a comparison too.
     pub(crate) fn pull_first(&mut self, task: PullTask, origin: NodeId, now: Instant) -> bool {
-        let place = self.place(task.group, task.source).filter(|_| self.known_cursor(task.group, origin).is_some());
+        let place =
+            if self.known_cursor(task.group, origin).is_some() { self.place(task.group, task.source) } else { None };
         if place.is_none_or(|place| core::mem::replace(&mut self.pairs[place].has_deferred, true)) {
             return false;
         }

@@ -180,7 +180,8 @@ impl Pair {
     }
 
     pub(super) fn start(&mut self, urgency: Urgency, now: Instant) -> PullTask {
-        (self.is_running, self.next) = (true, NextPull::Unplanned);
+        self.is_running = true;
+        self.next = NextPull::Unplanned;
         let Pair { group, source, patience, is_filled, proof, is_asked, asks, since, must_compare, .. } = *self;
         PullTask {
             group,

@@ -39,7 +39,8 @@ impl RepairScheduler {
         while let Some(place) = self.next_place_with_cursor().filter(|place| self.is_quiet(&self.pairs[*place], due)) {
             probe::reach(Probe::QuietPairSkipped);
             due = due + self.cursor_round_gap();
-            (self.cursor_round_place, self.cursor_round_at) = (place, due);
+            self.cursor_round_place = place;
+            self.cursor_round_at = due;
         }
     }
 

@@ -44,14 +44,13 @@ pub(crate) fn asked(
         PeerAsk::Start => Task::Start,
         PeerAsk::Changes(ask) => {
             let repair = &cx.state.repair;
-            match repair.history.since(group, ask.cursor).filter(|_| repair.logs_all_changes(cx.members.view(), group))
-            {
-                Some(since) => {
+            match repair.history.since(group, ask.cursor) {
+                Some(since) if repair.logs_all_changes(cx.members.view(), group) => {
                     let since = since.max(repair.hints.since(group).unwrap_or_default());
                     let vnode = cx.members.view().ring.bits().tokens(group.vnode);
                     Task::Changes(ChangeScan::answering(since, ask, vnode, cx.now.instant))
                 }
-                None => Task::RefuseCursor,
+                Some(_) | None => Task::RefuseCursor,
             }
         }
     };
@@ -156,7 +155,7 @@ pub(super) fn answer(question: PeerRequest, scan: StoreScan, cx: &mut Context<'_
             PeerMessage::Page { ticket, source_state, page: Box::new(page) }
         }
         Task::Start => {
-            let base = base_of(group, cx).filter(|_| source_state.cursor.is_some());
+            let base = if source_state.cursor.is_some() { base_of(group, cx) } else { None };
             PeerMessage::Start { ticket, source_state, offer: Box::new(StartOffer { base, cursors }) }
         }
         Task::RefuseCursor => PeerMessage::Changes { ticket, source_state, answer: Box::new(None) },
@@ -215,7 +214,7 @@ pub(super) fn take_room(
     let held: usize = peer_scans.iter().map(|store_scan| store_scan.bytes).sum();
     let own = peer_scans.iter_mut().find(|store_scan| (store_scan.peer, store_scan.group) == (peer, group));
     let has_room = held + bytes <= PEER_SCANS_BYTES_MAX;
-    if let Some(own) = own.filter(|_| has_room) {
+    if has_room && let Some(own) = own {
         own.bytes += bytes;
     }
     has_room

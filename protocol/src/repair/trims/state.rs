@@ -33,7 +33,10 @@ impl Trims {
 
     /// The end of the current interval, unless a pass still runs.
     pub(crate) fn next_at(&self) -> Option<Instant> {
-        self.noted.filter(|_| self.pass.is_none()).map(|(at, _)| at + self.interval)
+        if self.pass.is_some() {
+            return None;
+        }
+        self.noted.map(|(at, _)| at + self.interval)
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {

@@ -81,7 +81,8 @@ impl Agreement {
                 if proposal.taken == TopologyBallot::default() {
                     proposal.topology = wanted.clone();
                 }
-                (proposal.base, proposal.wanted) = (base, wanted);
+                proposal.base = base;
+                proposal.wanted = wanted;
             }
             Err(senseless) => {
                 actions.push(AgreementAction::Tell(change.id, Err(senseless.into())));

@@ -140,12 +140,14 @@ impl RegisterRecord {
             return Err(Rejection::TooLong);
         }
         // Truncate the expiry time, because records store it in whole milliseconds.
-        let expires_at = expires_at.filter(|_| value.is_some()).map(|expiry| Hlc::from_millis(expiry.millis()));
+        let expires_at =
+            if value.is_some() { expires_at.map(|expiry| Hlc::from_millis(expiry.millis())) } else { None };
         let place = |value: &Option<Bytes>| value.as_ref().map(|value| (value.as_ptr(), value.len()));
         let is_written = is_written || place(&value) != place(&self.value) || expires_at != self.expires_at;
         if is_written {
             self.written = if value.is_some() { ballot } else { Ballot::default() };
-            (self.value, self.expires_at) = (value, expires_at);
+            self.value = value;
+            self.expires_at = expires_at;
             self.expire(now);
         }
         Ok(Edited { answer, is_written })

@@ -126,7 +126,9 @@ impl RegisterRecord {
     #[inline]
     pub fn expire(&mut self, now: Hlc) {
         if self.has_expired(now) {
-            (self.value, self.expires_at, self.written) = (None, None, Ballot::default());
+            self.value = None;
+            self.expires_at = None;
+            self.written = Ballot::default();
         }
     }
 
@@ -316,7 +318,8 @@ impl RegisterRecord {
             if kind == u32::from(KIND_EXPIRING) {
                 record.expires_at = Some(Hlc::from_millis(reader.read("expiry")?));
             }
-            record.value = Some(reader.bytes(length, "value")?).filter(|_| kind != u32::from(KIND_TOMBSTONE));
+            let value = reader.bytes(length, "value")?;
+            record.value = if kind == u32::from(KIND_TOMBSTONE) { None } else { Some(value) };
         }
         record.written.epoch = reader.read("epoch")?;
         record.promised = reader.read("promised")?;

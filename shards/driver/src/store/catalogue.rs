@@ -93,7 +93,8 @@ impl CatalogueJobs {
         self.counted_upto = self.counted_upto.max(sampled_upto).max(store.checkpointed_lsn());
         self.foreign.on_job(store.last_lsn(), foreign);
         let (sender, answer) = sync_channel(1);
-        (self.answer, self.asked_at) = (Some(answer), Some(now.instant));
+        self.answer = Some(answer);
+        self.asked_at = Some(now.instant);
         thread.run(StoreJob::new(move |store| {
             if let Some(store) = store.catalogue() {
                 // Ignore a failed send, because the shard may have stopped.

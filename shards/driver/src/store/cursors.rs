@@ -61,7 +61,8 @@ impl CursorSaver {
         let stats = core.stats();
         let state = Some((core.epoch(), self.wounds_noted, stats.pairs_behind == stats.pairs_put_off));
         if state != self.saved_in || CURSORS_SAVE_INTERVAL <= now - self.saved_at {
-            (self.saved_in, self.saved_at) = (state, now);
+            self.saved_in = state;
+            self.saved_at = now;
             self.save(core, thread);
         }
     }

@@ -61,7 +61,7 @@ impl Maintenance {
         self.is_measuring = false;
         let Some(sizes) = sizes else { return };
         let since = self.backlog_since.or(self.measured_at);
-        self.backlog_since = since.filter(|_| BACKLOG_RUNS_PER_KEY < sizes.store.runs_per_key);
+        self.backlog_since = if BACKLOG_RUNS_PER_KEY < sizes.store.runs_per_key { since } else { None };
         let report = &mut self.report;
         // A reopened store restarts its written-bytes counter at zero, so carry the earlier total over.
         if sizes.store.written_bytes_total < report.sizes.store.written_bytes_total {

@@ -67,10 +67,14 @@ impl SiblingKeys {
         }
         let has_siblings =
             || view.keyspace(key.keyspace()).is_some_and(|keyspace| keyspace.policy == ConflictPolicy::Siblings);
-        let Some(object) = object.filter(|_| has_siblings()) else { return };
+        if !has_siblings() {
+            return;
+        }
+        let Some(object) = object else { return };
         let siblings = object.siblings().filter(|sibling| sibling.kind.value().is_some()).count() as u16;
         let least = self.keys.iter().enumerate().min_by_key(|(_, known)| known.siblings);
-        match least.filter(|_| self.keys.len() == SIBLING_KEYS_MAX) {
+        let evicted = if self.keys.len() == SIBLING_KEYS_MAX { least } else { None };
+        match evicted {
             _ if siblings < 2 => return,
             Some((_, least)) if siblings <= least.siblings => return,
             Some((index, _)) => drop(self.keys.remove(index)),

@@ -182,7 +182,8 @@ impl RawFile for ObjectFile {
             part.reserve_exact(part_bytes - part.len());
             part.resize(part.len().max(at + piece.len()), 0);
             part[at..at + piece.len()].copy_from_slice(piece);
-            (bytes, offset) = (rest, offset + piece.len() as u64);
+            bytes = rest;
+            offset += piece.len() as u64;
         }
         Ok(())
     }

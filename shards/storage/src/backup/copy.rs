@@ -74,7 +74,7 @@ pub fn copy_shard(
     })?;
     progress.advance(0, 0, 1, 1);
     part.mark = part.wounds.is_empty().then_some(mark);
-    let read_again: u64 = part.runs.iter().filter(|_| to.reads_files_again()).map(|file| file.bytes).sum();
+    let read_again: u64 = if to.reads_files_again() { part.runs.iter().map(|file| file.bytes).sum() } else { 0 };
     let read_bytes = read_bytes.load(Ordering::Relaxed) + read_again;
     Ok(CopiedShard { part, read_bytes, compared_share: changes.compared_share() })
 }
@@ -231,7 +231,8 @@ impl<D: RunDisk> Files<'_, D> {
                 none.insert((writer, RunFile { name, from: token, ..RunFile::default() }))
             }
         };
-        (file.records, file.to) = (file.records + 1, token);
+        file.records += 1;
+        file.to = token;
         write(writer).map_err(|error| BackupError::io("write", &path.join(&file.name))(error))
     }
 

@@ -103,7 +103,9 @@ impl Repository {
     /// Durably records that the backup `manifest` is finished. `head` comes from [`Repository::next_head`].
     pub fn write_head(&self, mut head: BackupHead, manifest: &BackupManifest) -> Result<(), BackupError> {
         let common = manifest.cover.as_ref().and_then(|cover| cover.common.clone());
-        if let Some(common) = common.filter(|_| manifest.keyspace.is_none()) {
+        if manifest.keyspace.is_none()
+            && let Some(common) = common
+        {
             head.part = Some(HeadPart { id: manifest.id.clone(), common, order: head.order });
         }
         self.medium().replace(&head.file_name(), FORMAT.encode(&head))

@@ -245,7 +245,7 @@ impl BackupManifest {
         let Some(cover) = self.cover.clone() else { return FORMAT.encode(self) };
         let mut whole = self.clone();
         let has_marks = self.shards.iter().any(|part| part.mark.is_some());
-        let marks = self.shards.iter().filter(|_| has_marks).map(|part| part.mark).collect();
+        let marks = if has_marks { self.shards.iter().map(|part| part.mark).collect() } else { Vec::new() };
         let cover = serde_json::to_string(&StoredCover { cover, marks }).expect("plain data always serializes");
         whole.keyspaces.push(KeyspaceRule { name: COVER.to_owned(), policy: cover });
         FORMAT.encode(&whole)

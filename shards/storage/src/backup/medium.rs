@@ -92,7 +92,8 @@ impl Medium {
             if read == 0 {
                 return Ok((bytes, crc));
             }
-            (bytes, crc) = (bytes + read as u64, rondo_checksum::crc32c_append(crc, &buffer[..read]));
+            bytes += read as u64;
+            crc = rondo_checksum::crc32c_append(crc, &buffer[..read]);
             on_piece(&buffer[..read])?;
         }
     }

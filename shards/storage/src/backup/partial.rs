@@ -66,7 +66,9 @@ impl Partial {
     pub fn make_resumable(&self, manifest: &BackupManifest) {
         let mut draft = manifest.clone();
         if let (Medium::Bucket(_), Some(cover)) = (self.repository.medium(), &mut draft.cover) {
-            (cover.is_unfinished, cover.common, cover.settings) = (true, None, None);
+            cover.is_unfinished = true;
+            cover.common = None;
+            cover.settings = None;
             *self.draft.lock().unwrap_or_else(PoisonError::into_inner) = Some(draft);
         }
     }

@@ -140,7 +140,8 @@ impl Prefetch {
         let limit = streams.get(index + 1).map_or(length, |next| next.begin).max(end);
         let stream = &mut streams[index];
         let is_near = offset - stream.offset <= NEAR_BYTES_MAX;
-        (stream.offset, stream.near_reads) = (offset, if is_near { stream.near_reads.saturating_add(1) } else { 0 });
+        stream.offset = offset;
+        stream.near_reads = if is_near { stream.near_reads.saturating_add(1) } else { 0 };
         let reads_ahead = self.access == Access::Sequential || NEAR_READS_MIN <= stream.near_reads;
         let limit = if reads_ahead { limit } else { end };
         stream.chunks.retain(|chunk| offset < chunk.range.end);

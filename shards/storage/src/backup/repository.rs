@@ -341,7 +341,10 @@ impl Repository {
 /// problem. Returns the backup's index and a description of its problem.
 fn next_broken_link(backups: &[Listed]) -> Option<(usize, String)> {
     backups.iter().enumerate().find_map(|(index, listed)| {
-        let child = listed.manifest.as_ref().ok().filter(|_| listed.problem.is_none())?;
+        if listed.problem.is_some() {
+            return None;
+        }
+        let child = listed.manifest.as_ref().ok()?;
         let name = child.parent.as_ref()?;
         let Ok(parent) = backups.binary_search_by(|known| known.id.cmp(name)).map(|index| &backups[index]) else {
             return Some((index, format!("its parent backup {name} is missing")));

@@ -37,7 +37,8 @@ pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut
             return verified;
         }
     };
-    (verified.records, verified.losses) = (manifest.records(), manifest.losses());
+    verified.records = manifest.records();
+    verified.losses = manifest.losses();
     if let Err(error) = Chain::resolve(repository, id) {
         verified.problems.push(error.to_string());
     }

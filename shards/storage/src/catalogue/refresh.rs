@@ -152,7 +152,8 @@ impl OpenCatalogue {
                 continue;
             }
             let stored = self.table.get(entry.token, &entry.routed)?;
-            self.replace(stored.as_ref(), KeyName::of(entry).filter(|_| is_kept).as_ref())?;
+            let name = if is_kept { KeyName::of(entry) } else { None };
+            self.replace(stored.as_ref(), name.as_ref())?;
             entered += 1;
             if entered % self.limits.step_names == 0 {
                 self.keep_within_space(horizon)?;
@@ -347,7 +348,8 @@ fn keys_by_keyspace<'a>(entries: impl Iterator<Item = (&'a [u8], &'a Entry)>) ->
     let mut coming = BTreeMap::<_, ComingKeys>::new();
     for (keyspace, entry) in entries.filter(|(_, entry)| entry.object.is_some()) {
         let coming = coming.entry(keyspace).or_default();
-        (coming.keys, coming.bytes) = (coming.keys + 1, coming.bytes + bytes_of(entry).cast_signed());
+        coming.keys += 1;
+        coming.bytes += bytes_of(entry).cast_signed();
     }
     coming
 }

@@ -70,7 +70,8 @@ impl KeyspaceSample {
     /// Raises the byte level to `level`. A keyspace that has all its names in the catalogue can also lower it.
     fn set_byte_level(&mut self, level: u8) {
         if self.counted_level == 0 {
-            (self.byte_level, self.counted_byte_level) = (level, level);
+            self.byte_level = level;
+            self.counted_byte_level = level;
         } else if self.byte_level < level {
             self.byte_level = level.min(BYTE_LEVEL_MAX);
             self.counted_byte_level = self.counted_byte_level.max(self.byte_level);
@@ -167,13 +168,15 @@ impl Samples {
             let is_thin = sample.sampled_sums().names < i64::from(limits.sample_max / CATALOGUE_THIN_SAMPLE_PART);
             let level = if is_small { 0 } else { limits.level_for(names.saturating_mul(2)).max(1) };
             if (is_small || is_thin) && level < sample.level && space >> level <= free / 2 {
-                (sample.level, is_widened) = (level, true);
+                sample.level = level;
+                is_widened = true;
                 free -= space >> level;
             }
             let byte_level = limits.byte_level_for(sample.bytes().saturating_mul(2));
             let by_size = space / names.max(1) * i64::from(limits.sample_max / 2);
             if byte_level + BYTE_LEVELS_APART_MAX < sample.byte_level && by_size <= free / 2 {
-                (sample.byte_level, is_widened) = (byte_level, true);
+                sample.byte_level = byte_level;
+                is_widened = true;
                 free -= by_size;
             }
         }
@@ -184,7 +187,8 @@ impl Samples {
     /// additional keys.
     pub(super) fn widened(&mut self) {
         for sample in self.keyspaces.values_mut() {
-            (sample.counted_level, sample.counted_byte_level) = (sample.level, sample.byte_level);
+            sample.counted_level = sample.level;
+            sample.counted_byte_level = sample.byte_level;
         }
     }
 

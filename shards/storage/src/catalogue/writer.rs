@@ -100,7 +100,8 @@ impl CatalogueWriter {
             tracing::info!("the key catalogue is out of date; updating it in the background");
             open.make_stale(TokenRange::ALL);
         }
-        (open.seal, open.upto) = (open.seal.max(seal), upto);
+        open.seal = open.seal.max(seal);
+        open.upto = upto;
         self.open = Some(open);
         Ok(())
     }
@@ -153,7 +154,10 @@ impl CatalogueWriter {
     /// Makes the catalogue durable. Writes its header and any unsaved metadata values, and syncs its database. Then
     /// writes the on-disk marker that the catalogue is up to date.
     fn save(&mut self) {
-        let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
+        if self.is_full {
+            return;
+        }
+        let Some(open) = self.open.as_mut() else { return };
         let saved = guarded(|| {
             if core::mem::take(&mut self.has_unsaved_values) {
                 self.home.write_values(&values::encode(&self.values, &self.codec))?;

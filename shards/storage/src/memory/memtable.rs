@@ -211,9 +211,11 @@ impl Memtable {
             let entry = &mut self.entries[place as usize];
             self.bytes -= entry.bytes();
             let replaced = entry.object.take();
-            (entry.object, entry.lsn) = (object.map(|object| copy_over(replaced, object)), lsn);
+            entry.object = object.map(|object| copy_over(replaced, object));
+            entry.lsn = lsn;
             *entry.is_checked.get_mut() = false;
-            (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
+            *entry.sum.get_mut() = 0;
+            *entry.digest.get_mut() = 0;
             self.bytes += entry.bytes();
             return (entry.routed.clone(), false);
         }
@@ -269,7 +271,7 @@ impl Memtable {
     /// the mask `keyspaces`; see [`keyspace_bit`].
     pub(crate) fn entries_of_stripe(&self, range: TokenRange, keyspaces: u64) -> impl Iterator<Item = &Entry> {
         let stripe = stripe_of(range.first);
-        let head = self.linked(self.stripes[stripe]).filter(|_| self.keyspaces[stripe] & keyspaces != 0);
+        let head = if self.keyspaces[stripe] & keyspaces != 0 { self.linked(self.stripes[stripe]) } else { None };
         core::iter::successors(head, |entry| self.linked(entry.next)).filter(move |entry| range.contains(entry.token))
     }
 

@@ -69,7 +69,9 @@ fn disk_name(devices: &Path, device: u64, file_system: u64) -> Option<String> {
         let partition = read(&place.join("partition"));
         let disk = if partition.is_some() { place.parent()? } else { &place };
         name = NAMES.iter().find_map(|name| read(&disk.join(name))).unwrap_or_default();
-        if let Some(partition) = partition.filter(|_| !name.is_empty()) {
+        if !name.is_empty()
+            && let Some(partition) = partition
+        {
             name += &format!(", partition {partition}");
         }
     }

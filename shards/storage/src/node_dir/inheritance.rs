@@ -125,7 +125,7 @@ fn parts(wound: &Wound, share: Share) -> Vec<Wound> {
         return vec![wound.clone()];
     }
     let part = |TokenRange { first, last }| {
-        let keys = wound.keys.filter(|_| first <= wound.from && wound.to <= last);
+        let keys = if first <= wound.from && wound.to <= last { wound.keys } else { None };
         Wound { from: first.max(wound.from), to: last.min(wound.to), keys, ..wound.clone() }
     };
     share.ranges().filter(|range| wound.from <= range.last && range.first <= wound.to).map(part).collect()

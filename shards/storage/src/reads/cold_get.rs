@@ -107,7 +107,8 @@ impl ColdGet {
         if self.restarts == COLD_RESTARTS_MAX {
             return ColdStep::Slow;
         }
-        (self.height, self.restarts) = (view.stack(self.read.token).len(), self.restarts + 1);
+        self.height = view.stack(self.read.token).len();
+        self.restarts += 1;
         self.view = view;
         self.next_run()
     }

@@ -182,7 +182,9 @@ impl Scanned {
                 merged.push(before);
             }
             stored.next_if(|stored| (stored.token, &stored.routed[..]) == key);
-            if let Some(object) = entry.object.clone().filter(|_| self.scan.wants(entry.lsn)) {
+            if self.scan.wants(entry.lsn)
+                && let Some(object) = entry.object.clone()
+            {
                 let routed = Bytes::copy_from_slice(&entry.routed);
                 let (digest, purge_at) = (Some(xxh3_64(&object)), purge_at(&object));
                 let (object_bytes, object) = (object.len() as u32, self.scan.whole.then_some(object));

@@ -23,8 +23,8 @@ impl Findings {
         self.wounds.extend(wound);
         match self.failed_checks.iter_mut().find(|known| known.check == failed.check) {
             Some(FailedCheck { tokens, .. }) => {
-                (tokens.first, tokens.last) =
-                    (tokens.first.min(failed.tokens.first), tokens.last.max(failed.tokens.last));
+                tokens.first = tokens.first.min(failed.tokens.first);
+                tokens.last = tokens.last.max(failed.tokens.last);
             }
             None => self.failed_checks.push(failed),
         }

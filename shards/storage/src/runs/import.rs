@@ -90,7 +90,13 @@ impl<D: RunDisk> StoreState<D> {
 
     fn import_step(&self, Import { slot, is_first, pages, placed_at, mut accept, outcome }: Import) -> io::Result<()> {
         // Only `keep_open` puts the writer back, so each early return discards the piece.
-        let open = lock(&self.pieces).remove(&slot).filter(|_| !is_first);
+        let unfinished = lock(&self.pieces).remove(&slot);
+        let open = if is_first {
+            drop(unfinished);
+            None
+        } else {
+            unfinished
+        };
         if is_first && pages.is_empty() {
             return Ok(());
         }
@@ -252,7 +258,7 @@ fn append_page<D: RunDisk>(
         let record = record.map_err(bad_page)?;
         let PageRecord { key, payload, .. } = record;
         // A compressed record is decompressed only if `accept` must see its object. Otherwise its entry has the facts.
-        let unexamined = record.compressed.as_ref().filter(|_| !page.is_examined);
+        let unexamined = if page.is_examined { None } else { record.compressed.as_ref() };
         let object = unexamined.is_none().then(|| reader.object(&record)).transpose().map_err(bad_page)?;
         let purge_at = match (unexamined, &object) {
             (Some(compressed), _) => compressed.entry.purge_at,

@@ -37,7 +37,9 @@ impl Cursor {
     fn find<D: RunDisk>(&mut self, run: &Run<D>, key: &[u8]) -> io::Result<Option<Entry>> {
         let Some(stretch) = run.stretch_of(token_at(key)) else { return Ok(None) };
         if self.stretch != Some(stretch) {
-            (self.summary, self.stretch, self.at) = (run.summary(stretch, &mut self.buffer)?, Some(stretch), 0);
+            self.summary = run.summary(stretch, &mut self.buffer)?;
+            self.stretch = Some(stretch);
+            self.at = 0;
         }
         while let Some((found, entry, bytes)) = read_entry(&self.summary[self.at..]) {
             if key <= found {

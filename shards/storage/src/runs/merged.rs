@@ -151,7 +151,8 @@ impl<D: RunDisk> Reader<D> {
     fn load(&mut self, stretch: usize, range: TokenRange) -> io::Result<()> {
         let (last, behind) = (self.stretches.end - 1, self.run.stretches().get(self.stretches.end));
         self.buffers.0.stop_at(behind.map(|behind| behind.summary_at));
-        (self.summary, self.at) = (self.run.summary(stretch, &mut self.buffers.0)?, 0);
+        self.summary = self.run.summary(stretch, &mut self.buffers.0)?;
+        self.at = 0;
         // Stop read-ahead where the records of the token range end. The exact offset is known only once the range's
         // last index block is loaded.
         self.buffers.1.stop_at(if stretch == last {

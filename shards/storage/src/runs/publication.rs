@@ -99,7 +99,8 @@ impl<D: RunDisk> InventoryFile<D> {
             self.saved = Saved::Uncertain;
             install_side_file(&self.home, FORMAT.name)?;
             run_ready(self.home.sync_dir(""))?;
-            (self.content, self.saved) = (content, Saved::Content);
+            self.content = content;
+            self.saved = Saved::Content;
         }
         Ok(())
     }

@@ -139,7 +139,8 @@ impl<D: RunDisk> StoreState<D> {
             // ranges. If measuring fails, compaction does it later.
             if let (Ok(()), Some(bytes)) = (run.measure(live), replaced.get(&run.name.to_string())) {
                 let mut usage = run.usage();
-                (usage.dead_bytes, usage.is_counted) = (*bytes, true);
+                usage.dead_bytes = *bytes;
+                usage.is_counted = true;
             }
         }
         let journal = Mutex::new(JournalRecorder::open(&disk)?);
@@ -363,7 +364,11 @@ impl<D: RunDisk> StoreState<D> {
             (retired.sets.first().cloned().unwrap_or_else(|| self.run_set()), is_done, unused)
         };
         let after_step = || self.has_ample_room(0) && self.spend(FREE_STEP_COST_BYTES).is_ok();
-        unused.into_iter().filter(|_| self.has_ample_room(0)).for_each(|run| run.discard(&after_step));
+        for run in unused {
+            if self.has_ample_room(0) {
+                run.discard(&after_step);
+            }
+        }
         for part in &oldest.parts {
             if let Err(error) = part.run.punch(&part.live, &after_step) {
                 tracing::trace!(run = %part.run.name, %error, "cannot free disk space after compaction");

@@ -256,7 +256,9 @@ fn pause_checkpoint<D: RunDisk>(
     }
     writer.set_write_bytes(device.piece_bytes(DeviceWork::Checkpoint));
     let until = Instant::now() + device.charge(DeviceWork::Checkpoint, bytes);
-    while let Some(left) = until.checked_duration_since(Instant::now()).filter(|_| !is_urgent()) {
+    while !is_urgent()
+        && let Some(left) = until.checked_duration_since(Instant::now())
+    {
         thread::sleep(left.min(DEVICE_BURST));
     }
 }

@@ -13,12 +13,14 @@ pub(crate) struct Tally {
 impl Tally {
     #[inline]
     pub(super) fn add(&mut self, token: Token, lsn: Lsn) {
-        (self.records, self.sum) = (self.records.wrapping_add(1), self.sum.wrapping_add(term(token, lsn)));
+        self.records = self.records.wrapping_add(1);
+        self.sum = self.sum.wrapping_add(term(token, lsn));
     }
 
     #[inline]
     pub(super) fn remove(&mut self, token: Token, lsn: Lsn) {
-        (self.records, self.sum) = (self.records.wrapping_sub(1), self.sum.wrapping_sub(term(token, lsn)));
+        self.records = self.records.wrapping_sub(1);
+        self.sum = self.sum.wrapping_sub(term(token, lsn));
     }
 
     pub(super) fn records(self) -> u64 {

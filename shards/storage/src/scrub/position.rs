@@ -73,7 +73,8 @@ impl ScrubPosition {
     }
 
     pub(super) fn write(&mut self, disk: &StdDisk, found: &Scrubbed) {
-        (self.damaged, self.damage) = (found.damaged, found.damage.clone());
+        self.damaged = found.damaged;
+        self.damage = found.damage.clone();
         if let Err(error) = write_side_file(disk, FILE, &FORMAT.encode(self)) {
             tracing::warn!(%error, "cannot save the position of a scrub; after a restart it repeats some work");
         }

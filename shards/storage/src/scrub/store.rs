@@ -197,7 +197,9 @@ impl StoreScrub<'_> {
         if listed < self.found.damage.len() || self.saved_at_bytes + SCRUB_SAVE_BYTES <= self.found.bytes {
             self.save_position();
         }
-        if let Some(on_wounds) = self.options.on_wounds.filter(|_| !wounds.is_empty()) {
+        if !wounds.is_empty()
+            && let Some(on_wounds) = self.options.on_wounds
+        {
             on_wounds(&wounds);
         }
     }

@@ -35,7 +35,8 @@ impl HitSample {
     #[cold]
     #[inline(never)]
     fn pick(&mut self, token: Token, routed: &[u8]) {
-        (self.is_wanted, self.key) = (false, Some((token, routed.into())));
+        self.is_wanted = false;
+        self.key = Some((token, routed.into()));
     }
 }
 

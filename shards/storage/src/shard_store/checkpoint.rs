@@ -141,7 +141,7 @@ impl ShardStore {
     /// the end of a checkpoint deletes log segments, which may have the only intact copy of a damaged record.
     #[inline]
     pub fn checkpoint_to_finish(&self) -> Option<Arc<FrozenMemtable>> {
-        self.written.as_ref().filter(|_| !self.wound_record.has_changes()).cloned()
+        if self.wound_record.has_changes() { None } else { self.written.clone() }
     }
 
     /// Records that the checkpoint up to `lsn` is in the sorted store and in the manifest. The frozen entries may then

@@ -241,7 +241,9 @@ impl ShardStore {
         let (mut newer, mut wanted, mut reached) = (Vec::<&Entry>::new(), 0, None);
         for stripe in covered.into_iter().flat_map(stripes_of) {
             let is_full = page.scan.limits().entries_max <= wanted || SCAN_MEMTABLE_ENTRIES_MAX <= newer.len();
-            if let Some(last) = reached.replace(stripe.last).filter(|_| is_full) {
+            if let Some(last) = reached.replace(stripe.last)
+                && is_full
+            {
                 page.end_at(last);
                 break;
             }

@@ -277,7 +277,8 @@ impl StoreWorker {
 
     fn report(&mut self, mut findings: Findings) {
         if findings.has_blocks {
-            (self.reports, self.remove_at) = (self.reports + 1, None);
+            self.reports += 1;
+            self.remove_at = None;
             findings.report = self.reports;
             self.checkpoint.iter_mut().for_each(|checkpoint| checkpoint.blocks.extend(findings.wounds.iter().cloned()));
         }

@@ -96,7 +96,8 @@ impl Batch {
                 rondo_prefetch::for_write(&after[..next.body_bytes()]);
             }
             format::encode_record(record, salt, lsn, place, body);
-            (lsn, rest) = (lsn.next(), after);
+            lsn = lsn.next();
+            rest = after;
         }
         padding.fill(0);
         format::seal_batch(salt, self.first_lsn, self.records.len(), body_bytes, head);

@@ -134,7 +134,10 @@ impl<D: Disk> WalHousekeeper<D> {
     /// checkpoint or the next startup removes the rest.
     pub(crate) async fn remove(&self, obsolete: &Obsolete) -> Result<(), StorageError> {
         let recyclable = |id: &&SegmentId| self.keeps_spare && self.files.lock().filled.contains(id);
-        let spared = obsolete.segments.iter().find(recyclable).filter(|_| self.files.claim_absent_spare());
+        let spared = match obsolete.segments.iter().find(recyclable) {
+            Some(segment) if self.files.claim_absent_spare() => Some(segment),
+            Some(_) | None => None,
+        };
         let removed = self.remove_except(&obsolete.segments, spared).await;
         if spared.is_some() {
             // Allow reuse only after the directory is synced. Until then a power cut can restore the file's old name,

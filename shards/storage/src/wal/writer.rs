@@ -319,7 +319,7 @@ impl<D: Disk> WalWriter<D> {
     pub fn ending_segment(&self) -> Option<SegmentId> {
         self.open.as_ref().filter(|open| open.bytes - open.offset <= open.bytes / SPARE_WANTED_PART)?;
         let files = self.files.lock();
-        files.segments.last().copied().filter(|_| files.spare == Spare::Absent)
+        if files.spare == Spare::Absent { files.segments.last().copied() } else { None }
     }
 
     pub fn disk(&self) -> &D {

@@ -95,7 +95,7 @@ impl CatalogueHome for DirectoryHome {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             directory => directory?.sync_all()?,
         }
-        Ok(seals.first().copied().filter(|_| seals.len() == 1))
+        Ok(if seals.len() == 1 { seals.first().copied() } else { None })
     }
 
     fn write_values(&mut self, stored: &[u8]) -> io::Result<()> {

@@ -163,7 +163,8 @@ fn layers_of(segments: &[Segment], tokens: TokenRange, weigh: impl Fn(usize, Tok
         if !chains.contains(&(last, depth)) {
             chains.push((last, depth));
         }
-        (layer.last, layer.depth) = (layer.last.max(last), layer.depth.max(depth));
+        layer.last = layer.last.max(last);
+        layer.depth = layer.depth.max(depth);
         layer.weight = [layer.weight, weight].into_iter().sum();
     }
     layers
@@ -181,7 +182,9 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
     let (mut depth, mut total, mut largest, mut window) = (0, 0, 0, None);
     for (bottom, layer) in stack.iter().enumerate().rev() {
         let bytes = layer.weight.live.max(limits.small_run_bytes());
-        (depth, total, largest) = (depth + layer.depth, total + bytes, largest.max(bytes));
+        depth += layer.depth;
+        total += bytes;
+        largest = largest.max(bytes);
         if INPUTS_MAX < depth {
             break;
         }

@@ -52,7 +52,10 @@ impl<D: RunDisk> StoreState<D> {
         space: Option<DiskSpace>,
     ) {
         // A full disk has no such merges, and a trouble of its own.
-        let Some(known) = space.filter(|_| !self.is_full()) else { return };
+        if self.is_full() {
+            return;
+        }
+        let Some(known) = space else { return };
         let mut waiting = due.iter().filter(|merge| only_expands(run_set, merge, settings)).peekable();
         let is_paused = waiting.peek().is_some()
             && waiting.all(|merge| self.fit_expanded(run_set, merge, settings, space).is_none());

@@ -102,7 +102,8 @@ impl<D: RunDisk> StoreState<D> {
                     writer.set_write_bytes(bytes);
                 }
                 if expansion == Expansion::Now && !is_short && 1.0 < writer.fullness(0, check_at) {
-                    (check_at, is_short) = (check_at + GROWTH_CHECK_BYTES, self.is_below_reserve());
+                    check_at += GROWTH_CHECK_BYTES;
+                    is_short = self.is_below_reserve();
                 }
                 let fullness =
                     if is_short { f64::INFINITY } else { writer.fullness(newest.entry.spot.bytes, bytes_max) };
@@ -149,7 +150,7 @@ impl<D: RunDisk> StoreState<D> {
                 probe::reach(Probe::MergeOvertaken);
                 self.was_merge_overtaken.store(true, Ordering::Relaxed);
             }
-            if let Some(piece) = piece.filter(|_| !drops_replaced) {
+            if !drops_replaced && let Some(piece) = piece {
                 piece.usage().dead_bytes = dead.saturating_sub(merged.replaced_bytes);
             }
             Ok(())

@@ -52,7 +52,8 @@ impl CompactionSignal {
     /// Blocks the compaction thread until there is work or `timeout` expires. Returns false if the thread must exit.
     pub(in crate::runs) fn wait(&self, timeout: Option<Duration>) -> bool {
         let mut state = lock(&self.state);
-        (state.is_working, state.pressure) = (false, 0.0);
+        state.is_working = false;
+        state.pressure = 0.0;
         self.changed.notify_all();
         let is_idle = |state: &mut State| !state.is_due && !state.is_stopping;
         state = match timeout {
@@ -61,7 +62,9 @@ impl CompactionSignal {
             }
             None => self.changed.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner),
         };
-        (state.is_due, state.is_working, state.paused) = (false, true, Duration::ZERO);
+        state.is_due = false;
+        state.is_working = true;
+        state.paused = Duration::ZERO;
         !state.is_stopping
     }
 

@@ -169,7 +169,8 @@ impl<D: RunDisk> Run<D> {
             let mut hole = free_from.next_multiple_of(PAGE)..used.start / PAGE * PAGE;
             while hole.start + FREE_STEP_BYTES < hole.end {
                 run_ready(self.file().punch(hole.start, FREE_STEP_BYTES))?;
-                (hole.start, punched_bytes) = (hole.start + FREE_STEP_BYTES, punched_bytes + FREE_STEP_BYTES);
+                hole.start += FREE_STEP_BYTES;
+                punched_bytes += FREE_STEP_BYTES;
                 if !after_step() {
                     break;
                 }
@@ -181,7 +182,8 @@ impl<D: RunDisk> Run<D> {
             free_from = free_from.max(used.end);
         }
         let mut usage = self.usage();
-        (usage.unpunched, usage.punched_bytes) = (live.to_vec(), punched_bytes);
+        usage.unpunched = live.to_vec();
+        usage.punched_bytes = punched_bytes;
         Ok(())
     }
 

@@ -249,7 +249,7 @@ impl Compressor {
         if state.encoder.is_none() {
             state.encoder = dictionary.as_ref().and_then(|dictionary| dictionary.encoder());
         }
-        let encoder = state.encoder.as_ref().filter(|_| dictionary.is_some());
+        let encoder = if dictionary.is_some() { state.encoder.as_ref() } else { None };
         let length = compress(&mut self.context, encoder, object, &mut self.frame)?;
         if state.is_significant {
             let bytes = CompressedBytes { plain: object.len() as u64, stored: length as u64 };

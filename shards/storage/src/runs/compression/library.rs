@@ -116,9 +116,11 @@ impl Library {
     pub(super) fn note_training(&self, name: &[u8], since: u64, training: Training, limits: DictionaryLimits) {
         let mut shelves = lock(&self.0);
         let Some(shelf) = shelves.get(name, since) else { return };
-        (shelf.saving, shelf.plain_bytes) = (training.saving, shelf.plain_bytes.max(training.plain_bytes));
+        shelf.saving = training.saving;
+        shelf.plain_bytes = shelf.plain_bytes.max(training.plain_bytes);
         let gain = shelf.gain();
-        let (better, ratio) = training.better.filter(|_| shelves.has_space_for(name) || shelves.displace(gain)).unzip();
+        let is_kept = training.better.is_some() && (shelves.has_space_for(name) || shelves.displace(gain));
+        let (better, ratio) = if is_kept { training.better.unzip() } else { (None, None) };
         let shelf = shelves.get(name, since).expect("it was found above");
         shelf.schedule.note_training(ratio, limits);
         if better.is_some() {

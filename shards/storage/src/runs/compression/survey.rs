@@ -85,7 +85,9 @@ impl<D: RunDisk> Part<D> {
             };
             for (key, entry) in entries(&summary) {
                 records += u64::from(entry.spot.bytes);
-                if let Some(name) = keyspace_of_stored(key).filter(|_| entry.spot.kind == Kind::Object) {
+                if entry.spot.kind == Kind::Object
+                    && let Some(name) = keyspace_of_stored(key)
+                {
                     *objects.entry(name.to_vec()).or_default() += u64::from(entry.spot.payload_bytes(key));
                 }
             }

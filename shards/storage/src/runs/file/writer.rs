@@ -174,7 +174,7 @@ impl<D: RunDisk> RunWriter<D> {
 
     /// Appends the record of a plain `object`, and compresses it if its keyspace has compression on.
     pub(crate) fn append(&mut self, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> io::Result<()> {
-        let compressor = self.compressor.as_mut().filter(|_| kind == Kind::Object);
+        let compressor = if kind == Kind::Object { self.compressor.as_mut() } else { None };
         let compressed = compressor.and_then(|compressor| compressor.compress(key, object));
         let (codec, payload) = compressed.unwrap_or((Codec::Plain, object));
         let offset = self.at + self.pending.len() as u64;
@@ -216,7 +216,8 @@ impl<D: RunDisk> RunWriter<D> {
             self.lsns.0.push(entry.lsn);
         }
         if let Some(highest) = self.lsns.0.last_mut() {
-            (*highest, self.lowest_lsn) = (entry.lsn.max(*highest), entry.lsn.min(self.lowest_lsn));
+            *highest = entry.lsn.max(*highest);
+            self.lowest_lsn = entry.lsn.min(self.lowest_lsn);
         }
         write_entry(&mut self.summary, key, entry);
         self.tally.add(token, entry.lsn);
@@ -230,7 +231,8 @@ impl<D: RunDisk> RunWriter<D> {
     fn end_stretch(&mut self) {
         if let Some(stretch) = self.stretches.last_mut() {
             let entries = &self.summary[stretch.summary_at as usize..];
-            (stretch.summary_bytes, stretch.summary_crc) = (entries.len() as u32, rondo_checksum::crc32c(entries));
+            stretch.summary_bytes = entries.len() as u32;
+            stretch.summary_crc = rondo_checksum::crc32c(entries);
         }
     }
 

@@ -61,10 +61,14 @@ fn first_above(fences: &[Fence], key: u32) -> usize {
     let guess = guess_from(first, fences[first].key);
     let (mut low, mut high, mut step) = (guess, guess, 4);
     while 0 < low && key < fences[low].key {
-        (high, low, step) = (low, low.saturating_sub(step), step * 2);
+        high = low;
+        low = low.saturating_sub(step);
+        step *= 2;
     }
     while fences[high].key <= key {
-        (low, high, step) = (high, (high + step).min(fences.len() - 1), step * 2);
+        low = high;
+        high = (high + step).min(fences.len() - 1);
+        step *= 2;
     }
     low + fences[low..high].partition_point(|fence| fence.key <= key)
 }

@@ -52,7 +52,7 @@ impl Outline {
     /// # Errors
     /// Returns a description of the damage if the file is invalid.
     pub(in crate::runs) fn decode(bytes: &[u8]) -> Result<Outline, String> {
-        let length = Outline::checksum_at(bytes).filter(|_| bytes[..8] == MAGIC);
+        let length = if bytes.starts_with(&MAGIC) { Outline::checksum_at(bytes) } else { None };
         let length = length.ok_or("bad magic number: expected RONDOOUT")?;
         if u16_at(bytes, 8) != VERSION {
             return Err(format!("unsupported format version {}, expected {VERSION}", u16_at(bytes, 8)));

@@ -34,7 +34,10 @@ impl StretchLsns {
         let (bytes, head) = (read_side_file(disk, &lsns_file(&run.name)).ok()??, head_of(run));
         let (content, rest) = bytes.split_at_checked(head.len() + run.stretches().len() * size_of::<u64>())?;
         let is_intact = u32_at(rest.get(..4)?, 0) == rondo_checksum::crc32c(content);
-        let lsns = content.strip_prefix(&head[..]).filter(|_| is_intact)?;
+        if !is_intact {
+            return None;
+        }
+        let lsns = content.strip_prefix(&head[..])?;
         Some(StretchLsns(lsns.chunks_exact(size_of::<u64>()).map(|lsn| Lsn(u64_at(lsn, 0))).collect()))
     }
 

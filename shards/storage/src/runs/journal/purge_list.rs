@@ -34,7 +34,7 @@ impl<D: RunDisk> PurgeList<D> {
     /// Begins the list of a merge whose inputs end at `upto`. On a full disk it lists nothing.
     pub(in crate::runs) fn new(disk: &D, upto: Lsn, is_full: bool) -> PurgeList<D> {
         // Without the bookmarks all purges count as unlisted, which is always correct.
-        let after = Bookmark::all(disk).ok().and_then(|all| Some(all.first()?.upto)).filter(|_| !is_full);
+        let after = if is_full { None } else { Bookmark::all(disk).ok().and_then(|all| Some(all.first()?.upto)) };
         let (writer, finished, has_file, listed_upto, unlisted_upto) = Default::default();
         PurgeList { disk: disk.clone(), after, upto, writer, finished, has_file, listed_upto, unlisted_upto }
     }
@@ -96,7 +96,9 @@ impl<D: RunDisk> PurgeList<D> {
 
     fn abandon(&mut self, error: &io::Error) {
         tracing::debug!(%error, "cannot list the purged keys; the next incremental backup compares their range");
-        (self.after, self.writer, self.unlisted_upto) = (None, None, self.unlisted_upto.max(self.listed_upto));
+        self.after = None;
+        self.writer = None;
+        self.unlisted_upto = self.unlisted_upto.max(self.listed_upto);
     }
 }
 

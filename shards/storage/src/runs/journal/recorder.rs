@@ -37,7 +37,10 @@ impl JournalRecorder {
         let journal = Journal::read(disk).inspect_err(|error| {
             tracing::warn!(%error, "cannot use the journal of the data files; the next incremental backup reads all keys");
         });
-        let journal = journal.ok().filter(|_| !awaits_encryption(disk, FORMAT.name)).unwrap_or_default();
+        let journal = match journal {
+            Ok(journal) if !awaits_encryption(disk, FORMAT.name) => journal,
+            Ok(_) | Err(_) => Default::default(),
+        };
         let is_needed = |name: &String| match name.starts_with(PURGED) {
             true => journal.purge_files().any(|file| file.name() == *name),
             false => name != FORMAT.name || !journal.steps.is_empty(),

@@ -73,7 +73,8 @@ impl Quickest {
             *self = Quickest { previous: self.current, current: None, count: 0 };
         }
         let current = self.current.map_or(took, |current| current.min(took));
-        (self.current, self.count) = (Some(current), self.count + 1);
+        self.current = Some(current);
+        self.count += 1;
         self.previous.map_or(current, |previous| previous.min(current))
     }
 }

@@ -143,7 +143,8 @@ impl DeviceLimiter {
                 return own.pause(now);
             }
         }
-        (self.spare, self.spare_used) = (spare, self.spare_used.saturating_add(bytes));
+        self.spare = spare;
+        self.spare_used = self.spare_used.saturating_add(bytes);
         spare.pause(now)
     }
 
