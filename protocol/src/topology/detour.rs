@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::blocked::awaited;
 use super::{Goal, Member, Topology};
 use crate::node::NodeId;
-use crate::ring::{ReplicaGroup, VNode};
+use crate::ring::{ReplicaGroup, };
 use crate::view::{ClusterView, Placement};
 
 /// How often changes are taken back before a detour is given up. Each round builds two rings.
@@ -29,7 +29,19 @@ pub struct MoveObstacles {
     pub full: BTreeSet<NodeId>,
 }
 
+/// A ring between the current one and that of a later step.
+struct PartialStep {
+    owners: Vec<u16>,
+    /// The copies that must be made to reach it.
+    new_copies: usize,
+}
+
 impl MoveObstacles {
+    fn include(&self, member: &Member) -> bool {
+        self.absent.contains(&member.id()) || self.full.contains(&member.id())
+    }
+
+    /// True if the step cannot end for a group with this `placement`.
     fn block(&self, placement: Placement<'_>) -> bool {
         !awaited(placement, &self.absent).is_empty() || receivers(placement).any(|node| self.full.contains(&node))
     }
@@ -39,63 +51,87 @@ impl Topology {
     /// Returns the move in progress with a first step that avoids the `obstacles`. Returns `None` if the current step
     /// avoids them, if it changes racks or replication factors, or if no copy can move. May take seconds in a large ring.
     pub fn detour(&self, obstacles: &MoveObstacles) -> Option<Goal> {
-        let (goal, standing) = (self.next.as_ref()?, self.standing());
-        let current = self.view(self.members[0].id()).ok()?;
-        let is_blocked = groups(&current).any(|group| obstacles.block(current.placement(group)));
-        if !is_blocked || (&goal.racks, &goal.replicas) != (&standing.racks, &standing.replicas) {
+        let goal = self.next.as_ref()?;
+        let standing = self.standing();
+        if goal.racks != standing.racks || goal.replicas != standing.replicas {
             return None;
         }
-        // The detour reaches as far ahead as it must to be about as large as the blocked step.
-        let part = |step: &Vec<u16>| self.unblocked_part(&standing, step, obstacles);
-        let (last, earlier) = goal.steps.split_last()?;
-        let wanted = part(last)?.1.min(new_copies(&current));
-        let reach = earlier.partition_point(|step| part(step).is_none_or(|(_, copies)| copies < wanted));
-        let (first, _) = part(&goal.steps[reach])?;
-        let mut steps = goal.steps.clone();
-        for vnode in (0..first.len()).filter(|vnode| first[*vnode] != self.owners[*vnode]) {
-            steps[..reach].iter_mut().for_each(|step| step[vnode] = first[vnode]);
+        let current = self.view(self.members[0].id()).ok()?;
+        if !groups(&current).any(|group| obstacles.block(current.placement(group))) {
+            return None;
         }
-        steps.insert(0, first);
+
+        // The detour takes its owners from the earliest step that lets it move about as many copies as the blocked one.
+        let unblocked = |step: &[u16]| self.unblocked_part(&standing, step, obstacles);
+        let (last, earlier) = goal.steps.split_last()?;
+        let copies_wanted = unblocked(last)?.new_copies.min(new_copies(&current));
+        let is_too_small = |step: &Vec<u16>| unblocked(step).is_none_or(|part| part.new_copies < copies_wanted);
+        let source = earlier.partition_point(is_too_small);
+        let detour = unblocked(&goal.steps[source])?.owners;
+
+        // The steps before that one must not undo the detour.
+        let mut steps = goal.steps.clone();
+        for vnode in self.vnodes_changed_by(&detour) {
+            for step in &mut steps[..source] {
+                step[vnode] = detour[vnode];
+            }
+        }
+        steps.insert(0, detour);
         steps.dedup();
         debug_assert_eq!(steps.last(), Some(last), "invariant 1");
         Some(Goal { steps, ..goal.clone() })
     }
 
-    /// Returns the ring with those owners of `target` that can take over, and the number of copies that it moves.
-    fn unblocked_part(&self, goal: &Goal, target: &[u16], obstacles: &MoveObstacles) -> Option<(Vec<u16>, usize)> {
+    /// Returns the part of the step to the owners `target` that the obstacles allow. `None` if it moves no copy.
+    fn unblocked_part(&self, goal: &Goal, target: &[u16], obstacles: &MoveObstacles) -> Option<PartialStep> {
         let planned = self.view_of_step(goal, target).ok()?;
-        let is_avoided =
-            |member: &Member| obstacles.absent.contains(&member.id()) || obstacles.full.contains(&member.id());
-        let is_avoided: Vec<bool> = self.members.iter().map(is_avoided).collect();
-        let owner = |(now, then): (&u16, &u16)| if is_avoided[usize::from(*then)] { *now } else { *then };
-        let mut step: Vec<u16> = self.owners.iter().zip(target).map(owner).collect();
-        for _ in 0..ROUNDS_MAX {
-            let view = self.view_of_step(goal, &step).ok()?;
-            let is_unfit = |group: &ReplicaGroup| {
-                let placement = view.placement(*group);
-                obstacles.block(placement)
-                    || placement.next.count() < placement.ring.count()
-                    || 1 < receivers(placement).count()
-                    || receivers(placement).any(|node| planned.replicas(*group).all(|replica| replica != node))
-            };
-            let unfit: Vec<VNode> = groups(&view).filter(is_unfit).map(|group| group.vnode).collect();
-            if unfit.is_empty() {
-                return Some((step, new_copies(&view))).filter(|(_, copies)| 0 < *copies);
+        let is_avoided: Vec<bool> = self.members.iter().map(|member| obstacles.include(member)).collect();
+        let mut owners = self.owners.clone();
+        for (owner, &next) in owners.iter_mut().zip(target) {
+            if !is_avoided[usize::from(next)] {
+                *owner = next;
             }
-            let changed: Vec<usize> = (0..step.len()).filter(|vnode| step[*vnode] != self.owners[*vnode]).collect();
-            for VNode(vnode) in unfit {
-                let nearest = *changed.get(changed.partition_point(|at| *at < vnode.into())).or(changed.first())?;
-                step[nearest] = self.owners[nearest];
+        }
+        for _ in 0..ROUNDS_MAX {
+            let view = self.view_of_step(goal, &owners).ok()?;
+            let unfit: Vec<ReplicaGroup> =
+                groups(&view).filter(|group| is_unfit(*group, &view, &planned, obstacles)).collect();
+            if unfit.is_empty() {
+                let new_copies = new_copies(&view);
+                return if new_copies == 0 { None } else { Some(PartialStep { owners, new_copies }) };
+            }
+            // The replicas of a group are the owners from its vnode on, so the next change on the ring is taken back.
+            let changed = self.vnodes_changed_by(&owners);
+            for group in unfit {
+                let next = changed.partition_point(|vnode| *vnode < usize::from(group.vnode.0));
+                let vnode = *changed.get(next).or(changed.first())?;
+                owners[vnode] = self.owners[vnode];
             }
         }
         None
     }
+
+    /// The vnodes that have other `owners` than in the current ring, in ascending order.
+    fn vnodes_changed_by(&self, owners: &[u16]) -> Vec<usize> {
+        (0..owners.len()).filter(|vnode| owners[*vnode] != self.owners[*vnode]).collect()
+    }
+}
+
+/// True if the step `view` is blocked in `group`, or breaks invariant 2 or 3 there. `planned` is the original step.
+fn is_unfit(group: ReplicaGroup, view: &ClusterView, planned: &ClusterView, obstacles: &MoveObstacles) -> bool {
+    let placement = view.placement(group);
+    let is_unplanned = |node| planned.replicas(group).all(|replica| replica != node);
+    obstacles.block(placement)
+        || placement.next.count() < placement.ring.count()
+        || 1 < receivers(placement).count()
+        || receivers(placement).any(is_unplanned)
 }
 
 fn groups(view: &ClusterView) -> impl Iterator<Item = ReplicaGroup> {
     view.ring.bits().vnodes().flat_map(|vnode| view.copies().map(move |copies| ReplicaGroup { vnode, copies }))
 }
 
+/// The nodes that become replicas of a group.
 fn receivers(Placement { nodes, ring, next }: Placement<'_>) -> impl Iterator<Item = NodeId> {
     next.without(ring).places().map(|place| nodes[place])
 }

@@ -1,4 +1,13 @@
 //! Schedules the pulls from nodes that hold hints or a former copy of a group, without being its replicas.
+//!
+//! ```text
+//! the holder offers ──► queued ──► running ──succeeded──► remembered (`hint_holders`)
+//!                         ▲          │ failed                 │ this replica loses data
+//!                         ╰── owed ──╯                        │
+//!                         ╰──── owed (`hints_owed`) ◄─────────╯
+//! ```
+//! A holder repeats its offer, so a failed pull needs no retry. The exception is a pull that is *owed*: this replica has
+//! fetched those hints once and may have lost them, and their holder does not offer them again.
 
 use super::pair::Pair;
 use super::{Duty, PullTask, RepairScheduler, Urgency};
@@ -15,6 +24,7 @@ impl RepairScheduler {
         self.offer_at(group, holder, Instant(0));
     }
 
+    /// Queues that pull for the time `at`. An offer beyond the limit is dropped, because the holder repeats it.
     pub(super) fn offer_at(&mut self, group: ReplicaGroup, holder: NodeId, at: Instant) {
         if self.queue.len() < self.pairs.len() + HINT_OFFERS_MAX {
             self.queue.insert((Urgency::Hints, at, Duty::Hints(group, holder)));
@@ -34,7 +44,11 @@ impl RepairScheduler {
     /// Starts the next pull of hints that is due, regardless of more urgent pulls.
     pub(crate) fn next_hints(&mut self, now: Instant) -> Option<PullTask> {
         loop {
-            let entry @ (_, _, duty) = self.first_of(Urgency::Hints).filter(|(_, at, _)| *at <= now)?;
+            let entry = self.first_of(Urgency::Hints)?;
+            let (_, due_at, duty) = entry;
+            if now < due_at {
+                return None;
+            }
             self.queue.remove(&entry);
             if let Duty::Hints(group, holder) = duty
                 && let Some(task) = self.start_hints(group, holder, now)
@@ -44,15 +58,17 @@ impl RepairScheduler {
         }
     }
 
-    /// Returns `None` if that pull runs already. A second one would cancel the holder's scan for the first.
+    /// Starts a pull from `holder`. Returns `None` if it runs already. A second one would cancel the holder's scan for the first.
     pub(super) fn start_hints(&mut self, group: ReplicaGroup, holder: NodeId, now: Instant) -> Option<PullTask> {
-        if !self.running_hints.insert((group, holder)) {
+        let is_new = self.running_hints.insert((group, holder));
+        if !is_new {
             return None;
         }
         if HINT_OFFERS_MAX <= self.hint_holders.len() {
             self.hint_holders.pop_first();
         }
         self.hint_holders.insert((group, holder));
+        // A holder has no pair of its own, so the task starts from the latest of the group's replicas.
         let since = self.pairs_of(group).map(|pair| pair.since).max().unwrap_or_default();
         let position = self.holder_cursors.get(&(group, holder)).map(|HolderCursor(position)| *position);
         let task = Pair::new(group, holder, since).start(Urgency::Hints, now);
@@ -62,7 +78,8 @@ impl RepairScheduler {
 
     /// Records the end of an attempt to fetch hints. Schedules a retry if it failed and the hints are needed to recover
     /// from a data loss.
-    pub(crate) fn hints_ended(&mut self, PullTask { group, source, .. }: PullTask, is_pulled: bool, now: Instant) {
+    pub(crate) fn hints_ended(&mut self, task: PullTask, is_pulled: bool, now: Instant) {
+        let PullTask { group, source, .. } = task;
         self.running_hints.remove(&(group, source));
         if is_pulled {
             self.hints_owed.remove(&(group, source));

@@ -27,17 +27,26 @@ pub(crate) struct CatalogueJobs {
     report: Arc<CatalogueReport>,
     /// Receives the report of the running job. The channel closes if the job is cancelled.
     answer: Option<Receiver<CatalogueReport>>,
+    /// The start of the last job.
     asked_at: Option<Instant>,
     /// The sample of the memtable's keys that is currently being collected.
     recent: Option<RecentKeys>,
-    /// The shard's log sequence number and checkpoint count when it last began to sample the memtable's keys. While
-    /// both are unchanged, no new sample is needed. A change to the index of key names resets this to `None`, which
-    /// forces a new sample.
-    sampled: Option<(Lsn, u64)>,
+    /// The memtable at the start of the last sample. `None` forces a new sample, as after a change of the catalogue's
+    /// key names.
+    sampled: Option<MemtableVersion>,
+    /// The earliest start of the next sample.
     next_sample: Instant,
     /// The last record that the latest job counts, by a checkpoint or by a sample.
     counted_upto: Lsn,
+    /// Bounds the counted keys of which this shard is no replica: hints and former copies.
     foreign: CountedForeign,
+}
+
+/// Changes whenever the content of the memtable does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct MemtableVersion {
+    last_lsn: Lsn,
+    checkpoints: u64,
 }
 
 impl CatalogueJobs {
@@ -53,7 +62,9 @@ impl CatalogueJobs {
     /// Notes the current foreign keys. Called on each tick, and after each change of the view, because a small former copy
     /// may be removed before the next tick.
     pub(crate) fn observe_foreign(&mut self, foreign: Option<ForeignKeys>) {
-        foreign.into_iter().for_each(|current| self.foreign.observe(current));
+        if let Some(current) = foreign {
+            self.foreign.observe(current);
+        }
     }
 
     /// Drives the background work of the catalogue. Collects the last job's report, and sends the next job to the store
@@ -66,32 +77,52 @@ impl CatalogueJobs {
         thread: &mut StoreThread,
     ) {
         self.observe_foreign(foreign);
-        match self.answer.as_ref().map(Receiver::try_recv) {
-            Some(Err(TryRecvError::Empty)) => return,
-            Some(Ok(report)) => {
-                if report.names != self.report.names {
-                    self.sampled = None;
-                }
-                if report.is_complete {
-                    self.foreign.on_report(self.counted_upto);
-                }
-                self.report = Arc::new(report);
-            }
-            Some(Err(TryRecvError::Disconnected)) | None => {}
-        }
-        self.answer = None;
-        if phase != ShardPhase::Serving || thread.has_ended() {
+        if !self.collect_report() || phase != ShardPhase::Serving || thread.has_ended() {
             return;
         }
         // A sample of the next memtable would replace that of the frozen one, whose deletes would then not count.
         let recent = if store.has_unwritten_memtable() { None } else { self.sample_memtable(now.instant, store) };
-        let interval = if self.report.has_work { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
-        if recent.is_none() && self.asked_at.is_some_and(|asked_at| now.instant < asked_at + interval) {
-            return;
+        if recent.is_some() || self.is_job_due(now.instant) {
+            self.foreign.on_job(store.last_lsn(), foreign);
+            self.start_job(now, recent, store, thread);
         }
-        let sampled_upto = self.sampled.filter(|_| recent.is_some()).map_or(Lsn(0), |(lsn, _)| lsn);
-        self.counted_upto = self.counted_upto.max(sampled_upto).max(store.checkpointed_lsn());
-        self.foreign.on_job(store.last_lsn(), foreign);
+    }
+
+    /// Takes the report of the last job. Returns false while that job runs.
+    fn collect_report(&mut self) -> bool {
+        let Some(answer) = &self.answer else { return true };
+        match answer.try_recv() {
+            Ok(report) => self.adopt(report),
+            Err(TryRecvError::Disconnected) => {}
+            Err(TryRecvError::Empty) => return false,
+        }
+        self.answer = None;
+        true
+    }
+
+    fn adopt(&mut self, report: CatalogueReport) {
+        if report.names != self.report.names {
+            self.sampled = None;
+        }
+        if report.is_complete {
+            self.foreign.on_report(self.counted_upto);
+        }
+        self.report = Arc::new(report);
+    }
+
+    fn is_job_due(&self, now: Instant) -> bool {
+        let interval = if self.report.has_work { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
+        self.asked_at.is_none_or(|asked_at| asked_at + interval <= now)
+    }
+
+    /// `recent` is a new sample of the memtable, if one is complete.
+    fn start_job(&mut self, now: Now, recent: Option<RecentKeys>, store: &ShardStore, thread: &mut StoreThread) {
+        self.counted_upto = self.counted_upto.max(store.checkpointed_lsn());
+        if recent.is_some()
+            && let Some(sampled) = self.sampled
+        {
+            self.counted_upto = self.counted_upto.max(sampled.last_lsn);
+        }
         let (sender, answer) = sync_channel(1);
         self.answer = Some(answer);
         self.asked_at = Some(now.instant);
@@ -107,11 +138,18 @@ impl CatalogueJobs {
     /// once it is complete.
     fn sample_memtable(&mut self, now: Instant, store: &ShardStore) -> Option<RecentKeys> {
         if self.recent.is_none() && self.next_sample <= now {
-            let state = Some((store.last_lsn(), store.stats().checkpoints_total));
             self.next_sample = now + CATALOGUE_REPORT_INTERVAL;
-            self.recent = (core::mem::replace(&mut self.sampled, state) != state).then(RecentKeys::default);
+            let version = MemtableVersion { last_lsn: store.last_lsn(), checkpoints: store.stats().checkpoints_total };
+            if self.sampled != Some(version) {
+                self.sampled = Some(version);
+                self.recent = Some(RecentKeys::default());
+            }
         }
-        let recent = self.recent.take_if(|recent| store.sample_recent(recent))?;
+        let is_complete = store.sample_recent(self.recent.as_mut()?);
+        if !is_complete {
+            return None;
+        }
+        let recent = self.recent.take()?;
         self.next_sample = self.next_sample.max(now + RECENT_KEY_PAUSE * recent.len() as u32);
         Some(recent)
     }
