@@ -29,13 +29,9 @@ use rondo_common::admin_api::move_report::MoveReport;
 use rondo_common::admin_api::space::SPACE;
 use rondo_common::config::keyspaces::policy_word;
 use rondo_protocol::topology::site::SiteError;
-use rondo_protocol::topology::{
-    Availability, ChangeError, Goal, Member, QuotaChange, Topology, TopologyChange, Undecided,
-};
+use rondo_protocol::topology::{Availability, ChangeError, Goal, Topology, TopologyChange, Undecided};
 use rondo_protocol::trouble::Trouble;
-use rondo_protocol::wire::PeerVersion;
 use rondo_shards::{Node, NodeStatus, PeerStatus};
-use serde_json::json;
 
 use super::compression;
 use super::context::Admin;
@@ -43,8 +39,6 @@ use super::params::Params;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use super::replicas::Answering;
 use super::status::sweeps;
-use crate::calls::CallKind;
-use crate::calls::json::ask_from;
 use crate::insight::{Insight, trend};
 use crate::keyspace_sizes::keyspace_sizes;
 use keyspaces::{keyspace_of, keyspace_settings};

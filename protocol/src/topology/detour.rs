@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::blocked::awaited;
 use super::{Goal, Member, Topology};
 use crate::node::NodeId;
-use crate::ring::{ReplicaGroup, };
+use crate::ring::ReplicaGroup;
 use crate::view::{ClusterView, Placement};
 
 /// How often changes are taken back before a detour is given up. Each round builds two rings.

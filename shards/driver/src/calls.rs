@@ -13,14 +13,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rondo_protocol::limits::CALL_BODY_BYTES_MAX;
-use rondo_protocol::node::{NodeId, PeerShard};
+use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 
-use crate::cluster::peer_links::{CONTROL, PeerLinks};
+use crate::cluster::peer_links::PeerLinks;
 use crate::limits::{CALL_WITHIN_MAX, CALLS_MAX};
 use crate::output::{Output, Outputs};
 

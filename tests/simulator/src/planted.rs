@@ -6,8 +6,8 @@
 mod profiles;
 mod scenarios;
 
-use rondo_protocol::planted::ProtocolBug;
-use rondo_storage::planted::StorageBug;
+use rondo_protocol::planted::{self as protocol, Planted as ProtocolBug};
+use rondo_storage::planted::{self as storage, StorageBug};
 
 use crate::availability;
 use crate::checkers::Violation;

@@ -11,7 +11,7 @@ use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
-use rondo_protocol::wire::{BatchRequest, DecodeError, ErrorCode, ErrorReply, KEYS_SINCE_VERSION, Opcode};
+use rondo_protocol::wire::{BatchRequest, DecodeError, ErrorReply, KEYS_SINCE_VERSION, Opcode};
 
 use super::binary::{Command, Received, Reply};
 use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind, added_bytes, found_bytes, refused};

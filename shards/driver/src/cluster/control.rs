@@ -18,7 +18,7 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::topology::site::{LinkRequest, SiteChange, SiteError};
 use rondo_protocol::topology::{
-    Agreement, AgreementAction, AgreementMessage, ChangeError, DurableState, Member, NOBODY, Topology, TopologyChange,
+    Agreement, AgreementAction, AgreementMessage, ChangeError, DurableState, NOBODY, Topology, TopologyChange,
 };
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::ClusterView;

@@ -12,7 +12,7 @@ use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::topology::{BackupAge, MoveProgress};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::{HelloExtras, Limits, PeerVersion, ServerHello, SiteSummary, SyncState, TopologyReply};
+use rondo_protocol::wire::{HelloExtras, Limits, ServerHello, SiteSummary, SyncState, TopologyReply};
 
 use super::introduction::Introduction;
 

@@ -35,7 +35,6 @@ pub(super) struct Downloaders {
     bucket: Arc<dyn Bucket>,
     queue: (Sender<Download>, Receiver<Download>),
     threads: AtomicUsize,
-    BACKUP_READERS: usize,
 }
 
 #[derive(Debug)]
@@ -79,16 +78,11 @@ struct Chunk {
 impl Downloaders {
     pub(super) fn new(bucket: &Arc<dyn Bucket>) -> Arc<Downloaders> {
         // The windows bound the queue.
-        Arc::new(Downloaders {
-            bucket: bucket.clone(),
-            queue: flume::unbounded(),
-            threads: AtomicUsize::new(0),
-            BACKUP_READERS,
-        })
+        Arc::new(Downloaders { bucket: bucket.clone(), queue: flume::unbounded(), threads: AtomicUsize::new(0) })
     }
 
     fn request(&self, name: &str, range: Range<u64>) -> io::Result<Chunk> {
-        let add_one = |threads| (threads < self.BACKUP_READERS).then_some(threads + 1);
+        let add_one = |threads| (threads < BACKUP_READERS).then_some(threads + 1);
         if self.threads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_one).is_ok() {
             let (bucket, queue) = (self.bucket.clone(), self.queue.1.clone());
             let serve = move || {

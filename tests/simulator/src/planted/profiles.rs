@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use rondo_protocol::limits::SWEEP_INTERVAL;
-use rondo_protocol::planted::ProtocolBug;
+use rondo_protocol::planted::Planted as ProtocolBug;
 use rondo_storage::planted::StorageBug;
 
 use super::Bug;

@@ -1,6 +1,6 @@
 //! The scenarios and events for the planted bugs that a random run does not reveal.
 
-use rondo_protocol::planted::ProtocolBug;
+use rondo_protocol::planted::Planted as ProtocolBug;
 
 use super::Bug;
 use crate::availability::NodeFault;

@@ -27,7 +27,6 @@ pub(super) fn claimed(sites: &Sites) -> Option<Instant> {
 }
 
 pub(super) fn check(sites: &mut Sites) -> Result<(), Violation> {
-    let primary = &sites.worlds[sites.operator.primary()];
     let (claimed, reigns) = (claimed(sites), sites.operator.reigns.clone());
     let (primary, current) = (sites.operator.primary(), reigns.len() - 1);
     // A write of a single replica may be lost with its disk before the switch.

@@ -13,7 +13,6 @@ use rondo_protocol::topology::site::{
 use rondo_protocol::topology::site_commands::TakeOverPlan;
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
-use rondo_protocol::wire::PeerVersion;
 
 use super::MILLI;
 use super::link::{SiteLink, address_of};

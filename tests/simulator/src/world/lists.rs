@@ -12,12 +12,10 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Origin;
-use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, QuorumKind, RequestOptions};
 
 use super::{Occurrence, ShardLife, World};
-use crate::fault::Seat;
 use crate::random::Random;
 use crate::shard_event::ShardEvent;
 

@@ -8,7 +8,6 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::standby::{CopyOutcome, StandbyOutcome, StandbyReply, StandbyRequest, StandbyTask};
 use rondo_protocol::ticket::Origin;
-use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::{ClientRequest, Event};
