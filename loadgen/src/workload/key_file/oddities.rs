@@ -2,12 +2,13 @@
 //!
 //! Any text is a valid key, so none of them can be dropped silently.
 
-use rondo_command_line::name_odd_character;
+use rondo_wire::text::for_terminal;
 
 /// The lines at each end of a file among which a title or a total is sought.
 const EDGE_LINES: usize = 5;
 /// The characters of a line that a message quotes.
 const QUOTED_CHARACTERS: usize = 60;
+const QUOTES: [char; 5] = ['"', '\'', '\u{201c}', '\u{201e}', '\u{2018}'];
 const HEADERS: [&str; 8] = ["key", "keys", "name", "id", "key name", "key_name", "keyname", "column1"];
 const TOTALS: [&str; 7] = ["total", "totals", "grand total", "subtotal", "sum", "summe", "gesamt"];
 
@@ -18,8 +19,7 @@ pub(super) fn check<'a>(lines: impl Iterator<Item = (&'a str, u64)> + Clone, is_
     let has_no_tab = !lines.clone().any(|(line, _)| line.contains('\t'));
     let has_columns = |line: &str| ends_with_size(line) || (is_csv && line.contains([',', ';']));
     let is_table = has_no_tab && is_most(&has_columns);
-    let is_quoted =
-        |line: &str| ['"', '\''].into_iter().any(|quote| key_of(line).starts_with(quote)) || line.ends_with('"');
+    let is_quoted = |line: &str| key_of(line).starts_with(QUOTES) || line.ends_with('"');
     let is_prose = |line: &str| key_of(line).contains(char::is_whitespace) || line.starts_with(['#', '-', '=', '(']);
     let is_inner = |position: usize| (EDGE_LINES..count.saturating_sub(EDGE_LINES)).contains(&position);
     let has_inner_prose = lines.clone().enumerate().any(|(position, (line, _))| is_inner(position) && is_prose(line));
@@ -43,10 +43,8 @@ pub(super) fn check<'a>(lines: impl Iterator<Item = (&'a str, u64)> + Clone, is_
             "has a key that begins or ends with a space; remove the space".to_owned()
         } else if is_quoted(line) {
             "has a key in quotes; remove the quotes".to_owned()
-        } else if let Some(odd) = name_odd_character(key) {
-            format!("has an odd key: {odd}")
-        } else if key.contains(char::is_control) {
-            "has a control character; remove it".to_owned()
+        } else if for_terminal(key) != key {
+            "has an invisible character; remove it".to_owned()
         } else if !has_size(line)
             && ((is_edge && are_words && is_prose(line)) || (position == 0 && (follows_blank || have_sizes)))
         {
@@ -97,7 +95,10 @@ mod tests {
             ("\"a\"\n\"b\"", "quotes"),
             ("1) \"a\"\n2) \"b\"", "quotes"),
             ("a\nb \nc", "line 2"),
-            ("a\n\u{feff}b", "byte-order mark"),
+            ("\u{201c}a\u{201d}\nb", "quotes"),
+            ("a\n\u{feff}b", r#"line 2, "\u{feff}b", has an invisible character"#),
+            ("a\u{a0}b\t5", "invisible"),
+            ("a\0\nb", "invisible"),
         ] {
             let error = check(lines_of(text), false).expect_err(text);
             assert!(error.contains(words), "{error}");
