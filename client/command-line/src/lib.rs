@@ -19,5 +19,5 @@ pub use arguments::parse;
 pub use duration::parse_duration;
 pub use home::expand_home;
 pub use login::{LOGIN_REMEDY, login_of_environment};
-pub use text_file::{TextFileError, name_odd_character, read_text, read_text_file};
+pub use text_file::{TextFileError, read_text, read_text_file};
 pub use text_reader::TextReader;

@@ -1,4 +1,4 @@
-//! Reads whole text files, and diagnoses wrong encodings and look-alike characters.
+//! Reads whole text files of a limited size.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -53,32 +53,6 @@ pub fn read_text(source: impl Read, bytes_max: usize) -> Result<String, TextFile
     })
 }
 
-/// Characters that look like ASCII or are invisible, each with its name and replacement. They come from word
-/// processors, chat programs and web pages.
-const ODD_CHARACTERS: [(char, &str, &str); 14] = [
-    ('\u{a0}', "a non-breaking space", "an ordinary space"),
-    ('\u{202f}', "a narrow non-breaking space", "an ordinary space"),
-    ('\u{2007}', "a figure space", "an ordinary space"),
-    ('\u{3000}', "an ideographic space", "an ordinary space"),
-    ('\u{200b}', "a zero-width space", "nothing"),
-    ('\u{200e}', "an invisible direction mark", "nothing"),
-    ('\u{feff}', "an invisible byte-order mark", "nothing"),
-    ('\u{201c}', "a typographic quote", "\""),
-    ('\u{201d}', "a typographic quote", "\""),
-    ('\u{201e}', "a typographic quote", "\""),
-    ('\u{2018}', "a typographic apostrophe", "'"),
-    ('\u{2019}', "a typographic apostrophe", "'"),
-    ('\u{2013}', "a dash", "-"),
-    ('\u{2212}', "a typographic minus sign", "-"),
-];
-
-/// Returns a hint for a parse error if `text` has a character that is invisible or only looks like ASCII. The hint
-/// names the first such character.
-pub fn name_odd_character(text: &str) -> Option<String> {
-    let (found, name, instead) = text.chars().find_map(|c| ODD_CHARACTERS.iter().find(|(odd, ..)| *odd == c))?;
-    Some(format!("there is {name} (U+{:04X}); write {instead} instead", u32::from(*found)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -94,12 +68,5 @@ mod tests {
         let error = read_text(io::repeat(b'a'), 1000).expect_err("it has no end");
         assert!(matches!(error, TextFileError::TooLong { bytes_max: 1000 }), "{error}");
         assert_eq!(read_text(&b"1234"[..], 4).expect("it fits"), "1234");
-    }
-
-    #[test]
-    fn what_looks_like_a_space_is_named() {
-        let said = name_odd_character("a\u{a0}= 1").expect("it has one");
-        assert!(said.contains("non-breaking space (U+00A0)"), "{said}");
-        assert_eq!(name_odd_character("name = \"gr\u{fc}n\""), None);
     }
 }

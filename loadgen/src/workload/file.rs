@@ -7,7 +7,7 @@ use core::num::NonZeroU64;
 use core::str::FromStr;
 use std::path::{Path, PathBuf};
 
-use rondo_command_line::{TextFileError, expand_home, name_odd_character, read_text_file};
+use rondo_command_line::{TextFileError, expand_home, read_text_file};
 use rondo_wire::limits::BATCH_ITEMS_MAX;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -196,11 +196,7 @@ impl FromStr for WorkloadFile {
             }
             error => error.to_string(),
         })?;
-        let mut workload: WorkloadFile = toml::from_str(&text).map_err(|error| {
-            let place = error.span().and_then(|span| text.get(span));
-            let hint = place.or(Some(&text)).and_then(name_odd_character);
-            format!("{error}{}", hint.unwrap_or_default())
-        })?;
+        let mut workload: WorkloadFile = toml::from_str(&text).map_err(|error| error.to_string())?;
         let settings: toml::Table = toml::from_str(&text).map_err(|error| error.to_string())?;
         if settings.is_empty() {
             return Err("the file has no settings; omit --workload for the default workload".to_owned());
@@ -257,14 +253,6 @@ mod tests {
         check("batch-size = 0", "1 to 1024");
         check("ttl = 60", "a number and a unit");
         check("keys = ", "line 1");
-    }
-
-    #[test]
-    fn a_file_with_typographic_quotes_is_told_so() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, "distribution = \u{201c}zipfian\u{201d}").expect("written");
-        let error = file.path().to_str().expect("a plain path").parse::<WorkloadFile>().expect_err("no TOML");
-        assert!(error.contains("typographic quote"), "{error}");
     }
 
     #[test]

@@ -93,13 +93,9 @@ fn a_file_that_cannot_be_read_so_names_the_cause() {
     let file = path.to_str().expect("the path is text");
     std::fs::write(&path, b"data = \"d\"\nname = \"gr\xfcn\"\n").expect("the file is written");
     check(&["config", "check", file], USAGE, &["line 2 is not UTF-8", "save the file as UTF-8"]);
-    for (text, cause) in [
-        ("data = \"d\"\nname\u{a0}= \"n1\"\n", "a non-breaking space (U+00A0)"),
-        ("data = \"d\"\nname =\u{a0}\"n1\"\n", "a non-breaking space (U+00A0)"),
-        ("data = \"d\"\nname = \u{201c}n1\u{201d}\n", "a typographic quote (U+201C)"),
-    ] {
-        std::fs::write(&path, text).expect("the file is written");
-        check(&["config", "check", file], CONFIG, &["line 2: ", cause]);
+    for line in ["name\u{a0}= \"n1\"", "name =\u{a0}\"n1\"", "name = \u{201c}n1\u{201d}"] {
+        std::fs::write(&path, format!("data = \"d\"\n{line}\n")).expect("the file is written");
+        check(&["config", "check", file], CONFIG, &["line 2: ", "retype its spaces and quotes"]);
     }
 }
 

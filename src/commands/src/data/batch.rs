@@ -8,7 +8,6 @@ use flume::RecvTimeoutError;
 use indicatif::ProgressBar;
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Outcome as Answer};
-use rondo_command_line::name_odd_character;
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::operations::{Group, Step, WrittenOperation, is_read};
 use rondo_common::text::set_bytes;
@@ -103,17 +102,14 @@ fn parse(line: &[u8]) -> Result<Step, String> {
     let start = text.trim_start();
     if !start.starts_with('{') || start.trim_end() == "{" {
         let found = if start.starts_with('[') { "an array" } else { "other text" };
-        let odd = name_odd_character(text).map_or_else(String::new, |odd| format!("; {odd}"));
-        return Err(format!(
-            "expected one object per line, found {found}{odd}; `rondo import` reads CSV and JSON arrays"
-        ));
+        return Err(format!("expected one object per line, found {found}; `rondo import` reads CSV and JSON arrays"));
     }
-    let written: WrittenOperation = serde_json::from_str(text).map_err(|error| match name_odd_character(text) {
-        Some(odd) => format!("{error}; {odd}"),
-        None if SavedWrite::begins(line) => {
+    let written: WrittenOperation = serde_json::from_str(text).map_err(|error| {
+        if SavedWrite::begins(line) {
             "`rondo standby rejoin` has saved this write: apply it with `rondo import`, which leaves a changed key alone".to_owned()
+        } else {
+            error.to_string()
         }
-        None => error.to_string(),
     })?;
     written.step()
 }

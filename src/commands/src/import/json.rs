@@ -6,7 +6,6 @@ use std::fmt;
 use std::io::{self, BufRead, BufReader, Read};
 
 use rondo_client::BadInput;
-use rondo_command_line::name_odd_character;
 use rondo_common::exit::Failure;
 use rondo_protocol::limits::KEY_BYTES_MAX;
 use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
@@ -105,12 +104,7 @@ fn record_of(row: &[u8], flags: &FileFlags) -> Result<Record, Reject> {
             format!("{reason}; if the JSON is not from `rondo export`, specify the key field with --key")
         }),
     };
-    record.map_err(|reason| {
-        match name_odd_character(text).filter(|_| serde_json::from_str::<&RawValue>(text).is_err()) {
-            Some(odd) => Reject::new(format!("{reason}; {odd}"), row),
-            None => Reject::new(reason, row),
-        }
-    })
+    record.map_err(|reason| Reject::new(reason, row))
 }
 
 /// Builds a record from a JSON object. The key comes from the field `key`; the value comes from the field `value`, or

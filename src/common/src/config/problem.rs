@@ -4,7 +4,6 @@
 use std::fmt::{self, Display};
 use std::path::PathBuf;
 
-use rondo_command_line::name_odd_character;
 use toml::de::{DeTable, DeValue};
 use toml::{Spanned, Table};
 
@@ -43,10 +42,7 @@ impl Problems {
         // Parse the file by itself first, before merging in the flags. Only errors from this step carry a line number.
         if let Err(error) = toml::from_str::<Keys>(&self.text) {
             let offset = error.span().map_or(0, |span| span.start);
-            match self.odd_character_near(offset) {
-                Some(what) => self.add_at(offset, error.message(), what),
-                None => self.add_at(offset, error.message(), remedy_for(error.message())),
-            }
+            self.add_at(offset, error.message(), remedy_for(error.message()));
             return None;
         }
         let mut said: Table = self.text.parse().expect("it was read just now");
@@ -89,16 +85,6 @@ impl Problems {
         if self.told.is_empty() { Ok(value) } else { Err(self) }
     }
 
-    /// Looks for a likely cause of the TOML syntax error at byte `offset`: an invisible or look-alike Unicode character
-    /// in that line. Returns a description of the first such character. Returns `None` if the line has none, or if the
-    /// file is valid TOML.
-    fn odd_character_near(&self, offset: usize) -> Option<String> {
-        DeTable::parse(&self.text).err()?;
-        let (before, after) = self.text.split_at_checked(offset)?;
-        let line = [before.lines().next_back().filter(|_| !before.ends_with('\n')), after.lines().next()];
-        line.into_iter().flatten().find_map(name_odd_character)
-    }
-
     fn add_at(&mut self, offset: usize, what: impl Display, remedy: impl Display) {
         let before = &self.text.as_bytes()[..offset.min(self.text.len())];
         let line = 1 + before.iter().filter(|&&byte| byte == b'\n').count();
@@ -132,6 +118,7 @@ fn remedy_for(message: &str) -> &'static str {
     } else if message.starts_with("missing field") {
         "every [[keyspace]] needs a name"
     } else {
-        "correct the line; `rondo serve --data DIR --print-config` shows how each key is written"
+        "correct the line, and retype its spaces and quotes if it was pasted from a document; `rondo serve --data DIR \
+         --print-config` shows how each key is written"
     }
 }
