@@ -95,7 +95,10 @@ impl Login {
     /// Like [`Login::with_password_from`], with the text of a regular file. Whitespace around it is ignored.
     pub fn with_password_file(user: impl Into<String>, path: impl AsRef<Path>) -> Login {
         let read = reader_of(path.as_ref());
-        Login::with_password_from(user, move || read().map(|text| text.trim().to_owned()))
+        Login::with_password_from(user, move || match String::from_utf8(read()?) {
+            Ok(text) => Ok(text.trim().to_owned()),
+            Err(_) => Err(io::Error::other("the password file is not UTF-8 text: save the file as UTF-8")),
+        })
     }
 
     /// Creates a login without a user, for TLS to a cluster that allows anonymous clients.
@@ -124,7 +127,8 @@ impl Login {
     /// # Errors
     /// `pem` contains no certificate, or one that cannot be parsed.
     pub fn trust_pem(self, pem: impl AsRef<[u8]>) -> Result<Login, CaFileError> {
-        let text = &*text::without_mark(pem.as_ref());
+        let undecodable = |error| CaFileError::NoCertificate { found: format!("other bytes ({error})") };
+        let text = &*text::to_utf8(pem.as_ref()).map_err(undecodable)?;
         let (mut authorities, mut trusted) = (RootCertStore::empty(), Vec::new());
         for (number, certificate) in (1..).zip(CertificateDer::pem_slice_iter(text)) {
             let bad = |reason: String| CaFileError::BadCertificate { number, reason };
@@ -181,7 +185,7 @@ impl Login {
     #[must_use]
     pub fn follow_ca_file(self, path: impl AsRef<Path>) -> Login {
         let read = reader_of(path.as_ref());
-        self.follow_authorities(move || read().unwrap_or_default())
+        self.follow_authorities(move || String::from_utf8_lossy(&read().unwrap_or_default()).into_owned())
     }
 
     /// Returns a login with the password and the CAs of this moment. A custom driver calls it for each connection.
@@ -232,21 +236,21 @@ impl Login {
 }
 
 /// Returns a function that reads the text file at `path`, also after the working directory has changed.
-fn reader_of(path: &Path) -> impl Fn() -> io::Result<String> + use<> {
+fn reader_of(path: &Path) -> impl Fn() -> io::Result<Vec<u8>> + use<> {
     let path = path::absolute(path).unwrap_or_else(|_| path.to_owned());
     move || read_text(&path).map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
 }
 
-fn read_text(path: &Path) -> io::Result<String> {
+fn read_text(path: &Path) -> io::Result<Vec<u8>> {
     // A pipe can be read only once, and opening it again may block.
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
     let mut bytes = Vec::new();
     File::open(path)?.take(CREDENTIAL_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&text::without_mark(&bytes)).into_owned();
+    let text = text::to_utf8(&bytes)?.into_owned();
     // The file may be in the middle of its replacement.
-    if text.trim().is_empty() { Err(io::Error::other("it is empty")) } else { Ok(text) }
+    if text.trim_ascii().is_empty() { Err(io::Error::other("it is empty")) } else { Ok(text) }
 }
 
 /// Describes the content of a file that has no certificate.
@@ -304,6 +308,7 @@ mod tests {
             ("", "found nothing"),
             ("\u{feff}\r\n", "found nothing"),
             ("<html>", "other text"),
+            ("-\0-\0", "save the file as UTF-8"),
             (key, "a block \"PRIVATE KEY\""),
         ] {
             let said = error_of(file);

@@ -12,12 +12,10 @@ mod login;
 #[cfg(target_env = "gnu")]
 mod name_services;
 mod text_file;
-mod text_reader;
 
 pub use address::{host_and_port, look_up, without_login};
 pub use arguments::parse;
 pub use duration::parse_duration;
 pub use home::expand_home;
 pub use login::{LOGIN_REMEDY, login_of_environment};
-pub use text_file::{TextFileError, read_text, read_text_file};
-pub use text_reader::TextReader;
+pub use text_file::{TextFileError, read_text_file};

@@ -8,7 +8,7 @@ use std::path::Path;
 use rondo_client::Login;
 use rondo_client::limits::CREDENTIAL_FILE_BYTES_MAX;
 
-use crate::{TextReader, expand_home};
+use crate::expand_home;
 
 const USER: &str = "RONDO_USER";
 const PASSWORD: &str = "RONDO_PASSWORD";
@@ -46,11 +46,7 @@ fn login_of(variable: impl Fn(&str) -> Result<Option<String>, String>) -> Result
     let path_of_home = expand_home(Path::new(&path)).map_err(unfit)?;
     let file = File::open(&path_of_home).map_err(|error| unfit(error.to_string()))?;
     let mut pem = Vec::new();
-    // Read through `TextReader` to accept UTF-16 too. PowerShell writes UTF-16 when output is redirected to a file.
-    TextReader::new(file)
-        .take(CREDENTIAL_FILE_BYTES_MAX)
-        .read_to_end(&mut pem)
-        .map_err(|error| unfit(error.to_string()))?;
+    file.take(CREDENTIAL_FILE_BYTES_MAX).read_to_end(&mut pem).map_err(|error| unfit(error.to_string()))?;
     login.trust_pem(pem).map(|login| Some(login.follow_ca_file(path_of_home))).map_err(|error| unfit(error.to_string()))
 }
 

@@ -4,12 +4,12 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use crate::TextReader;
+use rondo_wire::text::TextReader;
 
 /// Why a text file cannot be read. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum TextFileError {
-    /// Opening or reading the file failed.
+    /// Opening, reading or decoding the file failed.
     #[error("{0}")]
     Io(#[from] io::Error),
     /// The file exceeds the size limit.
@@ -28,7 +28,7 @@ pub enum TextFileError {
     },
 }
 
-/// Reads a UTF-8 or UTF-16 text file of at most `bytes_max` bytes, measured as UTF-8.
+/// Reads a file in UTF-8, or in UTF-16 with a byte-order mark, of at most `bytes_max` bytes, measured as UTF-8.
 ///
 /// # Errors
 /// See [`TextFileError`].
@@ -36,13 +36,9 @@ pub fn read_text_file(path: &Path, bytes_max: usize) -> Result<String, TextFileE
     read_text(File::open(path)?, bytes_max)
 }
 
-/// Reads UTF-8 or UTF-16 text of at most `bytes_max` bytes, measured as UTF-8, from an open reader.
-///
-/// # Errors
-/// See [`TextFileError`].
-pub fn read_text(source: impl Read, bytes_max: usize) -> Result<String, TextFileError> {
+fn read_text(source: impl Read, bytes_max: usize) -> Result<String, TextFileError> {
     let mut bytes = Vec::new();
-    TextReader::new(source).take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    TextReader::new(source)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > bytes_max {
         return Err(TextFileError::TooLong { bytes_max });
     }

@@ -233,15 +233,14 @@ fn read(files: &CertificateFiles) -> Result<Arc<CertifiedKey>, CertificateError>
         let path = path.clone();
         move |source| CertificateError::Unreadable { path, wanted, source }
     };
-    let read = |path| fs::read(path).map_err(pem::Error::Io);
+    let read = |path| fs::read(path).and_then(|file| Ok(text::to_utf8(&file)?.into_owned())).map_err(pem::Error::Io);
     let chain = read(&files.certificate)
-        .and_then(|file| CertificateDer::pem_slice_iter(&text::without_mark(&file)).collect::<Result<Vec<_>, _>>())
+        .and_then(|file| CertificateDer::pem_slice_iter(&file).collect::<Result<Vec<_>, _>>())
         .map_err(unreadable(&files.certificate, "certificate"))?;
     if chain.is_empty() {
         return Err(CertificateError::NoCertificate { path: files.certificate.clone() });
     }
     let key_file = read(&files.key).map_err(unreadable(&files.key, "private key"))?;
-    let key_file = text::without_mark(&key_file);
     // Detect an encrypted key by its PKCS#8 label, or by the header of the older PEM format.
     if ["BEGIN ENCRYPTED", "4,ENCRYPTED"].iter().any(|mark| String::from_utf8_lossy(&key_file).contains(mark)) {
         return Err(CertificateError::Passphrase { path: files.key.clone() });

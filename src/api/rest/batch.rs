@@ -9,10 +9,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use rondo_client::{Error, Operation, Outcome};
-use rondo_command_line::read_text;
 use rondo_common::operations::{Group, Step, WrittenOperation};
 use rondo_common::text::{context_text, receipt_json};
 use rondo_protocol::access::GuardedAction;
+use rondo_protocol::text::to_utf8;
 use serde::de::{IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
@@ -117,14 +117,11 @@ fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail))
 }
 
-/// Parses the JSON body of a batch request. Also accepts UTF-16 and a byte-order mark, which PowerShell writes.
+/// Parses the JSON body of a batch request, which may be a file that PowerShell has saved.
 fn parse(body: &[u8]) -> Result<Batch, String> {
-    let is_plain = !matches!(body, [0xef | 0xfe | 0xff | 0, ..] | [_, 0, ..]);
-    if is_plain {
-        return serde_json::from_slice(body).map_err(|error| error.to_string());
-    }
-    let text = read_text(body, REST_BATCH_BYTES_MAX).map_err(|error| error.to_string())?;
-    serde_json::from_str(&text).map_err(|error| error.to_string())
+    let text = to_utf8(body).map_err(|error| error.to_string())?;
+    let text = str::from_utf8(&text).map_err(|error| format!("{error}: send the batch as UTF-8"))?;
+    serde_json::from_str(text).map_err(|error| error.to_string())
 }
 
 fn steps_of(body: &[u8]) -> Result<Vec<Step>, Problem> {

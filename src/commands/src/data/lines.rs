@@ -6,8 +6,8 @@ use std::os::fd::AsFd;
 use std::thread;
 
 use flume::Receiver;
-use rondo_command_line::TextReader;
 use rondo_common::exit::{Exit, Failure};
+use rondo_protocol::text::TextReader;
 
 /// Maximum number of lines that are read ahead.
 const LINES_AHEAD: usize = 16;
@@ -22,15 +22,17 @@ pub(crate) fn open(name: &str) -> Result<File, Failure> {
 }
 
 /// Starts a thread that reads the lines of `source`, and returns a channel of the lines without their line ends.
-/// `source` may be in any Unicode encoding. A read error, or a line longer than `bytes_max` bytes, is sent as the last
-/// item.
+/// A read error, or a line longer than `bytes_max` bytes, is sent as the last item.
 pub(crate) fn read_lines(
     source: impl Read + Send + 'static,
     bytes_max: usize,
 ) -> io::Result<Receiver<io::Result<Vec<u8>>>> {
     let (sender, lines) = flume::bounded(LINES_AHEAD);
-    let mut reader = BufReader::with_capacity(64 * 1024, TextReader::new(source));
     let read = move || {
+        let mut reader = match TextReader::new(source) {
+            Ok(text) => BufReader::with_capacity(64 * 1024, text),
+            Err(error) => return drop(sender.send(Err(error))),
+        };
         while let Some(line) = next_line(&mut reader, bytes_max).transpose() {
             let is_last = line.is_err();
             if sender.send(line).is_err() || is_last {

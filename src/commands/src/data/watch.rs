@@ -1,13 +1,13 @@
 //! `rondo watch`: prints the changing states of specific keys, or a change feed, as JSON lines.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rondo_client::blocking::Client;
 use rondo_client::{Error, FeedCursor, FeedEvent, FeedWanted, Get, Options, WatchEvent};
-use rondo_command_line::TextReader;
+use rondo_command_line::{TextFileError, read_text_file};
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::text::{key_bytes, parse_part};
 use rustix::io::Errno;
@@ -35,7 +35,7 @@ A line in a pipe counts as delivered, so a reader that crashes may miss some: wr
 /// The shortest time between two writes of the cursor file.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of bytes read from a cursor file. No valid cursor is longer.
-const CURSOR_FILE_BYTES_MAX: u64 = 4096;
+const CURSOR_FILE_BYTES_MAX: usize = 4096;
 
 /// The arguments of `rondo watch`.
 #[derive(clap::Args, Debug)]
@@ -171,11 +171,11 @@ fn report(error: &Error, arguments: &WatchArguments, client: &Client) -> Result<
 
 /// Reads the saved feed cursor from `file`. Returns `None` if the file is missing or empty.
 fn load_cursor(file: &Path) -> Result<Option<FeedCursor>, Failure> {
-    let mut text = Vec::new();
-    match File::open(file).and_then(|file| TextReader::new(file).take(CURSOR_FILE_BYTES_MAX).read_to_end(&mut text)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(file, &error)),
-        _ if text.trim_ascii().is_empty() => Ok(None),
-        _ => String::from_utf8_lossy(&text).parse().map(Some).map_err(|reason| unusable(file, &reason)),
+    match read_text_file(file, CURSOR_FILE_BYTES_MAX) {
+        Err(TextFileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(unusable(file, &error)),
+        Ok(text) if text.trim_ascii().is_empty() => Ok(None),
+        Ok(text) => text.parse().map(Some).map_err(|reason| unusable(file, &reason)),
     }
 }
 

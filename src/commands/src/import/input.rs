@@ -7,11 +7,11 @@ use std::fs::File;
 use std::io::{self, Cursor, Read};
 use std::path::Path;
 
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 use indicatif::{ProgressBar, ProgressStyle};
-use rondo_command_line::TextReader;
 use rondo_common::exit::Failure;
+use rondo_protocol::text::TextReader;
 
 use super::chunks::Sink;
 use super::json;
@@ -55,7 +55,7 @@ pub(super) struct FileFlags {
     /// Quotation marks in the table are ordinary characters
     #[arg(long)]
     pub(super) no_quotes: bool,
-    /// The encoding, such as windows-1252 [default: UTF-8 or UTF-16]
+    /// The encoding of a file without a byte-order mark, such as windows-1252 [default: UTF-8]
     #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
     encoding: Option<&'static Encoding>,
     #[command(flatten)]
@@ -148,13 +148,8 @@ impl Input {
         if let Some((_, what)) = SIGNATURES.iter().find(|(signature, _)| head.starts_with(signature)) {
             return Err(bad_input(format!("{shown} is {what}")));
         }
-        let text: Text = match flags.encoding.filter(|encoding| encoding.is_single_byte()) {
-            Some(encoding) if Encoding::for_bom(&head).is_none() => {
-                Box::new(SingleByte { bytes, encoding, ready: Cursor::default() })
-            }
-            Some(_) | None => Box::new(TextReader::new(bytes)),
-        };
-        let (head, text) = peek(text, IMPORT_HEAD_BYTES).map_err(unreadable)?;
+        let text = TextReader::with_encoding(bytes, flags.encoding.unwrap_or(UTF_8)).map_err(unreadable)?;
+        let (head, text) = peek(Box::new(text), IMPORT_HEAD_BYTES).map_err(unreadable)?;
         Ok(Input { name: name.to_owned(), format: flags.format.unwrap_or_else(|| detect(&head, flags)), head, text })
     }
 
@@ -229,26 +224,6 @@ pub(super) fn too_long(bytes_max: usize) -> String {
     format!("the row has more than {bytes_max} bytes; a value must have at most 1048576 bytes")
 }
 
-/// Converts an encoding with one byte for each character to UTF-8.
-struct SingleByte {
-    bytes: Text,
-    encoding: &'static Encoding,
-    ready: Cursor<Vec<u8>>,
-}
-
-impl Read for SingleByte {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.ready.position() == self.ready.get_ref().len() as u64 {
-            let count = self.bytes.read(buffer)?;
-            let text = self.encoding.decode_without_bom_handling_and_without_replacement(&buffer[..count]);
-            let undefined =
-                || io::Error::other(format!("the input contains a byte that is not valid in {}", self.encoding.name()));
-            self.ready = Cursor::new(text.ok_or_else(undefined)?.into_owned().into_bytes());
-        }
-        self.ready.read(buffer)
-    }
-}
-
 fn parse_delimiter(typed: &str) -> Result<u8, String> {
     match typed.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
@@ -308,12 +283,14 @@ pub(super) mod tests {
         for (bytes, flags) in [
             (format!("\u{feff}{text}").into_bytes(), "--encoding windows-1252"),
             (gzip(&utf16), ""),
-            (utf16, ""),
+            (utf16[2..].to_vec(), "--encoding utf-16le"),
+            (utf16.clone(), ""),
             ([gzip(&text.as_bytes()[..12]), gzip(&text.as_bytes()[12..])].concat(), ""),
             (windows.to_vec(), "--encoding cp1252"),
         ] {
             assert_eq!(read(bytes, flags), Ok(vec!["Müller=5 €".to_owned()]));
         }
+        assert!(read(&utf16[2..], "--no-header").expect_err("it has no mark").contains("save the file as UTF-8"));
         assert!(read(*windows, "").expect("the header is text")[0].contains("2: it is not UTF-8 (byte 0xfc)"));
     }
 

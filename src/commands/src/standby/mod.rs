@@ -12,11 +12,11 @@ mod unsent_files;
 mod user_changes;
 mod verify;
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rondo_command_line::{TextReader, expand_home};
+use rondo_command_line::{expand_home, read_text_file};
 use rondo_common::admin_api::standby::{
     DETACH, DetachParams, FOLLOW, FORGET, FollowParams, LIMIT, LIMIT_RATE, LimitParams, LimitRateParams, PROMOTE,
     PromoteParams, SITE, SWITCH, SiteReport, SwitchParams,
@@ -232,15 +232,13 @@ impl PrimaryArguments {
     }
 }
 
-/// Reads a small text file in any of the encodings that editors use, without the whitespace around it.
+/// Reads a small text file, without the whitespace around it.
 fn read_text(path: &Path) -> Result<String, Failure> {
     let unusable = |why: &dyn std::fmt::Display| bad_input(format!("cannot use {}: {why}", path.display()));
-    let file = std::fs::File::open(expand_home(path).map_err(bad_input)?).map_err(|error| unusable(&error))?;
-    let (mut text, bytes_max) = (String::new(), ADMIN_COMMAND_BYTES_MAX / 2);
-    TextReader::new(file).take(bytes_max as u64).read_to_string(&mut text).map_err(|error| unusable(&error))?;
+    let file = expand_home(path).map_err(bad_input)?;
+    let text = read_text_file(&file, ADMIN_COMMAND_BYTES_MAX / 2).map_err(|error| unusable(&error))?;
     match text.trim() {
         "" => Err(unusable(&"it is empty")),
-        _ if text.len() == bytes_max => Err(unusable(&"it is too long for a password or a CA file")),
         text => Ok(text.to_owned()),
     }
 }

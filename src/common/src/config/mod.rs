@@ -13,6 +13,7 @@ mod names;
 mod problem;
 pub mod resolve;
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use rondo_command_line::{TextFileError, read_text_file};
@@ -58,12 +59,12 @@ impl Settings {
         let file = flags.config.clone().unwrap_or_default();
         let text = if flags.config.is_some() { read_text_file(&file, SETTINGS_BYTES_MAX) } else { Ok(String::new()) };
         let text = text.map_err(|error| {
-            let remedy = match error {
-                TextFileError::Io(_) => {
+            let remedy = match &error {
+                TextFileError::Io(error) if error.kind() != ErrorKind::InvalidData => {
                     "check the path and its permissions; `rondo serve --data DIR --print-config` prints a sample \
                      configuration"
                 }
-                TextFileError::TooLong { .. } | TextFileError::NotText { .. } => {
+                TextFileError::Io(_) | TextFileError::TooLong { .. } | TextFileError::NotText { .. } => {
                     "`rondo serve --data DIR --print-config` prints a sample configuration"
                 }
             };
