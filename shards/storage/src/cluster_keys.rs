@@ -7,6 +7,7 @@ use crate::limits::{CLUSTER_KEYS_MAX, KEY_FILE_BYTES_MAX};
 use aes_kw::{IV_LEN, KeyInit, KwpAes256};
 use core::fmt;
 use hkdf::Hkdf;
+use rondo_protocol::text::to_utf8;
 use sha2::Sha256;
 use std::fs::File;
 use std::io::{self, Read};
@@ -106,13 +107,10 @@ impl ClusterKeys {
         ClusterKeys::parse(path, &bytes)
     }
 
-    /// Parses a key file. Tolerates Windows line endings, blank lines, a byte-order mark and UTF-16.
+    /// Parses a key file. Tolerates Windows line endings, blank lines, and UTF-8 or UTF-16 with a byte-order mark.
     fn parse(path: &Path, bytes: &[u8]) -> Result<ClusterKeys, KeyFileError> {
         let path = path.to_owned();
-        let marks: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
-        let mut text = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes).to_vec();
-        // Convert UTF-16 to ASCII by dropping the zero bytes, which is sufficient for digits and line endings.
-        text.retain(|byte| *byte != 0);
+        let text = to_utf8(bytes).map_err(|source| KeyFileError::Io { path: path.clone(), source })?;
         let mut keys = Vec::new();
         for (line, said) in (1..).zip(text.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii)) {
             if said.is_empty() {
@@ -144,6 +142,9 @@ impl ClusterKeys {
 }
 
 fn parse_key(digits: &[u8]) -> Result<ClusterKey, String> {
+    if digits.contains(&0) {
+        return Err(r"the line contains zero bytes, which tr -d '\0' removes".to_owned());
+    }
     let mut key = [0; KEY_BYTES];
     let values = digits.iter().map(|&digit| char::from(digit).to_digit(16));
     let Some(values) = values.collect::<Option<Vec<u32>>>() else {
@@ -225,8 +226,13 @@ mod tests {
             format!("  {}\n", ONE.to_uppercase()),
         ] {
             assert_eq!(parse(text.as_bytes()).expect("the same key"), one, "{text:?}");
-            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            assert_eq!(parse(&utf16).expect("the same key"), one, "{text:?} of PowerShell");
+            let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+            for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
+                let utf16: Vec<u8> = marked.encode_utf16().flat_map(bytes_of).collect();
+                assert_eq!(parse(&utf16).expect("the same key"), one, "{text:?} of PowerShell");
+                let unmarked = parse(&utf16[2..]).expect_err("it has no mark").to_string();
+                assert!(unmarked.contains("save the file as UTF-8"), "{unmarked}");
+            }
         }
         let two = parse(format!("{}\n{ONE}\n", "f".repeat(64)).as_bytes()).expect("two keys");
         assert_eq!((two.all().len(), &two.all()[1]), (2, one.first()));
@@ -242,6 +248,7 @@ mod tests {
             (&ONE[2..], "the line has 62 digits"),
             (&format!("{ONE}\n{ONE}00"), "line 2 of cluster.key is not a valid cluster key: the line has 66 digits"),
             ("correct horse battery staple", "non-hexadecimal characters"),
+            (&format!("{ONE}\nf\0f\0"), "the line contains zero bytes"),
             (&many, "more than"),
         ] {
             let error = parse(text.as_bytes()).expect_err("no key").to_string();
