@@ -6,8 +6,8 @@
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use rondo_client::{Client, Error, Get, KeysWanted, Options, Refusal as Reason};
-use rondo_common::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64, value_digest};
-use rondo_common::text::unix_millis_of;
+use rondo_common::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, value_digest};
+use rondo_common::text::{text_or_base64, unix_millis_of};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
 use rondo_protocol::view::ConflictPolicy;

@@ -8,7 +8,8 @@
 use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
-use rondo_common::admin_api::keys::{KeyLocation, KeyReplica, KeyVersion, text_or_base64};
+use rondo_common::admin_api::keys::{KeyLocation, KeyReplica, KeyVersion};
+use rondo_common::text::text_or_base64;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
 use rondo_protocol::object::{EncodedObject, Sibling};

@@ -9,7 +9,7 @@ use rondo_protocol::limits::KEY_PAGE_KEYS_MAX;
 use serde_json::{Value, json};
 
 use super::address::{Parameters, query_decode};
-use super::json::text_or_base64;
+use super::json::bytes_json;
 use crate::api::execution::Execution;
 use crate::api::outgoing::{body_of, exact};
 use crate::api::{Problem, Rest};
@@ -27,7 +27,7 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
     }
     let mut execution = Execution::new(rest.client(head).await?, (&rest.budget, head), parameters.timeout);
     let encode = |page: Keys| {
-        let keys: Vec<Value> = page.keys.iter().map(text_or_base64).collect();
+        let keys: Vec<Value> = page.keys.iter().map(bytes_json).collect();
         // The cursor is a string, because JavaScript cannot represent a 63-bit number.
         let cursor = page.next.unwrap_or_default().to_string();
         (exact(json!({ "keys": keys, "cursor": cursor }).to_string()), ())

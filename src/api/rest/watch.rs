@@ -16,7 +16,7 @@ use rondo_protocol::limits::WATCH_KEYS_MAX;
 use serde_json::json;
 
 use super::address::{parse_path, query_decode};
-use super::json::{found_json, json_size, text_or_base64};
+use super::json::{bytes_json, found_json, json_size};
 use super::method::other_method;
 use super::tags::Tags;
 use crate::api::incoming::Incoming;
@@ -149,7 +149,7 @@ fn encode(update: Update) -> Bytes {
     let (name, cursor, mut data) = match update {
         Update::Key(key, get) => {
             let mut data = found_json(&get);
-            data["key"] = text_or_base64(&key);
+            data["key"] = bytes_json(&key);
             ("key", None, data)
         }
         // The empty id makes an `EventSource` forget its cursor, which may be one within an earlier listing.

@@ -64,12 +64,19 @@ pub fn parse_context(text: &str) -> Result<Context, String> {
     })
 }
 
-/// Adds `bytes` to a JSON object: as text in the field `NAME` if they are UTF-8, and otherwise as base64 in the field
-/// `NAME_base64`.
+/// Returns the JSON fields `NAME` and `NAME_base64` for `bytes`: the first if they are UTF-8, and otherwise the second.
+pub fn text_or_base64<'a, Text: From<&'a str>>(bytes: &'a [u8]) -> (Option<Text>, Option<String>) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (Some(text.into()), None),
+        Err(_) => (None, Some(STANDARD.encode(bytes))),
+    }
+}
+
+/// Adds `bytes` to a JSON object, in the field that [`text_or_base64`] chooses.
 pub fn set_bytes(mut object: Value, name: &str, bytes: &[u8]) -> Value {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => object[name] = text.into(),
-        Err(_) => object[format!("{name}_base64")] = STANDARD.encode(bytes).into(),
+    match text_or_base64(bytes) {
+        (Some(text), _) => object[name] = text,
+        (None, base64) => object[format!("{name}_base64")] = base64.into(),
     }
     object
 }

@@ -13,13 +13,11 @@ use std::borrow::Cow;
 use std::io::{self, Write};
 use std::time::SystemTime;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use rondo_client::Refusal;
 use rondo_client::blocking::Client;
 use rondo_common::exit::{Exit, Failure};
-use rondo_common::text::{parse_base64, unix_millis_of};
+use rondo_common::text::{parse_base64, text_or_base64, unix_millis_of};
 use rondo_protocol::view::Keyspace;
 use serde::{Deserialize, Serialize};
 
@@ -114,13 +112,6 @@ impl Line<'_> {
             return Err("a sibling may only have a value and an expiry time".to_owned());
         }
         Ok(ExpiringValue { bytes: bytes_of("value", self.value, self.value_base64)?, expires_at: self.expires_at })
-    }
-}
-
-fn text_or_base64(bytes: &[u8]) -> (Option<Cow<'_, str>>, Option<String>) {
-    match str::from_utf8(bytes) {
-        Ok(text) => (Some(text.into()), None),
-        Err(_) => (None, Some(STANDARD.encode(bytes))),
     }
 }
 

@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 
 use bytes::Bytes;
+use rondo_common::text::text_or_base64;
 use rondo_protocol::causality::Hlc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{ExpiringValue, Line, bytes_of, text_or_base64, without_position};
+use super::{ExpiringValue, Line, bytes_of, without_position};
 
 /// The file in the directory of `rejoin` that has the settings of the keyspaces which the new primary lacks.
 pub(crate) const KEYSPACES_FILE: &str = "keyspaces.json";

@@ -6,9 +6,8 @@ use bytes::Bytes;
 use rondo_protocol::ring::ObjectKey;
 use serde::{Deserialize, Serialize};
 
-use super::keys::text_or_base64;
 use super::{HttpRequest, Route, nullable};
-use crate::text::{parse_base64, whole_key_text};
+use crate::text::{parse_base64, text_or_base64, whole_key_text};
 
 pub const DAMAGE: Route<(), DamageReport> = Route::get("/admin/damage");
 /// The request is the name of a keyspace.

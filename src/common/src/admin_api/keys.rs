@@ -1,7 +1,5 @@
 //! The routes that name keys: `/key`, `/keys`, `/values` and `/hotkeys`.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::{HttpRequest, Route, nullable};
@@ -115,14 +113,6 @@ impl KeyQuery {
     fn encode(path: &'static str, KeyQuery { keyspace, key }: KeyQuery) -> HttpRequest {
         let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
         HttpRequest::Get { target: format!("{path}?keyspace={keyspace}&key={key}") }
-    }
-}
-
-/// Returns the fields `NAME` and `NAME_base64` for `bytes`: the first if they are UTF-8, and otherwise the second.
-pub fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
-    match str::from_utf8(bytes) {
-        Ok(text) => (Some(text.to_owned()), None),
-        Err(_) => (None, Some(STANDARD.encode(bytes))),
     }
 }
 
