@@ -94,8 +94,7 @@ impl KeyWatch {
 
 impl KeyReport {
     pub(crate) fn of(node: &Node) -> KeyReport {
-        let fingerprint =
-            |key: &ClusterKey| key.derive("rondo fingerprint")[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let fingerprint = |key: &ClusterKey| hex::encode(&key.derive("rondo fingerprint")[..8]);
         let fingerprints = node.keyring().keys().into_iter().flat_map(|keys| keys.all()).map(fingerprint).collect();
         KeyReport {
             fingerprints,

@@ -145,15 +145,11 @@ fn parse_key(digits: &[u8]) -> Result<ClusterKey, String> {
     if digits.contains(&0) {
         return Err(r"the line contains zero bytes, which tr -d '\0' removes".to_owned());
     }
-    let mut key = [0; KEY_BYTES];
-    let values = digits.iter().map(|&digit| char::from(digit).to_digit(16));
-    let Some(values) = values.collect::<Option<Vec<u32>>>() else {
+    if !digits.iter().all(u8::is_ascii_hexdigit) {
         return Err("the line contains non-hexadecimal characters".to_owned());
-    };
-    if values.len() != 2 * KEY_BYTES {
-        return Err(format!("the line has {} digits", values.len()));
     }
-    key.iter_mut().zip(values.chunks_exact(2)).for_each(|(byte, pair)| *byte = (pair[0] << 4 | pair[1]) as u8);
+    let mut key = [0; KEY_BYTES];
+    hex::decode_to_slice(digits, &mut key).map_err(|_| format!("the line has {} digits", digits.len()))?;
     Ok(ClusterKey(key))
 }
 
@@ -288,7 +284,6 @@ mod tests {
     #[test]
     fn each_purpose_has_a_key_of_its_own() {
         let derived = parse(ONE.as_bytes()).expect("a key").first().derive("rondo disk");
-        let digits: String = derived.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(digits, "4e170da1994091a54efccb53552f13f26e5240de1130ec3318c3e4635b629cc7");
+        assert_eq!(hex::encode(derived), "4e170da1994091a54efccb53552f13f26e5240de1130ec3318c3e4635b629cc7");
     }
 }

@@ -17,13 +17,8 @@ pub fn key_bytes(typed: &str, is_hex: bool) -> Result<Vec<u8>, Failure> {
     if !is_hex {
         return Ok(typed.as_bytes().to_vec());
     }
-    let digits = typed.strip_prefix("0x").unwrap_or(typed).as_bytes();
-    let pair = |pair: &[u8]| Some(hex_digit(*pair.first()?)? << 4 | hex_digit(*pair.get(1)?)?);
-    digits
-        .chunks(2)
-        .map(pair)
-        .collect::<Option<Vec<u8>>>()
-        .ok_or_else(|| Failure::new(Exit::BadInput, format!("{typed:?} is not an even number of hexadecimal digits")))
+    hex::decode(typed.strip_prefix("0x").unwrap_or(typed))
+        .map_err(|_| Failure::new(Exit::BadInput, format!("{typed:?} is not an even number of hexadecimal digits")))
 }
 
 /// Formats a key for display. Printable text is shown as it is. A key that is not UTF-8, or has control or invisible
@@ -35,7 +30,7 @@ pub fn whole_key_text(key: &[u8]) -> String {
     let looks_like_digits = |text: &str| text.starts_with("0x") && key_bytes(text, true).is_ok();
     match str::from_utf8(key) {
         Ok(text) if text.chars().all(is_shown) && !looks_like_digits(text) => text.to_owned(),
-        Ok(_) | Err(_) => key.iter().fold("0x".to_owned(), |text, byte| text + &format!("{byte:02x}")),
+        Ok(_) | Err(_) => format!("0x{}", hex::encode(key)),
     }
 }
 
@@ -46,10 +41,6 @@ pub fn key_text(key: &[u8]) -> String {
         Some((end, _)) => format!("{}… ({} bytes)", &text[..end], key.len()),
         None => text,
     }
-}
-
-fn hex_digit(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).map(|value| value as u8)
 }
 
 /// Encodes a causal context as URL-safe base64, which needs no quoting in a shell.
