@@ -3,8 +3,10 @@
 //! The key is everything after the keyspace. `%XX` encodes any byte, and `/` needs no encoding. In the query, but not in
 //! the path, `+` is a space.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
+use percent_encoding::percent_decode_str;
 use rondo_client::{Level, Options, QuorumKind};
 use rondo_protocol::limits::{REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
 
@@ -108,18 +110,11 @@ pub(crate) fn query_decode(text: &str) -> Option<Vec<u8>> {
     percent_decode(&text.replace('+', " "))
 }
 
-/// Decodes percent-encoding. `None` if a percent sign is not followed by two hexadecimal digits.
+/// Decodes percent-encoding. `None` if a percent sign is not followed by two hexadecimal digits: the library would keep
+/// it, which hides that a client does not encode its keys.
 fn percent_decode(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => (digit(rest.next())? << 4 | digit(rest.next())?) as u8,
-            plain => plain,
-        });
-    }
-    Some(bytes)
+    let is_escape = |after: &str| after.get(..2).is_some_and(|pair| pair.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    text.split('%').skip(1).all(is_escape).then(|| Cow::from(percent_decode_str(text)).into_owned())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -42,8 +43,10 @@ impl Prometheus {
 
     /// Calls the HTTP API. Returns the `data` of the response, or its error.
     pub fn ask(&self, path: &str, parameters: &[(&str, &str)]) -> Result<Value, String> {
-        let parameters: Vec<String> =
-            parameters.iter().map(|(name, value)| format!("{name}={}", percent_encoded(value))).collect();
+        let parameters: Vec<String> = parameters
+            .iter()
+            .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)))
+            .collect();
         let path = format!("/api/v1/{path}?{}", parameters.join("&"));
         let (_, body) = http_get(self.address, &path).ok_or("no answer")?;
         let mut answer: Value = serde_json::from_str(&body).map_err(|error| format!("{error}: {body}"))?;
@@ -75,12 +78,4 @@ impl Prometheus {
 pub fn numbers_of(series: &Value) -> Vec<f64> {
     let values = series["values"].as_array().into_iter().flatten();
     values.filter_map(|pair| pair[1].as_str()?.parse().ok()).filter(|value: &f64| value.is_finite()).collect()
-}
-
-fn percent_encoded(text: &str) -> String {
-    let encoded = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encoded).collect()
 }
