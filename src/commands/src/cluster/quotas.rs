@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use bytesize::ParseOptions;
 use clap::ArgGroup;
 use indicatif::{HumanBytes, HumanCount};
 use rondo_common::admin_api::quotas::{
@@ -20,19 +21,6 @@ const SET_HELP: &str = "Examples:
 
 A user's limits hold for all nodes together; `anonymous` stands for all clients without a login. An omitted limit is kept.
 A keyspace at its size accepts only reads and deletes. The size counts one replica of each key, before compression.";
-
-/// The units of a size.
-const UNITS: [(&str, u64); 9] = [
-    ("b", 1),
-    ("kib", 1 << 10),
-    ("mib", 1 << 20),
-    ("gib", 1 << 30),
-    ("tib", 1 << 40),
-    ("kb", 1000),
-    ("mb", 1_000_000),
-    ("gb", 1_000_000_000),
-    ("tb", 1_000_000_000_000),
-];
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum QuotaCommand {
@@ -116,14 +104,9 @@ fn parse_count(typed: &str) -> Result<u64, String> {
 }
 
 pub(crate) fn parse_size(typed: &str) -> Result<u64, String> {
-    let (number, unit) = typed.split_at(typed.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(typed.len()));
-    let unit = Some(unit.trim()).filter(|unit| !unit.is_empty()).unwrap_or("b");
-    let bytes = || {
-        let (_, bytes) = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
-        Some(number.parse::<f64>().ok()? * *bytes as f64)
-            .filter(|bytes| *bytes < u64::MAX as f64)
-            .map(|bytes| bytes as u64)
-    };
+    // `20M` could be decimal or binary, and the library saturates a size that is too large.
+    let size = ParseOptions::default().reject_short_units().parse(typed);
+    let bytes = || size.ok().map(|size| size.as_u64()).filter(|bytes| *bytes < u64::MAX);
     parse_limit(typed, bytes, "a size such as 4096, 20MiB or 1.5GB")
 }
 
