@@ -5,6 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options, Outcome};
 
@@ -19,14 +21,9 @@ const SLACK: f64 = 1.1;
 
 /// Bytes that cannot be compressed, and that no other key has.
 fn value_of(key: u64) -> Vec<u8> {
-    let mut state = key.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut word = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    };
-    (0..VALUE_BYTES / 8).flat_map(|_| word()).collect()
+    let mut value = vec![0; VALUE_BYTES];
+    SmallRng::seed_from_u64(key).fill(&mut value[..]);
+    value
 }
 
 fn value_in(outcome: Outcome) -> Option<Vec<u8>> {

@@ -1,5 +1,7 @@
 //! The first copy between sites of different shapes, its limit, and its forecast.
 
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use rondo_client::Operation;
 use serde_json::Value;
 
@@ -14,13 +16,8 @@ const VALUE_BYTES: usize = 2000;
 
 /// Writes values that no compression shrinks.
 fn load(cluster: &TestCluster) {
-    let mut state = 1u64;
-    let mut byte = move || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 56) as u8
-    };
-    let puts =
-        (0..KEYS).map(|key| Operation::put(format!("k{key}"), (0..VALUE_BYTES).map(|_| byte()).collect::<Vec<_>>()));
+    let mut random = SmallRng::seed_from_u64(1);
+    let puts = (0..KEYS).map(|key| Operation::put(format!("k{key}"), random.random::<[u8; VALUE_BYTES]>().to_vec()));
     assert!(cluster.connect().batch(puts.collect(), &patient()).iter().all(Result::is_ok));
 }
 

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use rand::RngExt;
 use rustix::event::Timespec;
 
-use crate::Random;
 use crate::connection::{Connection, Kind, Poller};
+use crate::random_of_process;
 
 /// The load fails if no reply arrives for this long.
 const REPLY_WITHIN: Timespec = Timespec { tv_sec: 5, tv_nsec: 0 };
@@ -47,13 +48,13 @@ impl Load {
     }
 
     fn send(&self, mut connections: Vec<Connection>, requests: u64, due_times: &DueTimes) -> io::Result<()> {
-        let (mut random, mut due) = (Random::new(), Instant::now());
+        let (mut random, mut due) = (random_of_process(), Instant::now());
         for number in (0..requests).map(|request| request as u16) {
-            due += Duration::from_secs_f64(-(1.0 - random.share()).ln() / f64::from(self.rate));
+            due += Duration::from_secs_f64(-(1.0 - random.random::<f64>()).ln() / f64::from(self.rate));
             thread::sleep(due.saturating_duration_since(Instant::now()));
             due_times.micros[usize::from(number)].store((due - due_times.start).as_micros() as u64, Ordering::Release);
-            let index = random.below(connections.len());
-            connections[index].queue((if random.share() < self.gets { Kind::Get } else { Kind::Put }, number));
+            let index = random.random_range(..connections.len());
+            connections[index].queue((if random.random::<f64>() < self.gets { Kind::Get } else { Kind::Put }, number));
             connections[index].flush()?;
         }
         Ok(())

@@ -14,6 +14,9 @@ use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
 
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+
 const USAGE: &str = "usage: rondo-floor node DIRECTORY CORE [ADDRESS OF EACH EARLIER NODE]
        rondo-floor load RATE SECONDS SHARE_OF_GETS CONNECTIONS ADDRESS…";
 
@@ -48,23 +51,6 @@ fn parse<T: FromStr>(text: &str) -> io::Result<T> {
     text.parse().map_err(|_| io::Error::other(format!("{text:?} is not a valid number\n{USAGE}")))
 }
 
-/// A xorshift generator, which only has to spread requests and reads.
-struct Random(u64);
-
-impl Random {
-    fn new() -> Random {
-        Random(u64::from(std::process::id()).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
-    }
-
-    /// A number from 0 up to, but not including, 1.
-    fn share(&mut self) -> f64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) as f64 / (1u64 << 53) as f64
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.share() * bound as f64) as usize
-    }
+fn random_of_process() -> SmallRng {
+    SmallRng::seed_from_u64(u64::from(std::process::id()))
 }

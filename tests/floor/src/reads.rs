@@ -9,8 +9,10 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use io_uring::{IoUring, opcode, types};
+use rand::RngExt;
+use rand::rngs::SmallRng;
 
-use crate::Random;
+use crate::random_of_process;
 
 pub const PAGE_BYTES: usize = 4096;
 /// A record of 1 KB with its neighbours, as rondo reads it.
@@ -24,14 +26,14 @@ pub struct Reads {
     ring: IoUring,
     file: File,
     buffers: *mut u8,
-    random: Random,
+    random: SmallRng,
 }
 
 impl Reads {
     pub fn open(path: &Path) -> io::Result<Reads> {
         let ring = IoUring::builder().setup_coop_taskrun().build(RING_ENTRIES)?;
         let buffers = aligned(BUFFERS * READ_BYTES).as_mut_ptr();
-        Ok(Reads { ring, file: open_written(path, FILE_BYTES)?, buffers, random: Random::new() })
+        Ok(Reads { ring, file: open_written(path, FILE_BYTES)?, buffers, random: random_of_process() })
     }
 
     /// The file that has input when a read has finished.
@@ -42,7 +44,7 @@ impl Reads {
 
     pub fn queue(&mut self, request: u16) -> io::Result<()> {
         let buffer = self.buffers.wrapping_add(usize::from(request) % BUFFERS * READ_BYTES);
-        let offset = self.random.below((FILE_BYTES - READ_BYTES) / PAGE_BYTES) * PAGE_BYTES;
+        let offset = self.random.random_range(..(FILE_BYTES - READ_BYTES) / PAGE_BYTES) * PAGE_BYTES;
         let read = opcode::Read::new(types::Fd(self.file.as_raw_fd()), buffer, READ_BYTES as u32);
         let read = read.offset(offset as u64).build().user_data(request.into());
         // SAFETY: the buffers are never freed, and this program neither reads nor writes them.
@@ -65,8 +67,8 @@ impl Reads {
 
 /// Memory for direct I/O, which is never freed. Its content is random, so that no device can skip or compress it.
 pub fn aligned(bytes: usize) -> &'static mut [u8] {
-    let mut random = Random::new();
-    let memory = Vec::leak((0..bytes + PAGE_BYTES).map(|_| random.below(256) as u8).collect());
+    let mut random = random_of_process();
+    let memory = Vec::leak((0..bytes + PAGE_BYTES).map(|_| random.random::<u8>()).collect());
     let start = memory.as_ptr().align_offset(PAGE_BYTES);
     &mut memory[start..start + bytes]
 }
