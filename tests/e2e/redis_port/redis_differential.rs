@@ -5,6 +5,9 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
 use crate::support::redis::start_redis;
 use crate::support::{SOON, TestCluster};
 
@@ -72,15 +75,12 @@ const BAD_WORDS: &[&str] =
 
 type Command = Vec<String>;
 
-/// SplitMix64.
-struct Dice(u64);
+/// Generates random commands.
+struct Dice(SmallRng);
 
 impl Dice {
     fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) % bound as u64) as usize
+        self.0.random_range(..bound)
     }
 
     fn pick<'a>(&mut self, words: &[&'a str]) -> &'a str {
@@ -174,7 +174,7 @@ fn seeded_pipelines_get_the_replies_of_a_redis() {
     });
     let mut differences = Vec::new();
     for seed in chosen.unwrap_or(SEEDS) {
-        let (mut dice, mut commands) = (Dice(seed), vec![vec!["FLUSHALL".to_owned()]]);
+        let (mut dice, mut commands) = (Dice(SmallRng::seed_from_u64(seed)), vec![vec!["FLUSHALL".to_owned()]]);
         (0..GROUPS).for_each(|_| dice.group(&mut commands));
         let [ours, theirs] = [cluster.nodes()[0].redis, server].map(|server| ask(server, &commands));
         if let Some(index) = (0..commands.len()).find(|index| ours[*index] != theirs[*index]) {

@@ -34,38 +34,28 @@ pub use wal_segment::wal_segment;
 #[cfg(test)]
 mod tests {
     use super::targets;
+    use rand::rngs::SmallRng;
+    use rand::{RngExt, SeedableRng};
     use std::panic::{self, AssertUnwindSafe};
 
     /// The number of mutated inputs per seed of a target.
     const CHANGES: usize = 4000;
 
-    /// Marsaglia's xorshift: the same numbers in every run.
-    struct Random(u64);
-
-    impl Random {
-        fn below(&mut self, bound: usize) -> usize {
-            self.0 ^= self.0 << 13;
-            self.0 ^= self.0 >> 7;
-            self.0 ^= self.0 << 17;
-            (self.0 % bound as u64) as usize
-        }
-    }
-
     /// Applies one to four random mutations: truncate, delete, insert, duplicate or overwrite bytes.
-    fn change(input: &mut Vec<u8>, random: &mut Random) {
+    fn change(input: &mut Vec<u8>, random: &mut SmallRng) {
         const ODD: [u8; 8] = [0, 1, 2, 0x10, 0x7F, 0x80, 0xFE, 0xFF];
-        for _ in 0..=random.below(4) {
-            let at = random.below(input.len() + 1);
-            match (random.below(8), input.len() - at) {
+        for _ in 0..=random.random_range(..4_u8) {
+            let at = random.random_range(..=input.len());
+            match (random.random_range(..8_u8), input.len() - at) {
                 (0, _) => input.truncate(at),
-                (1, left) => drop(input.drain(at..at + random.below(left.min(16) + 1))),
-                (2, _) => input.insert(at, ODD[random.below(ODD.len())]),
+                (1, left) => drop(input.drain(at..at + random.random_range(..=left.min(16)))),
+                (2, _) => input.insert(at, ODD[random.random_range(..ODD.len())]),
                 (3, left) => {
-                    let again = input[at..at + random.below(left.min(64) + 1)].to_vec();
+                    let again = input[at..at + random.random_range(..=left.min(64))].to_vec();
                     input.splice(at..at, again);
                 }
-                (4 | 5, 1..) => input[at] = ODD[random.below(ODD.len())],
-                (_, 1..) => input[at] = random.below(256) as u8,
+                (4 | 5, 1..) => input[at] = ODD[random.random_range(..ODD.len())],
+                (_, 1..) => input[at] = random.random(),
                 (_, _) => {}
             }
         }
@@ -73,7 +63,7 @@ mod tests {
 
     #[test]
     fn no_target_breaks_on_its_seeds_and_on_what_becomes_of_them() {
-        let mut random = Random(0x9E37_79B9_7F4A_7C15);
+        let mut random = SmallRng::seed_from_u64(1);
         for target in targets() {
             assert!(!target.seeds.is_empty(), "{} has nothing to begin from", target.name);
             for (name, seed) in &target.seeds {
