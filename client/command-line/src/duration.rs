@@ -1,4 +1,6 @@
 //! Parses durations such as `250us`, `1.5s` and `12h`.
+//!
+//! `humantime` reads a mistyped `5M` as five months and `1 5s` as 15 seconds, and refuses `.5d`.
 
 use core::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! The login comes from the environment (`RONDO_USER`, `RONDO_PASSWORD`, `RONDO_CACERT`). A Unix socket needs none: its
 //! file permissions control access.
+//!
+//! It uses `hyper` directly: `reqwest` connects and sends in one call, but the addresses of the connection decide
+//! whether a password may be sent without TLS.
 
 use std::fmt::{self, Display};
 use std::io::{self, Read, Write};

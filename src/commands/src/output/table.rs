@@ -13,6 +13,8 @@
 //! n2    127.0.0.1:7610  no: the …  not known
 //!   answers: no: the connection was refused
 //! ```
+//!
+//! `comfy-table` narrows a table only by wrapping or truncating cells, which splits addresses and names of backups.
 
 use std::fmt::{self, Display};
 use std::io;

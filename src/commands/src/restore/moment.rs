@@ -22,7 +22,8 @@ pub(super) fn parse_moment<Z: TimeZone>(typed: &str, now: &DateTime<Z>) -> Optio
     }
 }
 
-/// Parses `now`, `yesterday`, `36h`, `1d12h` or `2 days ago`.
+/// Parses `now`, `yesterday`, `36h`, `1d12h` or `2 days ago`. `humantime` would take `1 month` for 30.44 days, and
+/// choose a backup from the wrong day.
 fn parse_age(typed: &str) -> Option<TimeDelta> {
     let mut rest = match typed {
         "now" => "0s",

@@ -63,7 +63,8 @@ impl SiteTrust {
     }
 }
 
-/// Accepts the certificate of any node, whatever address has led to it.
+/// Accepts the certificate of any node, whatever address has led to it. Passing a fixed name to rustls would also send
+/// that name in the handshake (SNI), by which a load balancer may route.
 #[derive(Debug)]
 struct AnyNodeVerifier(Arc<WebPkiServerVerifier>);
 

@@ -1,7 +1,7 @@
 //! Splits the text of a table into rows and cells, in a given dialect.
 //!
-//! Unlike a general CSV parser, it reports malformed quoting and tells which cells were quoted. The detection of the
-//! dialect depends on both.
+//! The `csv` crate never reports malformed quoting and does not tell which cells were quoted, so it would store a row
+//! with a stray quote, and could not tell dialects apart.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead};
